@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"net"
@@ -33,21 +32,6 @@ var Against = flag.String("against", "moldau", "the broker under test: moldau, b
 // ReadyIn is the time limit for a broker to start. Apache Kafka needs about 5 s on two idle
 // cores.
 const ReadyIn = 2 * time.Minute
-
-// WaitUntil polls the function ok every few milliseconds until it returns true. If ctx ends first,
-// WaitUntil returns an error that describes the expected condition.
-func WaitUntil(ctx context.Context, what string, ok func() bool) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("waiting for %s: %w", what, context.Cause(ctx))
-		case <-tick.C:
-		}
-	}
-	return nil
-}
 
 var portsTried atomic.Int32
 

@@ -50,6 +50,11 @@ func ConfigureShareGroup(t *testing.T, client *kgo.Client, group string, lockDur
 	}
 }
 
+// EncodeRequest returns a request as a client sends it, with its size and header. The correlation id is 1.
+func EncodeRequest(req kmsg.Request) []byte {
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)
+}
+
 // FirstError keeps the first of several errors. It is safe for concurrent use.
 type FirstError struct {
 	mu struct {

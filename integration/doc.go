@@ -5,6 +5,9 @@
 // Tests control the broker through the interface Broker. By default, the broker is the binary built from
 // this source tree. With "-against apache", it is Apache Kafka. A test that passes there too is right about Kafka.
 //
+// Every process that runs in the background is a Process. MoldauBroker restarts one on the same data, and package
+// cluster joins several. Every wait for a condition is a call of Poll, usually through WaitUntil or cluster.Retry.
+//
 //	go test -p 1 ./...                         # one package at a time, because each starts several processes
 //	go test ./clients -lines 1000000
 //	go test ./clients -against apache

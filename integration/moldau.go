@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"io"
@@ -27,8 +26,7 @@ type MoldauBroker struct {
 	Log          LogBuffer
 	LogFile      *os.File // Optional. Receives the log, so a failed test does not print it.
 
-	Cmd    *exec.Cmd // Nil while the broker is stopped.
-	Exited chan error
+	Process *Process // Nil while the broker is stopped.
 }
 
 var binaryFlag = flag.String("binary", os.Getenv("MOLDAU"), "the binary under test; default: $MOLDAU, or built from this tree")
@@ -62,7 +60,7 @@ func NewMoldauBroker(t testing.TB, args ...string) *MoldauBroker {
 	t.Helper()
 	m := &MoldauBroker{Bin: BinaryPath(t), DataDir: filepath.Join(t.TempDir(), "data"), Args: args}
 	t.Cleanup(func() {
-		if m.Cmd != nil {
+		if m.Process != nil {
 			m.Kill(t)
 		}
 		if t.Failed() && m.LogFile == nil {
@@ -97,24 +95,12 @@ func (m *MoldauBroker) StartWithArgs(t testing.TB, args ...string) {
 	t.Helper()
 	portFile := filepath.Join(t.TempDir(), "port")
 	m.StartProcess(t, slices.Concat([]string{"serve", "--data-dir", m.DataDir, "--port-file", portFile}, args, m.Args))
-
-	ctx, cancel := context.WithTimeout(context.Background(), ReadyIn)
-	defer cancel()
 	var port []byte
-	err := WaitUntil(ctx, "the port file", func() bool {
-		select {
-		case err := <-m.Exited:
-			m.Exited <- err
-			t.Fatalf("the broker ended while starting: %v\n%s", err, m.Log.String())
-		default:
-		}
+	m.Process.AwaitStartup(t, func() bool {
 		var err error
 		port, err = os.ReadFile(portFile)
 		return err == nil
 	})
-	if err != nil {
-		t.Fatalf("%v\n%s", err, m.Log.String())
-	}
 	m.Address = net.JoinHostPort("127.0.0.1", strings.TrimSpace(string(port)))
 }
 
@@ -129,16 +115,11 @@ func (m *MoldauBroker) StartProcess(t testing.TB, args []string) {
 		log = io.MultiWriter(log, m.LogFile)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	exited := make(chan error, 1)
-	m.Cmd, m.Exited = cmd, exited
-	go func() { exited <- cmd.Wait() }()
+	m.Process = Launch(t, cmd)
 }
 
 // HasCrashed reports whether the process has ended without Stop or Kill.
-func (m *MoldauBroker) HasCrashed() bool { return m.Cmd != nil && len(m.Exited) > 0 }
+func (m *MoldauBroker) HasCrashed() bool { return m.Process != nil && m.Process.HasCrashed() }
 
 // Stop implements Broker. It fails the test if the shutdown takes more than a minute or ends with an
 // error.
@@ -158,37 +139,10 @@ func (m *MoldauBroker) Kill(t testing.TB) {
 // SignalAndWait sends a signal and waits until the process ends.
 func (m *MoldauBroker) SignalAndWait(t testing.TB, signal syscall.Signal) error {
 	t.Helper()
-	if err := m.Cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := m.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		t.Fatal(err)
 	}
-	m.Cmd = nil
-	select {
-	case err := <-m.Exited:
-		return err
-	case <-time.After(time.Minute):
-		t.Fatalf("the broker does not end after %v\n%s", signal, m.Log.String())
-		return nil
-	}
-}
-
-// LogBuffer collects the output of a process. It is safe for concurrent use.
-type LogBuffer struct {
-	mu struct {
-		sync.Mutex
-		text strings.Builder
-	}
-}
-
-// Write implements io.Writer.
-func (b *LogBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.text.Write(p)
-}
-
-// String returns the output so far.
-func (b *LogBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.text.String()
+	err := m.Process.AwaitExit(t, time.Minute)
+	m.Process = nil
+	return err
 }

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"bufio"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -21,53 +21,37 @@ const ProgramEndsIn = 2 * time.Minute
 
 // Program is a client process that reports in lines on its standard output. Call its methods from the test's goroutine.
 type Program struct {
-	Stdin  io.WriteCloser
-	Stderr LogBuffer
+	*Process
 
-	name   string
-	cmd    *exec.Cmd
-	exited chan error
+	Stdin io.WriteCloser
 }
 
-// StartProgram starts a command. A separate goroutine passes each output line to the callback. The program is killed at
-// the end of the test. If the test has failed, the program's standard error is printed.
-func StartProgram(t testing.TB, name string, line func(string), command ...string) *Program {
+// StartProgram starts a command as StartProcess does. A separate goroutine passes each output line to the callback.
+func StartProgram(t testing.TB, line func(string), command ...string) *Program {
 	t.Helper()
 	cmd := exec.Command(command[0], command[1:]...)
-	p := &Program{name: name, cmd: cmd, exited: make(chan error, 1)}
-	cmd.Stderr = &p.Stderr
+	cmd.Stdout = &lineWriter{line: line}
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Stdin = stdin
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		lines := bufio.NewScanner(stdout)
-		for lines.Scan() {
-			line(lines.Text())
-		}
-		p.exited <- errors.Join(lines.Err(), cmd.Wait())
-	}()
-	t.Cleanup(func() {
-		if p.cmd != nil {
-			p.Kill(t)
-		}
-		if text := p.Stderr.String(); t.Failed() && text != "" {
-			t.Logf("%s wrote:\n%s", name, text)
-		}
-	})
-	return p
+	return &Program{StartProcess(t, cmd), stdin}
 }
 
-// HasCrashed reports whether the program has ended without Wait or Kill.
-func (p *Program) HasCrashed() bool { return len(p.exited) > 0 }
+// lineWriter passes each complete line to a callback.
+type lineWriter struct {
+	line    func(string)
+	partial string
+}
+
+func (w *lineWriter) Write(p []byte) (int, error) {
+	lines := strings.Split(w.partial+string(p), "\n")
+	for _, line := range lines[:len(lines)-1] {
+		w.line(line)
+	}
+	w.partial = lines[len(lines)-1]
+	return len(p), nil
+}
 
 // CloseStdin closes the program's standard input, which tells it to end.
 func (p *Program) CloseStdin(t testing.TB) {
@@ -81,14 +65,8 @@ func (p *Program) CloseStdin(t testing.TB) {
 // if the program exits with an error or does not exit in time.
 func (p *Program) Wait(t testing.TB, within time.Duration) {
 	t.Helper()
-	select {
-	case err := <-p.exited:
-		p.cmd = nil
-		if err != nil {
-			t.Fatalf("%s ended: %v", p.name, err)
-		}
-	case <-time.After(within):
-		t.Fatalf("%s does not end within %v", p.name, within)
+	if err := p.AwaitExit(t, within); err != nil {
+		t.Fatalf("%s exited: %v", p.cmd, err)
 	}
 }
 
@@ -99,16 +77,6 @@ func (p *Program) CloseStdinAndWait(t testing.TB) {
 	p.Wait(t, ProgramEndsIn)
 }
 
-// Kill ends the program with SIGKILL.
-func (p *Program) Kill(t testing.TB) {
-	t.Helper()
-	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		t.Fatal(err)
-	}
-	<-p.exited // The error is always "signal: killed".
-	p.cmd = nil
-}
-
 // StartJava starts one of the programs in clients/java, as StartProgram does.
 func StartJava(t testing.TB, line func(string), class string, args ...string) *Program {
 	t.Helper()
@@ -116,7 +84,7 @@ func StartJava(t testing.TB, line func(string), class string, args ...string) *P
 		"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-XX:-UsePerfData",
 		"-Dlog4j2.configurationFile=" + RepoPath("compat/apache/log4j2-tools.properties"), "-cp", RequireJava(t), class,
 	}
-	return StartProgram(t, fmt.Sprint(class, " ", args), line, slices.Concat(java, args)...)
+	return StartProgram(t, line, slices.Concat(java, args)...)
 }
 
 // RequireJava returns the class path of the programs in clients/java, and compiles them if they have changed. It skips

@@ -3,6 +3,7 @@ package backup
 import (
 	"flag"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -77,7 +78,7 @@ func startComposeStore(t *testing.T, name string) (_ *player, find func(pattern 
 	p := newPlayer(t, "", 1)
 	data := filepath.Join(p.dirs[0], "data")
 	p.env = []string{p.env[0] + ":" + filepath.Dir(weed), "KAFKA_LOG_DIRS=" + data}
-	startServer(t, weed, strings.Fields(find(`seaweedfs:4\.18\n +command: (.*)`))...)
+	integration.StartProcess(t, exec.Command(weed, strings.Fields(find(`seaweedfs:4\.18\n +command: (.*)`))...))
 	p.run(0, "timeout 180 sh -c '"+strings.Join(strings.Fields(find(`(?s)>-\n(.*?)\n\n`)), " ")+"'", "")
 	return p, find
 }

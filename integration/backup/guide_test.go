@@ -123,7 +123,9 @@ func (p *player) serve(dir, command string) (*integration.MoldauBroker, func()) 
 	m.Bin, m.Env = "sh", p.env
 	m.StartProcess(p.t, []string{"-c", "cd " + dir + " && exec " + command})
 	return m, func() {
-		waitUntil(p.t, "a node is ready", func() bool { return m.HasCrashed() || strings.Contains(m.LogOutput(), "Kafka Server started") })
+		integration.WaitUntil(p.t, patience, "a node is ready", func() bool {
+			return m.HasCrashed() || strings.Contains(m.LogOutput(), "Kafka Server started")
+		})
 	}
 }
 
@@ -142,9 +144,11 @@ func playGuide(t *testing.T, url string, interval time.Duration) {
 	p.startCluster()
 	p.run(0, fmt.Sprintf("for t in orders invoices; do moldau topics create $t -p %d -b %s; done", partitions, p.addrs[0]), "")
 	load := startLoad(t, p.addrs, 0)
-	waitUntil(t, "the pipeline has run for three intervals", func() bool { return load.hasRunFor(3 * interval) })
+	integration.WaitUntil(t, patience, "the pipeline has run for three intervals", func() bool {
+		return load.hasRunFor(3 * interval)
+	})
 	status := p.next("moldau remote check")
-	waitUntil(t, "a consistent cut", func() bool {
+	integration.WaitUntil(t, patience, "a consistent cut", func() bool {
 		<-time.After(interval / 4)
 		out, _ := exec.Command(integration.BinaryPath(t), "cluster", "status", "-b", p.addrs[0]).Output()
 		return strings.Contains(string(out), "the newest consistent backup")
@@ -175,7 +179,7 @@ func playGuide(t *testing.T, url string, interval time.Duration) {
 		t.Errorf("%d transactions were committed 20 s before the disaster, and %d are restored", needed, orders)
 	}
 	load = startLoad(t, p.addrs, orders)
-	waitUntil(t, "the pipeline goes on", func() bool { return load.hasRunFor(interval / 2) })
+	integration.WaitUntil(t, patience, "the pipeline goes on", func() bool { return load.hasRunFor(interval / 2) })
 	load.drain(t)
 	checkOrders(t, p.addrs, orders+1)
 	if in, out := readCommitted(t, p.addrs, "orders"), readCommitted(t, p.addrs, "invoices"); !slices.Equal(in, out) {
@@ -309,7 +313,7 @@ func (l *load) committedBefore(at time.Time) int {
 func (l *load) drain(t *testing.T) {
 	l.stopWriter()
 	l.writer.Wait()
-	waitUntil(t, "all orders are copied", func() bool {
+	integration.WaitUntil(t, patience, "all orders are copied", func() bool {
 		l.Lock()
 		defer l.Unlock()
 		last := l.first + len(l.committed) - 1
@@ -338,7 +342,7 @@ func readAtMost(t *testing.T, addrs []string, topic string, records int) []strin
 	defer cl.Close()
 	admin := integration.NewAdminClient(t, addrs[0])
 	left := map[int32]int64{}
-	waitUntil(t, topic+" has leaders", func() bool {
+	integration.WaitUntil(t, patience, topic+" has leaders", func() bool {
 		ends, err := admin.ListEndOffsets(t.Context(), topic)
 		for partition, end := range ends[topic] {
 			left[partition] = end.Offset

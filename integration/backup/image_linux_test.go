@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 var image = flag.String("image", "", "test this image, and its variant with -scratch, in containers")
@@ -105,7 +107,7 @@ func TestImageRestoresFiveNodesOnThree(t *testing.T) {
 	history, orders := produceRecords(t, old.addrs, "history", 5, records), produceRecords(t, old.addrs, "orders", partitions, 30)
 	old.waitFor("moldau tool kafka-get-offsets --topic history --time earliest-local --bootstrap-server "+old.addrs[0], fmt.Sprintf(`(history:\d:%d\n){5}`, records/5))
 	tiered := time.Now()
-	waitUntil(t, "a cut has the tiered records only in the store", func() bool {
+	integration.WaitUntil(t, patience, "a cut has the tiered records only in the store", func() bool {
 		at := old.run(0, fmt.Sprintf("moldau remote verify '%s' || true", url), `It shows the cluster at (\S+),|$`)[1]
 		cut, _ := time.Parse(time.RFC3339, at)
 		produceRecords(t, old.addrs, "ticks", 1, 1) // An idle cluster takes no cut.
@@ -168,7 +170,9 @@ func expectRecords(t *testing.T, addrs []string, topic string, want []string) {
 func (p *player) waitFor(script, pattern string) {
 	p.t.Helper()
 	passes := regexp.MustCompile("(?s)" + pattern + ".*passed\n$")
-	waitUntil(p.t, script+" prints "+pattern, func() bool { return passes.MatchString(p.run(0, "("+script+"\n) && echo passed || true", "(?s).*")[0]) })
+	integration.WaitUntil(p.t, patience, script+" prints "+pattern, func() bool {
+		return passes.MatchString(p.run(0, "("+script+"\n) && echo passed || true", "(?s).*")[0])
+	})
 }
 
 // find returns the first block of the guide that has a text.

@@ -31,7 +31,9 @@ func TestNoSecretIsShown(t *testing.T) {
 	m := integration.NewMoldauBroker(t, "--log-level", "debug", "--set", "moldau.remote.url="+url, "--set", "moldau.backup.enable=true",
 		"--set", "moldau.backup.interval.ms=1000")
 	m.Start(t)
-	waitUntil(t, "the log has the refusal", func() bool { return strings.Contains(m.LogOutput(), "InvalidToken") })
+	integration.WaitUntil(t, patience, "the log has the refusal", func() bool {
+		return strings.Contains(m.LogOutput(), "InvalidToken")
+	})
 
 	const withKeys = "s3://key:" + secret + "@backups"
 	for command, want := range map[string]string{

@@ -40,46 +40,27 @@ func install(t *testing.T, program, pkg string) string {
 	return path
 }
 
-// startServer starts a process that is killed when the test ends.
-func startServer(t *testing.T, program string, args ...string) {
-	var log integration.LogBuffer
-	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.Stderr = &log, &log
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		if cmd.Wait(); t.Failed() {
-			t.Logf("%s:\n%s", program, tail(log.String()))
-		}
-	})
-}
-
 func tail(text string) string { return text[max(len(text)-3000, 0):] }
 
 // repeatUntil runs a command until it succeeds and prints the wanted text, and returns its output.
 func repeatUntil(t *testing.T, want, input, program string, args ...string) (out string) {
 	t.Helper()
-	waitUntil(t, fmt.Sprint(program, args, " prints ", want), func() bool {
+	isPrinted := func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, program, args...)
 		cmd.Stdin = strings.NewReader(input)
 		raw, err := cmd.Output()
-		if out = string(raw); err == nil && strings.Contains(out, want) {
-			return true
-		}
-		<-time.After(500 * time.Millisecond) // Each try starts a process.
-		return false
-	})
+		out = string(raw)
+		return err == nil && strings.Contains(out, want)
+	}
+	what := fmt.Sprint(program, args, " to print ", want)
+	must(t, integration.Poll(patience, 500*time.Millisecond, integration.Condition(what, isPrinted)))
 	return out
 }
 
-func waitUntil(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	must(t, integration.WaitUntil(ctx, what, ok))
-}
+// patience is the time limit of each wait.
+const patience = 3 * time.Minute
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -106,7 +87,7 @@ rpc_secret = "%[3]s"
 s3_region = "us-east-1"
 api_bind_addr = "%[4]s"
 `, dir, rpc, secretKey, s3), 0o600))
-	startServer(t, garage, "-c", file, "server")
+	integration.StartProcess(t, exec.Command(garage, "-c", file, "server"))
 	run := func(line string) string {
 		return repeatUntil(t, "", "", garage, append([]string{"-c", file}, strings.Fields(line)...)...)
 	}
@@ -129,9 +110,9 @@ func startSeaweedFS(t *testing.T, moreArgs ...string) string {
 		_, ports[name], _ = net.SplitHostPort(integration.FindFreeAddr(t))
 		args = append(args, "-"+name+"="+ports[name])
 	}
-	startServer(t, weed, append(args, moreArgs...)...)
+	integration.StartProcess(t, exec.Command(weed, append(args, moreArgs...)...))
 	s3 := "127.0.0.1:" + ports["s3.port"]
-	waitUntil(t, "SeaweedFS listens", func() bool {
+	integration.WaitUntil(t, patience, "SeaweedFS listens", func() bool {
 		conn, err := net.Dial("tcp", s3)
 		return err == nil && conn.Close() == nil
 	})

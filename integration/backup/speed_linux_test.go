@@ -55,7 +55,7 @@ func startMoldau(b *testing.B, settings ...string) node {
 	bucket := b.TempDir()
 	m := newMoldau(b, append(settings, "moldau.remote.url=file://"+bucket)...)
 	m.Start(b)
-	return node{m, bucket, func() int { return m.Cmd.Process.Pid }}
+	return node{m, bucket, func() int { return m.Process.Pid }}
 }
 
 func startApache(b *testing.B) node {
@@ -117,7 +117,7 @@ func fillTopic(b *testing.B, cl *kgo.Client, partitions int32, settings string, 
 // fillColdTopic returns a topic whose first records, as many as it returns, are only in the bucket.
 func fillColdTopic(b *testing.B, cl *kgo.Client, sizeMiB int64) (topic string, records int64) {
 	topic, all := fillTopic(b, cl, 1, tieredTopic, sizeMiB)
-	waitUntil(b, "the records leave the disk", func() bool {
+	integration.WaitUntil(b, patience, "the records leave the disk", func() bool {
 		<-time.After(200 * time.Millisecond)
 		local, err := kadm.NewClient(cl).ListLocalLogStartOffsets(b.Context(), topic)
 		must(b, err)
@@ -149,7 +149,7 @@ func (f *fetcher) fetch(topic string, offset int64) (int64, error) {
 	if err := f.conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		return 0, err
 	}
-	if _, err := f.conn.Write(new(kmsg.RequestFormatter).AppendRequest(nil, req, 1)); err != nil {
+	if _, err := f.conn.Write(integration.EncodeRequest(req)); err != nil {
 		return 0, err
 	}
 	if _, err := io.ReadFull(f.conn, f.buf[:4]); err != nil {
@@ -257,7 +257,7 @@ func BenchmarkRestore(b *testing.B) {
 	cold, _ := fillColdTopic(b, cl, 128)
 	topic, records := fillTopic(b, cl, 1000, "", 1024)
 	filled := time.Now()
-	waitUntil(b, "a cut has all records", func() bool {
+	integration.WaitUntil(b, patience, "a cut has all records", func() bool {
 		<-time.After(time.Second)
 		since := time.Since(filled)
 		out, _ := exec.Command(integration.BinaryPath(b), "cluster", "status", "-b", old.Addr()).Output() // It has the age also if it warns.
@@ -280,14 +280,17 @@ func BenchmarkRestore(b *testing.B) {
 	restored := time.Since(began)
 	m.Start(b)
 	admin := kadm.NewClient(connect(b, m.Addr()))
-	waitUntil(b, "all partitions have their records", func() bool {
+	integration.WaitUntil(b, patience, "all partitions have their records", func() bool {
 		ends, _ := admin.ListEndOffsets(b.Context(), topic)
 		var sum int64
 		ends.Each(func(o kadm.ListedOffset) { sum += o.Offset })
 		return sum == records
 	})
 	f := newFetcher(b, m.Addr())
-	waitUntil(b, "a tiered record", func() bool { next, err := f.fetch(cold, 0); return err == nil && next > 0 })
+	integration.WaitUntil(b, patience, "a tiered record", func() bool {
+		next, err := f.fetch(cold, 0)
+		return err == nil && next > 0
+	})
 	report(b, map[string]float64{"restore-s": restored.Seconds(), "serving-s": time.Since(began).Seconds()})
 }
 
@@ -322,6 +325,6 @@ func BenchmarkFootprint(b *testing.B) {
 			figures["bucket-init-MiB"] += bytes / mib
 		}
 	}
-	figures["idle-heap-MiB"], figures["idle-heap-with-backup-MiB"] = memoryMiB(b, without.Cmd.Process.Pid, "RssAnon"), memoryMiB(b, with.pid(), "RssAnon")
+	figures["idle-heap-MiB"], figures["idle-heap-with-backup-MiB"] = memoryMiB(b, without.Process.Pid, "RssAnon"), memoryMiB(b, with.pid(), "RssAnon")
 	report(b, figures)
 }

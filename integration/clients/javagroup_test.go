@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -81,7 +80,7 @@ func TestJavaPatternRefused(t *testing.T) {
 	m := g.startMemberWithPattern(`orders-(?!eu)[a-z]+`)
 	m.program.Wait(t, integration.ProgramEndsIn)
 	if !m.wasRejected() {
-		t.Errorf("the member was not told that its expression is none; it wrote\n%s", m.program.Stderr.String())
+		t.Errorf("the member was not told that its expression is none; it wrote\n%s", m.program.Log.String())
 	}
 	// The client also logs an error. Without its settings, log4j would put that among the lines that the tests parse.
 	for _, line := range g.bad {
@@ -181,9 +180,7 @@ func (g *regexConsumerGroup) consumedCount() int {
 
 func (g *regexConsumerGroup) waitUntil(what string, ok func() bool) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), 4*time.Minute)
-	defer cancel()
-	if err := integration.WaitUntil(ctx, what, ok); err != nil {
+	if err := integration.Poll(4*time.Minute, integration.Often, integration.Condition(what, ok)); err != nil {
 		g.t.Fatalf("%v; %d records are taken", err, g.consumedCount())
 	}
 }

@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -39,12 +38,8 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 			strconv.Itoa(writerPartitions), writerID(w), strconv.Itoa(writerTransactions), strconv.Itoa(writerRecords)))
 	}
 	for kill := range int64(3) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-		err := integration.WaitUntil(ctx, "transactions to end", func() bool { return done.Load() >= (kill+1)*writers*writerTransactions/4 })
-		cancel()
-		if err != nil {
-			t.Fatalf("after %d kills, %d transactions: %v", kill, done.Load(), err)
-		}
+		want := (kill + 1) * writers * writerTransactions / 4
+		integration.WaitUntil(t, 2*time.Minute, fmt.Sprint(want, " transactions"), func() bool { return done.Load() >= want })
 		b.Kill(t)
 		b.Start(t)
 	}

@@ -74,7 +74,7 @@ func produceAcrossKill(t *testing.T, b integration.Broker, adm *kadm.Client, p p
 	go func() {
 		done <- run(ctx, &testLineGenerator{n: *lines, gate: *lines * 2 / 3, until: back})
 	}()
-	err := integration.WaitUntil(ctx, "a third of the text to be in "+topic, func() bool {
+	err := integration.Poll(clientTimeout(), integration.Often, integration.Condition("a third of "+topic, func() bool {
 		select {
 		case err := <-done:
 			done <- err
@@ -84,7 +84,7 @@ func produceAcrossKill(t *testing.T, b integration.Broker, adm *kadm.Client, p p
 		}
 		n, err := topicRecordCount(ctx, adm, topic)
 		return err == nil && n >= int64(*lines)/3
-	})
+	}))
 	b.Kill(t)
 	b.Start(t)
 	close(back)
@@ -115,9 +115,7 @@ func consumeAll(t *testing.T, b integration.Broker, c consumerClient, topic stri
 	done := make(chan error, 1)
 	go func() { done <- run(ctx, into) }()
 	if kill {
-		if err := integration.WaitUntil(ctx, "a third of the text to come out", func() bool { return into.receivedCount() >= *lines/3 }); err != nil {
-			t.Fatal(err)
-		}
+		integration.WaitUntil(t, clientTimeout(), "a third of the text", func() bool { return into.receivedCount() >= *lines/3 })
 		b.Kill(t)
 		b.Start(t)
 	}

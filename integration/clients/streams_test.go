@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -47,10 +46,9 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	const wordsOfPart = streamsLines * streamsWords
 	counted := func(words int) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-		defer cancel()
-		if err := integration.WaitUntil(ctx, fmt.Sprint(words, " words to be counted"), func() bool { return out.len() >= words }); err != nil {
-			t.Fatalf("%v; %d are\n%s", err, out.len(), app.Stderr.String())
+		isCounted := integration.Condition(fmt.Sprint(words, " words to be counted"), func() bool { return out.len() >= words })
+		if err := integration.Poll(3*time.Minute, integration.Often, isCounted); err != nil {
+			t.Fatalf("%v; %d are", err, out.len())
 		}
 	}
 	produceLines(t, b.Addr(), rng, want)
@@ -64,7 +62,7 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 
 	produceLines(t, b.Addr(), rng, want)
 	counted(2*wordsOfPart + wordsOfPart/10)
-	app.Kill(t)
+	app.Kill()
 	if out.len() >= 3*wordsOfPart {
 		t.Log("the application was done before it was killed")
 	}

@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -45,9 +44,7 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 	}
 	waitFor := func(what string, done func() bool) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-		defer cancel()
-		if err := integration.WaitUntil(ctx, what, done); err != nil {
+		if err := integration.Poll(3*time.Minute, integration.Often, integration.Condition(what, done)); err != nil {
 			t.Fatalf("%v; %d words are counted", err, out.len())
 		}
 	}
@@ -83,7 +80,7 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 		b.Kill(t)
 		b.Start(t)
 	})
-	countPart(func() { victim.Kill(t) })
+	countPart(victim.Kill)
 	survivor.CloseStdinAndWait(t)
 	reader.CloseStdinAndWait(t)
 	checkCounts(t, &out, want)

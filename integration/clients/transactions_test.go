@@ -37,13 +37,8 @@ func TestTransactionsAcrossKill(t *testing.T) {
 		writers.Go(func() { h.writeTransactions(t, b.Addr(), w, &stop) })
 	}
 	for kill := range txnKills {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		seen := h.ended.Load()
-		err := integration.WaitUntil(ctx, "more transactions to end", func() bool { return h.ended.Load() >= seen+200 })
-		cancel()
-		if err != nil {
-			t.Fatalf("after %d kills: %v", kill, err)
-		}
+		seen, what := h.ended.Load(), fmt.Sprint("more transactions after ", kill, " kills")
+		integration.WaitUntil(t, time.Minute, what, func() bool { return h.ended.Load() >= seen+200 })
 		b.Kill(t)
 		b.Start(t)
 	}

@@ -4,7 +4,6 @@
 package cluster
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -152,17 +151,13 @@ func (c *Cluster) StartNode(t *testing.T, i int) {
 // AwaitReady waits until a node serves clients.
 func (c *Cluster) AwaitReady(t *testing.T, i int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), integration.ReadyIn)
-	defer cancel()
-	if err := integration.WaitUntil(ctx, fmt.Sprintf("node %d", i+1), func() bool {
+	integration.WaitUntil(t, integration.ReadyIn, fmt.Sprintf("node %d", i+1), func() bool {
 		if c.Nodes[i].HasCrashed() {
 			t.Fatalf("node %d has ended by itself", i+1)
 		}
 		_, err := os.Stat(c.Files[i])
 		return err == nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
 }
 
 // Addrs returns the addresses of all brokers.

@@ -103,8 +103,6 @@ func (l *clusterLoad) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 // transactions and committed new offsets.
 func (l *clusterLoad) AwaitProgress(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), HealIn)
-	defer cancel()
 	before := map[string]int64{}
 	counters := map[string]*atomic.Int64{
 		"a record of partition 0": &l.written[0], "a record of partition 1": &l.written[1], "a record of partition 2": &l.written[2],
@@ -113,18 +111,16 @@ func (l *clusterLoad) AwaitProgress(t *testing.T) {
 	for name, counter := range counters {
 		before[name] = counter.Load()
 	}
-	for len(before) > 0 {
-		if err := integration.WaitUntil(ctx, fmt.Sprintf("progress since %v", before), func() bool {
-			for name, n := range before {
-				if counters[name].Load() > n+1 {
-					delete(before, name)
-					return true
-				}
+	err := integration.Poll(HealIn, integration.Often, func() error {
+		for name, n := range before {
+			if counters[name].Load() <= n+1 {
+				return fmt.Errorf("waiting for %s", name)
 			}
-			return false
-		}); err != nil {
-			t.Fatal(err)
 		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

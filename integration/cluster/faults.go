@@ -35,7 +35,7 @@ var Disturbances = []NodeFault{
 // SignalSender returns a function that sends a signal to a node.
 func SignalSender(s syscall.Signal) func(*testing.T, *integration.MoldauBroker) {
 	return func(t *testing.T, n *integration.MoldauBroker) {
-		if err := n.Cmd.Process.Signal(s); err != nil {
+		if err := n.Process.Signal(s); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -58,7 +58,7 @@ func (c *Cluster) InjectFault(t *testing.T, d NodeFault, i int, load interface{ 
 	if d.All {
 		// No node can report whether the broker sessions have expired, so wait for the session
 		// timeout.
-		_ = integration.WaitUntil(t.Context(), "the end of the sessions", func() bool { return time.Since(began) > *SessionTimeout })
+		<-time.After(time.Until(began.Add(*SessionTimeout)))
 	} else {
 		load.AwaitProgress(t)
 	}

@@ -12,22 +12,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
 // Retry calls try until it succeeds. After HealIn it fails the test with the last error.
 func Retry(t *testing.T, what string, try func(context.Context) error) {
 	t.Helper()
-	for end := time.Now().Add(HealIn); ; <-time.After(100 * time.Millisecond) {
+	err := integration.Poll(HealIn, 100*time.Millisecond, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), HealIn/6)
-		err := try(ctx)
-		cancel()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("waited %v for %s: %v", HealIn, what, err)
-		}
+		defer cancel()
+		return try(ctx)
+	})
+	if err != nil {
+		t.Fatalf("waiting for %s: %v", what, err)
 	}
 }
 

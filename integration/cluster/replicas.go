@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -20,13 +19,11 @@ import (
 // nodes and checks that the dump-log command finds no error in their logs.
 func (c *Cluster) CheckReplicas(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
 	differs, partitions := "", c.Partitions(t)
-	if err := integration.WaitUntil(ctx, "equal logs", func() bool {
+	if err := integration.Poll(30*time.Second, integration.Often, integration.Condition("equal logs", func() bool {
 		differs = c.findReplicaMismatch(t, partitions)
 		return differs == ""
-	}); err != nil {
+	})); err != nil {
 		t.Errorf("%v: %s", err, differs)
 	}
 	for _, i := range c.Members() {

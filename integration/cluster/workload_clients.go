@@ -64,17 +64,18 @@ func (r *Workload) recordOperation(activity string, op history.ClientOperation) 
 // AwaitProgress waits until every activity has committed an operation that began after this call.
 func (r *Workload) AwaitProgress() {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeout(r.t.Context(), 2*HealIn)
-	defer cancel()
 	since := r.elapsed()
-	for _, activity := range r.activityNames() {
-		if err := integration.WaitUntil(ctx, "progress of "+activity, func() bool {
-			began, ok := r.succeeded.Load(activity)
-			return ok && began.(time.Duration) > since
-		}); err != nil {
-			r.newFinalReader(kgo.ReadCommitted()).logDiagnostics()
-			r.t.Fatal(err)
+	err := integration.Poll(2*HealIn, integration.Often, func() error {
+		for _, activity := range r.activityNames() {
+			if began, ok := r.succeeded.Load(activity); !ok || began.(time.Duration) <= since {
+				return fmt.Errorf("waiting for progress of %s", activity)
+			}
 		}
+		return nil
+	})
+	if err != nil {
+		r.newFinalReader(kgo.ReadCommitted()).logDiagnostics()
+		r.t.Fatal(err)
 	}
 }
 

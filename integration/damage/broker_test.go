@@ -54,45 +54,29 @@ func (b damageTestBroker) start(dir string) (addr string, end func() string, ok 
 			"-Dlog4j2.configurationFile="+filepath.Join(integration.ApacheHome(), "bin", "log4j2-server.properties"),
 			"-cp", filepath.Join(integration.ApacheHome(), "libs", "*"), "kafka.Kafka", properties)
 	}
-	var log integration.LogBuffer
-	cmd.Stdout, cmd.Stderr = &log, &log
-	if err := cmd.Start(); err != nil {
-		b.t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		_ = cmd.Wait() // The broker was killed, or its start failed.
-		close(ended)
-	}()
+	p := integration.Launch(b.t, cmd)
 	end = func() string {
-		_ = cmd.Process.Kill() // The process may have exited already.
-		<-ended
-		return log.String()
+		p.Kill()
+		return p.Log.String()
 	}
 	client := newDamageTestClient(b.t, addr)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(b.t.Context(), integration.ReadyIn)
 	defer cancel()
-	err := integration.WaitUntil(ctx, "the broker", func() bool {
-		select {
-		case <-ended:
-			cancel()
-			return false
-		default:
-			// Wait for the log line too, because Apache Kafka may listen for a moment before its
-			// start fails.
-			return (b.name != "Apache" || strings.Contains(log.String(), "Kafka Server started")) && client.Ping(ctx) == nil
-		}
-	})
-	if err != nil {
-		lines := strings.Split(strings.TrimSpace(log.String()), "\n")
+	// After a timeout, ok is false.
+	_ = integration.Poll(integration.ReadyIn, integration.Often, integration.Condition("the broker", func() bool {
+		// Wait for the log line too, because Apache Kafka may listen for a moment before its start fails.
+		ok = (b.name != "Apache" || strings.Contains(p.Log.String(), "Kafka Server started")) && client.Ping(ctx) == nil
+		return ok || p.HasCrashed()
+	}))
+	if !ok {
+		lines := strings.Split(strings.TrimSpace(end()), "\n")
 		if i := slices.IndexFunc(lines, func(line string) bool { return strings.Contains(line, "ERROR") }); i >= 0 {
 			lines = lines[i:][:1]
 		}
 		b.t.Logf("%s does not start: %s", b.name, lines[len(lines)-1])
-		end()
 	}
-	return addr, end, err == nil
+	return addr, end, ok
 }
 
 // measureRecovery starts the broker on dir and reports how much data survived the damage. It reads each topic
@@ -222,16 +206,15 @@ func fetchCommitted(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, fr
 	ft := kmsg.NewFetchRequestTopic()
 	ft.Topic, ft.TopicID, ft.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{p}
 	req.Topics = []kmsg.FetchRequestTopic{ft}
-	ctx, cancel := context.WithTimeout(t.Context(), answerIn)
-	defer cancel()
-	_ = integration.WaitUntil(ctx, "the leader", func() bool { // After a timeout, got has the error code.
+	// After a timeout, got has the error code.
+	_ = integration.Poll(answerIn, integration.Often, integration.Condition("the leader", func() bool {
 		var raw kmsg.Response
 		if raw, err = client.Broker(1).Request(t.Context(), req); err != nil {
 			return true
 		}
 		got = raw.(*kmsg.FetchResponse).Topics[0].Partitions[0]
 		return got.ErrorCode != kerr.NotLeaderForPartition.Code
-	})
+	}))
 	return got, err
 }
 

@@ -245,7 +245,8 @@ func damagedTopicName(file, harm string) string {
 // restarts the broker once while filling, so that checkpoint files exist even after kill -9.
 func fillDataDir(t *testing.T, dir, stop string) {
 	t.Helper()
-	m := &integration.MoldauBroker{Bin: integration.BinaryPath(t), DataDir: dir}
+	m := integration.NewMoldauBroker(t)
+	m.DataDir = dir
 	m.Start(t)
 	client, transactional := newDamageTestClient(t, m.Address), newDamageTestClient(t, m.Address, kgo.TransactionalID("damage"))
 	defer client.Close()

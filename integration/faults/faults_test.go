@@ -274,11 +274,7 @@ func (r *faultRun) awaitLiveness() {
 // await waits until ok returns true. It fails the test after HealIn.
 func (r *faultRun) await(what string, ok func() bool) {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeout(r.t.Context(), cluster.HealIn)
-	defer cancel()
-	if err := integration.WaitUntil(ctx, what, ok); err != nil {
-		r.t.Fatal(err)
-	}
+	integration.WaitUntil(r.t, cluster.HealIn, what, ok)
 }
 
 // sleepRandomTime sleeps for a random time below limit.

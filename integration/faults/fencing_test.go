@@ -78,7 +78,7 @@ func (r *faultRun) slowDownDisks(nodes []int) {
 	delay := max(4*time.Second, *cluster.SessionTimeout+time.Second)
 	var disks []*testbed.SlowDisk
 	for _, i := range nodes {
-		disks = append(disks, testbed.DelaySyncs(r.t, r.Nodes[i].Cmd.Process.Pid, delay))
+		disks = append(disks, testbed.DelaySyncs(r.t, r.Nodes[i].Process.Pid, delay))
 	}
 	ctx, cancel := context.WithTimeout(r.t.Context(), cluster.HealIn)
 	defer cancel()

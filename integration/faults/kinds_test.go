@@ -110,7 +110,7 @@ func (r *faultRun) pauseAndResume(nodes []int) {
 func (r *faultRun) pause(i int) {
 	cluster.SignalSender(syscall.SIGSTOP)(r.t, r.Nodes[i])
 	r.await("the pause", func() bool {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.Nodes[i].Cmd.Process.Pid))
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.Nodes[i].Process.Pid))
 		return strings.Contains(string(status), "T (stopped)")
 	})
 }

@@ -66,7 +66,7 @@ func (r *powerRun) cutPower(nodes []int, timing cutTiming) outage {
 		r.await("all threads to stop", func() bool { return strings.Trim(r.threadStates(i), "T") == "" })
 	}
 	for _, i := range r.brokers() {
-		o.disks = append(o.disks, diskAtCut{written: readDisk(r.Nodes[i].DataDir), stopped: r.Nodes[i].Cmd == nil})
+		o.disks = append(o.disks, diskAtCut{written: readDisk(r.Nodes[i].DataDir), stopped: r.Nodes[i].Process == nil})
 	}
 	for _, i := range nodes {
 		r.drives[i].CutPower(r.t)
@@ -76,7 +76,7 @@ func (r *powerRun) cutPower(nodes []int, timing cutTiming) outage {
 
 // threadStates returns a letter for each thread of a node: T if it is stopped, and D if it waits for a disk.
 func (r *powerRun) threadStates(i int) (states string) {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", r.Nodes[i].Cmd.Process.Pid))
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", r.Nodes[i].Process.Pid))
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // The thread may have ended.
 		if _, rest, ok := strings.Cut(string(text), ") "); ok {
@@ -114,7 +114,7 @@ func (r *powerRun) restorePower(o outage) {
 		r.logf("  %d records are on no disk, and %d lack their marker", len(loss.Destroyed), len(loss.Undecided))
 	}
 	for _, i := range r.random.Perm(len(r.Nodes)) {
-		if r.Nodes[i].Cmd == nil {
+		if r.Nodes[i].Process == nil {
 			r.logf("  node %d starts", i+1)
 			r.StartNode(r.t, i)
 			r.sleepRandomTime(*cluster.SessionTimeout)

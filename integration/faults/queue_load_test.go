@@ -111,15 +111,12 @@ func (l *shareGroupLoad) produceBatch(ctx context.Context, producer *kgo.Client,
 // AwaitProgress waits until more records of every partition have been acknowledged.
 func (l *shareGroupLoad) AwaitProgress(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), cluster.HealIn)
-	defer cancel()
+	deadline := time.Now().Add(cluster.HealIn)
 	for p := range l.acknowledgements {
 		before := l.acknowledgements[p].Load()
-		if err := integration.WaitUntil(ctx, fmt.Sprint("acknowledgements in partition ", p), func() bool {
+		integration.WaitUntil(t, time.Until(deadline), fmt.Sprint("acknowledgements in partition ", p), func() bool {
 			return l.acknowledgements[p].Load() > before+queueMembersPerPartition
-		}); err != nil {
-			t.Fatal(err)
-		}
+		})
 	}
 }
 
@@ -130,7 +127,7 @@ func (l *shareGroupLoad) drainAndCheck(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.HealIn)
 	defer cancel()
 	var partitions []kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
-	if err := integration.WaitUntil(ctx, "an empty queue", func() bool {
+	if err := integration.Poll(cluster.HealIn, integration.Often, integration.Condition("an empty queue", func() bool {
 		req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: queueGroup}}}
 		if resp, err := req.RequestWith(ctx, l.Cluster.Client); err == nil && len(resp.Groups[0].Topics) == 1 {
 			partitions = resp.Groups[0].Topics[0].Partitions
@@ -142,7 +139,7 @@ func (l *shareGroupLoad) drainAndCheck(t *testing.T) {
 			}
 		}
 		return empty == queuePartitions
-	}); err != nil {
+	})); err != nil {
 		t.Errorf("%v: %+v", err, partitions)
 	}
 	l.stopMembers()

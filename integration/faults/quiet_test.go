@@ -94,7 +94,7 @@ func (r *faultRun) fillQuietTopic() {
 	cluster.Retry(r.t, "the brokers to know the new topic", func(ctx context.Context) error {
 		ids := map[[16]byte]bool{}
 		for _, id := range r.BrokerIDs() {
-			if r.Nodes[id-1].Cmd != nil {
+			if r.Nodes[id-1].Process != nil {
 				partitions, err := r.PartitionsAt(ctx, id)
 				if err != nil {
 					return err

@@ -100,9 +100,8 @@ func (r *faultRun) tryToReaddReplica() (leaderStayed bool) {
 	defer testbed.StopDroppingPackets(r.t)
 	r.pause(int(leader - 1))
 	cluster.Retry(r.t, "the removal", func(ctx context.Context) error { return r.Reassign(ctx, via, withoutReplica(shared, follower)) })
-	session, cancel := context.WithTimeout(r.t.Context(), *cluster.SessionTimeout)
-	defer cancel()
-	deleted := integration.WaitUntil(session, "the deletion", func() bool { return r.hasDeleted(follower, quiet) }) == nil
+	deletion := integration.Condition("the deletion", func() bool { return r.hasDeleted(follower, quiet) })
+	deleted := integration.Poll(*cluster.SessionTimeout, integration.Often, deletion) == nil
 	cluster.Retry(r.t, "the addition", func(ctx context.Context) error { return r.Reassign(ctx, via, shared) })
 	r.resume(int(leader - 1))
 	if !deleted {

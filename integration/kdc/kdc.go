@@ -15,6 +15,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/kerberos"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // Realm is the Kerberos realm of a KDC.
@@ -60,21 +62,19 @@ func Start(t *testing.T, addr string) *KDC {
 		t.Fatal(err)
 	}
 	k.run(t, "kdb5_util", "create", "-s", "-P", "master")
-	server := exec.CommandContext(t.Context(), "krb5kdc", "-n")
-	server.Env = append(server.Environ(), k.Env...)
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = server.Wait() }) // The end of the test kills it.
+	integration.StartProcess(t, k.command("krb5kdc", "-n"))
 
 	probe := k.AddPrincipal(t, "probe")
-	for began := time.Now(); ; <-time.After(20 * time.Millisecond) {
-		if out, err := k.command("kinit", "-c", "MEMORY:", "-kt", probe, "probe").CombinedOutput(); err == nil {
-			return k
-		} else if time.Since(began) > time.Minute {
-			t.Fatalf("the KDC does not answer: %v\n%s", err, out)
+	err := integration.Poll(time.Minute, 20*time.Millisecond, func() error {
+		if out, err := k.command("kinit", "-c", "MEMORY:", "-kt", probe, "probe").CombinedOutput(); err != nil {
+			return fmt.Errorf("the KDC does not answer: %w\n%s", err, out)
 		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
+	return k
 }
 
 // AddPrincipal creates a principal, and returns the path of its keytab.

@@ -97,12 +97,8 @@ func (l *ledger) retry(what string, request func(context.Context) error) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
 	defer cancel()
-	for tick := time.Tick(time.Second); ; <-tick {
-		if err := request(ctx); err == nil {
-			return
-		} else if ctx.Err() != nil {
-			l.t.Fatalf("waiting until %s: %v", what, err)
-		}
+	if err := integration.Poll(patience, time.Second, func() error { return request(ctx) }); err != nil {
+		l.t.Fatalf("waiting until %s: %v", what, err)
 	}
 }
 

@@ -137,17 +137,13 @@ func (n *namespace) wantSamePods(work func()) {
 // await repeats commands until they succeed.
 func (n *namespace) await(commands string) {
 	n.t.Helper()
-	deadline := time.After(patience)
-	for tick := time.Tick(2 * time.Second); ; {
-		out, err := n.try(commands)
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick:
-		case <-deadline:
-			n.t.Fatalf("no success within %v: %s\n%v\n%s", patience, commands, err, out)
-		}
+	var out string
+	err := integration.Poll(patience, 2*time.Second, func() (err error) {
+		out, err = n.try(commands)
+		return err
+	})
+	if err != nil {
+		n.t.Fatalf("%s\n%v\n%s", commands, err, out)
 	}
 }
 

@@ -1,7 +1,6 @@
 package mirrorspeed
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -32,9 +31,7 @@ func must(b *testing.B, err error) {
 
 func waitUntil(b *testing.B, what string, ok func() bool) {
 	b.Helper()
-	ctx, cancel := context.WithTimeout(b.Context(), 5*time.Minute)
-	defer cancel()
-	must(b, integration.WaitUntil(ctx, what, func() bool { <-time.After(45 * time.Millisecond); return ok() }))
+	must(b, integration.Poll(5*time.Minute, 45*time.Millisecond, integration.Condition(what, ok)))
 }
 
 func report(b *testing.B, figures map[string]float64) {
@@ -45,7 +42,7 @@ func report(b *testing.B, figures map[string]float64) {
 }
 
 // cpuSeconds returns the user and system time of a process so far, in steps of 10 ms.
-func cpuSeconds(b *testing.B, p *os.Process) float64 {
+func cpuSeconds(b *testing.B, p *integration.Process) float64 {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid))
 	must(b, err)
 	const userField, ticksPerSecond = 13, 100 // The names of our processes have no space.
@@ -112,7 +109,7 @@ func (s *site) connect(b *testing.B, opts ...kgo.Opt) *kgo.Client {
 }
 
 func (s *site) cpuSeconds(b *testing.B, node int) float64 {
-	return cpuSeconds(b, s.nodes[node].Cmd.Process)
+	return cpuSeconds(b, s.nodes[node].Process)
 }
 
 // mirror runs `moldau mirror`.
@@ -145,7 +142,7 @@ func (s *site) records(b *testing.B, topic string) (sum int64) {
 // mirrorMaker is a process of MirrorMaker 2, with the Moldau to which it writes.
 type mirrorMaker struct {
 	*site
-	process *os.Process
+	process *integration.Process
 }
 
 // startMirrorMaker copies all topics that the source has now. It returns nil without Java.
@@ -165,17 +162,9 @@ func startMirrorMaker(b *testing.B, source *site) *mirrorMaker {
 		// With its default of 16 KiB, it needs more CPU time.
 		"new.producer.batch.size=262144",
 	}, "\n")), 0o600))
-	var log integration.LogBuffer
 	// The script of control has no optimizing compiler, which would not be fair here.
-	cmd := exec.CommandContext(b.Context(), "java", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-Dlog4j2.configurationFile="+integration.RepoPath("compat/apache/log4j2-tools.properties"),
+	cmd := exec.Command("java", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-Dlog4j2.configurationFile="+integration.RepoPath("compat/apache/log4j2-tools.properties"),
 		"-cp", filepath.Join(integration.ApacheHome(), "mirror", "*"), "org.apache.kafka.connect.mirror.MirrorMaker", file, "--clusters", "new")
-	cmd.Stdout, cmd.Stderr = &log, &log
-	must(b, cmd.Start())
-	b.Cleanup(func() {
-		if _ = cmd.Wait(); b.Failed() { // The end of the benchmark has killed it.
-			b.Log(log.String())
-		}
-	})
-	m.process = cmd.Process
+	m.process = integration.StartProcess(b, cmd)
 	return m
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // patience is the time limit of each wait. A JVM on a busy machine needs a minute to start.
@@ -22,13 +24,7 @@ const patience = 3 * time.Minute
 // the last error.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
-	began := time.Now()
-	for err := try(); err != nil; err = try() {
-		if time.Since(began) > patience {
-			t.Fatalf("after %v: %v", patience, err)
-		}
-		<-time.After(5*time.Millisecond + time.Since(began)/100) // Polling adds about 1 % to a measured time.
-	}
+	must(t, integration.Poll(patience, integration.Often, try))
 }
 
 func must(t *testing.T, err error) {
@@ -63,7 +59,8 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 	}
 	var controllers []string
 	for i, n := range nodes {
-		n.id, n.addr, n.controllerAddr, n.home = int32(i+1), freeAddr(t), freeAddr(t), t.TempDir()
+		n.id, n.home, n.output = int32(i+1), t.TempDir(), new(integration.LogBuffer)
+		n.addr, n.controllerAddr = integration.FindFreeAddr(t), integration.FindFreeAddr(t)
 		if n.hasRole(controller) && quorum == staticVoters {
 			controllers = append(controllers, fmt.Sprintf("%d@%s", n.id, n.controllerAddr))
 		} else if n.hasRole(controller) {
@@ -80,7 +77,7 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 		}
 		t.Cleanup(func() {
 			n.kill()
-			if log := n.readOutput(); t.Failed() {
+			if log := n.output.String(); t.Failed() {
 				t.Logf("the log of %v ends:\n%s", n, log[max(0, len(log)-5000):])
 			}
 		})

@@ -40,7 +40,7 @@ func TestLostDisk(t *testing.T) {
 					must(t, os.RemoveAll(guest.dataDir()))
 					must(t, os.CopyFS(guest.dataDir(), os.DirFS(older)))
 				})
-				if out := guest.readOutput(); !strings.Contains(out, "older than the last run") {
+				if out := guest.output.String(); !strings.Contains(out, "older than the last run") {
 					t.Errorf("the broker has not noticed the older copy:\n%s", out)
 				}
 			}

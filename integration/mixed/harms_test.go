@@ -18,13 +18,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 var (
@@ -221,8 +222,7 @@ func (r *harmRound) harmFiles() {
 	down := r.nodes[:mode.down]
 	for _, n := range down {
 		if !mode.kill {
-			must(r.T, n.cmd.Process.Signal(syscall.SIGTERM))
-			_ = n.cmd.Wait() // The JVM reports the signal.
+			n.stop(r.T)
 		}
 		n.kill()
 	}
@@ -243,7 +243,7 @@ func (r *harmRound) harmFiles() {
 	}
 	for _, n := range down {
 		r.await(patience/2, func(*harmedPartition, kadm.PartitionDetail) bool {
-			return strings.Contains(n.readOutput(), "Kafka Server started")
+			return strings.Contains(n.output.String(), "Kafka Server started")
 		})
 	}
 }
@@ -369,7 +369,7 @@ func (r *harmRound) scrub() {
 	if *harmsOn == "apache" {
 		return
 	}
-	out, err := exec.CommandContext(r.Context(), *binary, "cluster", "scrub", "-b", r.nodes[0].addr).CombinedOutput()
+	out, err := exec.CommandContext(r.Context(), integration.BinaryPath(r.T), "cluster", "scrub", "-b", r.nodes[0].addr).CombinedOutput()
 	if r.Logf("%s", out); err != nil && *harmsOn == "moldau" {
 		r.Errorf("the scrub has failed: %v", err)
 	}
@@ -468,7 +468,7 @@ func (p *harmedPartition) judge(n *node, records []*kgo.Record) {
 // logOf returns what the nodes have logged about a partition since their last start.
 func (r *harmRound) logOf(p *harmedPartition) (text string) {
 	for _, n := range r.nodes {
-		for line := range strings.Lines(n.readOutput()) {
+		for line := range strings.Lines(n.output.String()) {
 			if strings.Contains(line, p.String()+"/") || strings.Contains(line, p.String()+" ") || strings.Contains(line, fmt.Sprintf("topic=%s partition=%d ", p.topic, p.number)) {
 				text += fmt.Sprintf("%d: %s", n.id, strings.ReplaceAll(line, n.dataDir(), ""))
 			}

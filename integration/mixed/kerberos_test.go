@@ -11,13 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/kdc"
 )
 
 // TestKerberosBetweenNodes checks that Moldau and Apache Kafka log in to each other with GSSAPI, as brokers and as
 // controllers. The settings name no mechanism, because GSSAPI is Kafka's default.
 func TestKerberosBetweenNodes(t *testing.T) {
-	realm := kdc.Start(t, freeAddr(t))
+	realm := kdc.Start(t, integration.FindFreeAddr(t))
 	module := fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s" principal="kafka/localhost";`,
 		realm.AddPrincipal(t, "kafka/localhost"))
 	nodes := threeCombinedNodes(moldau)

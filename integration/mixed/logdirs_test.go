@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -79,8 +78,7 @@ func TestSeveralDirsChangeHands(t *testing.T) {
 			}
 			return nil
 		})
-		must(t, n.cmd.Process.Signal(syscall.SIGTERM))
-		_ = n.cmd.Wait() // A JVM ends with the status of the signal.
+		n.stop(t)
 
 		n.product = next
 		c.start(n)
@@ -89,7 +87,7 @@ func TestSeveralDirsChangeHands(t *testing.T) {
 		for topic, want := range written {
 			c.expectRecords(c.newClient(kgo.ConsumeTopics(topic)), want)
 		}
-		if out := n.readOutput(); next == moldau && strings.Contains(out, "ERROR") {
+		if out := n.output.String(); next == moldau && strings.Contains(out, "ERROR") {
 			t.Errorf("%v has logged an error:\n%s", n, out)
 		}
 		from, to = to, from

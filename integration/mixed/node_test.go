@@ -3,20 +3,17 @@
 package mixed
 
 import (
-	"cmp"
-	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"syscall"
 	"testing"
-)
 
-var binary = flag.String("binary", "../../bin/moldau", "the binary under test")
+	"github.com/moldau-broker/moldau/integration"
+)
 
 // product is the server that a node runs: Moldau or a release of Apache Kafka.
 type product string
@@ -29,11 +26,10 @@ const (
 
 // installDir returns the folder with the jars and tools of a release of Apache Kafka.
 func (p product) installDir() string {
-	home := cmp.Or(os.Getenv("APACHE_HOME"), "../../.apache")
 	if p == apache42 {
-		return filepath.Join(home, "4.2.2")
+		return filepath.Join(integration.ApacheHome(), "4.2.2")
 	}
-	return home
+	return integration.ApacheHome()
 }
 
 // runTool runs one of Apache Kafka's command-line tools and returns its standard output.
@@ -68,10 +64,12 @@ type node struct {
 	release              string // The Kafka release whose feature levels the node is formatted with; default: its own.
 	id                   int32
 	addr, controllerAddr string
-	home                 string    // The folder with the settings file, the log and the data directory.
-	javaOptions          []string  // More options for Apache Kafka's JVM.
-	plugins              []string  // More entries for the class path of Apache Kafka.
-	cmd                  *exec.Cmd // nil while the node is stopped.
+	home                 string   // The folder with the settings file and the data directory.
+	javaOptions          []string // More options for Apache Kafka's JVM.
+	plugins              []string // More entries for the class path of Apache Kafka.
+
+	process *integration.Process   // Nil while the node is stopped.
+	output  *integration.LogBuffer // Of the last process.
 }
 
 func (n *node) String() string { return fmt.Sprintf("node %d (%s)", n.id, n.product) }
@@ -88,12 +86,6 @@ func (n *node) addSettings(t *testing.T, lines ...string) {
 	must(t, os.WriteFile(n.settingsPath(), fmt.Appendf(text, "\n%s\n", strings.Join(lines, "\n")), 0o600))
 }
 
-// readOutput returns what the node's process has printed since its last start.
-func (n *node) readOutput() string {
-	text, _ := os.ReadFile(filepath.Join(n.home, "log")) // The file is missing before the first start.
-	return string(text)
-}
-
 // format formats the data directory.
 func (n *node) format(t *testing.T, more ...string) {
 	t.Helper()
@@ -105,7 +97,7 @@ func (n *node) format(t *testing.T, more ...string) {
 		n.product.runTool(t, "", "kafka-storage", append(args, more...)...)
 		return
 	}
-	cmd := exec.Command(*binary, args...)
+	cmd := exec.Command(integration.BinaryPath(t), args...)
 	cmd.Args[0] = "kafka-storage" // The binary selects the tool by its program name.
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("formatting %v: %v\n%s", n, err, out)
@@ -115,7 +107,7 @@ func (n *node) format(t *testing.T, more ...string) {
 // launch starts the process and does not wait for it.
 func (n *node) launch(t *testing.T) {
 	t.Helper()
-	cmd := exec.Command(*binary, "serve", "--config", n.settingsPath())
+	cmd := exec.Command(integration.BinaryPath(t), "serve", "--config", n.settingsPath())
 	if n.product != moldau {
 		classPath := append([]string{filepath.Join(n.product.installDir(), "libs", "*")}, n.plugins...)
 		cmd = exec.Command("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
@@ -123,23 +115,15 @@ func (n *node) launch(t *testing.T) {
 			"-cp", strings.Join(classPath, string(os.PathListSeparator)), "kafka.Kafka", n.settingsPath())
 		cmd.Args = slices.Insert(cmd.Args, 1, n.javaOptions...)
 	}
-	log, err := os.Create(filepath.Join(n.home, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	n.cmd = cmd
+	n.process = integration.Launch(t, cmd)
+	n.output = &n.process.Log
 }
 
 // awaitStarted waits until the node has started.
 func (n *node) awaitStarted(t *testing.T) {
 	t.Helper()
 	eventually(t, func() error {
-		if !strings.Contains(n.readOutput(), "Kafka Server started") {
+		if !strings.Contains(n.output.String(), "Kafka Server started") {
 			return fmt.Errorf("%v has not started", n)
 		}
 		return nil
@@ -148,26 +132,16 @@ func (n *node) awaitStarted(t *testing.T) {
 
 // kill sends SIGKILL and waits until the process has ended.
 func (n *node) kill() {
-	if n.cmd != nil {
-		_ = n.cmd.Process.Kill() // The process may have ended already.
-		_ = n.cmd.Wait()         // The error only reports the kill signal.
-		n.cmd = nil
+	if n.process != nil {
+		n.process.Kill()
+		n.process = nil
 	}
 }
 
-var portsTried atomic.Int32
-
-// freeAddr returns a free local address. Its port is below the range of ephemeral ports, so no
-// outgoing connection can take it while the node restarts.
-func freeAddr(t *testing.T) string {
+// stop sends SIGTERM and waits until the process has ended.
+func (n *node) stop(t *testing.T) {
 	t.Helper()
-	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10_000+os.Getpid()%40*200+int(portsTried.Add(1)))
-		if l, err := net.Listen("tcp", addr); err == nil {
-			l.Close()
-			return addr
-		}
-	}
-	t.Fatal("no free port")
-	return ""
+	must(t, n.process.Signal(syscall.SIGTERM))
+	_ = n.process.AwaitExit(t, patience) // A JVM ends with the status of the signal.
+	n.process = nil
 }

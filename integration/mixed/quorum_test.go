@@ -94,7 +94,7 @@ func (q quorumClient) awaitLeader() (state kmsg.DescribeQuorumResponseTopicParti
 		ctx, cancel := context.WithTimeout(q.Context(), 5*time.Second)
 		defer cancel()
 		for n, conn := range q.controllers {
-			if n.cmd == nil {
+			if n.process == nil {
 				continue
 			}
 			if resp, err := req.RequestWith(ctx, conn); err == nil && len(resp.Topics) == 1 {

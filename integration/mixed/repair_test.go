@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // TestRepairedMetadataLog damages the metadata log of a voter while it is stopped, and again while it runs. Apache
@@ -32,17 +34,17 @@ func TestRepairedMetadataLog(t *testing.T) {
 		must(t, err)
 		_, err = f.WriteAt([]byte("P"), int64(bytes.Index(content, []byte("precious"))))
 		must(t, errors.Join(err, f.Close()))
-		before := strings.Count(hurt.readOutput(), "metadata log repaired")
+		before := strings.Count(hurt.output.String(), "metadata log repaired")
 		then()
 		eventually(t, func() error {
-			if out := hurt.readOutput(); strings.Count(out, "metadata log repaired") == before {
+			if out := hurt.output.String(); strings.Count(out, "metadata log repaired") == before {
 				return errors.New(out)
 			}
 			return nil
 		})
 	}
 	run := func(want string, args ...string) {
-		if out, err := exec.Command(*binary, args...).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+		if out, err := exec.Command(integration.BinaryPath(t), args...).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			t.Fatalf("moldau %v: %v\n%s", args, err, out)
 		}
 	}

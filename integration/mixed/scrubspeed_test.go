@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 var scrubTurns = flag.Int("scrub.turns", 0, "how often TestScrubBesideProducer measures with and without a scrub, some 5 s each")
@@ -30,7 +32,7 @@ func TestScrubBesideProducer(t *testing.T) {
 		must(t, cl.ProduceSync(c.Context(), &kgo.Record{Topic: "old", Value: make([]byte, 16<<10)}).FirstErr())
 	}
 	scrub := func(more ...string) error {
-		return exec.CommandContext(c.Context(), *binary, append([]string{"cluster", "scrub", "old", "-b", c.nodes[0].addr}, more...)...).Run()
+		return exec.CommandContext(c.Context(), integration.BinaryPath(c.T), append([]string{"cluster", "scrub", "old", "-b", c.nodes[0].addr}, more...)...).Run()
 	}
 	must(t, scrub("--rate", "-1")) // This also writes the records to the disk.
 

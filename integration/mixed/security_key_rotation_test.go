@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // shortSessionSSL is a SASL_SSL listener on which clients must authenticate again after shortSession.
@@ -87,18 +89,11 @@ func startProducers(t *testing.T, p *nodePair, runs []clientCase) (produce func(
 		producers = append(producers, producer)
 	}
 	java := p.clientCommand(ctx, p.javaProgram("-Dproduce.input=true"), runs)
-	var complaints strings.Builder
-	java.Stderr = &complaints
 	input, err := java.StdinPipe()
 	must(t, err)
 	output, err := java.StdoutPipe()
 	must(t, err)
-	must(t, java.Start())
-	t.Cleanup(func() {
-		if err := java.Wait(); t.Failed() { // The end of the test has killed the process.
-			t.Logf("java: %v\n%s", err, complaints.String())
-		}
-	})
+	integration.StartProcess(t, java)
 	results := bufio.NewScanner(output)
 	return func() {
 		_, err := fmt.Fprintln(input, "java")

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // Each of these names is used as a topic name, as a group id and as a transactional id. Most ACLs of
@@ -257,7 +259,7 @@ func distinctRequests(p *pairClient, key kmsg.Key, variants, targets map[string]
 		for _, resource := range slices.Sorted(maps.Keys(targets)) {
 			for _, version := range []int16{versions.oldest, versions.newest} {
 				values := harmlessValues.with(targets[resource]).with(fields{"Version": version}).with(variants[variant])
-				if encoded := string(encodeRequest(p.requestFor(0, key, values))); !seen[encoded] {
+				if encoded := string(integration.EncodeRequest(p.requestFor(0, key, values))); !seen[encoded] {
 					seen[encoded] = true
 					requests[fmt.Sprintf("%s(%s) v%d %s", key.Name(), variant, values["Version"], resource)] = values
 				}

@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // password is the password of all users and keystores.
@@ -83,7 +85,7 @@ func (n *node) listenOn(t *testing.T, first string, more ...string) map[string]s
 	addrs := map[string]string{first: n.addr, controllerListener: n.controllerAddr}
 	list := fmt.Sprintf("%s://%s,%s://%s", first, n.addr, controllerListener, n.controllerAddr)
 	for _, name := range more {
-		addrs[name] = freeAddr(t)
+		addrs[name] = integration.FindFreeAddr(t)
 		list += "," + name + "://" + addrs[name]
 	}
 	n.addSettings(t, "listeners="+list, "advertised.listeners="+list, "inter.broker.listener.name="+first)

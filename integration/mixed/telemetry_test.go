@@ -18,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 const telemetryMaxBytes = 100_000
@@ -31,7 +33,7 @@ func TestTelemetryMatchesApache(t *testing.T) {
 		t.Fatalf("javac: %v\n%s", err, out)
 	}
 	var conns [2]*rawConn
-	for side, setting := range []string{"metric.reporters=TelemetryReceiver", "moldau.admin.listener=" + freeAddr(t)} {
+	for side, setting := range []string{"metric.reporters=TelemetryReceiver", "moldau.admin.listener=" + integration.FindFreeAddr(t)} {
 		n := &node{product: pairProducts[side], roles: combined, plugins: []string{plugin}}
 		newCluster(t, staticVoters, fmt.Sprintf("%s\ntelemetry.max.bytes=%d\n", setting, telemetryMaxBytes), n).formatAndStart()
 		conns[side] = dial(t, n.addr, nil)
@@ -122,7 +124,7 @@ func awaitSubscription(t *testing.T, w *rawConn, prefix string) {
 // TestTelemetryOfJavaClient checks that Moldau adds up the delta metrics that a Java producer pushes.
 // The total in /metrics must equal the number of records sent.
 func TestTelemetryOfJavaClient(t *testing.T) {
-	n, admin := &node{product: moldau, roles: combined}, freeAddr(t)
+	n, admin := &node{product: moldau, roles: combined}, integration.FindFreeAddr(t)
 	c := newCluster(t, staticVoters, "moldau.admin.listener="+admin+"\n", n)
 	c.formatAndStart()
 	c.createTopic("orders", n.id) // A record that comes before the leader is sent again, and counts twice.
@@ -133,13 +135,12 @@ func TestTelemetryOfJavaClient(t *testing.T) {
 	// This tool gives a request only 1.5 s. After a timeout, the client sends no telemetry for five minutes.
 	producer := exec.Command(filepath.Join(apache.installDir(), "bin", "kafka-console-producer.sh"), "--bootstrap-server", n.addr, "--topic", "orders",
 		"--request-timeout-ms", "100000")
-	producer.Stderr = t.Output()
 	input, err := producer.StdinPipe()
 	must(t, err)
-	must(t, producer.Start())
+	process := integration.StartProcess(t, producer)
 	defer func() {
 		must(t, input.Close())
-		must(t, producer.Wait())
+		must(t, process.AwaitExit(t, patience))
 	}()
 	var page []byte
 	for sent := 1; sent <= 3; sent++ {

@@ -88,7 +88,7 @@ func TestToolsAnswerAlike(t *testing.T) {
 // words BROKER and CONTROLLER with the addresses of a running node.
 func (c *cluster) runTool(input, command string) string {
 	c.Helper()
-	n := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.cmd != nil })]
+	n := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.process != nil })]
 	words := strings.Fields(strings.NewReplacer("BROKER", n.addr, "CONTROLLER", n.controllerAddr).Replace(command))
 	return apache.runTool(c.T, input, words[0], words[1:]...)
 }
@@ -155,7 +155,7 @@ func TestQuickStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(wiped)
-	old := regexp.MustCompile(`old_directory_id=(\S+)`).FindStringSubmatch(wiped.readOutput())
+	old := regexp.MustCompile(`old_directory_id=(\S+)`).FindStringSubmatch(wiped.output.String())
 	if old == nil {
 		t.Fatal("the log does not name the old directory id")
 	}

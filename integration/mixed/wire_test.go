@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // responseTimeout limits the wait for one response. It is shorter than the limit of other waits,
@@ -71,12 +73,8 @@ func (w *rawConn) exchangeFrame(frame []byte) (reply []byte, err error) {
 	return reply, nil
 }
 
-func encodeRequest(req kmsg.Request) []byte {
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)
-}
-
 func (w *rawConn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
-	reply, err := w.exchangeFrame(encodeRequest(req))
+	reply, err := w.exchangeFrame(integration.EncodeRequest(req))
 	if err != nil {
 		return nil, err
 	}

@@ -117,7 +117,7 @@ func TestEnvironment(t *testing.T) {
 					}
 				}
 				m.StartProcess(t, tc.serve(file))
-				waitForLine(t, m, readyLine, times)
+				m.Process.AwaitStartup(t, func() bool { return strings.Count(m.LogOutput(), readyLine) == times })
 			}
 			start(1)
 			produceAndCheckNumbers(t, m.Address, 0, 100)
@@ -140,24 +140,6 @@ func runCommand(t *testing.T, m *integration.MoldauBroker, args []string) {
 	cmd.Stdout, cmd.Stderr = &m.Log, &m.Log
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v: %v\n%s", args, err, m.Log.String())
-	}
-}
-
-// waitForLine waits until the broker's log contains text exactly the given number of times.
-func waitForLine(t *testing.T, m *integration.MoldauBroker, text string, times int) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), integration.ReadyIn)
-	defer cancel()
-	if err := integration.WaitUntil(ctx, text, func() bool {
-		select {
-		case err := <-m.Exited:
-			m.Exited <- err
-			t.Fatalf("the broker ended while starting: %v\n%s", err, m.Log.String())
-		default:
-		}
-		return strings.Count(m.Log.String(), text) == times
-	}); err != nil {
-		t.Fatalf("%v\n%s", err, m.Log.String())
 	}
 }
 

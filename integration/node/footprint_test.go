@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -42,9 +41,8 @@ func anonymousMemoryBytes(t *testing.T, pid int) int64 {
 
 // encodeAPIVersionsRequest returns an encoded ApiVersions request, which is the first request of every client.
 func encodeAPIVersionsRequest() []byte {
-	body := kmsg.NewRequestFormatter(kmsg.FormatterClientID("footprint")).
-		AppendRequest(nil, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "footprint", ClientSoftwareVersion: "1"}, 1)
-	return body
+	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "footprint", ClientSoftwareVersion: "1"}
+	return integration.EncodeRequest(req)
 }
 
 // TestConnections checks that 5,000 idle connections use at most 64 MiB in total, and that the broker
@@ -57,7 +55,7 @@ func TestConnections(t *testing.T) {
 	const connections, limit = 5000, 64 << 20
 	b := integration.NewMoldauBroker(t)
 	b.Start(t)
-	before := anonymousMemoryBytes(t, b.Cmd.Process.Pid)
+	before := anonymousMemoryBytes(t, b.Process.Pid)
 
 	frame := encodeAPIVersionsRequest()
 	answer := make([]byte, 64<<10)
@@ -78,7 +76,7 @@ func TestConnections(t *testing.T) {
 			t.Fatalf("connection %d: answer to request %d", n, correlation)
 		}
 	}
-	after := anonymousMemoryBytes(t, b.Cmd.Process.Pid)
+	after := anonymousMemoryBytes(t, b.Process.Pid)
 	t.Logf("%d connections: %d KiB before, %d KiB after, %d bytes each", connections, before>>10, after>>10, (after-before)/connections)
 	if after-before > limit {
 		t.Errorf("%d connections took %d MiB, want at most %d", connections, (after-before)>>20, limit>>20)
@@ -101,7 +99,7 @@ func TestHangUpsLeaveNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	open := func() int {
-		files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.Cmd.Process.Pid))
+		files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.Process.Pid))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,9 +119,8 @@ func TestHangUpsLeaveNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	if err := integration.WaitUntil(ctx, "the files of 1000 clients to be closed", func() bool { return open() <= before }); err != nil {
+	areClosed := integration.Condition("the files of 1000 clients to be closed", func() bool { return open() <= before })
+	if err := integration.Poll(10*time.Second, integration.Often, areClosed); err != nil {
 		t.Errorf("%d files open before, %d after: %v", before, open(), err)
 	}
 }

@@ -44,7 +44,7 @@ func unfinishedProduce(size int) []byte {
 	req := &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{
 		{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, size)}}},
 	}}
-	frame := new(kmsg.RequestFormatter).AppendRequest(nil, req, 1)
+	frame := integration.EncodeRequest(req)
 	return frame[:len(frame)-100]
 }
 

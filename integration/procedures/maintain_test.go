@@ -179,7 +179,7 @@ func playUncleanElection(p *player) {
 		// and is frozen first: then only what it has can be acknowledged, and broker 5 gets all of that.
 		// Broker 5 cannot get what broker 6 leads. A wait for that would end with the fencing of 6, and writes without it.
 		followed := slices.DeleteFunc(p.Partitions(p.t), func(p cluster.PartitionState) bool { return p.Leader == 6 })
-		p.must(p.Nodes[5].Cmd.Process.Signal(syscall.SIGSTOP))
+		p.must(p.Nodes[5].Process.Signal(syscall.SIGSTOP))
 		for _, partition := range followed {
 			cluster.Retry(p.t, "broker 5", func(context.Context) error { return hasAllOf(p.ReplicaDir(partition, 5), p.ReplicaDir(partition, 6)) })
 		}

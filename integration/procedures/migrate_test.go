@@ -146,15 +146,13 @@ func (m *machines) start(nodes ...int) {
 		m.Outside[i] = false
 		m.runOn(i, "systemctl start kafka")
 	}
-	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Minute)
-	defer cancel()
 	for _, i := range nodes {
-		m.must(integration.WaitUntil(ctx, fmt.Sprint("node ", i+1), func() bool {
+		integration.WaitUntil(m.t, 10*time.Minute, fmt.Sprint("node ", i+1), func() bool {
 			if strings.Contains(m.log(i), "Exiting Kafka") {
 				m.t.Fatalf("node %d has ended", i+1)
 			}
 			return strings.Contains(m.log(i), "Kafka Server started")
-		}))
+		})
 	}
 }
 

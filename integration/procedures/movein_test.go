@@ -72,7 +72,6 @@ func playMoveIn(p *player) {
 	planned.wantGroupsGoOn(map[string]int{"java": 13, "librdkafka": 12, "franz-go": 12})
 	planned.wantOutput(planned.run("kafka-transactions.sh --bootstrap-server $B find-hanging --broker-id 1 --max-transaction-timeout 0"), `^Topic[^\n]*\n$`)
 	if words != nil {
-		old.run("cp *.class " + planned.dir + "; cp *.class " + spare.dir) // That saves two runs of javac.
 		words.feed(planned.shell, 20)
 		planned.wantCounts(true)
 	}

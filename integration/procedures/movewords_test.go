@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -44,11 +45,12 @@ func (w *wordStream) feedUntil(s *shell, isEnough func() bool) {
 
 // startCounting starts the application without local state, so that it needs its changelog.
 func (s *shell) startCounting() (stop func()) {
-	app := s.startWordCountApp(s.t.TempDir(), "num.stream.threads=1", "commit.interval.ms=200", "repartition.purge.interval.ms=500", "producer.transaction.timeout.ms=60000")
-	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute) // A JVM starts slowly on a busy machine.
-	defer cancel()
-	s.must(integration.WaitUntil(ctx, "Kafka Streams", func() bool { <-time.After(loadInterval); return strings.Contains(app.log.String(), "state RUNNING") }))
-	return app.stop
+	var isRunning atomic.Bool
+	onLine := func(line string) { isRunning.CompareAndSwap(false, line == "state RUNNING") }
+	app := s.startWordCountApp(onLine, s.t.TempDir(), "num.stream.threads=1", "commit.interval.ms=200",
+		"repartition.purge.interval.ms=500", "producer.transaction.timeout.ms=60000")
+	integration.WaitUntil(s.t, 5*time.Minute, "Kafka Streams", isRunning.Load) // A JVM starts slowly on a busy machine.
+	return func() { app.CloseStdinAndWait(s.t) }
 }
 
 // readCounts returns the committed results, each as "WORD COUNT".

@@ -93,7 +93,7 @@ func playNodeCannotWork(p *player) {
 	p.Start(p.t)
 	p.set("N=1", "ADMIN="+admin)
 	signalOthers := func(s syscall.Signal) {
-		p.must(errors.Join(p.Nodes[1].Cmd.Process.Signal(s), p.Nodes[2].Cmd.Process.Signal(s)))
+		p.must(errors.Join(p.Nodes[1].Process.Signal(s), p.Nodes[2].Process.Signal(s)))
 	}
 	signalOthers(syscall.SIGSTOP)
 	p.awaitStep("curl -s", "controller|quorum")

@@ -2,8 +2,6 @@ package procedures
 
 import (
 	"context"
-	"errors"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,50 +19,25 @@ import (
 type wordCount struct {
 	*shell
 
-	app         *wordCountApp
+	app         *integration.Program
 	stopFeeding func()
 	fed         atomic.Int64
 	counted     atomic.Int64
 	longest     atomic.Int64 // The longest time between two results, in nanoseconds.
 }
 
-// wordCountApp is a process of integration/clients/java/WordCount.java.
-type wordCountApp struct {
-	log  integration.LogBuffer
-	stop func() // It closes the application, and waits for its end.
-}
-
-// startWordCountApp counts the topic lines into the topic counts, with its state in a directory.
-func (s *shell) startWordCountApp(stateDir string, settings ...string) *wordCountApp {
-	jars, err := integration.DownloadJavaClientJars()
-	s.must(err)
-	sources := integration.RepoPath("integration/clients/java")
-	s.run("[ -f WordCount.class ] || javac -J-XX:TieredStopAtLevel=1 -proc:none -d . -cp '" + jars + "' " + sources + "/{WordCount,Stdin}.java")
-	cmd := exec.CommandContext(s.t.Context(), "java", append([]string{
-		"-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=" + integration.RepoPath("compat/apache/log4j2-tools.properties"),
-		"-cp", s.dir + ":" + jars, "WordCount", strings.Join(s.Addrs(), ","), "word-count", "lines", "counts", stateDir,
-	}, settings...)...)
-	app := new(wordCountApp)
-	cmd.Stdout, cmd.Stderr = &app.log, &app.log
-	input, err := cmd.StdinPipe() // The application runs while it is open.
-	s.must(err)
-	s.must(cmd.Start())
-	wait := sync.OnceValue(cmd.Wait)
-	app.stop = func() { s.must(errors.Join(input.Close(), wait())) }
-	s.t.Cleanup(func() {
-		_ = wait() // The end of the test has killed it.
-		if log := app.log.String(); s.t.Failed() {
-			s.t.Logf("the log of Kafka Streams ends:\n%s", log[max(0, len(log)-4000):])
-		}
-	})
-	return app
+// startWordCountApp counts the topic lines into the topic counts, with its state in a directory. It passes
+// each line of the application's output to line.
+func (s *shell) startWordCountApp(line func(string), stateDir string, settings ...string) *integration.Program {
+	args := append([]string{strings.Join(s.Addrs(), ","), "word-count", "lines", "counts", stateDir}, settings...)
+	return integration.StartJava(s.t, line, "WordCount", args...)
 }
 
 // startWordCount starts the application with more settings, and feeds it.
 func (s *shell) startWordCount(settings ...string) *wordCount {
 	s.createTopic("lines", 1, 3)
 	s.createTopic("counts", 1, 3)
-	w := &wordCount{shell: s, app: s.startWordCountApp(filepath.Join(s.dir, "state"), append([]string{
+	w := &wordCount{shell: s, app: s.startWordCountApp(func(string) {}, filepath.Join(s.dir, "state"), append([]string{
 		"group.protocol=classic", "num.stream.threads=1", "commit.interval.ms=500", "producer.transaction.timeout.ms=60000",
 	}, settings...)...)}
 
@@ -117,17 +90,17 @@ func (w *wordCount) takeLongestPause() time.Duration {
 // awaitProgress waits until all words that are fed by now are counted.
 func (w *wordCount) awaitProgress() {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), 5*time.Minute) // The JVM may still be starting.
-	defer cancel()
 	want := max(w.fed.Load(), 1)
-	w.must(integration.WaitUntil(ctx, "Kafka Streams", func() bool { return w.counted.Load() >= want || w.t.Failed() }))
+	integration.WaitUntil(w.t, 5*time.Minute, "Kafka Streams", func() bool { // The JVM may still be starting.
+		return w.counted.Load() >= want || w.t.Failed()
+	})
 }
 
 // finish checks that each word was counted once, and that no thread of the application has failed.
 func (w *wordCount) finish() {
 	w.stopFeeding()
 	w.awaitProgress()
-	if w.counted.Load() != w.fed.Load() || strings.Contains(w.app.log.String(), "a thread ended") {
+	if w.counted.Load() != w.fed.Load() || strings.Contains(w.app.Log.String(), "a thread ended") {
 		w.t.Errorf("Kafka Streams has counted %d of %d words, or has lost a thread", w.counted.Load(), w.fed.Load())
 	}
 	w.t.Logf("Kafka Streams has counted %d words", w.counted.Load())

@@ -40,7 +40,7 @@ global: {scrape_interval: 3s, evaluation_interval: 3s}
 rule_files: [%q]
 scrape_configs: [{job_name: moldau, static_configs: [{targets: ["%s"]}]}]
 `, integration.RepoPath("deploy/monitoring/alerts.yml"), strings.Join(targets, `", "`)), 0o600))
-	p := &prometheus{integration.StartProgram(r.t, "prometheus", func(string) {}, "prometheus", "--log.level=error",
+	p := &prometheus{integration.StartProgram(r.t, func(string) {}, "prometheus", "--log.level=error",
 		"--config.file="+config, "--storage.tsdb.path="+dir, "--web.listen-address="+prometheusAddr)}
 	r.await("the first scrapes", func(ctx context.Context) error { return p.findUnscraped(ctx, len(targets)) })
 	return p

@@ -106,7 +106,7 @@ func startApplications(t *testing.T, cluster, source []string) *load {
 func (l *load) startLibrdkafka() {
 	app := l.librdkafka
 	command := append([]string{*python, integration.RepoPath("integration/quiet/testdata/application.py")}, l.args...)
-	app.Program = integration.StartProgram(l.t, app.name, func(line string) { l.onLine(app, line) }, command...)
+	app.Program = integration.StartProgram(l.t, func(line string) { l.onLine(app, line) }, command...)
 }
 
 func (l *load) applications() []*application { return []*application{l.java, l.librdkafka} }

@@ -109,7 +109,7 @@ func startRun(t *testing.T) *run {
 func (r *run) play(e event) {
 	r.played++
 	r.alerts = r.startPrometheus()
-	defer r.alerts.Kill(r.t)
+	defer r.alerts.Kill()
 	defer r.checkLogs(e) // After a fatal finding, the logged errors often explain it.
 	r.load.start()
 	r.awaitProgress()

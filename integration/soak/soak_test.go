@@ -136,7 +136,7 @@ func measure(ctx context.Context, n *integration.MoldauBroker, admin string) (l 
 		l.heapKibibytes = number("/debug/pprof/heap?gc=1&debug=1", `# HeapAlloc = (\d+)`) >> 10
 	}
 	l.goroutines = number("/debug/pprof/goroutine?debug=1", `total (\d+)`)
-	descriptors, listErr := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Cmd.Process.Pid))
+	descriptors, listErr := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Process.Pid))
 	bytes := 0
 	walkErr := filepath.Walk(n.DataDir, func(_ string, info fs.FileInfo, err error) error {
 		if l.files++; err == nil && !info.IsDir() {

@@ -239,7 +239,7 @@ func (l toolCommandLine) awaitEffect(t *testing.T, b integration.Broker) {
 	adm := integration.NewAdminClient(t, b.Addr())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := integration.WaitUntil(ctx, "the effect of "+l.text, func() bool {
+	integration.WaitUntil(t, time.Minute, "the effect of "+l.text, func() bool {
 		if l.set != nil {
 			return hasConfigValue(ctx, adm, l.set[0], l.set[1], l.set[2], l.set[3])
 		}
@@ -249,9 +249,7 @@ func (l toolCommandLine) awaitEffect(t *testing.T, b integration.Broker) {
 		}
 		topics, err := adm.ListTopics(ctx)
 		return err == nil && !topics.Has(l.gone)
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
 }
 
 // hasConfigValue reports whether the dynamic config key of a topic or broker has the given value. The name "-"

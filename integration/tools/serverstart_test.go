@@ -1,7 +1,6 @@
 package tools
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -32,21 +31,10 @@ func TestServerStartAndStop(t *testing.T) {
 	if out, err := exec.Command(filepath.Join(bin, "kafka-storage.sh"), "format", "-t", clusterID, "-c", file).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	var log integration.LogBuffer
-	server := exec.Command(filepath.Join(bin, "kafka-server-start.sh"), file, "--override", "num.partitions=3")
-	server.Stdout, server.Stderr = &log, &log
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	exited := make(chan error, 1)
-	go func() { exited <- server.Wait() }()
-	t.Cleanup(func() { _ = server.Process.Kill() })
-	ctx, cancel := context.WithTimeout(t.Context(), integration.ReadyIn)
-	defer cancel()
-	if err := integration.WaitUntil(ctx, "the broker", func() bool { return strings.Contains(log.String(), "Kafka Server started") }); err != nil {
-		t.Fatalf("%v\n%s", err, log.String())
-	}
-	meta, err := integration.NewAdminClient(t, addr).BrokerMetadata(ctx)
+	server := integration.StartProcess(t,
+		exec.Command(filepath.Join(bin, "kafka-server-start.sh"), file, "--override", "num.partitions=3"))
+	server.AwaitStartup(t, func() bool { return strings.Contains(server.Log.String(), "Kafka Server started") })
+	meta, err := integration.NewAdminClient(t, addr).BrokerMetadata(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,12 +44,7 @@ func TestServerStartAndStop(t *testing.T) {
 	if out, err := exec.Command(filepath.Join(bin, "kafka-server-stop.sh"), fmt.Sprintf("--node-id=%d", nodeID)).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	select {
-	case err := <-exited:
-		if err != nil {
-			t.Errorf("the broker ended with %v\n%s", err, log.String())
-		}
-	case <-time.After(time.Minute):
-		t.Fatalf("the broker was not ended\n%s", log.String())
+	if err := server.AwaitExit(t, time.Minute); err != nil {
+		t.Errorf("the broker ended with %v", err)
 	}
 }

@@ -32,8 +32,8 @@ const jar = "/usr/share/java/zookeeper.jar"
 // server is a ZooKeeper that begins each start without data, as a container without a volume does.
 type server struct {
 	*testing.T
-	addr string
-	cmd  *exec.Cmd
+	addr    string
+	process *integration.Process
 }
 
 func startServer(t *testing.T) *server {
@@ -45,7 +45,6 @@ func startServer(t *testing.T) *server {
 	}
 	t.Parallel()
 	s := &server{T: t, addr: integration.FindFreeAddr(t)}
-	t.Cleanup(s.kill)
 	s.start()
 	return s
 }
@@ -62,10 +61,10 @@ func (s *server) start() {
 	host, port, _ := net.SplitHostPort(s.addr)
 	file := filepath.Join(dir, "zoo.cfg")
 	s.must(os.WriteFile(file, fmt.Appendf(nil, "clientPortAddress=%s\nclientPort=%s\ndataDir=%s\nadmin.enableServer=false\n", host, port, dir), 0o600))
-	s.cmd = exec.Command("java", "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.preAllocSize=64", "-cp", jar,
+	cmd := exec.Command("java", "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.preAllocSize=64", "-cp", jar,
 		"org.apache.zookeeper.server.ZooKeeperServerMain", file)
-	s.must(s.cmd.Start())
-	s.await("ZooKeeper", func() bool {
+	s.process = integration.StartProcess(s.T, cmd)
+	s.process.AwaitStartup(s.T, func() bool {
 		c, err := net.Dial("tcp", s.addr)
 		if err != nil {
 			return false
@@ -76,18 +75,6 @@ func (s *server) start() {
 		answer, _ := io.ReadAll(c)
 		return bytes.Contains(answer, []byte("standalone"))
 	})
-}
-
-func (s *server) kill() {
-	s.cmd.Process.Kill()
-	s.cmd.Wait()
-}
-
-func (s *server) await(what string, done func() bool) {
-	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), cluster.HealIn)
-	defer cancel()
-	s.must(integration.WaitUntil(ctx, what, done))
 }
 
 func (s *server) newBroker(variables ...string) *integration.MoldauBroker {
@@ -126,7 +113,7 @@ func (s *server) awaitCluster(brokers ...*integration.MoldauBroker) (id string) 
 func (s *server) wantRefusal(b *integration.MoldauBroker, text string) {
 	s.Helper()
 	s.launch(b)
-	s.await("the refusal", b.HasCrashed)
+	integration.WaitUntil(s.T, cluster.HealIn, "the refusal", b.HasCrashed)
 	if b.Kill(s.T); !strings.Contains(b.LogOutput(), text) {
 		s.Errorf("the log lacks %q", text)
 	}
@@ -158,7 +145,7 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 			t.Fatalf("%s: the cluster is %s, not %s", step, now, id)
 		}
 	}
-	s.kill()
+	s.process.Kill()
 	s.start()
 	s.launch(c)
 	wantSame("a new broker and an empty ZooKeeper")
@@ -169,12 +156,12 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	s.writeRecord(adm, a)
 
 	s.killAll(a, b, c)
-	s.kill()
+	s.process.Kill()
 	s.launch(a, b, c)
 	wantSame("a restart without ZooKeeper")
 	earlier := len(a.LogOutput())
 	s.start()
-	s.await("the roster", func() bool { // The kill may have come before a read that c has joined.
+	integration.WaitUntil(s.T, cluster.HealIn, "the roster", func() bool { // The kill may have come before a read that c has joined.
 		remembered, _ := os.ReadFile(filepath.Join(a.DataDir, ".moldau_zookeeper"))
 		return strings.Contains(a.LogOutput()[earlier:], "ZooKeeper answers again") && bytes.Contains(remembered, []byte(`"1003"`))
 	})
@@ -186,20 +173,22 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 		s.must(os.RemoveAll(f))
 	}
 	s.launch(a)
-	s.await("the broker without data to wait", func() bool { return strings.Contains(a.LogOutput(), "start one of [1001 1002 1003]") })
+	integration.WaitUntil(s.T, cluster.HealIn, "the broker without data to wait", func() bool {
+		return strings.Contains(a.LogOutput(), "start one of [1001 1002 1003]")
+	})
 	s.launch(b, c)
 	wantSame("a new disk that starts first")
 	s.wantRecord(a)
 
 	s.killAll(a, b, c)
-	s.kill()
+	s.process.Kill()
 	s.start()
 	stranger := s.newBroker()
 	s.launch(stranger)
 	s.awaitCluster(stranger)
 	s.wantRefusal(a, "there are two clusters")
 	s.killAll(stranger)
-	s.kill()
+	s.process.Kill()
 	s.start()
 	s.launch(a, b, c)
 	wantSame("the advice of the refusal")
@@ -221,7 +210,7 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 
 	_, err := s.connect().Set("/kafka/moldau/roster", []byte(`{"cluster":"other"}`), -1)
 	s.must(err)
-	s.await("a running broker to restore the roster", func() bool {
+	integration.WaitUntil(s.T, cluster.HealIn, "a running broker to restore the roster", func() bool {
 		return strings.Contains(a.LogOutput()+b.LogOutput()+c.LogOutput(), "has restored the roster")
 	})
 	wantSame("an anonymous write")
@@ -237,7 +226,7 @@ func TestDataWithoutHiddenFiles(t *testing.T) {
 	for _, emptied := range []bool{false, true} {
 		s.killAll(all...)
 		if emptied {
-			s.kill()
+			s.process.Kill()
 			s.start()
 		}
 		for _, b := range all {
@@ -288,7 +277,9 @@ func TestBrokersWithIDs(t *testing.T) {
 	if out, err := exec.Command(a.Bin, "topics", "list", "-b", "127.0.0.1:"+port[:5], "--timeout", "2s").CombinedOutput(); err == nil {
 		t.Errorf("the port of the quorum needs no login: %s", out)
 	}
-	s.await("the refused client", func() bool { return strings.Contains(a.LogOutput(), "listener=QUORUM") })
+	integration.WaitUntil(s.T, cluster.HealIn, "the refused client", func() bool {
+		return strings.Contains(a.LogOutput(), "listener=QUORUM")
+	})
 	s.wantRefusal(secured("7"), "give each broker its own id")
 
 	s.killAll(a, b)
