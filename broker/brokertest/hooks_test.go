@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
 // timedRequest sends a request with a new client and without retries. It returns the response and how long the
@@ -414,7 +415,7 @@ func TestMaxVersions(t *testing.T) {
 		conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
 		failOnError(t, err)
 		defer conn.Close()
-		if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)); err != nil {
+		if _, err := conn.Write(testkit.EncodeRequest(req, 1)); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := conn.Read(make([]byte, 1)); err == nil {
@@ -479,7 +480,7 @@ func TestThrottleKeepsLaterCloseAfter(t *testing.T) {
 		conn, err := mb.Dial(t.Context(), "tcp", mb.Addrs()[0])
 		failOnError(t, err)
 		defer conn.Close()
-		if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
+		if _, err := conn.Write(testkit.EncodeRequest(kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
 			t.Fatal(err)
 		}
 		conn.SetReadDeadline(time.Now().Add(5 * time.Second))

@@ -1,14 +1,12 @@
 package restore_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -30,45 +29,11 @@ type cluster struct {
 	store *objectstore.Mem
 	net   *memnet.Network
 	nodes []broker.Config
-	runs  []*run
-	log   *logBuffer
+	runs  []*testcluster.Broker
+	log   *testkit.LogBuffer
 	login []kgo.Opt
 	kafka *kgo.Client
 	admin *kadm.Client
-}
-
-// run is the process of a node.
-type run struct {
-	ready  <-chan struct{}
-	cancel context.CancelCauseFunc
-	ended  chan struct{}
-	err    error // Valid after the end.
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-type logBuffer struct {
-	sync.Mutex
-	text bytes.Buffer
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.Lock()
-	defer b.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *logBuffer) String() string {
-	b.Lock()
-	defer b.Unlock()
-	return b.text.String()
 }
 
 // newCluster returns stopped nodes with empty disks. Settings are name=value; an empty value removes one.
@@ -79,7 +44,7 @@ func newCluster(t *testing.T, store *objectstore.Mem, nodes int, settings ...str
 // newClusterOf is newCluster with the given node ids. The first three are voters. The methods count the nodes from 1.
 func newClusterOf(t *testing.T, store *objectstore.Mem, ids []int, settings ...string) *cluster {
 	nodes := len(ids)
-	c := &cluster{t: t, store: store, net: memnet.New(), log: new(logBuffer), runs: make([]*run, nodes)}
+	c := &cluster{t: t, store: store, net: memnet.New(), log: new(testkit.LogBuffer), runs: make([]*testcluster.Broker, nodes)}
 	replicas := fmt.Sprint(min(nodes, 3))
 	common := map[string]string{
 		"moldau.remote.url": "s3://test", "moldau.backup.enable": "true", "log.dirs": "/data", "group.initial.rebalance.delay.ms": "0",
@@ -124,13 +89,7 @@ func (c *cluster) start() *cluster {
 		c.startNode(i + 1)
 	}
 	for _, r := range c.runs {
-		select {
-		case <-r.ready:
-		case <-r.ended:
-			c.t.Fatal(r.err)
-		case <-time.After(2 * time.Minute):
-			c.t.Fatal("a node does not start")
-		}
+		must(c.t, r.AwaitReady(2*time.Minute))
 	}
 	c.kafka = c.client()
 	c.admin = kadm.NewClient(c.kafka)
@@ -138,18 +97,12 @@ func (c *cluster) start() *cluster {
 }
 
 // startNode starts a node unless it runs, and does not wait.
-func (c *cluster) startNode(id int) *run {
-	if r := c.runs[id-1]; r != nil && !isClosed(r.ended) {
+func (c *cluster) startNode(id int) *testcluster.Broker {
+	if r := c.runs[id-1]; r != nil && !r.HasStopped() {
 		return r
 	}
-	b, err := broker.New(c.nodes[id-1])
+	r, err := testcluster.StartBroker(c.nodes[id-1])
 	must(c.t, err)
-	ctx, cancel := context.WithCancelCause(context.Background())
-	r := &run{ready: b.Ready(), cancel: cancel, ended: make(chan struct{})}
-	go func() {
-		defer close(r.ended)
-		r.err = b.Run(ctx)
-	}()
 	c.runs[id-1] = r
 	return r
 }
@@ -163,8 +116,7 @@ func (c *cluster) stop(cause error) {
 
 func (c *cluster) stopNode(id int, cause error) {
 	if r := c.runs[id-1]; r != nil {
-		r.cancel(cause)
-		<-r.ended
+		r.Stop(cause)
 		c.runs[id-1] = nil
 	}
 }

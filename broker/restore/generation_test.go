@@ -101,8 +101,8 @@ func (c *cluster) tryRestore(id int, o restore.Options) error {
 func (c *cluster) refusal(id int) error {
 	r := c.startNode(id)
 	select {
-	case <-r.ended:
-		return r.err
+	case <-r.Done():
+		return r.Wait()
 	case <-time.After(time.Minute):
 		return errors.New("the node runs")
 	}

@@ -270,7 +270,7 @@ func (p *partial) idOn(id int, dir string) string {
 
 func (p *partial) serves(id int) bool {
 	r := p.runs[id-1]
-	return r != nil && isClosed(r.ready) && !isClosed(r.ended)
+	return r != nil && r.IsServing()
 }
 
 // restoreOne is an operator who reads no advice: after a refusal, he often adds the flag that overrides it.
@@ -322,13 +322,13 @@ func (p *partial) checkWholeOrRefused() {
 	seeds, running := map[string][]string{}, map[string]bool{}
 	for i, r := range p.runs {
 		id := p.idOn(i+1, "/a")
-		if isClosed(r.ended) {
+		if r.HasStopped() {
 			advice := neverMix + "|run moldau restore here"
 			if !p.hasMajority(id) {
 				advice += "|it needs a majority of the controllers"
 			}
-			if p.note(nodeRefused, "node %d has ended: %v", i+1, r.err); !regexp.MustCompile(advice).MatchString(fmt.Sprint(r.err)) {
-				p.t.Errorf("node %d ends without advice: %v", i+1, r.err)
+			if p.note(nodeRefused, "node %d has ended: %v", i+1, r.Wait()); !regexp.MustCompile(advice).MatchString(fmt.Sprint(r.Wait())) {
+				p.t.Errorf("node %d ends without advice: %v", i+1, r.Wait())
 			}
 			continue
 		}

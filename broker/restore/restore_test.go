@@ -333,7 +333,7 @@ func TestInterruptedRestoreGoesOn(t *testing.T) {
 		if store.SetFaults(nil); interruptions < 3 {
 			t.Errorf("only %d interruptions", interruptions)
 		}
-		c.log.text.Reset()
+		c.log.Reset()
 		expectFilled(c.start())
 	})
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
-	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 	"github.com/moldau-broker/moldau/plugin/registry"
 )
@@ -49,12 +50,14 @@ func (m *mirrorPair) want(line string, code int, patterns ...string) string {
 // await repeats a command line until it prints the pattern.
 func (m *mirrorPair) await(line, pattern string) {
 	m.t.Helper()
-	for end := time.Now().Add(time.Minute); ; retry.Sleep(m.t.Context(), 20*time.Millisecond) {
-		if out, errs, _ := executeCommand(m.t, "", strings.Fields(line)...); regexp.MustCompile(pattern).MatchString(out) {
-			return
-		} else if time.Now().After(end) {
-			m.t.Fatalf("%s: no %q in:\n%s%s", line, pattern, out, errs)
+	err := testkit.Poll(time.Minute, 20*time.Millisecond, func() error {
+		if out, errs, _ := executeCommand(m.t, "", strings.Fields(line)...); !regexp.MustCompile(pattern).MatchString(out) {
+			return fmt.Errorf("%s: no %q in:\n%s%s", line, pattern, out, errs)
 		}
+		return nil
+	})
+	if err != nil {
+		m.t.Fatal(err)
 	}
 }
 

@@ -3,9 +3,7 @@
 package group
 
 import (
-	"encoding/binary"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"os"
@@ -20,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
@@ -59,24 +58,8 @@ func (c *referenceBroker) roundTrip(client string, req kmsg.Request) (kmsg.Respo
 		return nil, err
 	}
 	defer conn.Close()
-	f := kmsg.NewRequestFormatter(kmsg.FormatterClientID(client))
-	if _, err := conn.Write(f.AppendRequest(nil, req, 1)); err != nil {
-		return nil, err
-	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return nil, err
-	}
-	body := make([]byte, binary.BigEndian.Uint32(size[:]))
-	if _, err := io.ReadFull(conn, body); err != nil {
-		return nil, err
-	}
-	resp := req.ResponseKind()
-	body = body[4:]
-	if resp.IsFlexible() {
-		body = body[1:] // No header tags.
-	}
-	return resp, resp.ReadFrom(body)
+	resp, _, err := testkit.RoundTrip(conn, req, kmsg.FormatterClientID(client))
+	return resp, err
 }
 
 // prepareCluster creates the topics that the scripts use, and waits until the group coordinator is

@@ -11,9 +11,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -206,7 +206,7 @@ func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newStalledNode(t)
 				nc := connectToServer(t, n.HandlerEnv)
-				go nc.Write(encodeFrame(1, tc.req(n)))
+				go nc.Write(testkit.EncodeRequest(tc.req(n), 1))
 				synctest.Wait()
 				if got := n.countBlocked(t); got != tc.waits {
 					t.Fatalf("%v watches, waits for offsets and questions, want %v", got, tc.waits)
@@ -243,8 +243,8 @@ func (f *sessionFetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	answered := make(chan error, 1)
 	go func() {
-		nc.Write(encodeFrame(1, req))
-		b, err := wiretest.ReadFrame(nc)
+		nc.Write(testkit.EncodeRequest(req, 1))
+		b, err := testkit.ReadFrame(nc)
 		if err == nil {
 			err = resp.ReadFrom(b[5:]) // Skip the response header.
 		}

@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"net"
 	"testing"
@@ -15,8 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/server"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
-	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -106,27 +104,12 @@ func connectToServer(t *testing.T, env *api.HandlerEnv) net.Conn {
 	return nc
 }
 
-// encodeFrame encodes a request with its size and header.
-func encodeFrame(correlation int32, req kmsg.Request) []byte {
-	h := protocol.RequestHeader{Key: req.Key(), Version: req.GetVersion(), Correlation: correlation, ClientID: []byte("raw")}
-	b := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
-	b = req.AppendTo(b)
-	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
-	return b
-}
-
-// readResponse decodes the next response from nc into resp, and returns its correlation id.
-func readResponse(t *testing.T, nc net.Conn, resp kmsg.Response) int32 {
+// readResponse decodes the next response from nc into resp. It must have the given correlation id.
+func readResponse(t *testing.T, nc net.Conn, correlation int32, resp kmsg.Response) {
 	t.Helper()
-	b, err := wiretest.ReadFrame(nc)
-	if err != nil {
+	if _, err := testkit.ReadResponse(nc, correlation, resp); err != nil {
 		t.Fatal(err)
 	}
-	header := len(protocol.AppendResponseHeader(nil, resp.Key(), resp.GetVersion(), 0))
-	if err := resp.ReadFrom(b[header:]); err != nil {
-		t.Fatal(err)
-	}
-	return int32(binary.BigEndian.Uint32(b))
 }
 
 func produceOf(acks int16, value string) *kmsg.ProduceRequest {
@@ -153,16 +136,14 @@ func TestPipelinedProduce(t *testing.T) {
 		go func() {
 			var all []byte
 			for i := range int32(n) {
-				all = append(all, encodeFrame(i, produceOf(-1, fmt.Sprint(i)))...)
+				all = append(all, testkit.EncodeRequest(produceOf(-1, fmt.Sprint(i)), i)...)
 			}
 			nc.Write(all)
 		}()
 		for i := range int32(n) {
 			resp := kmsg.NewPtrProduceResponse()
 			resp.Version = 9
-			if got := readResponse(t, nc, resp); got != i {
-				t.Fatalf("answer %d, want %d", got, i)
-			}
+			readResponse(t, nc, i, resp)
 			if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != int64(i) {
 				t.Fatalf("request %d: %+v", i, p)
 			}
@@ -181,16 +162,14 @@ func TestNoAcksOverTheWire(t *testing.T) {
 		defer nc.Close()
 		metadata := kmsg.NewPtrMetadataRequest()
 		metadata.Version = 12
-		nc.Write(append(encodeFrame(1, produceOf(0, "a")), encodeFrame(2, metadata)...))
+		nc.Write(append(testkit.EncodeRequest(produceOf(0, "a"), 1), testkit.EncodeRequest(metadata, 2)...))
 		resp := kmsg.NewPtrMetadataResponse()
 		resp.Version = 12
-		if got := readResponse(t, nc, resp); got != 2 {
-			t.Errorf("answer %d", got)
-		}
-		nc.Write(encodeFrame(3, produceOf(-1, "b")))
+		readResponse(t, nc, 2, resp)
+		nc.Write(testkit.EncodeRequest(produceOf(-1, "b"), 3))
 		second := kmsg.NewPtrProduceResponse()
 		second.Version = 9
-		readResponse(t, nc, second)
+		readResponse(t, nc, 3, second)
 		if base := second.Topics[0].Partitions[0].BaseOffset; base != 1 {
 			t.Errorf("the record behind it has offset %d", base)
 		}

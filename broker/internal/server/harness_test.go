@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -57,7 +56,7 @@ type testServer struct {
 	*Server
 	t   *testing.T
 	net *memnet.Network
-	log *lockedBuffer
+	log *testkit.LogBuffer
 }
 
 const brokerAddr = "broker:9092"
@@ -66,7 +65,7 @@ const brokerAddr = "broker:9092"
 // it can modify the config first.
 func startServer(t *testing.T, h handlerFunc, change func(*Config)) *testServer {
 	t.Helper()
-	r := &testServer{t: t, net: memnet.New(), log: new(lockedBuffer)}
+	r := &testServer{t: t, net: memnet.New(), log: new(testkit.LogBuffer)}
 	cfg := Config{
 		Listeners: []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Bind: brokerAddr}},
 		Handler:   h,
@@ -91,24 +90,6 @@ func startServer(t *testing.T, h handlerFunc, change func(*Config)) *testServer 
 		r.Shutdown(ctx)
 	})
 	return r
-}
-
-// lockedBuffer collects log lines of many goroutines.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
 }
 
 // client is the client side of a connection to the server under test.
@@ -160,7 +141,7 @@ func (c *client) sendAsync(frames ...[]byte) {
 // wantResponse reads one response and checks its correlation id and body.
 func (c *client) wantResponse(correlation int32, body string) {
 	c.t.Helper()
-	frame, err := wiretest.ReadFrame(c)
+	frame, err := testkit.ReadFrame(c)
 	if err != nil {
 		c.t.Fatalf("answer %d: %v", correlation, err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
 // TestUnreadAnswers checks that unread responses use a bounded amount of memory and do not delay
@@ -124,7 +124,7 @@ func TestLargeAnswerOverTCP(t *testing.T) {
 		if _, err := nc.Write(requestFrame(kmsg.Metadata, 1, "")); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := wiretest.ReadFrame(nc); err != nil || !bytes.Equal(got[4:], b) {
+		if got, err := testkit.ReadFrame(nc); err != nil || !bytes.Equal(got[4:], b) {
 			t.Fatalf("got %d other bytes, %v", len(got), err)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
 // testFileRange is an rpc.FileRange over a part of a real file. A test chooses whether it offers a file
@@ -122,7 +122,7 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 				if _, err := nc.Write(requestFrame(kmsg.Fetch, 1, "")); err != nil {
 					t.Fatal(err)
 				}
-				got, err := wiretest.ReadFrame(nc)
+				got, err := testkit.ReadFrame(nc)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -177,7 +177,7 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 			}
 			defer nc.Close()
 			nc.Write(requestFrame(kmsg.Fetch, 1, ""))
-			if _, err := wiretest.ReadFrame(nc); !errors.Is(err, io.ErrUnexpectedEOF) {
+			if _, err := testkit.ReadFrame(nc); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("error %v", err)
 			}
 		})

@@ -50,7 +50,7 @@ func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, l
 	}
 	c.mu.Lock()
 	p := c.mu.running[node]
-	if p == nil || !p.isReady() {
+	if p == nil || !p.IsServing() {
 		c.mu.Unlock()
 		return nil, fmt.Errorf("node %d: %w", node, errDown)
 	}

@@ -67,7 +67,7 @@ func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
 			}
 			c.clock.skips.Store(new(append(earlier, clockJump{at, total + passed})))
 			for _, n := range nodes {
-				if p := c.findRunningBroker(n.id); p != nil && p.isReady() {
+				if p := c.findRunningBroker(n.id); p != nil && p.IsServing() {
 					err = errors.Join(err, p.applySkippedTime(ctx))
 				}
 			}

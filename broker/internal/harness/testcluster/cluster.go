@@ -131,7 +131,7 @@ func (c *Cluster) ClusterID() string {
 // CACertificate returns the generated PEM certificate that clients must trust, or nil.
 func (c *Cluster) CACertificate() []byte {
 	if p := c.findRunningBroker(1); p != nil && !c.cfg.TLS {
-		return p.broker.CACertificate()
+		return p.CACertificate()
 	}
 	return slices.Clone(c.cfg.caCertificate)
 }

@@ -7,6 +7,8 @@
 // (faults.go, snapshot.go). No state can survive a reset by accident, because nothing of the old
 // broker is reused.
 //
+// A test that cannot use these nodes runs its own with StartBroker (broker.go).
+//
 // Client requests pass through hooks, which a test installs to intercept them (hooks.go,
 // exchange.go). The Cluster also sends requests itself, directly to a broker's handler (ask.go). It
 // uses them to read topics, groups and transactions (records.go, inspect.go). The WaitFor methods

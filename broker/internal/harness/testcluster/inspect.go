@@ -80,11 +80,11 @@ func (c *Cluster) DescribeNodes() []NodeState {
 			s.Address = "localhost" + s.Address
 		}
 		switch p := c.findRunningBroker(n.id); {
-		case p == nil || isChannelClosed(p.done):
+		case p == nil || p.HasStopped():
 			s.State = "down"
 		case n.pause.isPaused():
 			s.State = "paused"
-		case !p.isReady():
+		case !p.IsServing():
 			s.State = "starting"
 		}
 		out = append(out, s)

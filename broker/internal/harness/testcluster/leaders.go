@@ -17,7 +17,7 @@ import (
 func (c *Cluster) availableNodeIDs() []int {
 	var all, current []int
 	for _, n := range c.nodes {
-		if p := c.findRunningBroker(n.id); p != nil && p.isReady() {
+		if p := c.findRunningBroker(n.id); p != nil && p.IsServing() {
 			all = append(all, n.id)
 			if c.links.canReachMajority(n.id) {
 				current = append(current, n.id)

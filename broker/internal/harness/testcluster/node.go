@@ -73,27 +73,11 @@ func (c *Cluster) createNodes() error {
 
 // runningBroker is the broker instance that runs on a node. Each restart creates a new one.
 type runningBroker struct {
-	broker           *broker.Broker
+	*Broker
+
 	applySkippedTime func(context.Context) error
-	ctx              context.Context
-	stop             context.CancelCauseFunc
 	handler          server.Handler // The broker's handler without hooks. Valid once ready.
-	done             chan struct{}
-	err              error          // Why the broker stopped. Valid after done is closed.
 	calls            sync.WaitGroup // Running calls of SendToNode.
-}
-
-func (p *runningBroker) isReady() bool {
-	return isChannelClosed(p.broker.Ready()) && !isChannelClosed(p.done)
-}
-
-func isChannelClosed(signal <-chan struct{}) bool {
-	select {
-	case <-signal:
-		return true
-	default:
-		return false
-	}
 }
 
 // interBrokerListener returns a name for the inter-broker listener. The name differs from those of
@@ -216,11 +200,11 @@ func (c *Cluster) startNodes(nodes []*node) error {
 			continue
 		}
 		select {
-		case <-p.broker.Ready():
+		case <-p.Ready():
 		case <-p.done:
 			return fmt.Errorf("the broker did not start: %w", c.stopNodes([]*node{n}, nil))
 		case <-limit.C:
-			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, DefaultWaitTimeout, p.broker.Waiting())
+			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, DefaultWaitTimeout, p.Waiting())
 		}
 	}
 	return nil
@@ -229,7 +213,7 @@ func (c *Cluster) startNodes(nodes []*node) error {
 // startNodeWithoutWaiting starts a node's broker in the background. It does not wait until the broker
 // is ready.
 func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
-	p := &runningBroker{done: make(chan struct{})}
+	p := new(runningBroker)
 	cfg := c.brokerConfig(n)
 	hooks := Harness(&cfg)
 	hooks.OnCreate = func(created *brokernode.Node) { p.applySkippedTime = created.ApplySkippedTime }
@@ -241,15 +225,11 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 			brokers:        &requestInterceptor{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.
 		}
 	}
-	if p.broker, err = broker.New(cfg); err != nil {
+	c.links.connectNode(n.id)
+	if p.Broker, err = StartBroker(cfg); err != nil {
+		c.links.disconnectNode(n.id)
 		return err
 	}
-	c.links.connectNode(n.id)
-	p.ctx, p.stop = context.WithCancelCause(context.Background())
-	go func() {
-		defer close(p.done)
-		p.err = p.broker.Run(p.ctx)
-	}()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.running[n.id] = p
@@ -280,7 +260,7 @@ func (c *Cluster) stopNodes(nodes []*node, cause error) error {
 			continue
 		}
 		all.Go(func() {
-			p.stop(cause)
+			p.Cancel(cause)
 			p.calls.Wait()
 			<-p.done
 			c.isolateNode(n)

@@ -1,14 +1,12 @@
 package metrics_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -39,14 +37,14 @@ type cluster struct {
 	t       testing.TB
 	net     *memnet.Network
 	configs map[int]broker.Config
-	running map[int]func() // Each function kills its node.
+	running map[int]*testcluster.Broker
 	client  *kgo.Client
 	admin   *kadm.Client
 }
 
 // startCluster starts one node for each value of process.roles. Only benchmarks use the real disk.
 func startCluster(t testing.TB, roles ...string) *cluster {
-	c := &cluster{t: t, net: memnet.New(), configs: map[int]broker.Config{}, running: map[int]func(){}}
+	c := &cluster{t: t, net: memnet.New(), configs: map[int]broker.Config{}, running: map[int]*testcluster.Broker{}}
 	store := objectstore.NewMem()
 	var voters []string
 	for i, role := range roles {
@@ -78,35 +76,26 @@ func startCluster(t testing.TB, roles ...string) *cluster {
 }
 
 func (c *cluster) startStoppedNodes() {
-	var starting sync.WaitGroup
 	for id, cfg := range c.configs {
 		if c.running[id] != nil {
 			continue
 		}
-		b, err := broker.New(cfg)
+		b, err := testcluster.StartBroker(cfg)
 		c.requireNoError(err)
-		ctx, stop := context.WithCancelCause(context.Background())
-		ended := make(chan struct{})
-		go func() {
-			defer close(ended)
-			if err := b.Run(ctx); err != nil && !errors.Is(err, broker.ErrAbort) {
+		c.running[id] = b
+		c.t.Cleanup(func() {
+			if err := b.Stop(broker.ErrAbort); err != nil && !errors.Is(err, broker.ErrAbort) {
 				c.t.Errorf("node %d: %v", id, err)
-			}
-		}()
-		c.running[id] = func() { stop(broker.ErrAbort); <-ended }
-		c.t.Cleanup(c.running[id])
-		starting.Go(func() {
-			select {
-			case <-b.Ready():
-			case <-ended:
 			}
 		})
 	}
-	starting.Wait()
+	for _, b := range c.running {
+		c.requireNoError(b.AwaitReady(testcluster.DefaultWaitTimeout))
+	}
 }
 
 func (c *cluster) kill(id int32) {
-	c.running[int(id)]()
+	c.running[int(id)].Stop(broker.ErrAbort) // The end of the test checks the result.
 	delete(c.running, int(id))
 }
 

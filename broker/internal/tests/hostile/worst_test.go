@@ -26,7 +26,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/tests/hostile"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -158,26 +158,18 @@ func servedAPIs(t *testing.T, addr string) []kmsg.ApiVersionsResponseApiKey {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	wire, err := askAPIVersions(c)
+	resp, err := askAPIVersions(c)
 	if err != nil {
-		t.Fatal(err)
-	}
-	resp := kmsg.NewPtrApiVersionsResponse()
-	resp.Version = 3
-	if err := resp.ReadFrom(wire[4:]); err != nil {
 		t.Fatal(err)
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
 	return resp.ApiKeys
 }
 
-// askAPIVersions sends an ApiVersions request and returns the response frame.
-func askAPIVersions(c net.Conn) ([]byte, error) {
-	q := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "x", ClientSoftwareVersion: "1"}, 1)
-	if _, err := c.Write(q); err != nil {
-		return nil, err
-	}
-	return wiretest.ReadFrame(c)
+func askAPIVersions(c net.Conn) (*kmsg.ApiVersionsResponse, error) {
+	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "x", ClientSoftwareVersion: "1"}
+	resp, _, err := testkit.RoundTrip(c, req)
+	return resp.(*kmsg.ApiVersionsResponse), err
 }
 
 // sendHugeRequest sends a request with a huge array on a new connection. It discards the response and returns

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -148,7 +149,7 @@ func (d *drawing) takeOverWith(command mirrorstate.Command) {
 	d.note("a promotion begins", command.Reverse)
 	d.heal()
 	_ = d.command(mirrorstate.Resume)
-	err := eventually(10*time.Minute, func() error {
+	err := testkit.Poll(10*time.Minute, pollInterval, func() error {
 		_, err := d.target.try(command)
 		if err != nil {
 			d.note("a promotion is refused", err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
 // oracle has what the simulation knows without asking the mirror.
@@ -61,7 +62,7 @@ func (s *sim) violate(invariant, format string, args ...any) {
 
 func (s *sim) expectSoon(invariant string, check func() error) {
 	s.t.Helper()
-	if err := eventually(2*time.Minute, check); err != nil {
+	if err := testkit.Poll(2*time.Minute, pollInterval, check); err != nil {
 		s.violate(invariant, "%v", err)
 	}
 }

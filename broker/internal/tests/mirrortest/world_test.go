@@ -3,7 +3,6 @@ package mirrortest
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -28,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 	"github.com/moldau-broker/moldau/plugin/registry"
@@ -105,16 +105,11 @@ func sleep(d time.Duration) { time.Sleep(d) }
 // await fails if check has an error for a minute.
 func (w *world) await(check func() error) {
 	w.t.Helper()
-	w.must(eventually(time.Minute, check))
+	w.must(testkit.Poll(time.Minute, pollInterval, check))
 }
 
-func eventually(limit time.Duration, check func() error) error {
-	for deadline := time.Now().Add(limit); ; sleep(200 * time.Millisecond) {
-		if err := check(); err == nil || time.Now().After(deadline) {
-			return err
-		}
-	}
-}
+// pollInterval is the pause between two checks of an awaited condition.
+const pollInterval = 200 * time.Millisecond
 
 // conn is a connection that a node has opened.
 type conn struct {
@@ -288,10 +283,8 @@ type node struct {
 
 	host      string
 	disk      *vfs.MemFS
-	diskBytes atomic.Int64   // 0 for a disk that is never full.
-	broker    *broker.Broker // Nil while the node is down.
-	cancel    context.CancelCauseFunc
-	ended     chan struct{}
+	diskBytes atomic.Int64        // 0 for a disk that is never full.
+	broker    *testcluster.Broker // Nil while the node is down.
 }
 
 // bootedFS has a boot id, so that a node can tell a kill from a power cut.
@@ -369,25 +362,14 @@ func (c *cluster) start() *cluster {
 			continue
 		}
 		n.FS = smallFS{bootedFS{n.disk}, &n.diskBytes}
-		b, err := broker.New(n.Config)
-		c.must(err)
-		ctx, cancel := context.WithCancelCause(context.Background())
-		n.broker, n.cancel, n.ended = b, cancel, make(chan struct{})
 		c.rewire(func() { delete(c.mu.down, n.host) })
-		go func() {
-			defer close(n.ended)
-			if err := b.Run(ctx); err != nil && !errors.Is(context.Cause(ctx), broker.ErrAbort) {
-				c.t.Errorf("%s has stopped: %v", n.host, err)
-			}
-		}()
+		var err error
+		n.broker, err = testcluster.StartBroker(n.Config)
+		c.must(err)
 	}
 	for _, n := range c.nodes {
-		select {
-		case <-n.broker.Ready():
-		case <-n.ended:
-			c.t.FailNow()
-		case <-time.After(2 * time.Minute):
-			c.t.Fatalf("%s waits for %s", n.host, n.broker.Waiting())
+		if err := n.broker.AwaitReady(2 * time.Minute); err != nil {
+			c.t.Fatalf("%s: %v", n.host, err)
 		}
 	}
 	if c.cl == nil {
@@ -436,12 +418,16 @@ func (c *cluster) stop(ids ...int) {
 	c.end(slices.DeleteFunc(c.selectNodes(ids), func(n *node) bool { return n.broker == nil }), nil)
 }
 
-func (*cluster) end(nodes []*node, cause error) {
+func (c *cluster) end(nodes []*node, cause error) {
+	mayFail := map[*node]bool{} // Only an error that follows an abort is expected.
 	for _, n := range nodes {
-		n.cancel(cause)
+		mayFail[n] = cause != nil && !n.broker.HasStopped()
+		n.broker.Cancel(cause)
 	}
 	for _, n := range nodes {
-		<-n.ended
+		if err := n.broker.Wait(); err != nil && !mayFail[n] {
+			c.t.Errorf("%s has stopped: %v", n.host, err)
+		}
 		n.broker = nil
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol"
 )
 
 // TestConnectionLimitsOfZero checks that a limit of 0 means "no connections" and not "unlimited". As
@@ -72,12 +72,10 @@ func (w *testBroker) tryConnectFrom(t *testing.T, ip string) string {
 	nc, err := w.net.DialFrom(t.Context(), ip, "tcp", memAddr)
 	mustSucceed(t, err)
 	defer nc.Close()
-	h := protocol.RequestHeader{Key: 18, Correlation: 1} // ApiVersions.
-	frame := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
-	frame[3] = byte(len(frame) - 4)
-	nc.Write(frame) // If the connection is refused, the read below reports it.
+	// If the connection is refused, the read below reports it.
+	nc.Write(testkit.EncodeRequest(kmsg.NewPtrApiVersionsRequest(), 1))
 	nc.SetReadDeadline(time.Now().Add(time.Minute))
-	_, err = wiretest.ReadFrame(nc)
+	_, err = testkit.ReadFrame(nc)
 	switch {
 	case err == nil:
 		return "answered"

@@ -37,7 +37,8 @@ func (n *testCluster) expectExitError(id int, parts ...string) {
 	n.t.Helper()
 	m := n.all[id]
 	select {
-	case err := <-m.done:
+	case <-m.Done():
+		err := m.Wait()
 		delete(n.all, id)
 		for _, part := range parts {
 			if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(err.Error(), part) {

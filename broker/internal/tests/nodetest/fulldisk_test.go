@@ -18,6 +18,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
 )
@@ -71,15 +72,15 @@ func startOnFullDisk(t *testing.T, fsys *vfs.FaultFS) {
 	t.Helper()
 	defer time.AfterFunc(20*time.Second, fsys.ClearRules).Stop()
 	w := launchBroker(t, memnet.New(), broker.Config{FS: fsys, Listen: memAddr})
-	defer w.stop()
+	defer w.Cancel(nil)
 	var err error
 	served := false
 	select {
 	case <-w.Ready():
 		served = true
-		w.stop()
-		err = <-w.done
-	case err = <-w.done:
+		err = w.Stop(nil)
+	case <-w.Done():
+		err = w.Wait()
 	}
 	switch {
 	case err == nil && served:
@@ -102,12 +103,8 @@ func readSegmentFiles(t *testing.T, disk vfs.FS, dir string) map[string]string {
 // untilSuccess repeats a call that may fail while a disk is full.
 func untilSuccess(t *testing.T, what string, call func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) {
-		if err := call(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
+	if err := testkit.Poll(2*time.Minute, time.Second, call); err != nil {
+		t.Fatalf("%s: %v", what, err)
 	}
 }
 
@@ -231,9 +228,9 @@ func TestNodeStopsWhileItsMetadataWaitsForSpace(t *testing.T) {
 		n.expectInLog(full, "until space is freed")
 		node := n.all[full]
 		delete(n.all, full)
-		node.stop()
+		node.Cancel(nil)
 		select {
-		case <-node.done: // It may report that it could not stop cleanly.
+		case <-node.Done(): // It may report that it could not stop cleanly.
 		case <-time.After(30 * time.Second):
 			t.Errorf("the node does not stop:\n%s", node.log)
 		}

@@ -66,7 +66,8 @@ func (n *testCluster) expectGivenUp(id int) {
 	n.t.Helper()
 	m := n.all[id]
 	select {
-	case err := <-m.done:
+	case <-m.Done():
+		err := m.Wait()
 		delete(n.all, id)
 		if !errors.Is(err, logdir.ErrStalled) || !strings.Contains(m.log.String(), "a disk hangs") {
 			n.t.Fatalf("node %d has ended with %v:\n%s", id, err, m.log)
@@ -159,7 +160,7 @@ func TestHangWithLocksHeld(t *testing.T) {
 		}
 	})
 	produce(t, cl, "led", 10, 20)
-	err := <-n.all[id].done
+	err := n.all[id].Wait()
 	delete(n.all, id)
 	if !errors.Is(err, logdir.ErrStalled) || !appendHangs.Load() {
 		t.Errorf("the node has ended with %v; an append has hung: %v", err, appendHangs.Load())
@@ -192,7 +193,7 @@ func TestSlowDiskIsKept(t *testing.T) {
 			disk.thaw()
 			time.Sleep(time.Second)
 		}
-		if log := n.all[1].log.String(); disk.held.Load() < 3 || len(n.all[1].done) > 0 || strings.Count(log, "takes writes again") != 3 {
+		if log := n.all[1].log.String(); disk.held.Load() < 3 || n.all[1].HasStopped() || strings.Count(log, "takes writes again") != 3 {
 			t.Errorf("after %d slow syncs:\n%s", disk.held.Load(), log)
 		}
 	})
@@ -214,10 +215,9 @@ func TestSingleNodeWaitsForItsDisk(t *testing.T) {
 		disk.hang(t, "/data", vfs.OpSync)
 		time.Sleep(time.Minute)
 		began := time.Now()
-		w.stop()
-		if err := <-w.done; !errors.Is(err, logdir.ErrStalled) || time.Since(began) > 5*time.Second {
+		if err := w.Stop(nil); !errors.Is(err, logdir.ErrStalled) || time.Since(began) > 5*time.Second {
 			t.Errorf("the stop has ended after %v with %v", time.Since(began), err)
 		}
-		w.done = nil
+		w.isShutDown = true
 	})
 }

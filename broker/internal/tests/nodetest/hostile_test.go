@@ -20,9 +20,11 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/tests/hostile"
 	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -74,7 +76,7 @@ type requestFuzzer struct {
 	fill    *hostile.RequestGenerator
 	env     *api.HandlerEnv
 	conn    rpc.Conn
-	log     *logBuffer
+	log     *testkit.LogBuffer
 	served  []kmsg.ApiVersionsResponseApiKey
 	last    hostile.EncodedRequest
 	most    *peakAllocation
@@ -83,7 +85,7 @@ type requestFuzzer struct {
 }
 
 func newRequestFuzzer(t *testing.T, seed uint64, most *peakAllocation) *requestFuzzer {
-	s := &requestFuzzer{t: t, rng: rand.New(rand.NewPCG(seed, 17)), log: &logBuffer{}, most: most}
+	s := &requestFuzzer{t: t, rng: rand.New(rand.NewPCG(seed, 17)), log: &testkit.LogBuffer{}, most: most}
 	s.fill = hostile.NewRequestGenerator(s.rng, []string{"t", "u", "absent"}, []string{"g", "h"})
 	s.env, s.stop = serveInMemory(t, s.log)
 	peer := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
@@ -93,8 +95,8 @@ func newRequestFuzzer(t *testing.T, seed uint64, most *peakAllocation) *requestF
 }
 
 // serveInMemory runs a broker that has the topics t and u.
-func serveInMemory(t *testing.T, log *logBuffer) (env *api.HandlerEnv, stop func()) {
-	b := newBroker(t, broker.Config{
+func serveInMemory(t *testing.T, log *testkit.LogBuffer) (env *api.HandlerEnv, stop func()) {
+	b, err := testcluster.StartBroker(broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: listenIdle, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Topics: []broker.Topic{{Name: "t", Partitions: 1}, {Name: "u", Partitions: 3}}, Plugins: []broker.Plugin{captureEnv(&env)},
 		Settings: map[string]string{
@@ -102,17 +104,10 @@ func serveInMemory(t *testing.T, log *logBuffer) (env *api.HandlerEnv, stop func
 			"moldau.admin.listener": "localhost:9464", // It enables the telemetry APIs.
 		},
 	})
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- b.Run(ctx) }()
-	select {
-	case <-b.Ready():
-	case err := <-done:
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
+	mustSucceed(t, b.AwaitReady(testcluster.DefaultWaitTimeout))
 	return env, func() {
-		cancel()
-		if err := <-done; err != nil {
+		if err := b.Stop(nil); err != nil {
 			t.Error(err)
 		}
 	}

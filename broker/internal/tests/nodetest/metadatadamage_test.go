@@ -145,7 +145,7 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 		damageMetadataFiles(t, n.disks[2], "garbage", "quorum-state")
 		m := n.launch(2, "broker,controller")
 		delete(n.all, 2)
-		if err := <-m.done; err == nil || !strings.Contains(err.Error(), "quorum-state is damaged") {
+		if err := m.Wait(); err == nil || !strings.Contains(err.Error(), "quorum-state is damaged") {
 			t.Errorf("a controller without its vote started: %v", err)
 		}
 	})

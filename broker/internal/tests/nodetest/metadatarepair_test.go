@@ -281,7 +281,7 @@ func TestRecordIsDamagedBeforeItIsApplied(t *testing.T) {
 		armed.Store(true)
 		_, _ = n.admin(1).CreateTopic(t.Context(), 1, 1, nil, "rotten")
 		delete(n.all, 1)
-		if err := <-m.done; err == nil || !strings.Contains(err.Error(), "moldau repair-metadata") {
+		if err := m.Wait(); err == nil || !strings.Contains(err.Error(), "moldau repair-metadata") {
 			t.Errorf("the only voter ended with: %v", err)
 		}
 	})

@@ -48,11 +48,10 @@ func failNextSync(fault *vfs.FaultFS, partition int) {
 // shutdownExpectingError stops a broker whose disk has failed, and checks that Run returns an error.
 func (w *testBroker) shutdownExpectingError() {
 	w.t.Helper()
-	w.stop()
-	if err := <-w.done; err == nil {
+	if err := w.Stop(nil); err == nil {
 		w.t.Error("the broker says nothing of its failed disk")
 	}
-	w.done = nil
+	w.isShutDown = true
 }
 
 // TestFailedSyncOfOffsets checks that a commit fails at once with NOT_COORDINATOR if the fsync of

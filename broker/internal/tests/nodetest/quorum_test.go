@@ -84,12 +84,8 @@ func (n *testCluster) awaitReady(ids ...int) {
 	n.t.Helper()
 	for _, id := range ids {
 		m := n.all[id]
-		select {
-		case <-m.Ready():
-		case err := <-m.done:
-			n.t.Fatalf("node %d ended: %v\n%s", id, err, m.log)
-		case <-time.After(time.Minute):
-			n.t.Fatalf("node %d waits for %s\n%s", id, m.Waiting(), m.log)
+		if err := m.AwaitReady(time.Minute); err != nil {
+			n.t.Fatalf("node %d: %v\n%s", id, err, m.log)
 		}
 	}
 }
@@ -101,8 +97,7 @@ func (n *testCluster) stopNode(id int) {
 		return
 	}
 	delete(n.all, id)
-	m.stop()
-	if err := <-m.done; err != nil {
+	if err := m.Stop(nil); err != nil {
 		n.t.Errorf("node %d: %v", id, err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -134,7 +135,7 @@ func TestFirstRetentionAndSmallSegments(t *testing.T) {
 // bufferSpy is a connection that reports the buffer sizes that it is given.
 type bufferSpy struct {
 	net.Conn
-	log *logBuffer
+	log *testkit.LogBuffer
 }
 
 func (c bufferSpy) SetReadBuffer(n int) error  { fmt.Fprint(c.log, "receive ", n, ";"); return nil }
@@ -142,7 +143,7 @@ func (c bufferSpy) SetWriteBuffer(n int) error { fmt.Fprint(c.log, "send ", n, "
 
 type spyingListener struct {
 	net.Listener
-	log *logBuffer
+	log *testkit.LogBuffer
 }
 
 func (l spyingListener) Accept() (net.Conn, error) {
@@ -157,7 +158,7 @@ func TestSocketBuffers(t *testing.T) {
 		"receive 2000;": {"socket.receive.buffer.bytes": "2000"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			network, accepted := memnet.New(), new(logBuffer)
+			network, accepted := memnet.New(), new(testkit.LogBuffer)
 			startOnNetwork(t, network, broker.Config{
 				Listen: memAddr, Settings: settings, FS: vfs.NewMemFS(),
 				ListenFunc: func(kind, address string) (net.Listener, error) {
@@ -205,7 +206,7 @@ func TestConnectionSetupTimeout(t *testing.T) {
 
 func TestSocketBufferOfFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, dialed := newTestCluster(t), new(logBuffer)
+		n, dialed := newTestCluster(t), new(testkit.LogBuffer)
 		n.extra["replica.socket.receive.buffer.bytes"] = "300"
 		n.dial = func(ctx context.Context, kind, address string) (net.Conn, error) {
 			conn, err := n.net.Dial(ctx, kind, address)

@@ -3,7 +3,6 @@ package nodetest
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +10,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,17 +24,18 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // testBroker is a broker whose network and disk are in memory. It runs in a synctest bubble.
 type testBroker struct {
-	*broker.Broker
-	t    *testing.T
-	net  *memnet.Network
-	log  *logBuffer
-	stop context.CancelFunc
-	done chan error
+	*testcluster.Broker
+	t   *testing.T
+	net *memnet.Network
+	log *testkit.LogBuffer
+
+	isShutDown bool // The test has checked how the broker stopped.
 }
 
 const (
@@ -89,8 +88,7 @@ func startOnNetwork(t *testing.T, net *memnet.Network, c broker.Config) *testBro
 // log.dirs or a ListenFunc.
 func launchBroker(t *testing.T, net *memnet.Network, c broker.Config) *testBroker {
 	t.Helper()
-	ctx, stop := context.WithCancel(context.Background())
-	w := &testBroker{t: t, net: net, log: &logBuffer{}, stop: stop, done: make(chan error, 1)}
+	w := &testBroker{t: t, net: net, log: &testkit.LogBuffer{}}
 	c.Logger = slog.New(slog.NewTextHandler(w.log, nil))
 	if c.Settings["log.dirs"] == "" {
 		c.Dir = "/data"
@@ -98,8 +96,9 @@ func launchBroker(t *testing.T, net *memnet.Network, c broker.Config) *testBroke
 	if c.ListenFunc == nil {
 		c.ListenFunc = net.Listen
 	}
-	w.Broker = newBroker(t, c)
-	go func() { w.done <- w.Run(ctx) }()
+	var err error
+	w.Broker, err = testcluster.StartBroker(c)
+	mustSucceed(t, err)
 	return w
 }
 
@@ -113,14 +112,12 @@ func newBroker(t *testing.T, c broker.Config) *broker.Broker {
 // awaitReady waits until the broker serves, and then lets the end of the test stop it. After an
 // error the broker has ended.
 func (w *testBroker) awaitReady() error {
-	select {
-	case <-w.Ready():
-	case err := <-w.done:
-		return fmt.Errorf("the broker ended: %w", err)
-	case <-time.After(time.Minute):
-		w.stop()
-		<-w.done
-		return fmt.Errorf("the broker waits for %s:\n%s", w.Waiting(), w.log)
+	if err := w.AwaitReady(time.Minute); err != nil {
+		if !w.HasStopped() {
+			err = fmt.Errorf("%w:\n%s", err, w.log)
+		}
+		w.Stop(nil)
+		return err
 	}
 	w.t.Cleanup(w.shutdown)
 	return nil
@@ -128,14 +125,10 @@ func (w *testBroker) awaitReady() error {
 
 // shutdown stops the broker cleanly.
 func (w *testBroker) shutdown() {
-	if w.done == nil {
-		return
-	}
-	w.stop()
-	if err := <-w.done; err != nil {
+	if err := w.Stop(nil); err != nil && !w.isShutDown {
 		w.t.Errorf("the broker ended: %v", err)
 	}
-	w.done = nil
+	w.isShutDown = true
 }
 
 // client returns a new franz-go client of the broker.
@@ -155,26 +148,6 @@ func (w *testBroker) groupClient(topic, group string) *kgo.Client {
 	// Auto-commit is disabled because it blocks on a mutex while the client joins the group. The fake
 	// clock of synctest does not advance while a goroutine waits for a mutex.
 	return w.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.DisableAutoCommit())
-}
-
-// logBuffer collects log output. It is safe for concurrent use.
-type logBuffer struct {
-	mu struct {
-		sync.Mutex
-		b strings.Builder
-	}
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.b.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.b.String()
 }
 
 func produce(t *testing.T, cl *kgo.Client, topic string, from, to int) {
@@ -449,23 +422,8 @@ func rawRoundTrip(ctx context.Context, w *testBroker, req kmsg.Request) (resp km
 		return resp, nil, err
 	}
 	defer conn.Close()
-	const correlation = 7
-	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, correlation)); err != nil {
-		return resp, nil, err
-	}
 	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		return resp, nil, err
 	}
-	frame, err := wiretest.ReadFrame(conn)
-	if err != nil {
-		return resp, nil, fmt.Errorf("no answer: %w", err)
-	}
-	header := 4
-	if resp.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
-		header = 5
-	}
-	if len(frame) < header || binary.BigEndian.Uint32(frame) != correlation {
-		return resp, nil, fmt.Errorf("the answer %x is not to the request", frame)
-	}
-	return resp, frame[header:], resp.ReadFrom(frame[header:])
+	return testkit.RoundTrip(conn, req)
 }

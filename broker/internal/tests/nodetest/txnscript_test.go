@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -61,7 +61,6 @@ type txnScript struct {
 	prefix    string // Prepended to all names, so that they are new to the broker.
 	producers map[string]scriptProducer
 	ids       map[int64]string // The name of the first producer that got each id, for the output.
-	sent      int32
 
 	words []string // The remaining arguments of the current command.
 	named map[string]string
@@ -197,22 +196,8 @@ func errorCodeName(c int16) string {
 // roundTrip sends a request as it is and returns the answer.
 func (s *txnScript) roundTrip(req kmsg.Request) kmsg.Response {
 	s.t.Helper()
-	s.sent++
-	if _, err := s.conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("script")).AppendRequest(nil, req, s.sent)); err != nil {
-		s.t.Fatal(err)
-	}
-	body, err := wiretest.ReadFrame(s.conn)
-	if err != nil {
-		s.t.Fatalf("%T: %v", req, err)
-	}
-	resp := req.ResponseKind()
-	body = body[4:]
-	if resp.IsFlexible() {
-		body = body[1:] // No tags in the header.
-	}
-	if err := resp.ReadFrom(body); err != nil {
-		s.t.Fatalf("%T: %v", resp, err)
-	}
+	resp, _, err := testkit.RoundTrip(s.conn, req, kmsg.FormatterClientID("script"))
+	mustSucceed(s.t, err)
 	return resp
 }
 

@@ -1,10 +1,8 @@
 package securitytest
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
 // patience is how long a client waits. It is longer than the broker's login timeout.
@@ -70,26 +70,19 @@ func (c *conn) exchangeFrames(frame []byte) ([]byte, error) {
 	if _, err := c.Write(frame); err != nil {
 		return nil, err
 	}
-	var size uint32
-	if err := binary.Read(c, binary.BigEndian, &size); err != nil {
-		return nil, err
-	}
-	var body bytes.Buffer
-	_, err := io.CopyN(&body, c, int64(size))
-	return body.Bytes(), err
+	return testkit.ReadFrame(c)
 }
 
-// roundTrip sends req in the API version that is set in req, and returns the response.
+// roundTrip sends req in the API version that is set in req, and returns the response, or nil without one.
 func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
-	frame, err := c.exchangeFrames(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", kmsg.NameForKey(req.Key()), err)
+	if err := c.SetDeadline(time.Now().Add(patience)); err != nil {
+		return nil, err
 	}
-	resp, headerBytes := req.ResponseKind(), 4
-	if resp.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
-		headerBytes++
+	resp, body, err := testkit.RoundTrip(c, req)
+	if body == nil {
+		return nil, err
 	}
-	return resp, resp.ReadFrom(frame[headerBytes:])
+	return resp, err
 }
 
 // send sends a request and returns the response. It does not check the error codes in the response.

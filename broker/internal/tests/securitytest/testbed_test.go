@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +19,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -53,7 +54,7 @@ type testbed struct {
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	ca     *certs.Authority
 	dir    string // For keystores, which the broker reads from the real file system.
-	log    logBuffer
+	log    testkit.LogBuffer
 }
 
 func newTestbed(t testing.TB) *testbed {
@@ -126,36 +127,23 @@ func (bed *testbed) singleNodeConfig(extra settings) broker.Config {
 
 // node is a broker or controller that runs until the end of the test, or until stop is called.
 type node struct {
-	*broker.Broker
-	ended chan struct{}
-	stop  func()
+	*testcluster.Broker
+	stop func()
 }
 
 // startAsync starts a node and does not wait until it is ready.
 func (bed *testbed) startAsync(cfg broker.Config) *node {
 	bed.t.Helper()
-	b, err := broker.New(cfg)
+	b, err := testcluster.StartBroker(cfg)
 	requireNoError(bed.t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	n := &node{Broker: b, ended: make(chan struct{})}
-	n.stop = func() { cancel(); <-n.ended }
-	go func() {
-		defer close(n.ended)
-		checkError(bed.t, "Run", b.Run(ctx), nil)
-	}()
+	n := &node{b, func() { checkError(bed.t, "Run", b.Stop(nil), nil) }}
 	bed.t.Cleanup(n.stop)
 	return n
 }
 
 func (bed *testbed) awaitReady(n *node) {
 	bed.t.Helper()
-	select {
-	case <-n.Ready():
-	case <-n.ended:
-		bed.t.Fatal("the node ended during its start")
-	case <-time.After(time.Minute):
-		bed.t.Fatalf("the node still waits for %s", n.Waiting())
-	}
+	requireNoError(bed.t, n.AwaitReady(time.Minute))
 }
 
 func (bed *testbed) start(cfg broker.Config) *node {
@@ -179,24 +167,4 @@ func (bed *testbed) checkLogged(text string, times int) {
 	if got := strings.Count(bed.log.String(), text); got != times {
 		bed.t.Errorf("the log has %q %d times, want %d", text, got, times)
 	}
-}
-
-// logBuffer collects log output. It is safe for concurrent use.
-type logBuffer struct {
-	mu struct {
-		sync.Mutex
-		text strings.Builder
-	}
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.text.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.text.String()
 }

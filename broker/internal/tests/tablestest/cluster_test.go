@@ -1,7 +1,6 @@
 package tablestest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -33,6 +31,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
@@ -54,7 +53,7 @@ type cluster struct {
 	t       *testing.T
 	lake    *objectstore.Mem // Has the faults. The reader has none.
 	writers *objectstore.Mem // See splitStore.
-	log     *logBuffer
+	log     *testkit.LogBuffer
 	admin   *client.Client
 	web     *memnet.Network // Of the catalog.
 	// isStale lets the services see no newer metadata than lastSeen, unless they ask the controller.
@@ -86,23 +85,6 @@ func (s splitStore) List(ctx context.Context, prefix, after string, limit int) (
 
 func (s splitStore) Delete(ctx context.Context, key string) error { return s.of(key).Delete(ctx, key) }
 
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
 func parse(lines ...string) map[string]string {
 	set := map[string]string{}
 	for _, pair := range strings.Fields(strings.Join(lines, " ")) {
@@ -121,7 +103,7 @@ func run(t *testing.T, nodes int, settings string, play func(*cluster)) {
 func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, lake: objectstore.NewMem(), writers: objectstore.NewMem(), log: new(logBuffer), web: memnet.New()}
+		c := &cluster{t: t, lake: objectstore.NewMem(), writers: objectstore.NewMem(), log: new(testkit.LogBuffer), web: memnet.New()}
 		c.store = c.lake.With(nil)
 		cfg.MemoryNetwork, cfg.ShareAdmin, cfg.ReportDefect, cfg.Logger = true, true, t.Errorf, slog.New(slog.NewTextHandler(c.log, nil))
 		for name, value := range parse("moldau.tables.url=" + place + " moldau.admin.listener=127.0.0.1:9644 auto.leader.rebalance.enable=false") {
@@ -278,11 +260,7 @@ func (c *cluster) leader(topic string, partition int32) int {
 // await polls until a check returns nil, for two minutes of the bubble.
 func (c *cluster) await(check func() error) {
 	c.t.Helper()
-	err := check()
-	for end := time.Now().Add(2 * time.Minute); err != nil && time.Now().Before(end); err = check() {
-		pass(250 * time.Millisecond)
-	}
-	c.must(err)
+	c.must(testkit.Poll(2*time.Minute, 250*time.Millisecond, check))
 }
 
 // pass advances the clock of the bubble.

@@ -1,7 +1,6 @@
 package tablestest
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -28,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
@@ -42,7 +42,7 @@ type backedUp struct {
 }
 
 func newBackedUp(t *testing.T, lake, backup *objectstore.Mem) *backedUp {
-	n := &backedUp{cluster: &cluster{t: t, lake: lake.With(nil), reader: reader{lake}, log: new(logBuffer)}, net: memnet.New()}
+	n := &backedUp{cluster: &cluster{t: t, lake: lake.With(nil), reader: reader{lake}, log: new(testkit.LogBuffer)}, net: memnet.New()}
 	n.config = broker.Config{
 		Settings: parse("log.dirs=/data listeners=PLAINTEXT://n:9092 moldau.remote.url=s3://backup moldau.backup.enable=true",
 			"moldau.backup.retention.ms=300000 moldau.tables.url="+place),
@@ -59,21 +59,14 @@ func (n *backedUp) setTables(plugin broker.Plugin, lake objectstore.Store) {
 }
 
 func (n *backedUp) start() {
-	b, err := broker.New(n.config)
+	b, err := testcluster.StartBroker(n.config)
 	n.must(err)
-	ctx, cancel := context.WithCancelCause(context.Background())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		b.Run(ctx)
-	}()
-	<-b.Ready()
+	n.must(b.AwaitReady(testcluster.DefaultWaitTimeout))
 	n.admin, err = client.NewClient(time.Minute, kgo.SeedBrokers("n:9092"), kgo.Dialer(n.net.Dial))
 	n.must(err)
 	n.stop = func() {
 		n.admin.Close()
-		cancel(broker.ErrAbort)
-		<-ended
+		b.Stop(broker.ErrAbort)
 	}
 	n.t.Cleanup(n.stop)
 }

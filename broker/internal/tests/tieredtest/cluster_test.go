@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
 // The special timestamps of ListOffsets.
@@ -35,25 +36,8 @@ type cluster struct {
 
 	t     *testing.T
 	store *objectstore.Mem
-	log   *logBuffer
+	log   *testkit.LogBuffer
 	next  int // The number of the next record of produce.
-}
-
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
 }
 
 func parse(lines ...string) map[string]string {
@@ -80,7 +64,7 @@ func run(t *testing.T, nodes int, brokerSettings, topicSettings string, play fun
 func runIn(t *testing.T, dir string, nodes int, brokerSettings, topicSettings string, play func(*cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, store: objectstore.NewMem(), log: new(logBuffer)}
+		c := &cluster{t: t, store: objectstore.NewMem(), log: new(testkit.LogBuffer)}
 		var err error
 		c.Cluster, err = testcluster.Start(testcluster.Config{
 			Nodes: nodes, Dir: dir, MemoryNetwork: true, ShareAdmin: true, Remote: c.store, ReportDefect: t.Errorf,
@@ -215,13 +199,12 @@ func (*cluster) wait(d time.Duration) {
 
 func (c *cluster) await(what string, done func() bool) {
 	c.t.Helper()
-	for range 120 {
-		if done() {
-			return
+	c.must(testkit.Poll(2*time.Minute, time.Second, func() error {
+		if synctest.Wait(); !done() {
+			return errors.New("not in two minutes: " + what)
 		}
-		c.wait(time.Second)
-	}
-	c.t.Fatal("not in two minutes: " + what)
+		return nil
+	}))
 }
 
 // awaitEmptyDisks waits until the given replicas have no record of a topic on disk.

@@ -1,28 +1,12 @@
-// Package wiretest reads and checks responses for tests that play a client.
+// Package wiretest checks responses for tests that play a client.
 package wiretest
 
 import (
-	"encoding/binary"
-	"io"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 )
-
-// ReadFrame reads one message and returns it without its size prefix.
-func ReadFrame(r io.Reader) ([]byte, error) {
-	var size uint32
-	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
-		return nil, err
-	}
-	frame, err := io.ReadAll(io.LimitReader(r, int64(size)))
-	if err == nil && len(frame) < int(size) {
-		err = io.ErrUnexpectedEOF
-	}
-	return frame, err
-}
 
 // mayBeUnknown lists the cases in which Kafka itself answers UNKNOWN_SERVER_ERROR.
 var mayBeUnknown = map[kmsg.Key]string{
