@@ -13,15 +13,17 @@ import (
 
 // progress is written by a fetcher's goroutine, and read by any.
 type progress struct {
-	owedSince atomic.Int64          // When the first fetch without a delivered response began, in Unix nanoseconds; 0 if none.
+	// owedSince is when the first fetch without a delivered response began, or nil. It keeps its monotonic reading, so
+	// that a jump of the wall clock does not look like a hanging fetch.
+	owedSince atomic.Pointer[time.Time]
 	failure   atomic.Pointer[error] // Of the last such fetch.
 }
 
-func (p *progress) begin(now time.Time) { p.owedSince.CompareAndSwap(0, now.UnixNano()) }
+func (p *progress) begin(now time.Time) { p.owedSince.CompareAndSwap(nil, &now) }
 
 // settle is for a fetcher that has delivered a response, or has nothing to fetch.
 func (p *progress) settle() {
-	p.owedSince.Store(0)
+	p.owedSince.Store(nil)
 	p.failure.Store(nil)
 }
 
@@ -30,7 +32,7 @@ var errFetchHangs = errors.New("a fetch does not end")
 // whyStuck returns nil unless the fetcher has failed for longer than stallPatience. all is false if only some
 // partitions fail.
 func (f *fetcher) whyStuck(now time.Time) (all bool, _ error) {
-	if since := f.progress.owedSince.Load(); since != 0 && now.Sub(time.Unix(0, since)) > f.opt.MaxWait+stallPatience {
+	if since := f.progress.owedSince.Load(); since != nil && now.Sub(*since) > f.opt.MaxWait+stallPatience {
 		if err := f.progress.failure.Load(); err != nil {
 			return true, *err
 		}
