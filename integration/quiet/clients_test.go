@@ -3,6 +3,7 @@ package quiet
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/integration"
+	"github.com/moldau-broker/moldau/integration/cluster"
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
@@ -32,7 +34,8 @@ const (
 // Every other error of a client ends the process, also a record without a transaction that was not delivered.
 type application struct {
 	*integration.Program
-	name string
+	name   string
+	topics []string // Of its consumer.
 }
 
 // producerTopics has the topics of each producer of an application. A write has one record for each.
@@ -58,7 +61,7 @@ type producer struct {
 // load drives the applications, and keeps their ledger. It is safe for concurrent use.
 type load struct {
 	t                *testing.T
-	args             []string // Of the applications.
+	addrs            []string // The first two arguments of the applications.
 	java, librdkafka *application
 	ledger           ledger
 
@@ -75,10 +78,13 @@ type load struct {
 }
 
 // startApplications starts the applications. They write only between start and stop.
-func startApplications(t *testing.T, cluster, source []string) *load {
+func startApplications(t *testing.T, addrs, source []string) *load {
 	l := &load{
-		t: t, java: &application{name: "Java"}, librdkafka: &application{name: "librdkafka"},
-		args: []string{strings.Join(cluster, ","), strings.Join(source, ","), strings.Join(allTopics, ",")},
+		t: t, addrs: []string{strings.Join(addrs, ","), strings.Join(source, ",")},
+		// Java's consumer can stall in a topic that is created again, also with Apache Kafka. It keeps the old leader
+		// epoch, and ignores the leaders of the new topic, whose epochs are lower.
+		java:       &application{name: "Java", topics: cluster.Without(allTopics, clicks)},
+		librdkafka: &application{name: "librdkafka", topics: allTopics},
 	}
 	for _, app := range l.applications() {
 		for _, name := range []string{"transactional", "idempotent", "source"} {
@@ -87,7 +93,7 @@ func startApplications(t *testing.T, cluster, source []string) *load {
 			l.mu.producers = append(l.mu.producers, p)
 		}
 	}
-	l.java.Program = integration.StartJava(t, func(line string) { l.onLine(l.java, line) }, "Application", l.args...)
+	l.java.Program = integration.StartJava(t, func(line string) { l.onLine(l.java, line) }, "Application", l.args(l.java)...)
 	l.startLibrdkafka()
 	go func() {
 		for {
@@ -105,8 +111,12 @@ func startApplications(t *testing.T, cluster, source []string) *load {
 // startLibrdkafka starts the process of that application. The load must be stopped.
 func (l *load) startLibrdkafka() {
 	app := l.librdkafka
-	command := append([]string{*python, integration.RepoPath("integration/quiet/testdata/application.py")}, l.args...)
+	command := append([]string{*python, integration.RepoPath("integration/quiet/testdata/application.py")}, l.args(app)...)
 	app.Program = integration.StartProgram(l.t, func(line string) { l.onLine(app, line) }, command...)
+}
+
+func (l *load) args(app *application) []string {
+	return append(slices.Clone(l.addrs), strings.Join(app.topics, ","))
 }
 
 func (l *load) applications() []*application { return []*application{l.java, l.librdkafka} }

@@ -50,13 +50,14 @@ func newClockFile(t *testing.T) string {
 	return file
 }
 
-// shiftClock makes the wall clock of node i differ from the real one by the shift, and checks that it does.
+// shiftClock makes the wall clock of node i differ from the real one by the shift. It checks that the clock
+// has jumped, and that the node is still ready.
 func (r *run) shiftClock(i int, shift time.Duration) {
 	file, err := os.OpenFile(r.clocks[i], os.O_WRONLY, 0) // The node has mapped the file, so it must not be truncated.
 	must(r.t, err)
 	must(r.t, errors.Join(binary.Write(file, binary.NativeEndian, int64(shift.Seconds())), file.Close()))
 
-	date, err := r.curl(r.t.Context(), i, adminPort, "/metrics", "--output", os.DevNull, "--write-out", "%header{date}")
+	date, err := r.curl(r.t.Context(), i, adminPort, "/readyz", "--output", os.DevNull, "--write-out", "%header{date}")
 	must(r.t, err)
 	if shown, err := time.Parse(time.RFC1123, string(date)); err != nil || (time.Until(shown)-shift).Abs() > time.Minute {
 		r.t.Fatalf("the clock of node %d shows %q, and should be shifted by %v", i+1, date, shift)

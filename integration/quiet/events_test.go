@@ -16,7 +16,7 @@ import (
 // event is something that happens to a cluster in an ordinary week.
 type event struct {
 	name string
-	// happen returns when the cause is over. It gets the index of a node that the seed has drawn.
+	// happen returns when the cause is over. It gets the index of the node whose turn it is.
 	happen func(r *run, node int)
 	// alerts are the sorted names of the alerts that must fire. No other may.
 	alerts []string
@@ -96,7 +96,7 @@ func (r *run) freeze(i int) {
 }
 
 // fillDisk lets another program take all space. Meanwhile a transaction times out, so the node must write its markers.
-// As the runbook says, the producers of the node's partitions wait.
+// The other nodes must take over its partitions.
 func (r *run) fillDisk(i int) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionalID("abandoned"), kgo.TransactionTimeout(10*time.Second))
@@ -108,8 +108,12 @@ func (r *run) fillDisk(i int) {
 	}
 	client.Close()
 
-	for end := time.Now().Add(outage); time.Now().Before(end); <-time.After(20 * time.Millisecond) {
+	began := time.Now()
+	for ; time.Since(began) < outage; <-time.After(20 * time.Millisecond) {
 		r.disks[i].Fill(r.t) // The node frees space by itself.
+	}
+	if err := r.load.findStalled(began.Add(outage / 2)); err != nil {
+		r.t.Errorf("while the disk is full, %v", err)
 	}
 	r.disks[i].RemoveFillerFile(r.t)
 }
@@ -134,8 +138,8 @@ func (r *run) reassign(i int) {
 }
 
 // recreateTopic deletes a topic and creates it again. The producers are idle meanwhile, because the ledger must know
-// which topic has each record. The Java application keeps running. The other one restarts: with any broker, librdkafka
-// ignores the leaders of the new topic while their epochs are below the old ones (confluentinc/librdkafka#4898).
+// which topic has each record. With any broker, librdkafka ignores the leaders of the new topic while their epochs are
+// below the old ones (confluentinc/librdkafka#4898), so its application restarts. The Java application keeps running.
 func (r *run) recreateTopic(int) {
 	r.stopProducers()
 	r.checkConsumers()

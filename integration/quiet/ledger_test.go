@@ -107,10 +107,10 @@ func compareRecords(a, b history.Record) int {
 }
 
 // consumed returns what the consumer of an application has read so far.
-func (l *ledger) consumed(application string) reading {
+func (l *ledger) consumed(app *application) reading {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	got := reading{topics: allTopics, polls: slices.Clone(l.polls[application])}
+	got := reading{topics: app.topics, polls: slices.Clone(l.polls[app.name])}
 	for _, op := range got.polls {
 		got.records = append(got.records, op.Polls...)
 	}

@@ -115,8 +115,8 @@ func (r *run) play(e event) {
 	r.awaitProgress()
 	r.load.takeSummary() // The first writes have waited for the applications to start.
 
-	node := r.random.IntN(len(r.Nodes))
-	r.logf("event %d: %s (drawn node: %d)", r.played, e.name, node+1)
+	node := (int(*seed%3) + r.played) % len(r.Nodes)
+	r.logf("event %d: %s (node %d)", r.played, e.name, node+1)
 	e.happen(r, node)
 	ended := time.Now()
 	r.awaitHealth()

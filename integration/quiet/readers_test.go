@@ -38,7 +38,7 @@ func (r *run) compare(reader string, got reading) {
 func (r *run) checkConsumers() {
 	for _, app := range r.load.applications() {
 		r.await("the consumer of "+app.name+" to equal the ledger", func(context.Context) error {
-			return r.load.ledger.compare(r.load.ledger.consumed(app.name))
+			return r.load.ledger.compare(r.load.ledger.consumed(app))
 		})
 	}
 }

@@ -60,6 +60,18 @@ func (s *FaultInjector) InjectFault(fault, file, code, replacement string) {
 // BuildTestBinary builds the tests of the package in dir. A compile error fails the calling test.
 func (s *FaultInjector) BuildTestBinary(dir string) TestBinary {
 	s.t.Helper()
+	return TestBinary{path: s.build(dir, "test", "-c", "-vet=off"), dir: filepath.Join(s.root, dir)}
+}
+
+// BuildCommand builds the main package in dir, and returns the path of the binary. Environ switches a fault on.
+func (s *FaultInjector) BuildCommand(dir string) string {
+	s.t.Helper()
+	return s.build(dir, "build")
+}
+
+// build runs the go command in dir with the faulty files, and returns the path of the binary.
+func (s *FaultInjector) build(dir string, args ...string) string {
+	s.t.Helper()
 	temp := s.t.TempDir()
 	write := func(name string, content []byte) string {
 		path := filepath.Join(temp, name)
@@ -76,14 +88,18 @@ func (s *FaultInjector) BuildTestBinary(dir string) TestBinary {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	p := TestBinary{path: filepath.Join(temp, "test.exe"), dir: filepath.Join(s.root, dir)}
-	build := exec.CommandContext(s.t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-overlay", write("overlay.json", overlay), "-o", p.path)
-	build.Dir = p.dir
+	binary := filepath.Join(temp, "planted.exe")
+	args = append(args, "-ldflags=-w", "-overlay", write("overlay.json", overlay), "-o", binary)
+	build := exec.CommandContext(s.t.Context(), "go", args...)
+	build.Dir = filepath.Join(s.root, dir)
 	if out, err := build.CombinedOutput(); err != nil {
-		s.t.Fatalf("building the tests of %s: %v\n%s", dir, err, out)
+		s.t.Fatalf("building %s: %v\n%s", dir, err, out)
 	}
-	return p
+	return binary
 }
+
+// Environ returns the environment of this process with the named fault switched on. If fault is empty, all are off.
+func Environ(fault string) []string { return append(os.Environ(), faultVariable+"="+fault) }
 
 // TestBinary is the test binary of one package. Any goroutine may use it.
 type TestBinary struct{ path, dir string }
@@ -92,6 +108,6 @@ type TestBinary struct{ path, dir string }
 // empty, all faults are off.
 func (p TestBinary) Run(ctx context.Context, fault string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, p.path, args...)
-	cmd.Dir, cmd.Env = p.dir, append(os.Environ(), faultVariable+"="+fault)
+	cmd.Dir, cmd.Env = p.dir, Environ(fault)
 	return cmd.CombinedOutput()
 }
