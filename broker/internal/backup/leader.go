@@ -400,7 +400,8 @@ func (l *Leader) onLoss() {
 // rounds need nobody: a new leader, compaction or retention can overtake any round, and a later one catches up.
 func (l *Leader) announce(ctx context.Context, trouble string) {
 	s := backupstate.State{Age: time.Since(l.whole), Known: !l.whole.IsZero(), Trouble: trouble}
-	lasts := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // A new leader knows no age.
+	isLate := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // A new leader knows no age.
+	lasts := isLate || l.Replaced() != nil                                                     // No later round undoes a restore elsewhere.
 	switch {
 	case trouble != "" && lasts && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
 		l.cfg.Logger.Error("the backup has no new consistent cut, so a disaster would lose more and more", slog.String("reason", trouble), slog.Time("newest", l.whole),
