@@ -141,6 +141,8 @@ type Quorum interface {
 	// RaiseKRaftVersion raises kraft.version to 1 and waits for the commit. If a voter is not ready for that,
 	// the error wraps kerr.InvalidUpdateVersion.
 	RaiseKRaftVersion(ctx context.Context, validateOnly bool) error
+	// CheckNotFrozen returns an error while this node cannot follow the cluster's metadata, because its disk is full.
+	CheckNotFrozen() error
 }
 
 // Advertiser knows how this node's listeners are advertised.

@@ -76,6 +76,7 @@ func (f *Fake) CheckDynamic(string, map[string]string) error       { return nil 
 func (f *Fake) RaiseKRaftVersion(context.Context, bool) error      { return nil }
 func (f *Fake) IsDirCordoned(string) bool                          { return false }
 func (f *Fake) IsActive() bool                                     { return f.OnIsActive() }
+func (f *Fake) CheckNotFrozen() error                              { return nil }
 func (f *Fake) Describe(ctx context.Context) (QuorumState, error)  { return f.OnDescribe(ctx) }
 func (f *Fake) UsesLocalAddress(listener string) bool              { return f.OnUsesLocalAddress(listener) }
 func (f *Fake) WarnLoopback(c *rpc.Conn, host string)              { f.OnWarnLoopback(c, host) }

@@ -73,6 +73,12 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response
 			return rpc.Response{}, err
 		}
 	}
+	if !r.early && !call.Conn.Controller {
+		// No error code would do: only a closed connection makes every client ask another broker.
+		if err := e.Quorum.CheckNotFrozen(); err != nil {
+			return rpc.Response{}, err
+		}
+	}
 	if e.Quotas.HasQuotas() {
 		ctx = e.startQuotaMeter(ctx, call, r)
 	}

@@ -84,6 +84,7 @@ type Node struct {
 
 	awaitsSpace       context.Context // Ends when writes must no longer wait for disk space.
 	stopAwaitingSpace context.CancelFunc
+	waitingWrites     atomic.Int32 // How many writes wait for disk space.
 
 	damaged       atomic.Bool  // See NeedsRepair.
 	emptied       atomic.Int64 // How often damage has emptied the log. It rises after Status shows that.

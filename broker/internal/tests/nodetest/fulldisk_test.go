@@ -203,6 +203,7 @@ func TestClusterGoesOnAfterAFullDisk(t *testing.T) {
 				time.Sleep(time.Minute)
 				n.expectAdminResponse(full, "/readyz", 503, "full")
 				n.expectAdminResponse(healthy, "/readyz", 200, "ok")
+				expectOutOfCluster(t, n, full, healthy)
 				disks[full].Free()
 				time.Sleep(time.Minute)
 				n.expectAdminResponse(full, "/readyz", 200, "ok")
@@ -214,6 +215,25 @@ func TestClusterGoesOnAfterAFullDisk(t *testing.T) {
 				}, 3)
 			})
 		})
+	}
+}
+
+// expectOutOfCluster checks that a node is fenced and gives clients no metadata, which would be out of date.
+func expectOutOfCluster(t *testing.T, n *testCluster, out, healthy int) {
+	t.Helper()
+	ask := func(id int) (kadm.Metadata, error) {
+		cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9092", id)), kgo.Dialer(n.net.Dial))
+		mustSucceed(t, err)
+		defer cl.Close()
+		return kadm.NewClient(cl).BrokerMetadata(t.Context())
+	}
+	if m, err := ask(out); err == nil {
+		t.Errorf("node %d serves frozen metadata: %v", out, m.Brokers)
+	}
+	m, err := ask(healthy)
+	mustSucceed(t, err)
+	if len(m.Brokers) != 2 {
+		t.Errorf("node %d is not fenced: %v", out, m.Brokers)
 	}
 }
 
