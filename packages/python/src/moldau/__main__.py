@@ -14,6 +14,7 @@ def main() -> None:
         # Windows cannot replace a process. The binary gets Ctrl-C too, and needs time to stop.
         signal.signal(signal.SIGINT, lambda *_: None)
         sys.exit(subprocess.call(command))
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and the binary would inherit that.
     os.execvp(command[0], command)
 
 
