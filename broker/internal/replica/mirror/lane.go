@@ -28,9 +28,13 @@ const (
 	anchorBytes = 1<<20 + 1<<10
 	// maxFetchesAlone is how many partitions get a fetch of their own between two fetches of the session.
 	maxFetchesAlone = 8
+	// blockedEndsInterval is how often a lane asks for the source's end of the partitions that it cannot write.
+	blockedEndsInterval = 5 * time.Second
 )
 
 var errReconnected = errors.New("the connection to the source was renewed")
+
+var errNoOffsets = failure{mirrorstate.Waiting, "the source's leader does not tell its offsets yet"}
 
 // lane fetches some partitions from one broker of a source.
 type lane struct {
@@ -61,6 +65,8 @@ type lane struct {
 	fetches uint64
 	size    fetchSize
 	looks   looks
+
+	nextBlockedEnds time.Time // When listBlockedEnds is due.
 }
 
 type member struct {
@@ -120,6 +126,9 @@ func (l *lane) work(ctx context.Context) error {
 	resume := l.takeNews()
 	if len(l.members) > 0 && l.client == nil {
 		return l.connect(ctx)
+	}
+	if err := l.listBlockedEnds(ctx); err != nil {
+		return err
 	}
 	if len(l.asked) == 0 {
 		waitUntil(ctx, l.wake, resume)
@@ -421,6 +430,34 @@ func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
 	return err
 }
 
+// listBlockedEnds keeps the lag current for the partitions that are not fetched because their logs accept no writes, for
+// example on a full disk or without enough in-sync replicas.
+func (l *lane) listBlockedEnds(ctx context.Context) error {
+	if len(l.paused) == 0 || time.Now().Before(l.nextBlockedEnds) {
+		return nil
+	}
+	l.nextBlockedEnds = time.Now().Add(blockedEndsInterval)
+	var blocked []*member
+	for p := range l.paused {
+		// The lane's own member has no route before its first fetch.
+		if to, isBlocked := p.blockedRoute(l); isBlocked {
+			blocked = append(blocked, &member{partition: p, fetchPosition: fetchPosition{route: to}})
+		}
+	}
+	if len(blocked) == 0 {
+		return nil
+	}
+	ends, err := l.listOffsets(ctx, blocked, latest)
+	for _, m := range blocked {
+		if end, ok := ends[m]; ok {
+			m.setListedEnd(l, end)
+		} else if err == nil { // No fetch would notice that the source has another leader.
+			m.interrupt(l, errNoOffsets)
+		}
+	}
+	return err
+}
+
 // askBounds asks where the logs of some partitions begin and end.
 func (l *lane) askBounds(ctx context.Context, members []*member) error {
 	sent := time.Now()
@@ -439,7 +476,7 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 				return m.mu.state.OnOutOfRange(log, sent, l.blindTime(m, now), start, end)
 			})
 		} else {
-			m.interrupt(l, failure{mirrorstate.Waiting, "the source's leader does not tell its offsets yet"})
+			m.interrupt(l, errNoOffsets)
 		}
 		l.update(m.partition)
 	}

@@ -56,6 +56,9 @@ type partition struct {
 		failingSince time.Time // Of the first of those.
 		logged       mirrorstate.Reason
 		ownTxn       ownTxnCheck
+		// listedEnd is the source's high watermark as ListOffsets has reported it since the last fetch, or
+		// mirrorstate.Unknown. It counts only for the lag, because it does not show that the source's log continues this one.
+		listedEnd int64
 
 		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
 		laterBytes int
@@ -80,6 +83,7 @@ type fetchPosition struct {
 func newPartition(f *Fetchers, log replica.MirrorLog) *partition {
 	p := &partition{f: f, log: log, since: time.Now()}
 	p.mu.state, p.mu.answeredIn = follow.New(log.Link.Adopted), mirrorstate.Unknown
+	p.mu.listedEnd = mirrorstate.Unknown
 	switch r := f.routers[log.Link.Source]; {
 	case log.Link.Paused:
 		p.mu.state.Interrupt(mirrorstate.Paused, "")
@@ -220,6 +224,21 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 	return fetchPosition{p.mu.route, p.mu.ticket, s.NextOffset(log), s.NeedsLastBatch(log)}, p.mu.isListening && s.IsIdle(log), retry, true
 }
 
+// blockedRoute returns the route of a partition that the lane does not fetch because its log accepts no writes.
+func (p *partition) blockedRoute(by *lane) (_ route, isBlocked bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.route, p.mu.isBlocked && p.lane.Load() == by
+}
+
+func (p *partition) setListedEnd(by *lane, end int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lane.Load() == by {
+		p.mu.listedEnd = end
+	}
+}
+
 // step passes an answer to the state, and does what that returns.
 func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
 	p.mu.Lock()
@@ -243,7 +262,7 @@ func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now 
 			return
 		}
 		eff := decide(now, log)
-		p.mu.pausedUntil = now.Add(eff.Pause)
+		p.mu.pausedUntil, p.mu.listedEnd = now.Add(eff.Pause), mirrorstate.Unknown
 		err = p.writeLocked(now, log.End, eff)
 	}
 	if err == nil {
@@ -333,6 +352,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()
 	r.MissedFrom, r.MissedTo = p.log.Missed()
 	s.Describe(now, log, &r)
+	r.SourceEnd = max(r.SourceEnd, p.mu.listedEnd)
 	r.WaitsForBucket = p.mu.lacksBucket && r.Reason == mirrorstate.Waiting
 	if r.Reason == mirrorstate.Unreachable && now.Sub(p.mu.failingSince) < mirrorstate.FailoverTime && !p.router.isSilent.Load() {
 		r.Reason, r.Detail = mirrorstate.Waiting, "retrying, as after a change of leaders at the source: "+r.Detail

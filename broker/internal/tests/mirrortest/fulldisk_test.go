@@ -145,3 +145,24 @@ func TestCommandsWorkOnFullDisks(t *testing.T) {
 		}
 	})
 }
+
+func TestLagGrowsWhileTheDiskIsFull(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		b := w.start("b", 1)
+		b.mirror("a").awaitNoLag("a")
+		b.nodes[0].diskBytes.Store(1000)
+		sleep(10 * time.Second)
+		for want := int64(1); want <= 3; want++ {
+			a.produceWith(a.client(), "t", "k=v")
+			sleep(10 * time.Second)
+			if p := b.status("a").Partitions[0]; p.Lag() != want || !strings.Contains(p.Detail, "the disk is full") {
+				w.t.Errorf("the lag is %d, want %d and a full disk: %s", p.Lag(), want, p.Detail)
+			}
+		}
+		b.nodes[0].diskBytes.Store(1 << 40)
+		sleep(10 * time.Second)
+		b.awaitSame(a, "t")
+	})
+}
