@@ -341,6 +341,9 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		return nil
 	case c.target < 0:
 		c.target = f.Stable
+		if len(f.Batches) > 0 {
+			a.learnSourceEnd(ctx, c)
+		}
 	}
 	thinning, err := a.findThinning(ctx, a.source, c.Leader, c.To.Offset, &f)
 	if err != nil {

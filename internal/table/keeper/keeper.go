@@ -98,6 +98,8 @@ type Source struct {
 	Retention int64
 	// IsMirror means that the log gets back from its source what it loses.
 	IsMirror bool
+	// CompactingSource is the name of the mirror's source if the topic is a compacted mirror, and otherwise empty.
+	CompactingSource string
 	// IsCold means that the next records of some partitions may have to come from tiered storage.
 	IsCold bool
 	// Queue, if not nil, is passed before Keeper.Work.
@@ -116,13 +118,17 @@ type Source struct {
 
 // SourceSettings returns the keys that Source.Configure reads.
 func SourceSettings() []string {
-	return []string{config.TableContext, config.UncleanLeaderElection, config.Mirror}
+	return []string{config.TableContext, config.UncleanLeaderElection, config.Mirror, config.CleanupPolicy}
 }
 
 // Configure sets how the log is read. An append and a verification must agree on that, or only one sees a fork.
 func (s *Source) Configure(settings config.SettingValueGetter) {
 	s.Context, s.IsUnclean = settings(config.TableContext), settings.Bool(config.UncleanLeaderElection)
-	s.IsMirror = config.ParseMirrorLink(settings(config.Mirror)).IsSet()
+	link := config.ParseMirrorLink(settings(config.Mirror))
+	s.IsMirror, s.CompactingSource = link.IsSet(), ""
+	if strings.Contains(settings(config.CleanupPolicy), "compact") {
+		s.CompactingSource = link.Source
+	}
 }
 
 // RetentionOf is -1 for a table that is off, because its topic may be gone or another one. s may be nil.

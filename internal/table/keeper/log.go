@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 const (
@@ -20,6 +21,8 @@ const (
 	// tieredWaitMillis is how long a fetch waits for a record that the leader must load from its bucket.
 	tieredWaitMillis             = 500
 	latestOffset, earliestOffset = -1, -2
+	// maxSourceEndAge covers a few fetches of a mirror. Records behind an older end may be older than the table.
+	maxSourceEndAge = 2 * time.Second
 )
 
 // KafkaLog is a Log that sends Kafka requests to a broker.
@@ -78,14 +81,42 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 // Baseline implements Log.
 func (send KafkaLog) Baseline(ctx context.Context, s *Source, l Leader) (plan.Baseline, error) {
 	end, err := send.listOffset(ctx, s, l, latestOffset)
-	if err != nil || end == 0 {
+	if err != nil {
 		return plan.Baseline{}, err
+	}
+	b := plan.Baseline{End: end}
+	if s.CompactingSource != "" {
+		b.SourceEnd, b.HasSourceEnd = send.sourceEnd(ctx, s, l)
+	}
+	if end == 0 {
+		return b, nil
 	}
 	got, err := send.fetch(ctx, s, l, plan.End{Offset: end, Epoch: -1}, oneBatch, 0)
 	if err != nil {
 		return plan.Baseline{}, err
 	}
-	return plan.Baseline{CompactedEnd: client.CompactedEnd(got), End: end}, nil
+	b.CompactedEnd = client.CompactedEnd(got)
+	return b, nil
+}
+
+// sourceEnd returns the current high watermark at the source of a mirror partition, if the leader here knows it.
+func (send KafkaLog) sourceEnd(ctx context.Context, s *Source, l Leader) (end int64, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	req := kmsg.NewPtrDescribeClusterRequest()
+	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: s.CompactingSource})
+	resp, err := send(ctx, l.Broker, req)
+	if err != nil { // The next append asks again.
+		return 0, false
+	}
+	reports, _ := mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+	for _, p := range reports {
+		isCurrent := p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo <= maxSourceEndAge
+		if p.Topic == s.Topic && p.Index == l.Partition && isCurrent {
+			return p.SourceEnd, true
+		}
+	}
+	return 0, false
 }
 
 func (send KafkaLog) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes, waitMillis int32) (*kmsg.FetchResponseTopicPartition, error) {

@@ -26,6 +26,17 @@ func (k *Keeper) findThinning(ctx context.Context, s *Source, l Leader, from int
 	})
 }
 
+// learnSourceEnd completes the baseline of a mirror that was not copying when its table was turned on. After a failure, the
+// next append tries again.
+func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
+	if a.source.CompactingSource == "" || c.To.Baseline.HasSourceEnd {
+		return
+	}
+	if now, err := a.Log.Baseline(ctx, a.source, c.Leader); err == nil {
+		c.To.Baseline.SourceEnd, c.To.Baseline.HasSourceEnd = now.SourceEnd, now.HasSourceEnd
+	}
+}
+
 // noteCompacted records a gap if compaction has emptied the offsets from the cursor up to next, which is where the cursor
 // moves without a row. The gaps of one job become one, because they may alternate with the rows.
 func (c *cursor) noteCompacted(f *Fetched, next int64, isMirror bool) {

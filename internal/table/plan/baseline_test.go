@@ -1,6 +1,10 @@
 package plan
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/internal/table/outcome"
+)
 
 func TestBaselineMissed(t *testing.T) {
 	b := Baseline{CompactedEnd: 10, End: 20}
@@ -19,6 +23,21 @@ func TestBaselineMissed(t *testing.T) {
 	} {
 		if got := b.Missed(c.from, c.to, c.compactedEnd, c.isMirror); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestBaselineOfAMirrorThatLags(t *testing.T) {
+	b := Baseline{End: 20, SourceEnd: 30, HasSourceEnd: true}
+	want := Gap{Start: 30, End: 40, Compacted: 10}
+	for _, isMirror := range []bool{true, false} { // The table may read the offsets only after a promotion.
+		if got := b.Missed(10, 40, 0, isMirror); got != want {
+			t.Errorf("isMirror=%t: got %+v, want %+v", isMirror, got, want)
+		}
+	}
+	for first, want := range map[int64]bool{29: true, 30: false} {
+		if got := (End{Baseline: b, Thinned: []outcome.Thinning{{First: first}}}).HasUndatedCompaction(); got != want {
+			t.Errorf("with compaction from offset %d: got %t, want %t", first, got, want)
 		}
 	}
 }

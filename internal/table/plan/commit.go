@@ -289,7 +289,8 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
 		end := t.Diverged[p]
 		end.Denied = nil
-		end.Baseline = Baseline{d.Ends[p].Offset, d.Ends[p].Offset} // The table has had these offsets, so compaction was free to pass them.
+		// The table has had these offsets, so compaction was free to pass them.
+		end.Baseline = Baseline{CompactedEnd: d.Ends[p].Offset, End: d.Ends[p].Offset}
 		d.Ends[p] = end
 	}
 	d.Diverged = nil

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"reflect"
 	"slices"
 
@@ -45,23 +46,35 @@ type End struct {
 type Baseline struct {
 	CompactedEnd int64 `json:"compacted_end,omitzero"` // The leader had compacted its log up to this offset.
 	End          int64 `json:"end,omitzero"`           // The high watermark.
+	// SourceEnd is the high watermark at the source of a compacted mirror, at that time or as soon as it was known after it.
+	// The source has written all later offsets after the table was turned on. It is valid only with HasSourceEnd.
+	SourceEnd    int64 `json:"source_end,omitzero"`
+	HasSourceEnd bool  `json:"has_source_end,omitzero"`
 }
 
 // Missed returns the gap that a table has because a partition lacks the offsets [from, to). Its Compacted is 0 if those
 // records were gone before the table began. compactedEnd is the offset up to which the leader has compacted its log by now.
 func (b Baseline) Missed(from, to, compactedEnd int64, isMirror bool) (g Gap) {
-	// A replica can lack records that its own cleaner has never seen, because it has copied a compacted log. Behind the
-	// baseline they are a gap too, unless the topic is a mirror, and so may never have had them.
-	newerEnd := to
-	if isMirror {
-		newerEnd = compactedEnd
+	// A replica can lack records that its own cleaner has never seen, because it has copied a compacted log. They are a
+	// gap too if they were written after the baseline. For a mirror, only the source's end can show that.
+	firstNew := max(b.End, b.SourceEnd)
+	if isMirror && !b.HasSourceEnd {
+		firstNew = math.MaxInt64
 	}
-	for _, r := range [...][2]int64{{b.CompactedEnd, min(compactedEnd, b.End)}, {b.End, newerEnd}} {
+	for _, r := range [...][2]int64{{b.CompactedEnd, min(compactedEnd, firstNew)}, {firstNew, to}} {
 		if start, end := max(from, r[0]), min(to, r[1]); start < end {
 			g = g.Join(Gap{Start: start, End: end, Compacted: end - start})
 		}
 	}
 	return g
+}
+
+// HasUndatedCompaction reports whether compaction may have emptied offsets that a mirror had yet to copy when its table was
+// turned on. Nothing shows whether the source removed those records before or after that, so they do not count as a gap.
+func (e End) HasUndatedCompaction() bool {
+	b := e.Baseline
+	isBelow := func(t outcome.Thinning) bool { return t.First < b.SourceEnd }
+	return b.End < b.SourceEnd && slices.ContainsFunc(e.Thinned, isBelow)
 }
 
 // A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.

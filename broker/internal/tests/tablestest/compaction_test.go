@@ -1,15 +1,18 @@
 package tablestest
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 const (
@@ -135,4 +138,49 @@ func TestCompactionBeforeATableIsNoGap(t *testing.T) {
 		c.wantRows("t", "0:4 0:5")
 		c.wantCompactedGaps("t")
 	})
+}
+
+// The source's end decides which records that the source has compacted are a gap; see plan.Baseline.Missed.
+func TestTableOfACompactedMirrorNotesTheEndOfItsSource(t *testing.T) {
+	for name, c := range map[string]struct {
+		first mirrorstate.Partition
+		want  int64
+	}{
+		"when it is enabled":            {mirrorstate.Partition{SourceEnd: 5}, 5},
+		"later if the mirror is paused": {mirrorstate.Partition{SourceEnd: 5, Reason: mirrorstate.Paused}, 9},
+		"later if that end is old":      {mirrorstate.Partition{SourceEnd: 5, ConfirmedAgo: time.Minute}, 9},
+	} {
+		first, want := c.first, plan.Baseline{End: 1, SourceEnd: c.want, HasSourceEnd: true}
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, silentSource(t), func(c *cluster) {
+				var reported atomic.Pointer[mirrorstate.Partition]
+				reported.Store(&first)
+				c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+					resp, err := send()
+					if r, ok := resp.(*kmsg.DescribeClusterResponse); ok {
+						p := *reported.Load()
+						p.Topic = "t"
+						mirrorstate.ReportField.Put(&r.UnknownTags, []mirrorstate.Partition{p})
+					}
+					return resp, err
+				}))
+				c.createTopic("t", 1, "cleanup.policy=compact", "moldau.table=off")
+				c.produce("t", 0, "a")
+				c.link("t", "", fromOld)
+				c.set("t", "moldau.table=raw")
+				c.wantRows("t", "0:0")
+
+				c.set("t", "moldau.table=off")
+				c.link("t", fromOld, "")
+				c.produce("t", 0, "b") // As the mirror would.
+				c.link("t", "", fromOld)
+				reported.Store(&mirrorstate.Partition{SourceEnd: 9})
+				c.set("t", "moldau.table=raw")
+				c.wantRows("t", "0:0 0:1")
+				if got := c.head("t").Ends[0].Baseline; got != want {
+					t.Errorf("the baseline is %+v, want %+v", got, want)
+				}
+			})
+		})
+	}
 }

@@ -285,6 +285,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 			for _, g := range h.Gaps {
 				notes = append(notes, describeGap(g))
 			}
+			notes = append(notes, describeUndatedCompaction(h.Ends)...)
 		}
 		lag := strconv.FormatInt(s.LagOffsets, 10)
 		if s.LagOffsets > 0 {
@@ -317,9 +318,20 @@ func describeGap(g plan.Gap) string {
 		return fmt.Sprintf("partition %d: %s may have rows that the topic has lost or aborted, and a second row", g.Partition, offsets)
 	case g.Compacted > 0:
 		return fmt.Sprintf("partition %d: compaction removed %d of %s before the table read them; compaction waits only for a table "+
-			"that is on, and for at most %s", g.Partition, g.Compacted, offsets, config.CompactionHold)
+			"that is on, for at most %s, and never at the source of a mirror", g.Partition, g.Compacted, offsets, config.CompactionHold)
 	}
 	return fmt.Sprintf("partition %d: %s were deleted or lost before the table read them", g.Partition, offsets)
+}
+
+func describeUndatedCompaction(ends map[int32]plan.End) (notes []string) {
+	for _, p := range slices.Sorted(maps.Keys(ends)) {
+		if end := ends[p]; end.HasUndatedCompaction() {
+			notes = append(notes, fmt.Sprintf("partition %d: the mirror copied the offsets %d to %d after the table was enabled; "+
+				"records that its source had compacted by then have no row, and do not count as a gap",
+				p, end.Baseline.End, end.Baseline.SourceEnd-1))
+		}
+	}
+	return notes
 }
 
 func describeForgotten(folders []string) (notes []string) {

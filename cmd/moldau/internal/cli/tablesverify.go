@@ -143,7 +143,7 @@ func describeVerification(ctx context.Context, cl *client.Client, t topicTable) 
 		return v, err
 	}
 	resource := client.TopicResource(t.Topic)
-	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, append([]string{config.CleanupPolicy}, keeper.SourceSettings()...)...)
+	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, keeper.SourceSettings()...)
 	v.Source.Configure(func(key string) string { return settings[resource][key].Value })
 	v.IsCompacted = strings.Contains(settings[resource][config.CleanupPolicy].Value, "compact")
 	return v, err
