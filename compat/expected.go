@@ -25,8 +25,12 @@ type ExpectedFailure struct {
 }
 
 func (e ExpectedFailure) matches(r Result) bool {
-	return r.Outcome == e.Outcome &&
-		!slices.ContainsFunc(r.Differences, func(d scenario.Difference) bool { return !strings.Contains(d.Message, e.Text) })
+	return r.Outcome == e.Outcome && !slices.ContainsFunc(r.Differences, e.misses)
+}
+
+// misses reports whether the entry does not cover a difference, because the message lacks the entry's text.
+func (e ExpectedFailure) misses(d scenario.Difference) bool {
+	return !strings.Contains(d.Message, e.Text)
 }
 
 // ReadExpectedFailures reads a file with lines of the form

@@ -78,9 +78,14 @@ func advertisedAPIs(t *scenario.TargetBroker) []AdvertisedAPI {
 	return all
 }
 
-// HasUnexpected reports whether the run should fail a build: a result is unexpected, or the broker had an outage.
+// HasUnexpected reports whether the run should fail a build: a result is unexpected, the broker had an outage, or
+// every scenario was skipped or is not offered.
 func (r *Report) HasUnexpected() bool {
-	return len(r.Outages) > 0 || slices.ContainsFunc(r.Results, Result.Unexpected)
+	return len(r.Outages) > 0 || slices.ContainsFunc(r.Results, Result.Unexpected) || r.testedNothing()
+}
+
+func (r *Report) testedNothing() bool {
+	return !slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Passed || res.Outcome.IsFailure() })
 }
 
 // Score is the number of scenarios that have passed, of those that were compared with Kafka.

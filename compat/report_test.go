@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
@@ -80,7 +81,7 @@ func TestExpectedFailures(t *testing.T) {
 			if r.Expected, err = ReadExpectedFailures(writeTemp(t, "# A comment.\n"+tc.line+"\n")); err != nil {
 				t.Fatal(err)
 			}
-			report, _ := runInBubble(t, r, core(id, tc.run))
+			report, _ := runInBubble(t, r, core(id, tc.run), core("z.passes", passes))
 			var file, junit strings.Builder
 			report.WriteExpectedFailures(&file)
 			report.WriteJUnit(&junit)
@@ -137,4 +138,31 @@ func TestOnlyAFullScoreIs100(t *testing.T) {
 	if got := (Score{999, 1000}).String(); got != "99 % (999 of 1000)" {
 		t.Error(got)
 	}
+}
+
+func TestUncoveredDifferenceIsNamed(t *testing.T) {
+	r := new(stubBroker).runner()
+	r.Expected = ExpectedFailures{"a.two": {Outcome: Failed, Text: "want 7"}}
+	report, _ := runInBubble(t, r, core("a.two", func(t *scenario.T) { differs(t); fails(t) }))
+	res := report.Results[0]
+	requireContains(t, strings.Join(strings.Fields(res.Explain()), " "),
+		"got 1, want 7 request", `"Kafka's" NOT COVERED this difference lacks the listed text "want 7"`)
+	requireContains(t, res.Verdict(), `failed, without the listed text "want 7": error message`)
+}
+
+func TestRunThatTestsNothingFails(t *testing.T) {
+	r := new(stubBroker).runner()
+	r.Skip = []string{"a"}
+	report, _ := runInBubble(t, r, core("a.skipped", passes), core("b.no-api", func(t *scenario.T) { t.RequireAPIs(kmsg.Fetch) }))
+	if !report.HasUnexpected() {
+		t.Error("the run would pass a build")
+	}
+	requireContains(t, strings.Join(report.Warnings(), ""), "NOTHING TESTED")
+}
+
+func TestTimeoutShowsTheLastValue(t *testing.T) {
+	report, _ := runInBubble(t, new(stubBroker).runner(), core("a.waits", func(t *scenario.T) {
+		scenario.WaitUntilEqual(t, "a config", func() string { return "old" }, "new")
+	}))
+	requireContains(t, report.Results[0].Why, `timed out waiting for a config: got "old", want "new"`)
 }

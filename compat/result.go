@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -57,6 +58,7 @@ type Result struct {
 	Took time.Duration `json:"took_ns"`
 
 	transcript []scenario.Exchange
+	usedClient bool
 }
 
 // Unexpected reports whether the result should fail a build: it is a failure that is not listed as expected, or
@@ -84,6 +86,7 @@ func (s *session) skipped(one scenario.Scenario, why string) Result {
 func (s *session) judge(one scenario.Scenario, end scenario.Result) Result {
 	r := s.skipped(one, end.Skipped)
 	r.Left, r.Took, r.transcript, r.Repeat = end.Left, end.Took, end.Transcript, s.repeatCommand(one)
+	r.usedClient = end.UsedClient
 	switch {
 	case end.Skipped != "":
 		return r
@@ -113,15 +116,22 @@ func (s *session) judge(one scenario.Scenario, end scenario.Result) Result {
 	return r
 }
 
+// requestsBeforeOutage is how many requests the result of a crash shows. The last one is often not the cause,
+// because a dying broker still accepts connections for a moment.
+const requestsBeforeOutage = 5
+
 // crashed changes the result of the scenario that has caused an outage.
-func crashed(r Result, outage error) Result {
+func (s *session) crashed(r Result, outage error) Result {
 	r.Outcome, r.Why, r.Left = Crashed, "after this scenario "+outage.Error(), nil
 	r.ComparedDetails = r.Level == scenario.Detail
-	if len(r.Differences) == 0 {
-		r.Differences = []scenario.Difference{{Exchanges: r.transcript[max(0, len(r.transcript)-1):]}}
+	var last []scenario.Exchange
+	if !r.usedClient {
+		last = slices.Clone(r.transcript[max(0, len(r.transcript)-requestsBeforeOutage):])
 	}
-	r.Differences = r.Differences[:1]
-	r.Differences[0].Message = r.Why
+	for i := range last {
+		s.recordings.addKafkaResponse(r.ID, s.Release, &last[i])
+	}
+	r.Differences = []scenario.Difference{{Message: r.Why, Exchanges: last}}
 	return r
 }
 
@@ -155,6 +165,9 @@ func (r Result) Verdict() string {
 		return string(r.Outcome)
 	case r.Outcome.IsFailure() && !r.Unexpected():
 		return string(r.Outcome) + ", as expected: " + r.Why
+	case r.Expected != nil && r.Expected.Outcome == r.Outcome:
+		i := slices.IndexFunc(r.Differences, r.Expected.misses)
+		return fmt.Sprintf("%s, without the listed text %q: %s", r.Outcome, r.Expected.Text, r.Differences[i].Message)
 	}
 	return string(r.Outcome) + ": " + r.Why
 }

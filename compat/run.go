@@ -30,7 +30,8 @@ type Runner struct {
 	Security scenario.SecurityConfig
 
 	// Reset stops the broker if it is running, and starts it again at the same address without its data. The
-	// Runner calls Reset after the broker has died or hung, and before it repeats a scenario.
+	// Runner calls Reset if the broker is down at the beginning, after the broker has died or hung, and before it
+	// repeats a scenario.
 	Reset func(ctx context.Context) error
 	// Restart is like Reset, but the broker keeps its data. It enables the scenarios about restarts. If Reset is
 	// nil, the Runner calls Restart after the broker has died or hung. If both are nil, the run then ends.
@@ -77,11 +78,17 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (*Report
 	if err != nil {
 		return nil, err
 	}
+	multiplier := cmp.Or(r.TimeoutMultiplier, 1)
+	if r.Reset != nil {
+		if err := scenario.StartIfDown(ctx, r.Bootstrap, r.Dial, r.Security, multiplier, r.Reset); err != nil {
+			return nil, fmt.Errorf("start the broker at %s: %w", r.Bootstrap, err)
+		}
+	}
 	target, err := scenario.NewSecuredTargetBroker(ctx, r.Bootstrap, r.Dial, r.Security)
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach a broker at %s: %w", r.Bootstrap, err)
 	}
-	target.SetTimeoutMultiplier(cmp.Or(r.TimeoutMultiplier, 1))
+	target.SetTimeoutMultiplier(multiplier)
 	target.SetStopFunc(r.Stop)
 	if r.Restart != nil {
 		target.SetRestartFunc(r.Restart)
@@ -275,7 +282,7 @@ func (s *session) retry(ctx context.Context, doubtful []attempt, workers int) (e
 			return context.Cause(ctx)
 		}
 		if len(again) > 0 {
-			s.record(crashed(again[0].result, s.outage))
+			s.record(s.crashed(again[0].result, s.outage))
 		}
 	}
 	if s.outage != nil {
@@ -317,7 +324,7 @@ func (s *session) settleRetries(doubtful []attempt, suspects []string, outage er
 		case !first.inOutage:
 			s.record(first.result)
 		case len(suspects) == 1:
-			s.record(crashed(first.result, outage))
+			s.record(s.crashed(first.result, outage))
 		}
 		explained = explained || s.results[first.scenario.ID].Outcome == Crashed
 	}

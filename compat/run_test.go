@@ -286,3 +286,30 @@ func TestNobodyThere(t *testing.T) {
 		t.Errorf("got a report for a broker that is not there, and the error %v", err)
 	}
 }
+
+func TestResetStartsOnlyABrokerThatIsDown(t *testing.T) {
+	for dead, want := range map[bool]int{true: 1, false: 0} {
+		b := &stubBroker{dead: dead}
+		r := b.runner()
+		r.Reset = b.reset
+		if report, err := runInBubble(t, r, core("a.passes", passes)); err != nil || report.HasUnexpected() || b.resets != want {
+			t.Errorf("down %v: %v, %v, %d resets", dead, err, outcomes(report), b.resets)
+		}
+	}
+}
+
+func TestCrashShowsTheLastRequests(t *testing.T) {
+	b := new(stubBroker)
+	r := b.runner()
+	r.Reset = b.reset
+	report, _ := runInBubble(t, r, core("a.kills", func(t *scenario.T) {
+		ask(t, "harmless")
+		differs(t)
+		first, second := t.Dial(), t.Dial()
+		t.SendRequest(first, 1, scenario.NewMetadataRequest("die"))
+		t.RequireConnClosed(first)
+		t.SendRequest(second, 1, scenario.NewMetadataRequest("too-late"))
+		t.RequireConnClosed(second)
+	}))
+	requireContains(t, report.Results[0].Explain(), "after this scenario", `"die"`, `"too-late"`)
+}

@@ -29,14 +29,20 @@ func (r Result) Explain() string {
 	line("source", r.Origin())
 	for _, d := range r.Differences {
 		line("difference", d.Message)
-		if len(d.Exchanges) == 0 {
-			continue
+		if r.Expected != nil && r.Expected.misses(d) {
+			line("  NOT COVERED", fmt.Sprintf("this difference lacks the listed text %q", r.Expected.Text))
 		}
-		e := d.Exchanges[len(d.Exchanges)-1]
-		line("  request", e.Request)
-		line("  received", e.Response)
-		if e.KafkaRelease != "" {
-			line("  Kafka "+e.KafkaRelease, e.KafkaResponse)
+		shown := d.Exchanges[max(0, len(d.Exchanges)-1):]
+		if r.Outcome == Crashed && len(d.Exchanges) > 1 {
+			shown = d.Exchanges
+			line("", fmt.Sprintf("the last %d requests, oldest first; any of them may be the cause", len(shown)))
+		}
+		for _, e := range shown {
+			line("  request", e.Request)
+			line("  received", e.Response)
+			if e.KafkaRelease != "" {
+				line("  Kafka "+e.KafkaRelease, e.KafkaResponse)
+			}
 		}
 	}
 	for _, left := range r.Left {
@@ -115,13 +121,16 @@ func (r *Report) countSkipped() map[string]int {
 	return counts
 }
 
-// Warnings returns what a reader of the scores must know: outages without a known cause, and an early end.
+// Warnings returns what a reader of the scores must know: outages without a known cause, an early end, and a run
+// that has tested nothing.
 func (r *Report) Warnings() (lines []string) {
 	for _, outage := range r.Outages {
 		lines = append(lines, "Outage that counts against no scenario: "+outage)
 	}
 	if r.EndedEarly != "" {
 		lines = append(lines, "INCOMPLETE: "+r.EndedEarly)
+	} else if r.testedNothing() {
+		lines = append(lines, "NOTHING TESTED: every scenario was skipped or is not offered")
 	}
 	return lines
 }

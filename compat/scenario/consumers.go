@@ -20,6 +20,8 @@ type ConsumerGroupMember struct {
 	Rebalance int32 // Rebalance timeout in ms.
 	Epoch     int32
 	Has       []kmsg.ConsumerGroupHeartbeatRequestTopic
+
+	PreviousEpoch int32 // The epoch before Heartbeat last changed it.
 }
 
 // NewConsumerGroupMember returns a member that has not joined yet. It leaves the group at the end of
@@ -58,7 +60,9 @@ func (m *ConsumerGroupMember) TryHeartbeat(change func(r *kmsg.ConsumerGroupHear
 func (m *ConsumerGroupMember) Heartbeat() (told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	resp := m.TryHeartbeat(nil)
 	m.t.RequireNoErrorCode("heartbeat of "+m.ID, resp.ErrorCode)
-	m.Epoch = resp.MemberEpoch
+	if resp.MemberEpoch != m.Epoch {
+		m.PreviousEpoch, m.Epoch = m.Epoch, resp.MemberEpoch
+	}
 	return resp.Assignment
 }
 

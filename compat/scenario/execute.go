@@ -36,6 +36,7 @@ type Result struct {
 	Details         []Difference // The differences that T.CheckDetails found.
 
 	Transcript []Exchange // All requests and responses, without those of the cleanups.
+	UsedClient bool       // A client library has sent requests, which Transcript lacks.
 	Left       []string   // The errors of the cleanups that failed.
 	Took       time.Duration
 }
@@ -77,6 +78,7 @@ func Execute(ctx context.Context, target *TargetBroker, s Scenario) (r Result) {
 	r.Took = time.Since(began)
 	r.ComparedDetails, r.Details = t.comparedDetails, t.details
 	r.Transcript = t.transcript.copyWithKeys(t.transcript.sent)
+	r.UsedClient = t.usesClient.Load()
 	r.Left = t.cleanUp(context.WithoutCancel(ctx))
 	return r
 }

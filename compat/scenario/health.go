@@ -69,6 +69,25 @@ func (t *TargetBroker) awaitHealth(ctx context.Context, thorough bool) error {
 	}
 }
 
+// StartIfDown calls start if addr refuses connections, and then waits until the broker responds. It leaves a running
+// broker alone, even one that rejects the credentials. The parameters are those of NewSecuredTargetBroker and
+// SetTimeoutMultiplier.
+func StartIfDown(ctx context.Context, addr string, dialer DialFunc, security SecurityConfig, multiplier float64,
+	start func(context.Context) error,
+) error {
+	if dialer == nil {
+		dialer = new(net.Dialer).DialContext
+	}
+	t := &TargetBroker{addr: addr, dialTCP: dialer, security: security, patience: multiplier}
+	if !t.refusesConnections(ctx) {
+		return nil
+	}
+	if err := start(ctx); err != nil {
+		return err
+	}
+	return t.WaitUntilResponsive(ctx)
+}
+
 func (t *TargetBroker) refusesConnections(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, DefaultLimit)
 	defer cancel()

@@ -44,7 +44,7 @@ type Scenario struct {
 	// compat.Runner.Quick is set.
 	Slow bool
 	// Alone marks scenarios that would disturb other scenarios, for example because they change a
-	// broker config. They run one at a time, after the ordinary scenarios.
+	// broker config, or that others could disturb. They run one at a time, after the ordinary scenarios.
 	Alone bool
 	// Exhausting marks scenarios that can use up the memory or the CPU of a broker that lacks a limit. They run
 	// alone, and only if compat.Runner.Exhausting is set.

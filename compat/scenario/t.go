@@ -145,6 +145,19 @@ func (t *T) UniqueName(kind string) string {
 // WaitUntil calls done repeatedly until done returns true. The scenario fails if that takes longer than
 // Scenario.Limit. The argument what describes the awaited condition in the failure message.
 func (t *T) WaitUntil(what string, done func() bool) {
+	t.poll(done, func() string { return what })
+}
+
+// WaitUntilEqual is like T.WaitUntil, and waits until get returns want. The failure message has the last value.
+func WaitUntilEqual[V comparable](t *T, what string, get func() V, want V) {
+	var got V
+	t.poll(func() bool {
+		got = get()
+		return got == want
+	}, func() string { return fmt.Sprintf("%s: got %s, want %s", what, FormatValue(got), FormatValue(want)) })
+}
+
+func (t *T) poll(done func() bool, describe func() string) {
 	t.waiting++
 	defer func() {
 		t.waiting--
@@ -154,7 +167,7 @@ func (t *T) WaitUntil(what string, done func() bool) {
 	for !done() {
 		select {
 		case <-t.ctx.Done():
-			t.Fatalf("timed out waiting for %s", what)
+			t.Fatalf("timed out waiting for %s", describe())
 		case <-time.After(wait):
 		}
 		wait = min(2*wait, 100*time.Millisecond)

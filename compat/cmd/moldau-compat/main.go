@@ -37,8 +37,9 @@ The scenarios create and delete topics, change broker configs and send malformed
 requests. Run them only against a test broker.
 
 Exit codes:
-  0  every scenario has passed, is not offered, was skipped or has failed as expected
-  1  a scenario has failed, an expected failure now passes, or the broker had an outage
+  0  every scenario that ran has passed or has failed as expected
+  1  a scenario has failed, an expected failure now passes, the broker had an outage,
+     or all scenarios were skipped or are not offered
   2  the command line is invalid, or the broker cannot be reached
   3  the run has ended early because the broker was lost, or was interrupted`
 

@@ -269,15 +269,17 @@ func testFranzAdmin(t *scenario.T) {
 	fine("alter settings", err)
 	_, err = altered.On(topic, func(r *kadm.AlterConfigsResponse) error { return r.Err })
 	fine("alter settings", err)
-	t.WaitUntil("the settings", func() bool {
-		described, err := admin.DescribeTopicConfigs(t.Context(), topic)
-		fine("describe settings", err)
-		got := map[string]string{}
-		for _, c := range described[0].Configs {
-			got[c.Key] = c.MaybeValue()
-		}
-		return got["retention.ms"] == "7654321" && got["cleanup.policy"] == "delete,compact"
-	})
+	for name, want := range scenario.InOrder(map[string]string{"retention.ms": "7654321", "cleanup.policy": "delete,compact"}) {
+		scenario.WaitUntilEqual(t, "the altered topic config "+name, func() string {
+			described, err := admin.DescribeTopicConfigs(t.Context(), topic)
+			fine("describe settings", err)
+			got := map[string]string{}
+			for _, c := range described[0].Configs {
+				got[c.Key] = c.MaybeValue()
+			}
+			return got[name]
+		}, want)
+	}
 
 	deleted, err := admin.DeleteRecords(t.Context(), kadm.Offsets{topic: {0: {Topic: topic, Partition: 0, At: 2}}})
 	fine("delete records", err)

@@ -195,9 +195,9 @@ func testSaramaTransactions(s *client.SaramaFixture) {
 		}
 		s.RequireNoError("end", end())
 		want := []int64{10, 10, 30}[i]
-		s.T.WaitUntil("the group's offset", func() bool {
-			return s.T.CommittedOffset(s.T.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset == want
-		})
+		scenario.WaitUntilEqual(s.T, "the group's offset", func() int64 {
+			return s.T.CommittedOffset(s.T.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset
+		}, want)
 	}
 	committed := s.NewConfig()
 	committed.Consumer.IsolationLevel = sarama.ReadCommitted
@@ -222,12 +222,12 @@ func testSaramaAdmin(s *client.SaramaFixture) {
 	s.RequireNoError("more partitions", admin.CreatePartitions(topic, 3, nil, false))
 	s.T.WaitForPartitions(topic, 3)
 	s.RequireNoError("alter settings", admin.AlterConfig(sarama.TopicResource, topic, map[string]*string{"retention.ms": new("7654321")}, false))
-	s.T.WaitUntil("the setting", func() bool {
+	scenario.WaitUntilEqual(s.T, "the altered topic config retention.ms", func() string {
 		described, err := admin.DescribeConfigs([]*sarama.ConfigResource{{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{"retention.ms"}}}, sarama.DescribeConfigsOptions{})
 		s.RequireNoError("describe settings", err)
 		entries := scenario.RequireOneElement(s.T, "resources", described).Configs
-		return len(entries) == 1 && entries[0].Value == "7654321"
-	})
+		return scenario.RequireOneElement(s.T, "configs", entries).Value
+	}, "7654321")
 	topics, err := admin.ListTopics()
 	s.RequireNoError("list topics", err)
 	scenario.RequireEqual(s.T, "partitions", topics[topic].NumPartitions, 3)

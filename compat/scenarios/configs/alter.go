@@ -126,7 +126,7 @@ func testAlterConfigsResponses(t *scenario.T) {
 			})
 		}
 		scenario.RequireEqualFields(t, "AlterConfigs", got, resp)
-		t.WaitUntil("the setting", func() bool { return t.TopicConfigValue(topic, "retention.ms") == "777" })
+		scenario.WaitUntilEqual(t, "retention.ms", func() string { return t.TopicConfigValue(topic, "retention.ms") }, "777")
 	})
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		req, resp := kmsg.NewPtrIncrementalAlterConfigsRequest(), kmsg.NewPtrIncrementalAlterConfigsResponse()
@@ -144,6 +144,6 @@ func testAlterConfigsResponses(t *scenario.T) {
 			})
 		}
 		scenario.RequireEqualFields(t, "IncrementalAlterConfigs", got, resp)
-		t.WaitUntil("the setting", func() bool { return t.TopicConfigValue(topic, "retention.ms") == "888" })
+		scenario.WaitUntilEqual(t, "retention.ms", func() string { return t.TopicConfigValue(topic, "retention.ms") }, "888")
 	})
 }

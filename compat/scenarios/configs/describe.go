@@ -82,9 +82,9 @@ func testDescribeSelectedTopicConfigs(t *scenario.T) {
 		}
 		slices.Sort(names)
 		scenario.RequireEqualLists(t, "settings", names, []string{"retention.ms", "segment.bytes"})
-		got = t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{}, nil)
 		all := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil)
-		scenario.RequireEqual(t, "configs for an empty list", len(got.Configs), len(all.Configs))
+		got = t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{}, nil)
+		scenario.RequireEqual(t, "number of configs for an empty list, which must equal that for null", len(got.Configs), len(all.Configs))
 	})
 }
 

@@ -13,17 +13,18 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// consumerScenarios test groups of the consumer protocol (KIP-848).
+// consumerScenarios test groups of the consumer protocol (KIP-848). Those that compare exact epochs, as a detail, run
+// alone, because a broker may increase the epoch of every group when any topic is created.
 var consumerScenarios = []scenario.Scenario{
 	{ID: "groups.consumer.first-heartbeat", Level: scenario.Detail, Rule: "The first heartbeat returns INVALID_REQUEST if it has partitions, no rebalance timeout or no subscription, and UNSUPPORTED_ASSIGNOR for an unknown assignor; the group is not created then.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testFirstHeartbeatValidation},
-	{ID: "groups.consumer.reconcile", Level: scenario.Core, Rule: "A consumer group assigns a partition to a member only after its last owner has confirmed that it gave it up.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testAssignmentReconciliation},
-	{ID: "groups.consumer.epochs", Level: scenario.Core, Rule: "A heartbeat with a wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch if the member owns only partitions of its assignment.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testMemberEpochFencing},
-	{ID: "groups.consumer.leave", Level: scenario.Core, Rule: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testMemberLeavesConsumerGroup},
-	{ID: "groups.consumer.static", Level: scenario.Core, Rule: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Sources: []string{"KIP-848", "KIP-345"}, Since: "4.0", Run: testConsumerStaticMembership},
+	{ID: "groups.consumer.reconcile", Level: scenario.Core, Rule: "A consumer group assigns a partition to a member only after its last owner has confirmed that it gave it up.", Sources: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testAssignmentReconciliation},
+	{ID: "groups.consumer.epochs", Level: scenario.Core, Rule: "A heartbeat with a wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch if the member owns only partitions of its assignment.", Sources: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testMemberEpochFencing},
+	{ID: "groups.consumer.leave", Level: scenario.Core, Rule: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Sources: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testMemberLeavesConsumerGroup},
+	{ID: "groups.consumer.static", Level: scenario.Core, Rule: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Sources: []string{"KIP-848", "KIP-345"}, Since: "4.0", Alone: true, Run: testConsumerStaticMembership},
 	{ID: "groups.consumer.rebalance-timeout", Level: scenario.Core, Rule: "A member that does not revoke its partitions within the rebalance timeout is removed from the consumer group.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerRebalanceTimeout},
 	{ID: "groups.consumer.session-expires", Level: scenario.Core, Rule: "A consumer group removes a member that sends no heartbeat within the session timeout.", Sources: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: 90 * time.Second, Run: testConsumerSessionExpires},
 	{ID: "groups.consumer.assignor-votes", Level: scenario.Detail, Rule: "A consumer group uses the assignor that most members ask for, and uniform if several have as many votes.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testAssignorChosenByMajority},
-	{ID: "groups.consumer.new-topics", Level: scenario.Core, Rule: "A consumer group assigns new topics and partitions that match its subscription.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerIsAssignedNewTopics},
+	{ID: "groups.consumer.new-topics", Level: scenario.Core, Rule: "A consumer group assigns new topics and partitions that match its subscription.", Sources: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testConsumerIsAssignedNewTopics},
 	{ID: "groups.consumer.pattern", Level: scenario.Core, Rule: "A consumer group can subscribe to an RE2 pattern; an invalid pattern returns INVALID_REGULAR_EXPRESSION.", Sources: []string{"KIP-848"}, Since: "4.0", Limit: time.Minute, Run: testConsumerRegexSubscription},
 	{ID: "groups.consumer.heartbeat-interval", Level: scenario.Core, Rule: "The heartbeat interval of a consumer group comes from the group's configs.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerHeartbeatInterval},
 	{ID: "groups.consumer.offsets", Level: scenario.Core, Rule: "Members of a consumer group commit and fetch offsets with their epoch; a wrong epoch returns STALE_MEMBER_EPOCH.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupOffsetCommit},
@@ -116,8 +117,8 @@ func testMemberEpochFencing(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
-	previous := a.Epoch
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
+	previous := a.PreviousEpoch
 	at := func(epoch int32, has ...kmsg.ConsumerGroupHeartbeatRequestTopic) func(r *kmsg.ConsumerGroupHeartbeatRequest) {
 		return func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch, r.Topics = epoch, has }
 	}
@@ -129,7 +130,11 @@ func testMemberEpochFencing(t *scenario.T) {
 	})
 	resp := a.TryHeartbeat(at(previous, a.Has...))
 	t.RequireNoErrorCode("the previous epoch after a lost response", resp.ErrorCode)
-	scenario.RequireEqual(t, "epoch in the answer", resp.MemberEpoch, a.Epoch)
+	if resp.MemberEpoch < a.Epoch {
+		t.Fatalf("epoch in the response: got %d, want at least %d", resp.MemberEpoch, a.Epoch)
+	}
+	scenario.CheckDetail(t, "epoch in the response", resp.MemberEpoch, a.Epoch)
+	a.Epoch = resp.MemberEpoch
 	nobody := t.NewConsumerGroupMember(group, "nobody", topic)
 	nobody.RequireHeartbeatError("an unknown member", kerr.UnknownMemberID, at(1))
 	missing := t.NewConsumerGroupMember(t.UniqueName("missing"), "a", topic)
