@@ -129,6 +129,8 @@ type Controller interface {
 	// AwaitForwarded waits up to five seconds for this broker to apply the changes of the requests that Forward has
 	// returned from.
 	AwaitForwarded(context.Context)
+	// CheckNotFrozen returns an error while this node cannot follow the cluster's metadata, because its disk is full.
+	CheckNotFrozen() error
 }
 
 // Quorum is this node's part of the metadata quorum.
@@ -141,8 +143,6 @@ type Quorum interface {
 	// RaiseKRaftVersion raises kraft.version to 1 and waits for the commit. If a voter is not ready for that,
 	// the error wraps kerr.InvalidUpdateVersion.
 	RaiseKRaftVersion(ctx context.Context, validateOnly bool) error
-	// CheckNotFrozen returns an error while this node cannot follow the cluster's metadata, because its disk is full.
-	CheckNotFrozen() error
 }
 
 // Advertiser knows how this node's listeners are advertised.

@@ -75,7 +75,7 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response
 	}
 	if !r.early && !call.Conn.Controller {
 		// No error code would do: only a closed connection makes every client ask another broker.
-		if err := e.Quorum.CheckNotFrozen(); err != nil {
+		if err := e.Controller.CheckNotFrozen(); err != nil {
 			return rpc.Response{}, err
 		}
 	}

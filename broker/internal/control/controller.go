@@ -182,6 +182,9 @@ func (c *Controller) AwaitForwarded(ctx context.Context) {
 	}
 }
 
+// CheckNotFrozen returns an error while a full disk keeps this node from following the controller's metadata.
+func (c *Controller) CheckNotFrozen() error { return c.quorum.CheckNotFrozen() }
+
 // CallLocal sends a request to the controller in this process and returns its response.
 func (c *Controller) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	out, err := c.runtime.SubmitAndWait(ctx, 0, req)

@@ -31,9 +31,6 @@ func (p *Plane) RaiseKRaftVersion(ctx context.Context, validateOnly bool) error 
 	return p.Quorum.RaiseKRaftVersion(ctx, validateOnly)
 }
 
-// CheckNotFrozen implements api.Quorum.
-func (p *Plane) CheckNotFrozen() error { return p.Quorum.CheckNotFrozen() }
-
 // Features returns the supported and finalized feature levels for an ApiVersions
 // response.
 func (p *Plane) Features() api.Features {

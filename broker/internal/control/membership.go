@@ -228,7 +228,7 @@ func (m *Membership) requestTimeout() time.Duration {
 
 // sendControllerRequest sends one request to the active controller.
 func (m *Membership) sendControllerRequest(ctx context.Context, req kmsg.Request) lifecycle.Event {
-	if err := m.controller.quorum.CheckNotFrozen(); err != nil {
+	if err := m.controller.CheckNotFrozen(); err != nil {
 		return lifecycle.RequestFailed{Err: err} // Without heartbeats, the controller fences this broker.
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.requestTimeout())
