@@ -46,8 +46,8 @@ image: ## build the container images moldau:dev and moldau:dev-scratch; needs an
 packages: ## build the packages for Python, Node.js and the JVM into dist/ (WHAT: python, node or jvm; PLATFORMS, such as linux/amd64)
 	packages/build $(WHAT)
 
-test: ## run the unit tests; needs nothing but Go
-	@scripts/each-module go test ./...
+test: ## run the short tests of every package; needs nothing but Go
+	@scripts/each-module go test -short ./...
 
 lint: ## run go vet and golangci-lint, which is built from source the first time
 	@scripts/check lint/vet

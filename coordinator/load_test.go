@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -116,6 +117,7 @@ func TestLoadThatFailsIsTriedOnce(t *testing.T) {
 
 // The load ends in another goroutine than the one that resigns, so the test needs many tries to meet each order.
 func TestLoadThatIsGivenUpIsNotAFailure(t *testing.T) {
+	slow.Test(t)
 	withTestRuntime(t, func(t *testing.T, _ *testRuntime) {
 		var shards atomic.Int32
 		rt := coordinator.New(coordinator.Options{

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -132,6 +133,7 @@ func (m *compactionModel) latestValues(start int64) map[string]string {
 // that a consumer that reads the whole log sees the latest value of every key, and that restarts keep
 // the producer state.
 func TestCompactModel(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		cfg := compacted
 		cfg.DeleteRetention = rapid.SampledFrom([]time.Duration{1, time.Hour}).Draw(rt, "delete retention")
@@ -208,6 +210,7 @@ func clearMarkerFields(list []producer.SnapshotEntry) []producer.SnapshotEntry {
 // compaction. After each cut, the log must open with the old segments or the new ones, have every key
 // and producer, and finish the compaction.
 func TestCrashWhileCompacting(t *testing.T) {
+	slow.Test(t)
 	for seed := *crashSeed; seed < *crashSeed+1+uint64(*crashOps/100); seed++ {
 		rng := rand.New(rand.NewPCG(seed, 9))
 		disk, m := vfs.NewMemFS(), newCompactionModel()

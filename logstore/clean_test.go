@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -216,6 +217,7 @@ func TestTombstone(t *testing.T) {
 // value. The round removes the value together with its expired tombstone, and the new segment has no
 // record above them. Any subset of the old files may survive the cut.
 func TestCrashRevivesNothing(t *testing.T) {
+	slow.Test(t)
 	for seed := range uint64(8) {
 		disk := vfs.NewMemFS()
 		fault := vfs.NewFaultFS(disk)

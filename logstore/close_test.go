@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -91,6 +92,7 @@ func closeManyLogsAndCrash(t *testing.T, foreign bool, failAt int) (files map[st
 // TestManyLogsAreSyncedTogether checks that one sync of the whole file system leaves the same durable
 // files as a sync of each log.
 func TestManyLogsAreSyncedTogether(t *testing.T) {
+	slow.Test(t)
 	want, oneByOne := closeManyLogsAndCrash(t, true, 0)
 	for name, failAt := range map[string]int{"both syncs work": 0, "the first fails": 1, "the second fails": 2} {
 		got, syncs := closeManyLogsAndCrash(t, false, failAt)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
@@ -37,6 +38,7 @@ var (
 //   - have indexes and producer state that match its batches;
 //   - accept new appends.
 func TestCrashAtEverySync(t *testing.T) {
+	slow.Test(t)
 	for seed := *crashSeed; seed < *crashSeed+2; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			c := newCrashTester(t, seed)
@@ -482,6 +484,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 // the recovery. The next start must find a valid log, and must not report a clean shutdown. It is the
 // storage part of case ST03 in docs/evidence/cases.md (KAFKA-10471).
 func TestCrashWhileRecovering(t *testing.T) {
+	slow.Test(t)
 	c := newCrashTester(t, *crashSeed)
 	c.fs.SetBeforeCallHook(nil)
 	for i := range *crashOps {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -59,6 +60,7 @@ func flipHeaderBit(b []byte, at int) []byte {
 // damaged bytes must stay readable, with its leader epoch and aborted transactions. A new batch must
 // survive a kill of the process.
 func TestDamagedFiles(t *testing.T) {
+	slow.Test(t)
 	cfg := Config{SegmentBytes: 1000, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 	for _, stop := range []string{"clean stop", "kill -9"} {
 		disk := fixedBootIDFS{vfs.NewMemFS()}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -51,6 +52,7 @@ func (d *harmDraws) withFlags() harmDraws {
 // get no aborted record, and each committed one that the log has not named as lost. That must hold after each restart, and
 // on a replica that copies the log.
 func TestDrawnHarms(t *testing.T) {
+	slow.Test(t)
 	var draws harmDraws
 	// Each of these has found a rare fault.
 	draws.add(0, false, 1884, 1971, 7551, 8016, 10096, 21726)

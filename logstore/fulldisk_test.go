@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
@@ -75,6 +76,7 @@ func describeContent(t *testing.T, l *Log) string {
 // TestEachWriteSurvivesAFullDisk fills the disk at each call that needs space. It stays full until an operation fails,
 // which is then repeated. After each operation, and after a restart, the log must equal one that always had space.
 func TestEachWriteSurvivesAFullDisk(t *testing.T) {
+	slow.Test(t)
 	plain := func(n int) batch.Batch { return plainBatch(n, t0, "value") }
 	inTxn := func(id int64, sequence int32) batch.Batch { return producerBatch(id, 0, sequence, 1, true, t0) }
 	abort := func(id int64) batch.Batch { return markerBatch(id, 0, false, t0) }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -82,6 +83,7 @@ type goldenRecord struct {
 // directories that Kafka wrote. It uses one directory after a clean shutdown, one after a kill, and
 // one with damaged files.
 func TestKafkaDirectories(t *testing.T) {
+	slow.Test(t)
 	t.Run("4.2", func(t *testing.T) {
 		checkKafkaDirectories(t, "testdata/kafka-4.2", time.Date(2026, time.November, 30, 15, 30, 0, 0, time.UTC))
 	})

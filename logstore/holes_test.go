@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -246,6 +247,7 @@ func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {
 // TestEveryFlippedBitIsNoticed flips one bit in each byte of a log. No reader may get other batches than
 // those that were written, or pass a lost one without an error.
 func TestEveryFlippedBitIsNoticed(t *testing.T) {
+	slow.Test(t)
 	for _, clean := range []bool{true, false} {
 		stopped := newStoppedLog(t, clean)
 		for i, harmed := range stopped.batches {
@@ -281,6 +283,7 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 // TestLostMarkers damages each batch of the only replica. Aborted records must stay aborted: after the
 // producers' next commit, after a restart, and on a replica that copies the log later.
 func TestLostMarkers(t *testing.T) {
+	slow.Test(t)
 	flip := func(f fetchedBatch) func([]byte) []byte {
 		return func(b []byte) []byte { b[f.position+69] ^= 1; return b } // In a marker, this swaps commit and abort.
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -14,6 +15,7 @@ import (
 
 // No checksum covers the indexes of offsets and of times. A flipped bit there may slow a search down, and nothing else.
 func TestFlippedBitInAnIndexChangesNoAnswer(t *testing.T) {
+	slow.Test(t)
 	config := holesConfig
 	config.SegmentBytes = 1500
 	stopped := fixedBootIDFS{vfs.NewMemFS()}

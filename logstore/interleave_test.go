@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 var (
@@ -150,6 +152,7 @@ func (s scenario) describe(turns []turn) string {
 // which they switch. The log must have the records of its model while they run, afterwards, after a power cut and after
 // a clean stop.
 func TestInterleavings(t *testing.T) {
+	slow.Test(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) { // The clock stands still, so a seed repeats its calls.
 		for i := range *interleaveSeeds {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -135,6 +136,7 @@ func TestWhatATruncationKeeps(t *testing.T) {
 // TestPowerCutWhileRecordsAreKept cuts the power before each change of the disk. Each record must then be in the log or
 // aside. After the replica has made the same cut again, each is aside once.
 func TestPowerCutWhileRecordsAreKept(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		from int64
 		cut  func(*Log) error

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -110,6 +111,7 @@ func TestGapOfTheCleanerIsNoLostSegment(t *testing.T) {
 }
 
 func TestCrashDuringARepairHidesNoLostSegment(t *testing.T) {
+	slow.Test(t)
 	config := Config{Compact: true, SegmentBytes: 320} // So the repair makes a longer file and a new one.
 	for _, wasCompacted := range []bool{true, false} {
 		stopped, bases := newKilledLog(t, Config{Compact: wasCompacted}, map[bool]func(*Log){true: markCompacted(t)}[wasCompacted])
@@ -165,6 +167,7 @@ func TestLostSegmentIsFoundWithoutTheUsualEvidence(t *testing.T) {
 
 // The repair fills a hole in the first segment, whose size changes by that. No replica has brought the second one yet.
 func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
+	slow.Test(t)
 	config := Config{Compact: true, SegmentBytes: 250}
 	stopped, bases := newKilledLog(t, config, markCompacted(t))
 	stopped.loseSegment(t, bases[1])

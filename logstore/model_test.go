@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -22,6 +23,7 @@ import (
 // TestLogIsTheModel runs random operations on a log and on a plain list of batches, and checks that
 // all kinds of reads agree. Crashes are like kill -9, so they must lose no written batch.
 func TestLogIsTheModel(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		disk := vfs.NewMemFS()
 		m := &logModel{disk: disk, fs: vfs.NewFaultFS(disk), now: t0, cfg: Config{

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -64,6 +65,7 @@ func TestNoLogBeginsInAnEmptyMountPoint(t *testing.T) {
 // TestMoveKeepsEveryChange changes a log in all ways while it moves back and forth. After a power cut, exactly
 // one store must have the log, with the same batches and aborted transactions.
 func TestMoveKeepsEveryChange(t *testing.T) {
+	slow.Test(t)
 	moved := 0
 	rapid.Check(t, func(rt *rapid.T) {
 		check := func(err error) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -51,6 +52,7 @@ func (r race) play(t *testing.T, turns []turn) []turn {
 }
 
 func TestFetchDuringATruncation(t *testing.T) {
+	slow.Test(t)
 	for _, to := range []int64{2, 5} {
 		race{
 			change: func(w *world) error { return w.log().Truncate(to) },
@@ -66,6 +68,7 @@ func TestFetchDuringATruncation(t *testing.T) {
 
 // Without the marker, the producer's next commit would also commit the aborted record on the follower.
 func TestFollowerGetsTheMarkerOfASkippedHole(t *testing.T) {
+	slow.Test(t)
 	race{
 		prepare: func(w *world) error {
 			// The hole at the offsets 7 and 8 is so long that a search needs another read behind it.

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -120,6 +121,7 @@ func TestScrubAndPatchOfOpenLog(t *testing.T) {
 // TestPatchCorrectsWhatTheStartHasGuessed loses batches together with the transaction index, and cuts the power at each
 // step of the repair.
 func TestPatchCorrectsWhatTheStartHasGuessed(t *testing.T) {
+	slow.Test(t)
 	stopped, random := newStoppedLog(t, true), rand.New(rand.NewPCG(1, 2))
 	newest, crashes := stopped.batches[len(stopped.batches)-1].segment, 0
 	for i, f := range stopped.batches {

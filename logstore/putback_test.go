@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -19,6 +20,7 @@ import (
 // TestSegmentsArePutBack lets a log live with damaged segments, and then puts their intact copies back, at once or one by
 // one. A consumer must never get an aborted record, and in the end each committed one.
 func TestSegmentsArePutBack(t *testing.T) {
+	slow.Test(t)
 	var draws harmDraws
 	draws.add(2, true, 917, 1467, 9498, 14730) // Each has found a rare fault.
 	for _, d := range draws.withFlags() {

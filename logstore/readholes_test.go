@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -192,6 +193,7 @@ func TestBatchesBeginAtTheirOffsetAfterADamagedHeader(t *testing.T) {
 
 // The backup and the coordinators get the right batches or an error, wherever they begin and end.
 func TestBatchesPassNoFlippedOffset(t *testing.T) {
+	slow.Test(t)
 	const count = 24
 	for _, isCompacted := range []bool{false, true} {
 		for damaged := range int64(count) {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -32,6 +33,7 @@ var rollCases = map[string]rollCase{
 // all later calls. The log must then be unchanged or refuse further writes. It must also recover
 // after a shutdown or a power cut.
 func TestRollFailsAnywhere(t *testing.T) {
+	slow.Test(t)
 	for name, c := range rollCases {
 		calls := c.run(t, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO}, false)
 		for n := range calls {

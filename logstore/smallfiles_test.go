@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -134,6 +135,7 @@ func TestWrongTimeIndexDoesNotShortenTheLagOfCompaction(t *testing.T) {
 
 // The start rebuilds an index that has no checksum, and loses its power at each sync of that work.
 func TestInterruptedRebuildOfAnUnlistedIndexIsRepeated(t *testing.T) {
+	slow.Test(t)
 	stopped := newStoppedStory(t, "ra|p|p", true)
 	_ = stopped.disk.Remove(path.Join(stopped.dir, segmentListName))
 	var cuts []*vfs.MemFS

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -125,6 +126,7 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 // TestManyAtOnce is for the race detector. One goroutine appends, rolls, moves the high
 // watermark and removes segments, while others read, flush and run maintenance.
 func TestManyAtOnce(t *testing.T) {
+	slow.Test(t)
 	cfg := Config{SegmentBytes: 3000, IndexIntervalBytes: 100, Delete: true, RetentionBytes: 20000, RetentionAge: -1, FlushMessages: 1}
 	s, l := openLogOnDisk(t, Options{MaxFiles: 4, RetentionInterval: 1, HighWatermarkInterval: 1, PointsInterval: 1, IdleAfter: 1}, cfg)
 	done := make(chan struct{})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
@@ -29,6 +30,7 @@ import (
 // store. It checks that a power cut after that changes no file, and that the next start finds the
 // same logs without a recovery scan.
 func TestStopIsDurable(t *testing.T) {
+	slow.Test(t)
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := newShutdownFixture(t, seed)
@@ -174,6 +176,7 @@ func TestFlushAfterKill(t *testing.T) {
 // simulates a power cut. If the next start reports a clean shutdown, it must find all data. Otherwise
 // it must find the flushed data.
 func TestFailedStop(t *testing.T) {
+	slow.Test(t)
 	for seed := range uint64(4) {
 		calls := checkShutdownWithFault(t, seed, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO})
 		for n := range calls {

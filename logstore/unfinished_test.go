@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -56,6 +57,7 @@ func fillWithAbort(t *testing.T, l *Log) {
 }
 
 func TestUnfinishedFilesAreDeleted(t *testing.T) {
+	slow.Test(t)
 	type job struct {
 		name, within string // within is a part of the paths of the unfinished files.
 		run          func(l *Log, away *Store)

@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -83,8 +84,9 @@ func settle(t *testing.T, disk *vfs.FaultFS, mend func(*Log) error, isOutage boo
 
 // A read fails, each in its turn, while the log meets damage. The end must be the same as without that error.
 func TestReadErrorDecidesNothing(t *testing.T) {
+	slow.Test(t)
 	stories := []string{"raPra|rc|p", "rarC|r|a", "ra|rc|p", "rCra|p", "rAra|rc", "rarA|r|a|p", "rarCRRr|arc", "rc|rRr|ra|p"}
-	if testing.Short() {
+	if slow.WantsSample() {
 		stories = stories[:2]
 	}
 	for _, story := range stories {
@@ -118,6 +120,7 @@ func TestReadErrorDecidesNothing(t *testing.T) {
 
 // The start is killed at each of its changes in turn. The transaction indexes are the only evidence for the lost markers.
 func TestInterruptedScanKeepsTheEvidence(t *testing.T) {
+	slow.Test(t)
 	for _, story := range []string{"rCra|p", "rarCra", "rarArc", "rarC|r|a", "rarA|r|c|p"} {
 		stopped, alone := newStoppedStory(t, story, false), func(*Log) error { return nil }
 		disk, calls := stopped.harmedDisk(t, story), 0

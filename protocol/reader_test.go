@@ -10,6 +10,8 @@ import (
 	"testing/iotest"
 
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // frameOf returns a frame of size bytes, preceded by its size field. The API key is that of Produce,
@@ -157,6 +159,7 @@ func TestReaderErrors(t *testing.T) {
 // TestReaderMemoryFollowsArrivedBytes announces a frame of 100 MiB and sends only a part. It checks
 // that the buffer size depends on the bytes that arrived, not on the announced size.
 func TestReaderMemoryFollowsArrivedBytes(t *testing.T) {
+	slow.Test(t)
 	for _, arrived := range []int{10, 50, 5_000, 100_000, 1 << 20, 5 << 20} {
 		t.Run(fmt.Sprint(arrived), func(t *testing.T) {
 			stream := frameOf(100<<20, 1)[:arrived]

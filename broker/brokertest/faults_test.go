@@ -13,11 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestEnds checks which records survive Stop, Kill and Crash. As in Kafka, Crash (a power failure)
 // loses acknowledged records unless the broker is configured to fsync them first.
 func TestEnds(t *testing.T) {
+	slow.Test(t)
 	fsync := brokertest.Config("log.flush.interval.messages=1")
 	for name, tc := range map[string]struct {
 		end  func(*brokertest.Cluster, ...int)
@@ -176,6 +178,7 @@ func TestDownHoldsThePort(t *testing.T) {
 
 // TestBubbleOnDisk checks that a broker in a synctest bubble can store its data on a real disk.
 func TestBubbleOnDisk(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Disk())
 		produce(t, client(t, mb), "orders", "a")

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestStart checks that the topics, records, settings and cluster id from the options are in place
@@ -98,6 +99,7 @@ func TestStartDoesNotWait(t *testing.T) {
 // TestFiveHundred starts 500 brokers in one process, many in parallel and each with a client. It
 // checks that they leak no goroutines.
 func TestFiveHundred(t *testing.T) {
+	slow.Test(t)
 	before := goleak.IgnoreCurrent()
 	t.Run("all", func(t *testing.T) {
 		for batch := range 25 {
@@ -218,6 +220,7 @@ func TestDir(t *testing.T) {
 // TestLog checks that the broker's log is printed only if the test fails, and that a long log is
 // reduced to its last lines. With the Logger option, the log goes only to that logger.
 func TestLog(t *testing.T) {
+	slow.Test(t)
 	passed := runWithFakeTB(t, func(t testing.TB) {
 		brokertest.Start(t, brokertest.Topic("orders", 1)).Restart()
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -35,6 +36,7 @@ func harmPacks(t *testing.T, store *objectstore.Mem, remove bool, texts ...strin
 }
 
 func TestRestoreGoesOnWithoutDamagedRecords(t *testing.T) {
+	slow.Test(t)
 	for _, remove := range []bool{false, true} {
 		for _, drill := range []bool{false, true} {
 			t.Run(fmt.Sprint("missing ", remove, ", drill ", drill), func(t *testing.T) {

@@ -31,6 +31,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
 )
@@ -128,6 +129,7 @@ func startWithCut(t *testing.T, store *objectstore.Mem, settings ...string) (*cl
 }
 
 func TestRestoredNodeDoesNotRollALivingClusterBack(t *testing.T) {
+	slow.Test(t)
 	for name, advice := range map[string]string{"takeover": "moldau restore undo 1", "drill": "Give the drill addresses"} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
@@ -431,6 +433,7 @@ func TestUndoKeepsTheOnlyBackup(t *testing.T) {
 }
 
 func TestClusterComesBackOnOtherBrokers(t *testing.T) {
+	slow.Test(t)
 	for name, ids := range map[string][]int{"three of them": {1, 2, 3}, "three others": {11, 12, 13}, "some of each": {5, 7, 2, 9}, "five others": {0, 6, 7, 8, 9}} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
@@ -487,6 +490,7 @@ func TestVotersOfTheCutMustFit(t *testing.T) {
 }
 
 func TestClusterComesBackWithNewPasswords(t *testing.T) {
+	slow.Test(t)
 	const jaas = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="new";`
 	for name, settings := range map[string][]string{
 		"in the list":         {"moldau.users=node:new,alice:new,fired:new"},

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -38,6 +39,7 @@ func newClusterWithOneVoter(t *testing.T, store *objectstore.Mem, roles string, 
 }
 
 func TestClusterWithOneControllerComesBack(t *testing.T) {
+	slow.Test(t)
 	for _, roles := range []string{"controller", "broker,controller"} {
 		for _, servers := range [][]string{nil, {"n1:9093"}} {
 			for _, order := range [][]int{{1, 2, 3}, {3, 2, 1}} {
@@ -64,6 +66,7 @@ func TestClusterWithOneControllerComesBack(t *testing.T) {
 }
 
 func TestBrokerWithAnOnlyReplicaWaitsForItsRestore(t *testing.T) {
+	slow.Test(t)
 	for name, id := range map[string]int{"a voter": 3, "only a broker": 4} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
@@ -134,6 +137,7 @@ func TestListenersOfTheOldMachineAreLeftOut(t *testing.T) {
 }
 
 func TestPreviewNamesTheTopicsThatRetentionEmpties(t *testing.T) {
+	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newTieringNode(t, store).start()
 		for _, age := range []string{"old", "young"} {

@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -54,6 +55,7 @@ const (
 )
 
 func TestPartialDisasters(t *testing.T) {
+	slow.Test(t)
 	counts := map[string]int{}
 	for seed := *firstPartial; seed < *firstPartial+*partialCount; seed++ {
 		if !t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -57,6 +58,7 @@ func (c *cluster) describeTopics(topics []string) map[string]string {
 
 // Each topic gets its setting when it has records already, so these may be too large or too old for it (redpanda#13727).
 func TestExtremeSettingsComeBack(t *testing.T) {
+	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old, records := newCluster(t, store, 1).start(), []string{"a=1", "b=" + strings.Repeat("x", 2000)}
 		topics := map[string]bool{}
@@ -95,6 +97,7 @@ func TestExtremeSettingsComeBack(t *testing.T) {
 // The cluster goes on writing, merging and deleting during each drill, and half of the downloads are cut
 // (litestream#805, #224, #585).
 func TestRestoreDuringMergesAndRetention(t *testing.T) {
+	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 1, "moldau.backup.interval.ms=1000", "moldau.backup.retention.ms=120000").start()
 		old.createTopic("t", 1)
@@ -114,7 +117,7 @@ func TestRestoreDuringMergesAndRetention(t *testing.T) {
 		sweptMeanwhile := 0
 		for acked.Load() < 550 {
 			var seen sync.Map
-			slow := store.With(func(call objectstore.Call) objectstore.Fault {
+			slowStore := store.With(func(call objectstore.Call) objectstore.Fault {
 				if _, again := seen.LoadAndDelete(call); again || call.Op != objectstore.OpGet {
 					return objectstore.Fault{Delay: time.Second}
 				}
@@ -122,10 +125,10 @@ func TestRestoreDuringMergesAndRetention(t *testing.T) {
 				cut.Add(1)
 				return objectstore.Fault{Delay: time.Second, Err: io.ErrUnexpectedEOF}
 			})
-			drill, least, packs := newCluster(t, slow, 1), acked.Load()-2, keysBelow(store, catalog.PacksFolder)
+			drill, least, packs := newCluster(t, slowStore, 1), acked.Load()-2, keysBelow(store, catalog.PacksFolder)
 			_, err := drill.restoreNode(t.Context(), 1, restore.Options{ReadOnly: true, Apply: true})
 			must(t, err)
-			slow.SetFaults(nil)
+			slowStore.SetFaults(nil)
 			left := keysBelow(store, catalog.PacksFolder)
 			sweptMeanwhile += len(slices.DeleteFunc(packs, func(key string) bool { return slices.Contains(left, key) }))
 			got := strings.Fields(drill.start().read("t"))

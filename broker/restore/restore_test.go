@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -90,6 +91,7 @@ func expectFilled(c *cluster) {
 }
 
 func TestClusterComesBack(t *testing.T) {
+	slow.Test(t)
 	dynamic := []string{"controller.quorum.voters=", "controller.quorum.bootstrap.servers=n1:9093,n2:9093,n3:9093"}
 	for name, tc := range map[string]struct {
 		before, after int
@@ -242,6 +244,7 @@ func TestFailoverOfTheLeader(t *testing.T) {
 
 // TestBucketStaysSmall runs for many retention periods, with merges, compaction and a store that fails now and then.
 func TestBucketStaysSmall(t *testing.T) {
+	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		var calls atomic.Int64
 		store.SetFaults(func(objectstore.Call) objectstore.Fault {

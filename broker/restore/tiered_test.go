@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -409,6 +410,7 @@ func interruptAt(c *cluster, at restore.Choice, key string) {
 }
 
 func TestCutDecidesATransactionThatWasUploadedAgain(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		plain              []string
 		committed, aborted string

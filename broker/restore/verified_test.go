@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -65,6 +66,7 @@ var mistakes = map[string]func(*cluster){
 }
 
 func TestRestoredClusterRepeatsNoDeletion(t *testing.T) {
+	slow.Test(t)
 	for name, mistake := range mistakes {
 		for _, backup := range []string{"true", "false"} {
 			t.Run(name+", backup "+backup, func(t *testing.T) {
@@ -91,6 +93,7 @@ func TestRestoredClusterRepeatsNoDeletion(t *testing.T) {
 }
 
 func TestTieredObjectsGoWithTheLastCutThatNeedsThem(t *testing.T) {
+	slow.Test(t)
 	for name, mistake := range mistakes {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
@@ -128,6 +131,7 @@ func TestIdleClusterErasesDeletedRecords(t *testing.T) {
 }
 
 func TestCutOutlivesANewDisk(t *testing.T) {
+	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		settings := slices.Concat(shortRetention, []string{"moldau.backup.retention.ms=3600000"})
 		c := newCluster(t, store, 3, append(settings, "default.replication.factor=1")...).start()
@@ -161,6 +165,7 @@ func TestCutOutlivesANewDisk(t *testing.T) {
 }
 
 func TestDailyCutKeepsItsRecords(t *testing.T) {
+	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c, _ := startWithTieredCut(t, store)
 		c.createTopic("plain", 1)

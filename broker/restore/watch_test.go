@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // These tests check that the leader of the backup, also an idle one, notices what others do to the store.
@@ -64,6 +65,7 @@ func TestBackupBeginsAgainAfterItsObjectsAreDeleted(t *testing.T) {
 }
 
 func TestDamagedCutIsReplaced(t *testing.T) {
+	slow.Test(t)
 	for name, which := range map[string]int{"the full cut": 0, "a cut that builds on it": 1} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // shell runs command lines against one cluster.
@@ -32,6 +33,7 @@ func (s shell) expect(stdin, line string, code int, parts ...string) string {
 }
 
 func TestApplyFollowsItsGuide(t *testing.T) {
+	slow.Test(t)
 	blocks := regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(must(os.ReadFile("../../docs/guide/apply.md"))), -1)
 	file, commands, printed := blocks[0][1], strings.Split(strings.ReplaceAll(blocks[1][1]+blocks[3][1], "moldau ", ""), "\n"), blocks[2][1]
 	mb := brokertest.Start(t, brokertest.Users(map[string]string{"admin": "secret"}), brokertest.ACLs("User:admin"), brokertest.Nodes(3))
@@ -50,6 +52,7 @@ func TestApplyFollowsItsGuide(t *testing.T) {
 }
 
 func TestApply(t *testing.T) {
+	slow.Test(t)
 	mb := brokertest.Start(t, brokertest.TLS(), brokertest.Users(map[string]string{"admin": "secret", "bob": "x"}), brokertest.ACLs("User:admin"),
 		brokertest.Topic("old", 1), brokertest.Topic("_schemas", 1), brokertest.Topic("registry", 1), brokertest.Config("moldau.registry.topic=registry"))
 	connect := "-b " + mb.Addr() + " --ca-file " + writeTempFile(t, string(mb.CACertificate()))

@@ -16,10 +16,12 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestChanges plays testdata/changes.txt, which says what each command does to a cluster.
 func TestChanges(t *testing.T) {
+	slow.Test(t)
 	script := must(os.ReadFile("testdata/changes.txt"))
 	t.Chdir(t.TempDir())
 	for _, part := range strings.Split(string(script), "\n## ")[1:] {

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
@@ -95,6 +96,7 @@ func TestACLsApplyAsTheyAreWritten(t *testing.T) {
 }
 
 func TestForbiddenGroupFailsOnAnEmptyTopic(t *testing.T) {
+	slow.Test(t)
 	mb := brokertest.Start(t, brokertest.Users(map[string]string{"admin": "s", "shop": "s"}), brokertest.ACLs("User:admin"), brokertest.Topic("orders", 1))
 	t.Setenv("MOLDAU_PASSWORD", "s")
 	sh := shell{t, "-b " + mb.Addr()}
@@ -109,6 +111,7 @@ func TestMissingStoreIsNamed(t *testing.T) {
 }
 
 func TestUnitsAndOldFlags(t *testing.T) {
+	slow.Test(t)
 	mb := brokertest.Start(t)
 	sh := shell{t, "-b " + mb.Addr()}
 	sh.expect("", "topics create t --set retention.ms=7d --config segment.bytes=1GiB", 0)

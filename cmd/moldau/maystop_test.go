@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // The metadata leaves out the topics that a login may not describe, so all would look well.
 func TestClusterCommandsNoticeHiddenTopics(t *testing.T) {
+	slow.Test(t)
 	mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Users(map[string]string{"admin": "secret", "ann": "secret"}), brokertest.ACLs("User:admin"))
 	t.Setenv("MOLDAU_PASSWORD", "secret")
 	admin, ann := shell{t, "--user admin -b " + mb.Addr()}, shell{t, "--user ann -b " + mb.Addr()}

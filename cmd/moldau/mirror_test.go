@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/testkit"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 	"github.com/moldau-broker/moldau/plugin/registry"
 )
@@ -67,6 +68,7 @@ func (m *mirrorPair) awaitStatus(pattern string) {
 }
 
 func TestMirrorCommand(t *testing.T) {
+	slow.Test(t)
 	m := startMirrorPair(t)
 	wantCommand(t, "mirror status -b "+m.old.Addr(), 0, "has no sources")
 	wantCommand(t, "mirror pause old -b "+m.old.Addr(), cli.ExitNotThere, "moldau.mirror.sources=NAME:FILE")
@@ -136,6 +138,7 @@ func TestApplyLeavesMirrorsAlone(t *testing.T) {
 }
 
 func TestRegistryIsReadOnlyWhileItsTopicIsAMirror(t *testing.T) {
+	slow.Test(t)
 	m := startMirrorPair(t)
 	first, second := " "+m.write("first.avsc", `"string"`), " "+m.write("second.avsc", `"int"`)
 	old, here := " --registry "+m.old.RegistryURL(), " --registry "+m.new.RegistryURL()

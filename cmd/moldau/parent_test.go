@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestParentReadsAddressesAndEndsTheBroker plays a parent process. It checks that each address of the ready line
 // responds, and that the broker stops when its standard input is closed.
 func TestParentReadsAddressesAndEndsTheBroker(t *testing.T) {
+	slow.Test(t)
 	t.Setenv("MOLDAU_BINARY", "moldau") // The packages read this variable, and their child inherits it.
 	for name, tc := range map[string]struct {
 		flags   []string

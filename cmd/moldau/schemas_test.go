@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
@@ -112,6 +113,7 @@ func TestCopySchemas(t *testing.T) {
 
 // TestRegistryWithoutBroker runs the command of the image with the variables of cp-schema-registry.
 func TestRegistryWithoutBroker(t *testing.T) {
+	slow.Test(t)
 	c := brokertest.Start(t, brokertest.Nodes(3), brokertest.Users(map[string]string{"registry": "secret-1"}))
 	for name, value := range map[string]string{
 		"HOST_NAME": "schema-registry", "LISTENERS": "http://127.0.0.1:0", "SCHEMA_COMPATIBILITY_LEVEL": "full", "KAFKASTORE_TOPIC": "own",

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -264,6 +265,7 @@ func BenchmarkReplay(b *testing.B) {
 // TestImagesAreReadWhileOthersAreMade checks that goroutines can read images without a lock while the
 // controller builds new ones. It relies on the race detector.
 func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
+	slow.Test(t)
 	var latest atomic.Pointer[Image]
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Publish = func(im *Image) { latest.Store(im) } })
 	done := make(chan struct{})
@@ -307,6 +309,7 @@ func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 // and then reaches the same state as a shard that has replayed the whole log. The shard and the
 // ImageBuilder must not share mutable state.
 func TestNewFromReplica(t *testing.T) {
+	slow.Test(t)
 	c := newCluster(t, 3)
 	c.createTopics(newTopic("a", 3, 3, "retention.ms=5"), newTopic("b", 1, 1))
 	c.createPartitions("b", 2)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -30,6 +31,7 @@ func (c *cluster) countLedPartitions(id int32) int {
 // change. Shutdown, registration, fencing and unfencing must each complete in several batches of at
 // most maxRecords records.
 func TestManyPartitions(t *testing.T) {
+	slow.Test(t)
 	const partitions = 12_000
 	c := newCluster(t, 1)
 	for i := range 3 {
@@ -108,6 +110,7 @@ func TestManyPartitions(t *testing.T) {
 }
 
 func TestLeadersMoveInTheFirstBatch(t *testing.T) {
+	slow.Test(t)
 	c := newCluster(t, 3)
 	for i := range 3 {
 		c.createTopics(newTopic(fmt.Sprintf("t%d", i), 4000, 3))

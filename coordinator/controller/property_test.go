@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -316,6 +317,7 @@ func (w *propertyTester) checkFinalState() string {
 // TestHistories runs each random sequence of operations twice, and checks that both runs end in the
 // same state. Replaying the log and loading a snapshot must also give that state.
 func TestHistories(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := generateOps(rt)
 		var ends []string

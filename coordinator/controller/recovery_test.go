@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -94,6 +95,7 @@ func (c *recoveryCluster) expectLeader(want int32, when string) {
 }
 
 func TestRecoveryWaitsForAllAndElectsTheLongestLog(t *testing.T) {
+	slow.Test(t)
 	for name, level := range map[string]metadata.VersionLevel{"with ELR": metadata.Level42IV1, "without ELR": metadata.Level37IV2} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecoveryCluster(t, level, "2")

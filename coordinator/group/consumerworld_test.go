@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // simConsumer models a consumer that behaves as KIP-848 requires. It keeps its assigned partitions until
@@ -381,6 +382,7 @@ func (w *consumerSimulation) checkConvergence(t *rapid.T) {
 //   - each member gets its target assignment once the faults end;
 //   - a second run with the same inputs gives the same events.
 func TestConsumerWorld(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		interval := rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "assignment interval")
 		w := newConsumerSimulation(interval)

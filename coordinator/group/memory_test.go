@@ -8,9 +8,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestMemoryOfAGroupIsBounded(t *testing.T) {
+	slow.Test(t)
 	join := func(version int16, size int) func(int) kmsg.Request {
 		return func(int) kmsg.Request {
 			return &kmsg.JoinGroupRequest{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // mixedSimulation extends the simulation of classic groups. Its clients use both the classic and the
@@ -271,6 +272,7 @@ func (w *mixedSimulation) checkTargetAssignment(c *consumerGroup) error {
 // protocol, the consumer protocol, or both. It also checks that the epoch of a group with members
 // never decreases, and that a new target assignment gives each subscribed partition to a subscriber.
 func TestMixedWorld(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		w := newMixedSimulation()
 		t.Repeat(w.actions())

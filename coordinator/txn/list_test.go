@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestNewFilter(t *testing.T) {
@@ -39,6 +41,7 @@ func TestNewFilter(t *testing.T) {
 // TestFilterWithManyStates checks that NewListFilter handles 800,000 state names. If NewListFilter
 // compared all pairs of names, the test would reach the timeout of go test.
 func TestFilterWithManyStates(t *testing.T) {
+	slow.Test(t)
 	names := make([]string, 800_000)
 	for i := range names {
 		names[i] = strconv.Itoa(i)

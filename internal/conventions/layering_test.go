@@ -202,7 +202,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
 	{
 		[]string{"testing", "github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak"},
-		[]string{"broker/brokertest", "broker/internal/tests/planted", "internal/objectstore/storetest", "internal/testkit/coordtest", "internal/testkit/formattest", "compat", "integration"},
+		[]string{"broker/brokertest", "broker/internal/tests/planted", "internal/objectstore/storetest", "internal/testkit/coordtest", "internal/testkit/formattest", "internal/testkit/slow", "compat", "integration"},
 		true,
 	},
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // bounded fails if work allocates more than 256 MiB in all. That also bounds its time, unless it spins.
@@ -36,6 +38,7 @@ func nest(n int, opener, middle, closer string) string {
 }
 
 func TestHostileSchemas(t *testing.T) {
+	slow.Test(t)
 	const doubling = `{"type":"record","name":"R%[1]d","fields":[{"name":"a","type":"R%[2]d","default":{}},{"name":"b","type":"R%[2]d","default":{}}]}`
 	for name, tc := range map[string]struct {
 		typ        Type
@@ -65,6 +68,7 @@ func TestHostileSchemas(t *testing.T) {
 }
 
 func TestHostileComparisons(t *testing.T) {
+	slow.Test(t)
 	definitions := func(n int, format, last string) string {
 		return `{"$ref":"#/$defs/0","$defs":{` + series(n, `"%[1]d":`+format, ",") + fmt.Sprintf(`,"%d":%s}}`, n, last)
 	}
@@ -234,6 +238,7 @@ func FuzzRecords(f *testing.F) {
 
 // TestOptionsThatGrow has options whose normal form is hundreds of times as long as their text.
 func TestOptionsThatGrow(t *testing.T) {
+	slow.Test(t)
 	head := `package ` + strings.Repeat("p", 480) + `; import "google/protobuf/descriptor.proto"; message R { optional R a = 1; }
 		extend google.protobuf.FileOptions { repeated int32 n = 1000; repeated R r = 1001; }`
 	for name, options := range map[string]string{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
@@ -264,6 +265,7 @@ func TestFilterKeepsHeader(t *testing.T) {
 // TestFilterMemory compacts small batches whose records decompress to a lot. The round
 // must not hold a record in memory.
 func TestFilterMemory(t *testing.T) {
+	slow.Test(t)
 	const size, most = 16 << 20, 24 << 20
 	zeros := strings.Repeat("\x00", size)
 	log := []batch.Batch{

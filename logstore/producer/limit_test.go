@@ -1,8 +1,13 @@
 package producer
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
+)
 
 func TestInventedProducerIDsAreBounded(t *testing.T) {
+	slow.Test(t)
 	const open, committed, busy, idle = 1, 2, 3, 4
 	s := New(expiry)
 	applyAll(t, s, testHeader{offset: 0, pid: open, txn: true}, testHeader{offset: 1, pid: committed, txn: true},

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -137,6 +138,7 @@ func (b *breakingStore) Put(ctx context.Context, key string, body io.ReaderAt, s
 }
 
 func TestImportGoesOnAfterEachInterruption(t *testing.T) {
+	slow.Test(t)
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s, store := drawSource(rng), objectstore.NewMem()

@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // modelFile is a simple model of a file: the content that reads see, and the content that is synced.
@@ -68,6 +70,7 @@ func checkSameFiles(t *rapid.T, what string, want, got map[string]string) {
 // leave the model's visible files, and CrashLoseAll its synced files. After everything is synced,
 // every crash mode must leave the same files.
 func TestCrashAgainstModel(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		w := &modelFS{m: NewMemFS(), visible: map[string]*modelFile{}, synced: map[string]*modelFile{}}
 		t.Repeat(map[string]func(*rapid.T){

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/httpserver"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 const otherMachine = "192.0.2.1:1234"
@@ -168,6 +169,7 @@ func TestSessionEndsAtOnceWithItsPassword(t *testing.T) {
 }
 
 func TestUserChangesBothOfItsOwnPasswords(t *testing.T) {
+	slow.Test(t)
 	for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"} {
 		b := newBrowser(t, startBroker(t, readWrite, "moldau.users=admin:a", "listeners=PLAINTEXT://127.0.0.1:0"))
 		console := b.console.(*server)

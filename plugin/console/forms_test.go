@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestRefusedFormsKeepTheirInput(t *testing.T) {
@@ -50,6 +51,7 @@ func TestSettingsHaveUnitsAndDescriptions(t *testing.T) {
 }
 
 func TestSendAgainKeepsEveryByte(t *testing.T) {
+	slow.Test(t)
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		sent := []brokertest.Record{
 			{Partition: 1, Key: []byte{}, Headers: []brokertest.Header{{Key: "null"}, {Key: "empty", Value: []byte{}}, {Key: "null", Value: []byte{0xff}}}},

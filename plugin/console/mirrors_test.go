@@ -13,10 +13,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 )
 
 func TestMirrorsPage(t *testing.T) {
+	slow.Test(t)
 	old, file := brokertest.Start(t, brokertest.Topic("orders", 2)), filepath.Join(t.TempDir(), "old.properties")
 	openConsole(t, old).get("mirrors").expectText("Set moldau.mirror.sources")
 	if err := os.WriteFile(file, []byte("bootstrap.servers="+old.Addr()), 0o600); err != nil {

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestPagesDuringAnOutage fails brokers while the metadata still lists them, with and without a quorum. Every
 // page and action must answer within 3 seconds, and none may take silence for absence.
 func TestPagesDuringAnOutage(t *testing.T) {
+	slow.Test(t)
 	for name, fail := range map[string]func(*brokertest.Cluster){
 		"one broker refuses connections": func(c *brokertest.Cluster) { c.Kill(2) },
 		"two brokers refuse connections": func(c *brokertest.Cluster) { c.Kill(2, 3) },

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/host"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
 
@@ -40,6 +41,7 @@ type cancelAtFlush struct {
 func (w cancelAtFlush) Flush() { w.cancel() }
 
 func TestSearchRunsThroughTheWholeTopic(t *testing.T) {
+	slow.Test(t)
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceHaystack(c)
 		b := openConsole(t, c)
@@ -73,6 +75,7 @@ func TestSearchRunsThroughTheWholeTopic(t *testing.T) {
 }
 
 func TestSearchAndPagesReachAllPartitions(t *testing.T) {
+	slow.Test(t)
 	const partitions = maxBrowsedPartitions + 60
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		for p := range int32(partitions) {

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestTablesPage(t *testing.T) {
+	slow.Test(t)
 	newBrowser(t, startBroker(t)).get("tables").expectText("Set moldau.tables.url")
 
 	b := newBrowser(t, startBroker(t, "moldau.tables.url=file:///absent", "moldau.console=read-write"))

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 var smallLimit = brokertest.Config("moldau.registry.user.bytes=100000")
@@ -22,6 +23,7 @@ func paddedSchema(bytes int) string {
 }
 
 func TestUserStoresOnlyItsShare(t *testing.T) {
+	slow.Test(t)
 	properties := `"a":""`
 	for i := range 400 {
 		properties += fmt.Sprintf(`,"%d":""`, i)

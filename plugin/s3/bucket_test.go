@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore/encrypted"
 	"github.com/moldau-broker/moldau/internal/objectstore/storetest"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestContract(t *testing.T) {
@@ -97,6 +98,7 @@ func TestClaimedLengthTakesNoMemory(t *testing.T) {
 }
 
 func TestEndlessListingEnds(t *testing.T) {
+	slow.Test(t)
 	for _, tokens := range []int{2, 1 << 30} {
 		pages := 0
 		s := newTestBucket(t, respond(func(w http.ResponseWriter, _ *http.Request) {

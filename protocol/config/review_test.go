@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -72,6 +73,7 @@ var composedNames = []struct{ names, part string }{
 // TestSettingsThatWorkAreRead checks that the broker's code names each setting of the class Works. It
 // also checks that the code names no setting that the table calls a matter of the JVM.
 func TestSettingsThatWorkAreRead(t *testing.T) {
+	slow.Test(t)
 	code := stringsOfBrokerCode(t)
 	isRead := func(name string) bool {
 		for _, c := range composedNames {

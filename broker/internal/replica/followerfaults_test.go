@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -14,6 +15,7 @@ import (
 // TestFollowerSurvivesEachFailedWrite lets each call of a follower to its file system fail, once and for
 // good. The follower must not panic. It must catch up afterwards, or have logged that it is offline.
 func TestFollowerSurvivesEachFailedWrite(t *testing.T) {
+	slow.Test(t)
 	for _, times := range []int{1, -1} {
 		for skip, reached := 0, true; reached; skip++ {
 			synctest.Test(t, func(t *testing.T) {

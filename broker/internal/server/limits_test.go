@@ -18,6 +18,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
@@ -535,6 +536,7 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 // TestLargeRequestsDoNotDelayOthers checks that other requests are not delayed by large requests that
 // hold the whole decoding budget while they wait for records.
 func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 8 << 20
 		greedy := strings.Repeat("x", budget/protocol.DecodeFactor-200)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // startSASLServer starts a server on which the request of wantOpen authenticates a client.
@@ -39,6 +40,7 @@ func readForever(ctx context.Context, nc net.Conn) (net.Conn, string, error) {
 }
 
 func TestUnauthenticatedConnectionsShareOneBudget(t *testing.T) {
+	slow.Test(t)
 	announcement := binary.BigEndian.AppendUint32(nil, 65000)
 	oneAddress := func(int) string { return "10.0.0.1" }
 	for name, tc := range map[string]struct {
@@ -156,8 +158,8 @@ func TestUnauthenticatedConnectionsMakeRoomAtTheirAddress(t *testing.T) {
 // TestLastPlaceIsKeptWhileNobodyWaits checks that a full listener alone is no reason to evict a slow client.
 func TestLastPlaceIsKeptWhileNobodyWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		slow := startSASLServer(t, func(c *Config) { c.MaxConnections = 1 }).dial()
+		lagging := startSASLServer(t, func(c *Config) { c.MaxConnections = 1 }).dial()
 		time.Sleep(10 * authGrace)
-		slow.wantOpen()
+		lagging.wantOpen()
 	})
 }

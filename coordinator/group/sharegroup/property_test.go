@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // simulation combines a test coordinator with a model of the share coordinator. The model may delay
@@ -147,6 +148,7 @@ func (w *simulation) checkCompactedLog() {
 // TestRandomHistories runs random sequences of requests and failures. It checks the invariants of the
 // package, and that a member gets all partitions once the failures end.
 func TestRandomHistories(t *testing.T) {
+	slow.Test(t)
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := &simulation{testCoordinator: newTestCoordinator(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), stateEpochs: map[share.PartitionKey]int32{}}

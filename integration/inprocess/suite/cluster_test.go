@@ -8,11 +8,13 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/compat"
 	"github.com/moldau-broker/moldau/compat/scenario"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestReplication checks that all replication scenarios pass on a cluster of three nodes. It runs
 // them twice: once with a clean shutdown of node 1, and once with a crash of that node.
 func TestReplication(t *testing.T) {
+	slow.Test(t)
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -8,12 +8,14 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/compat/differential"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestFuzz checks that the differential fuzzer finds no difference between two identical brokers. It
 // also checks that the fuzzer finds a different log.retention.ms, and prints only a few steps to
 // reproduce the difference.
 func TestFuzz(t *testing.T) {
+	slow.Test(t)
 	plain := func(more ...string) string {
 		return brokertest.Start(t, brokertest.Config(append(more, "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2")...)).Addr()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 	"github.com/moldau-broker/moldau/compat/compattest"
 	"github.com/moldau-broker/moldau/compat/scenario"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // expectedFailures returns Moldau's deliberate differences from Kafka.
@@ -27,6 +28,7 @@ func expectedFailures(t *testing.T) compat.ExpectedFailures {
 // TestScenarios runs the scenarios over TCP, in the way that compat/README.md shows to the makers of other brokers.
 // TestSlowScenarios has the rest.
 func TestScenarios(t *testing.T) {
+	slow.Test(t)
 	// The admin listener enables client telemetry.
 	mb := brokertest.Start(t, brokertest.Config("offsets.topic.num.partitions=4", "moldau.admin.listener=127.0.0.1:0"))
 	report := compattest.Run(t, compat.Runner{
@@ -68,6 +70,7 @@ func runScenarios(t *testing.T, r compat.Runner, keep func(scenario.Scenario) bo
 // TestSlowScenarios checks that no slow scenario fails. It runs them in a synctest bubble, where
 // waiting for a session timeout takes no real time.
 func TestSlowScenarios(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
 		runScenarios(t, compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}, func(s scenario.Scenario) bool { return s.Slow })
@@ -77,6 +80,7 @@ func TestSlowScenarios(t *testing.T) {
 // TestKafkasRebalanceDelay checks that no group scenario fails with Kafka's default of 3 s for
 // group.initial.rebalance.delay.ms. More than half of them must apply and pass.
 func TestKafkasRebalanceDelay(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config("group.initial.rebalance.delay.ms=3000"))
 		passed, all := runScenarios(t, compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}, func(s scenario.Scenario) bool {
@@ -103,6 +107,7 @@ func TestFirstQuestion(t *testing.T) {
 // and after a crash. It uses TCP instead of a synctest bubble, because clients that are never idle
 // would stop the fake clock from advancing.
 func TestRestarts(t *testing.T) {
+	slow.Test(t)
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {
 			mb := brokertest.Start(t)

@@ -12,6 +12,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func newKeys(t testing.TB) Keys {
@@ -216,6 +217,7 @@ func FuzzEncrypted(f *testing.F) {
 }
 
 func TestLargeObjectIsCheckedFirst(t *testing.T) {
+	slow.Test(t)
 	m, data := objectstore.NewMem(), randomBytes(objectstore.MaxToEndBytes+1)
 	for name, s := range map[string]objectstore.Store{"plain": m, "encrypted": New(m, newKeys(t))} {
 		must(t, objectstore.PutBytes(t.Context(), s, "k", data))

@@ -12,10 +12,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // Each row group repeats the paths of all columns, so a few rows could make a footer that no reader of ours takes.
 func TestLongPathsFillTheFooter(t *testing.T) {
+	slow.Test(t)
 	var leaves []string
 	for i := range 300 {
 		leaves = append(leaves, fmt.Sprintf(`"c%d":{"type":"integer"}`, i))

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // drawType returns an Avro type, and a generator of its values as JSON. Few names make the schemas of a table meet.
@@ -67,6 +68,7 @@ func drawType(t *rapid.T, depth int, names *int) (string, *rapid.Generator[strin
 // TestMergeChangesNoRow checks that files with older schemas, merged into one with the newest, show the same rows to
 // parquet-go. These are also the rows that the same records give under the newest schema, which verify relies on.
 func TestMergeChangesNoRow(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		tb := newTable(columns.ModeSchema)
 		var files []datafile.File
@@ -102,6 +104,7 @@ func TestMergeChangesNoRow(t *testing.T) {
 }
 
 func TestLongRunsAndBoundsOfSeveralGroups(t *testing.T) {
+	slow.Test(t)
 	tb := play(avro(`["null","int"]`, "5"))
 	first, _ := tb.write(t)
 	tb.batch.Reset()
@@ -155,6 +158,7 @@ func sampleTable() *table {
 
 // TestDamageIsFound changes each byte of a file. The reader must return an error, or the same rows.
 func TestDamageIsFound(t *testing.T) {
+	slow.Test(t)
 	tb := sampleTable()
 	file, _ := tb.write(t)
 	want := slices.Collect(tb.batch.Rows())
@@ -223,6 +227,7 @@ func FuzzSchema(f *testing.F) {
 }
 
 func TestGroupThatGrowsMuchComesInParts(t *testing.T) {
+	slow.Test(t)
 	listOf := func(fields int) string {
 		list := `{"name":"s","type":"string"}`
 		for i := range fields {

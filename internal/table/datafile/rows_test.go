@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // step is a schema with some of its records.
@@ -187,6 +188,7 @@ func TestTooManyColumnsAreErrorRows(t *testing.T) {
 
 // TestShortSchemasWithLargeTypes checks that the converter counts the memory of types, and keeps it bounded.
 func TestShortSchemasWithLargeTypes(t *testing.T) {
+	slow.Test(t)
 	text := "package " + strings.Repeat("p", 400) + "; message T0 { bool b = 1; }"
 	for i := range 10 {
 		text += fmt.Sprintf("message T%d { T%d a = 1; T%[2]d b = 2; }", i+1, i)
@@ -263,6 +265,7 @@ func TestTextThatIsNotUnicodeKeepsItsRecord(t *testing.T) {
 }
 
 func TestAValueHasAMillionElementsAtMost(t *testing.T) {
+	slow.Test(t)
 	zeros := func(n int) string {
 		return "!" + string(binary.AppendVarint(nil, int64(n))) + strings.Repeat("\x00", n+1)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // The simulation in broker/internal/tests/tablestest has the races. These tests have the boundaries and the sizes.
@@ -46,6 +47,7 @@ func neverDamaged(string) bool { return false }
 
 // TestTrap23MonthOfOneRecordASecond has three brokers that each commit once a minute.
 func TestTrap23MonthOfOneRecordASecond(t *testing.T) {
+	slow.Test(t)
 	const rowBytes, footerBytes = 50, 2000
 	rules, h := DefaultRules(), newTable().Head
 	for name, p := range map[string]Policy{"no retention": noRetention, "a retention of a year": {Retention: 365 * day}} {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -57,6 +58,7 @@ func TestRenamedTxnIndexIsNotTakenForAnEmptyOne(t *testing.T) {
 }
 
 func TestSyncOfTheTxnIndexDuringTruncations(t *testing.T) {
+	slow.Test(t)
 	s, _ := newSegmentWithAnAbort(t)
 	done := make(chan error, 1)
 	go func() {

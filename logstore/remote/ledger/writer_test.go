@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // Rival writers and a faulty store are the subject of broker/internal/tests/bucketsim.
@@ -198,6 +200,7 @@ func TestDeletionBeforeAnUncleanElectionSparesNewRecords(t *testing.T) {
 
 // A million segments expire at once. The next leader must find nothing of them (Aiven's plugin, issue 557).
 func TestAMillionSegmentsExpire(t *testing.T) {
+	slow.Test(t)
 	const segments, kept = 1_000_000, 10
 	b, l := bucket{}, &Ledger{Version: Version{Number: 1}}
 	for i := range int64(segments) {
@@ -220,6 +223,7 @@ func TestAMillionSegmentsExpire(t *testing.T) {
 
 // The metadata must not grow with the segments that have expired (Aiven's plugin, issue 557).
 func TestExpiredSegmentsLeaveNothing(t *testing.T) {
+	slow.Test(t)
 	b, w := bucket{}, NewWriter(Term{}, rand.New(rand.NewPCG(1, 1)))
 	f := Facts{RetentionBytes: 100, RetentionMs: -1, DeleteDelayMs: 5}
 	for now := range int64(3000) {

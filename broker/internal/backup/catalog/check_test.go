@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func zipped(text string) []byte {
@@ -44,6 +46,7 @@ func TestBombTakesNoMemory(t *testing.T) {
 }
 
 func TestEachSoundCutCanBeRead(t *testing.T) {
+	slow.Test(t)
 	idle := &Cut{Name: fullName, Metadata: new(Metadata), Partitions: map[ID]Partition{}}
 	for i := range int32(100_000) {
 		idle.Partitions[ID{Index: i}] = Partition{}

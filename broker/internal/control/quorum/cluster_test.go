@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
@@ -363,6 +364,7 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 // TestSnapshotIsFetched checks that a node fetches a snapshot if the leader has deleted the records
 // that it needs, and that the node's reader restarts from that snapshot.
 func TestSnapshotIsFetched(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(o *Options) { o.RetentionBytes = 0 })
 		c.start(1, 2, 3, 4)
@@ -427,6 +429,7 @@ func TestStrangersAreRefused(t *testing.T) {
 // TestSecondLeaderOfAnEpoch restarts a voter that remembers another leader for the current epoch than
 // the majority has. The voter must say so once, and must not copy from the majority's leader.
 func TestSecondLeaderOfAnEpoch(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.start(1, 2, 3)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -26,6 +27,7 @@ var drawnSeeds = flag.Uint64("quorum.seeds", 20, "how many seeds TestDrawnFaults
 // simulations cannot find these faults, because they keep no snapshot files. At the end, every node must have
 // every acknowledged record in intact files.
 func TestDrawnFaults(t *testing.T) {
+	slow.Test(t)
 	var repairs int64
 	for seed := range *drawnSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 const address = "127.0.0.1:9644"
@@ -39,6 +40,7 @@ func TestScrapeIsCanceledWithItsRequest(t *testing.T) {
 }
 
 func TestHandler(t *testing.T) {
+	slow.Test(t)
 	reg := prometheus.NewRegistry()
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "moldau_test_total", Help: "A count."})
 	reg.MustRegister(c)

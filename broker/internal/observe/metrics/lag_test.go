@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 type groupPartition struct {
@@ -57,6 +58,7 @@ func (r *lagReader) readToEnd(c *cluster) {
 // client computes. Each partition has one replica, so a coordinator must ask other brokers about two
 // thirds of the partitions.
 func TestLagEqualsIndependentReaders(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 6
 		c := startCluster(t, combined, combined, combined)

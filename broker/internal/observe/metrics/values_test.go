@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -143,6 +144,7 @@ type sameBoot struct{ vfs.FS }
 func (sameBoot) BootID() string { return "boot" }
 
 func TestUncleanElectionsAreCountedOnlyIfRecordsMayBeLost(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, combined, combined, combined)
 		c.createTopic("single", 3, 1, nil)

@@ -12,14 +12,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 const drawnSeeds = 280
 
-// sample returns n, or a tenth of it with -short, which the runs with the race detector use.
+// sample returns n, or a tenth of it with -short or the race detector.
 func sample[T int | uint64](n T) T {
-	if testing.Short() {
+	if slow.WantsSample() {
 		return n / 10
 	}
 	return n
@@ -91,6 +92,7 @@ func (r testReplica) repairAll(leader int32, others ...testReplica) {
 
 // TestWrongOffsetCostsNoRecord moves a batch of one replica within its gap, and damages that batch or another in the first replica.
 func TestWrongOffsetCostsNoRecord(t *testing.T) {
+	slow.Test(t)
 	tried := 0
 	for seed := range sample[uint64](drawnSeeds) {
 		synctest.Test(t, func(t *testing.T) {
@@ -130,6 +132,7 @@ func TestWrongOffsetCostsNoRecord(t *testing.T) {
 // TestOverruledReplicaCostsNoRecord repairs a log beside a replica that has compacted it for records which an unclean
 // election has lost.
 func TestOverruledReplicaCostsNoRecord(t *testing.T) {
+	slow.Test(t)
 	for seed := range sample[uint64](drawnSeeds) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 3)), newReplicas(t, 3, true)
@@ -182,6 +185,7 @@ func TestGapOfOneReplicaDoesNotOutvoteTwoCopies(t *testing.T) {
 
 // TestComparisonCostsNoRecord lets an overtaken replica compare its log with one that has a wrong offset, or is overruled.
 func TestComparisonCostsNoRecord(t *testing.T) {
+	slow.Test(t)
 	compared := 0
 	for seed := range sample[uint64](drawnSeeds / 2) {
 		synctest.Test(t, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -15,6 +16,7 @@ import (
 // This flips each bit in the epochs 0 to 3 of four batches, at each distance from the end of a segment. The node is then killed
 // before it has stored its list of epochs.
 func TestEachFlippedEpochIsRepaired(t *testing.T) {
+	slow.Test(t)
 	for digits := range int32(4 * 4 * 4 * 4) {
 		four := []int32{digits >> 6, digits >> 4 & 3, digits >> 2 & 3, digits & 3}
 		if !slices.IsSorted(four) {

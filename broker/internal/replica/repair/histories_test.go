@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // drawHistories returns the leader epoch of each offset in some replicas, and their high watermarks. In each epoch any
@@ -30,6 +32,7 @@ func drawHistories(r *rand.Rand, replicas int) (logs [][]int32, highWatermarks [
 // Replicas compare only their last leader epochs. So each batch that a repair takes must follow the batch that it has followed
 // at its leader, or two different logs would seem to agree.
 func TestRepairJoinsNoHistories(t *testing.T) {
+	slow.Test(t)
 	filled := 0
 	for seed := range sample[uint64](800) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -59,6 +60,7 @@ func (r testReplica) compareAs(leads bool, other testReplica, meanwhile func()) 
 // TestComparisonRevivesNothing lets a slow follower copy from two leaders in turn, which are compacted at other times,
 // also while it compares.
 func TestComparisonRevivesNothing(t *testing.T) {
+	slow.Test(t)
 	wrongBefore := 0
 	for seed := range sample[uint64](120) {
 		synctest.Test(t, func(t *testing.T) {
@@ -248,6 +250,7 @@ func TestElectedReplicaTakesOlderValuesBack(t *testing.T) {
 
 // The leader has cut off a drawn part of its compacted log. Its source is as long or shorter, and compacts at other times.
 func TestElectedReplicaRevivesNothing(t *testing.T) {
+	slow.Test(t)
 	for seed := range sample[uint64](150) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 2)), newReplicas(t, 3, true)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -27,6 +28,7 @@ func (l *failingLog) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 }
 
 func TestReadErrorChangesNoRepair(t *testing.T) {
+	slow.Test(t)
 	for seed := range sample[uint64](100) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 3)), newReplicas(t, 2, true)

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -205,6 +206,7 @@ func (r testReplica) table() map[string]string {
 // TestReplicasRepairEachOther damages all three replicas in different places. In half of the runs, each has been
 // compacted at other times, so that some have removed tombstones and markers whose records the others still have.
 func TestReplicasRepairEachOther(t *testing.T) {
+	slow.Test(t)
 	for seed := range sample[uint64](150) {
 		synctest.Test(t, func(t *testing.T) {
 			random, compact := rand.New(rand.NewPCG(seed, 0)), seed%5 > 0

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -18,6 +19,7 @@ import (
 
 // TestPartitionsAreSpreadOverFetchers follows six partitions whose leader has no address, so nothing is sent.
 func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
+	slow.Test(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // op is one operation of a simulated run. A run is a list of operations, so that a failing run can be
@@ -386,6 +388,7 @@ func TestSimulation(t *testing.T) {
 // these runs reach the rare cases, such as truncation and power loss, because otherwise the
 // simulation would prove little.
 func TestSimulationReaches(t *testing.T) {
+	slow.Test(t)
 	seen := map[string]int{}
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 0))

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
@@ -57,6 +58,7 @@ func fail(invariant, format string, args ...any) {
 }
 
 func TestSeeds(t *testing.T) {
+	slow.Test(t)
 	counts := map[string]int{}
 	for seed := uint64(1); seed <= *seeds; seed++ {
 		if v := play(seed, counts); v != nil {

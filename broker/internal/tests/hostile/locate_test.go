@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestLocate checks that EncodeAndLocateFields finds plausible positions in every version of every
@@ -77,6 +79,7 @@ func TestNullReplacesLongString(t *testing.T) {
 
 // TestMutate checks that each kind of mutation usually changes the request.
 func TestMutate(t *testing.T) {
+	slow.Test(t)
 	rng := rand.New(rand.NewPCG(3, 4))
 	f := NewRequestGenerator(rng, []string{"t"}, []string{"g"})
 	same := map[string]int{}

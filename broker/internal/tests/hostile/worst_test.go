@@ -27,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/tests/hostile"
 	"github.com/moldau-broker/moldau/internal/testkit"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -77,6 +78,7 @@ func runBroker(dir string) {
 // that the broker's anonymous memory grows by at most budgetBytes plus overBudget, and that the
 // broker keeps answering another connection.
 func TestWorstArrays(t *testing.T) {
+	slow.Test(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIP worst arrays: reads /proc")
 	}

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file has the chains a, b, c in which b loses records that c has copied.
 
 func TestLostLogDoesNotHideAMissedTombstone(t *testing.T) {
+	slow.Test(t)
 	for name, test := range map[string]struct {
 		forRounds, pause  time.Duration
 		wasStale, isStale bool

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -412,6 +413,7 @@ func (c *cluster) compactAway(topic string, pause time.Duration) {
 }
 
 func TestTrap17CompactionDuringAPause(t *testing.T) {
+	slow.Test(t)
 	for pause, isStale := range map[time.Duration]bool{2 * time.Second: false, 70 * time.Second: true} {
 		t.Run(pause.String(), func(t *testing.T) {
 			withMirror(t, 3, compacted, func(a, b *cluster) {
@@ -575,6 +577,7 @@ func TestTrap22UnknownControlBatch(t *testing.T) {
 }
 
 func TestTrap23RoundsWithoutNewsWriteNoMetadata(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.startOldSource()
 		for i := range *manyTopics {

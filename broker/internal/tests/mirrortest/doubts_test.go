@@ -12,11 +12,13 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file is about what the looks at the source have found, and a promotion must still tell when the source is gone.
 
 func TestNewCoordinatorKnowsTheDoubts(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct {
 		play func(a, b *cluster)
 		want string
@@ -99,6 +101,7 @@ func TestRecopyNamesAGroupThatOnlyThisSideHas(t *testing.T) {
 
 // The source has not reached its dirty ratio, and still has the value and the tombstone.
 func TestGroupThatMayMissATombstoneIsNamed(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
 		a.createTopic("t", 1, compacted)
@@ -118,6 +121,7 @@ func TestGroupThatMayMissATombstoneIsNamed(t *testing.T) {
 
 // The first offset of the group is the only one that the coordinator has stored as seen.
 func TestNewCoordinatorNamesAGroupThatMayMissATombstone(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
 		a.createTopic("t", 1, compacted)
@@ -137,6 +141,7 @@ func TestNewCoordinatorNamesAGroupThatMayMissATombstone(t *testing.T) {
 
 // The old side has compacted long before it became a mirror.
 func TestGroupThatMayMissATombstoneIsNamedAfterAChangeOfSides(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1, compacted, "delete.retention.ms=300000")
@@ -407,6 +412,7 @@ func TestKillDoesNotShowTheDeletedPartOfAFirstBatch(t *testing.T) {
 
 // The source has not reached its dirty ratio, and still has the tombstone. The group has read the value.
 func TestMissedTombstoneIsNamedAtTheLogStartAndAfterARestore(t *testing.T) {
+	slow.Test(t)
 	for name, then := range map[string]func(a, b *cluster){
 		"at the log start": func(a, _ *cluster) { a.must(a.tryDeleteRecords("t", 0, 1)); sleep(time.Minute) },
 		"after a restore":  func(_, b *cluster) { b.kill(); b.restore(); b.start() },

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // smallFS reports a size, but refuses no write.
@@ -100,6 +101,7 @@ func (s *sim) findVanishedLogs() (elect func()) {
 
 // A mirror has no retention of its own, so only the source's log start can make room.
 func TestFullMirrorFollowsTheLogStart(t *testing.T) {
+	slow.Test(t)
 	const records = 60
 	for _, nodes := range []int{1, 3} {
 		for name, beyondEnd := range map[string]int64{"within the copy": -2, "at its end": 0, "beyond it": 2} {

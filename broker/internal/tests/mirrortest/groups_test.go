@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // join returns a member of a group when it has read a record.
@@ -130,6 +131,7 @@ func TestTrap7OffsetZeroAndEmptiedPartition(t *testing.T) {
 }
 
 func TestTrap8ManyGroups(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1)

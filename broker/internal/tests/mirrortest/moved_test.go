@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file has the cases in which the offsets of a group differ between the clusters.
@@ -574,6 +575,7 @@ func TestDisasterNamesTheGroupsThatKeepTheirOwnOffsets(t *testing.T) {
 
 // Each history ends with the offset 5 here. The copy is 1 at first.
 func TestOnlyAMoveFromTheLastOffsetGetsNoWarning(t *testing.T) {
+	slow.Test(t)
 	commit := func(c *cluster, offset int64) {
 		c.commit("g", "t", offset)
 		sleep(10 * time.Second)

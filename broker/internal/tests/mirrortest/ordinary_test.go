@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func (c *cluster) expectMirrors(source string, want ...string) {
@@ -121,6 +122,7 @@ func TestPromotionNamesTheRemedyForAStoppedMirror(t *testing.T) {
 }
 
 func TestChangeOfLeadersAtTheSourceNeedsNoAttention(t *testing.T) {
+	slow.Test(t)
 	for name, end := range map[string]func(*cluster, ...int){"a clean stop": (*cluster).stop, "a kill": (*cluster).kill} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -161,6 +162,7 @@ func TestLatePauseDoesNotUndoAPromotion(t *testing.T) {
 }
 
 func TestTrap21PromotionIsInterrupted(t *testing.T) {
+	slow.Test(t)
 	for _, victim := range []string{"the command", "the leader", "the coordinator", "the controller"} {
 		// The command looks at the source, waits for a second, and then makes its changes.
 		for _, step := range []string{"waiting", "before the commit", "before the change of the link"} {

@@ -9,11 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file has what a mirror must still know of its log after its source was restored.
 
 func TestRestoredSourceLacksWhatHasReplacedAGap(t *testing.T) {
+	slow.Test(t)
 	for name, wasStale := range map[string]bool{"the restore loses it": false, "it was lost before": true} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -108,6 +109,7 @@ func TestRightsOnAllTopicsDoNotCoverMirrors(t *testing.T) {
 }
 
 func TestACLsNeverAllowMoreThanTheSource(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a, b := w.startSecured("a"), w.startSecured("b")
 		prefix := acl("eve", mayRead, onTopic, "orders+")
@@ -208,6 +210,7 @@ func TestDisasterNamesAPromotedTopicThatTheSourceHides(t *testing.T) {
 }
 
 func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a, b := w.startSecured("a"), w.startSecured("b")
 		for _, c := range []*cluster{a, b} {
@@ -251,6 +254,7 @@ func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
 
 // The 1,300 copies take 26 MB, which is more than one record of the state can have.
 func TestACLsThatExceedARecord(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a, b := w.startSecured("a"), w.startSecured("b")
 		var wide []client.ACL

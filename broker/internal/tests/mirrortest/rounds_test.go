@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file has the cases in which the offsets below a round's marks are not the records that the round has meant.
@@ -169,6 +170,7 @@ func TestRoundDoesNotBelieveTheTopicsOfOneBroker(t *testing.T) {
 
 // The mirror reaches only the old leader, while the new one takes a tombstone and removes it.
 func TestLeaderThatIsCutOffDoesNotPreventStale(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct {
 		pause             time.Duration
 		restarts, isStale bool

@@ -10,12 +10,14 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // This file has the cases in which the settings of the source change, and come here later than its records.
 
 func TestSettingsChangeDuringAnOutage(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct{ first, before, after, later string }{
 		"it compacts only meanwhile":   {"cleanup.policy=delete", "cleanup.policy=compact delete.retention.ms=1000", "cleanup.policy=delete", ""},
 		"tombstones become short":      {"", "delete.retention.ms=1000", "", ""},
@@ -44,6 +46,7 @@ func TestSettingsChangeDuringAnOutage(t *testing.T) {
 }
 
 func TestMirrorDoesNotCompactWhatTheSourceKeeps(t *testing.T) {
+	slow.Test(t)
 	withMirror(t, 3, compacted, func(a, b *cluster) {
 		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
 		b.await(func() error {
@@ -122,6 +125,7 @@ func TestLongerRetentionBringsNoTombstoneBack(t *testing.T) {
 
 // No setting that the mirror can see tells that the source has removed a tombstone.
 func TestGapsMustBeVerified(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct {
 		right          kmsg.ACLOperation
 		during, outage string
@@ -324,6 +328,7 @@ func TestComparisonFindsAFollowerThatHasCompactedBeforeItsSource(t *testing.T) {
 }
 
 func TestSourceHasCompactedWhileTheMirrorCouldNot(t *testing.T) {
+	slow.Test(t)
 	for _, isPaused := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			a := w.start("a", 1)

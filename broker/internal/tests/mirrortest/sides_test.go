@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -473,6 +474,7 @@ func TestSecondRestoreKnowsTheIDOfTheFirst(t *testing.T) {
 
 // The old side goes back to a copy of its folder from before a deletion, and the new side has removed the tombstone.
 func TestOldSideThatLosesItsEndBecomesStale(t *testing.T) {
+	slow.Test(t)
 	withMirror(t, 1, compacted, func(a, b *cluster) {
 		const first = "/data/t-0/00000000000000000000.log"
 		a.produce("t", "k=deleted j=kept")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // sim plays one seed. A seed fixes the operations and their times, but not the order of the brokers' goroutines.
@@ -48,6 +49,7 @@ type sim struct {
 const tombstoneTime = 8 * time.Second
 
 func TestSeeds(t *testing.T) {
+	slow.Test(t)
 	var mu sync.Mutex
 	counts := map[string]int{}
 	t.Cleanup(func() {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // thinConn reads 20 kB in a second.
@@ -41,6 +42,7 @@ func (w *world) startBehindThinLink() *cluster {
 }
 
 func TestCopyOverAThinLink(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1)
@@ -59,6 +61,7 @@ func TestCopyOverAThinLink(t *testing.T) {
 }
 
 func TestThinLinkToASourceWithoutIDs(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.startOldSource()
 		for offset := range int64(20) {
@@ -72,6 +75,7 @@ func TestThinLinkToASourceWithoutIDs(t *testing.T) {
 
 // The turn of each partition comes only after 20 s, and each anchor comes alone.
 func TestPartitionsWithoutIDsWaitLongForTheirTurns(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.startOldSource()
 		for i := range int64(3 * 160) {

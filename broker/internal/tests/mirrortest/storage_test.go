@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -24,6 +25,7 @@ import (
 // This file has the cases in which the disks or the bucket of a mirror lack what its offsets promise.
 
 func TestPromotionNeedsTheBucket(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct{ key, content, refusal string }{
 		"a segment is missing":   {".log", "", ".log is missing"},
 		"a segment is cut short": {".log", "short", ".log has 5 bytes"},
@@ -261,6 +263,7 @@ func TestSlowBucketOfACompactedSourceIsNoGap(t *testing.T) {
 }
 
 func TestRestoredMirrorRepeatsNoDeletion(t *testing.T) {
+	slow.Test(t)
 	for name, remove := range map[string]func(a *cluster){
 		"of records":        func(a *cluster) { a.must(a.tryDeleteRecords("t", 0, 6)) },
 		"beyond its end":    func(a *cluster) { a.produce("t", "k=6"); a.must(a.tryDeleteRecords("t", 0, 7)) },
@@ -460,6 +463,7 @@ func TestDisasterAfterALostEnd(t *testing.T) {
 
 // The group has read the tombstone at the source. Here it has its old offset, and must read it again after a disaster.
 func TestStuckRoundsKeepTombstones(t *testing.T) {
+	slow.Test(t)
 	withMirror(t, 1, compacted, func(a, b *cluster) {
 		a.createTopic("out", 1)
 		a.produce("t", "k=0")
@@ -491,6 +495,7 @@ func TestStuckRoundsKeepTombstones(t *testing.T) {
 
 // No look at the source tells the replicas that the rounds are stuck. The cleaner comes again when the later records are old enough.
 func TestTombstonesStayWhileNothingIsCopied(t *testing.T) {
+	slow.Test(t)
 	for name, stop := range map[string]func(a, b *cluster){
 		"the source is down":  func(a, _ *cluster) { a.kill() },
 		"the topic is paused": func(_, b *cluster) { b.do(mirrorstate.Pause, "a", "t") },
@@ -558,6 +563,7 @@ func TestDisasterNamesATransactionThatBeganInTheBucket(t *testing.T) {
 
 // Each replica applies its retention at its own time. The latest start would spread to all, and to the old side.
 func TestPromotionNeedsTheFirstRecordsOnEachFollower(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1, "segment.bytes=200")

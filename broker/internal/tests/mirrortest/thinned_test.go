@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -50,6 +51,7 @@ func lagAfterGap(a, b *cluster) (earlier *vfs.MemFS) {
 }
 
 func TestSourceLosesWhatHasReplacedAGap(t *testing.T) {
+	slow.Test(t)
 	for name, later := range map[string]int{"and stays shorter": 0, "and fills up again": 30} {
 		t.Run(name, func(t *testing.T) {
 			withMirror(t, 1, compacted, func(a, b *cluster) {
@@ -76,6 +78,7 @@ func TestSourceLosesWhatHasReplacedAGap(t *testing.T) {
 }
 
 func TestNewLeaderHasWhatHasReplacedAGap(t *testing.T) {
+	slow.Test(t)
 	withMirror(t, 1, compacted, func(a, b *cluster) {
 		lagAfterGap(a, b)
 		a.kill()
@@ -126,6 +129,7 @@ func TestNoTimeIsPromisedBeforeAGapIsReplaced(t *testing.T) {
 }
 
 func TestGapWaitsForTheHighWatermarkOfANewLeader(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 3, "replica.high.watermark.checkpoint.interval.ms=3600000")
 		a.createTopic("t", 1, compacted, "min.insync.replicas=3 unclean.leader.election.enable=true delete.retention.ms=3600000")
@@ -156,6 +160,7 @@ func TestGapWaitsForTheHighWatermarkOfANewLeader(t *testing.T) {
 }
 
 func TestOldHighWatermarkDoesNotHideALostEnd(t *testing.T) {
+	slow.Test(t)
 	for returning, wantsWarning := range map[int]bool{2: true, 3: false} {
 		inWorld(t, func(w *world) {
 			a := w.start("a", 3, "replica.high.watermark.checkpoint.interval.ms=3600000")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -64,6 +65,7 @@ func TestRestoreKeepsATieredTransactionOpen(t *testing.T) {
 }
 
 func TestRestoreTakesNoAbortFromAfterItsCut(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct {
 		cut     string
 		isDrill bool

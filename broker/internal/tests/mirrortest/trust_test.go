@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -154,6 +155,7 @@ func TestFailedComparisonIsRemembered(t *testing.T) {
 }
 
 func TestDisasterSaysWhetherEarlierRecordsMustBeSaved(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct {
 		before     func(a, b *cluster)
 		isComplete bool
@@ -200,6 +202,7 @@ func (c *cluster) undoDeletions() {
 }
 
 func TestDeletedRecordsThatReturnMustBeCompared(t *testing.T) {
+	slow.Test(t)
 	const keepsSegments = "log.retention.check.interval.ms=3600000"
 	for _, deleted := range []string{"old", "new", "old and new"} {
 		t.Run(deleted, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -30,6 +31,7 @@ func newTextBatch(offset int64, text string) batch.Batch {
 
 // The mirror copies from one replica of the source, and is compared with another that has been compacted differently.
 func TestVerifyCountsTombstonesAndMarkers(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct{ copied, compared, finding string }{
 		"a tombstone was missed":       {"k=0,,x=0", "k=0,k,x=0", "the mirror lacks this tombstone"},
 		"with its value":               {",,x=0", "k=0,k,x=0", ""},

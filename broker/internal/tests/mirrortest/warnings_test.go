@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -249,6 +250,7 @@ func (c *cluster) expectWarningAfterLoss(source *cluster, want string) {
 
 // In each case the group g has written to the topic out, whose copy stands still.
 func TestDisasterWarnsOfAGroupThatIsAhead(t *testing.T) {
+	slow.Test(t)
 	purge := func(a, b *cluster) {
 		b.do(mirrorstate.Pause, "a", "t", "out")
 		a.produce("t", "k=3 k=4 k=5")
@@ -305,6 +307,7 @@ func TestDisasterWarnsOfAGroupThatIsAhead(t *testing.T) {
 // However a topic with old records comes to be copied, the groups may have got their offsets before. The answer with that
 // warning may be lost, so a second promotion repeats it.
 func TestDisasterDuringAFirstCopyWarnsAlsoTheSecondTime(t *testing.T) {
+	slow.Test(t)
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0 k=1")
 		a.commit("g", "t", 2)
@@ -460,6 +463,7 @@ func TestPromotionNamesATopicThatWasDeletedAfterItsOwn(t *testing.T) {
 }
 
 func TestLostEndIsNamedAfterAnotherRestart(t *testing.T) {
+	slow.Test(t)
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=lost")
 		b.awaitSame(a, "t")
@@ -475,6 +479,7 @@ func TestLostEndIsNamedAfterAnotherRestart(t *testing.T) {
 // The coordinator of mirrors is away for as long as the leader runs that has lost the record. The log is so new that
 // its replicas lose the whole folder, and have no other.
 func TestLostEndIsNamedByALaterLeader(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1)
@@ -516,6 +521,7 @@ func TestPromotionOfAnOutputNamesTheReadersOfOtherMirrors(t *testing.T) {
 }
 
 func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		const file = "/data/__cluster_metadata-0/00000000000000000000.log"
 		a := w.start("a", 1, withBackup)

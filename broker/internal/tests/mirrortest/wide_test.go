@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file has the cases in which the coordinator has more to say than one request may have. Long names save partitions.
@@ -21,6 +22,7 @@ const smallRequests = "queued.max.request.bytes=54000000"
 var longName = strings.Repeat("n", 240)
 
 func TestLogStartsOfManyPartitionsFollow(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		const partitions = 1100
 		a := w.start("a", 1)
@@ -48,6 +50,7 @@ func TestLogStartsOfManyPartitionsFollow(t *testing.T) {
 }
 
 func TestMirrorIsCompactedBesideManyPartitions(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		const partitions = 1000
 		a := w.start("a", 1)
@@ -88,6 +91,7 @@ func TestGroupWhoseOffsetsExceedARequest(t *testing.T) {
 
 // The promotion asks the source about each pair of a group and a topic.
 func TestPromotionWithManyGroupsAndTopics(t *testing.T) {
+	slow.Test(t)
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1, smallRequests)
 		for i := range 130 {

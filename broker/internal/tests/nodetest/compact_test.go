@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -64,6 +65,7 @@ func TestCompactedTopic(t *testing.T) {
 // TestCleanerSettings checks the effect of the broker's log.cleaner settings. It counts how often the
 // cleaner compacts a topic that does not override them.
 func TestCleanerSettings(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		settings    map[string]string
 		wait        time.Duration

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -27,6 +28,7 @@ func editFile(disk vfs.FS, path string, edit func([]byte) []byte) error {
 // a clean shutdown and then starts first. If the damaged replica became the leader, the intact
 // replica would delete its records.
 func TestDamagedReplicaDoesNotLead(t *testing.T) {
+	slow.Test(t)
 	const dir, segment = "/data/lines-0", "/data/lines-0/00000000000000000000.log"
 	for name, damage := range map[string]func(vfs.FS) error{
 		"the directory is deleted": func(disk vfs.FS) error { return disk.RemoveAll(dir) },

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/offline"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -70,6 +71,7 @@ func (n *testCluster) expectVoters(at int, want ...int32) {
 // TestFeaturesRiseFromEveryFormat raises all features of a cluster at once, from each level after which the
 // metadata records change. Afterwards the cluster must be like a new one, so it knows a new disk.
 func TestFeaturesRiseFromEveryFormat(t *testing.T) {
+	slow.Test(t)
 	for level := metadata.Level33IV3; level < metadata.NewestLevel; level++ {
 		if !(level + 1).HasRecordFormatChangedSince(level) {
 			continue

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -295,6 +296,7 @@ func TestControllerWithoutItsVoters(t *testing.T) {
 // TestEmptyMajorityWaits checks that two controllers with empty disks do not elect a leader. They are
 // a majority, but they must not replace the log of the third controller.
 func TestEmptyMajorityWaits(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("controller")

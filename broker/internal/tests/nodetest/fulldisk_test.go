@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/internal/testkit"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
 )
@@ -171,6 +172,7 @@ var smallInternalTopics = map[string]string{"offsets.topic.num.partitions": "1",
 
 // TestNodeGoesOnAfterAFullDisk lets another program fill the disk at each call that needs space.
 func TestNodeGoesOnAfterAFullDisk(t *testing.T) {
+	slow.Test(t)
 	for calls, wasFull := 0, true; wasFull && !t.Failed(); calls++ {
 		synctest.Test(t, func(t *testing.T) {
 			disk := vfstest.NewFillingDisk(vfs.NewMemFS())

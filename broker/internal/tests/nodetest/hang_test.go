@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -78,6 +79,7 @@ func (n *testCluster) expectGivenUp(id int) {
 }
 
 func TestNodeWhoseOnlyDiskHangsIsReplaced(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		active bool // The node is the active controller.
 		op     vfs.Op
@@ -139,6 +141,7 @@ func TestNodeWhoseOnlyDiskHangsIsReplaced(t *testing.T) {
 // TestHangWithLocksHeld runs in real time, so that every write of the active controller can hang. The callers
 // keep their locks, and the stop cannot end.
 func TestHangWithLocksHeld(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	n := newTestCluster(t)
 	disks := n.addHangingDisks(1, 2, 3)

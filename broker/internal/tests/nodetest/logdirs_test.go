@@ -21,6 +21,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/offline"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -327,6 +328,7 @@ func TestThrottledMoveSurvivesRestart(t *testing.T) {
 // TestPowerCutDuringMove cuts the power before each change that a move makes to a disk. The next start must serve
 // all synced records and no deleted one. If a disk is missing, it must not serve the partition as shorter.
 func TestPowerCutDuringMove(t *testing.T) {
+	slow.Test(t)
 	var cuts []*vfs.MemFS
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -382,6 +384,7 @@ func expectWholeOrOffline(t *testing.T, cuts []*vfs.MemFS, first int64) {
 // TestStopDuringAnnouncedMove stops a node before it hears that the metadata names the new directory. It then cuts the
 // power before each change of the next start, which has to correct the metadata.
 func TestStopDuringAnnouncedMove(t *testing.T) {
+	slow.Test(t)
 	var cuts []*vfs.MemFS
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

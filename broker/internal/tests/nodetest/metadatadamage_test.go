@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -52,6 +53,7 @@ func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ..
 // TestDamagedMetadataFiles checks that a cluster of one node serves all topics, whatever happens
 // to the files of its metadata log. If records are lost, it must refuse to start until it is repaired.
 func TestDamagedMetadataFiles(t *testing.T) {
+	slow.Test(t)
 	for name, settings := range map[string]map[string]string{
 		"whole log":          nil,
 		"log after snapshot": {"metadata.log.max.record.bytes.between.snapshots": "1", "metadata.max.retention.bytes": "1", "metadata.log.segment.ms": "1000"},
@@ -196,6 +198,7 @@ func TestHoleInMetadataLogOfVoter(t *testing.T) {
 
 // TestAllVotersLoseTheirLogs checks that the voters do not begin a new log, which would have no ACLs.
 func TestAllVotersLoseTheirLogs(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("controller")

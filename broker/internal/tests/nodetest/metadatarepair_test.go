@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -83,6 +84,7 @@ func TestAllVotersAreDamagedInDifferentPlaces(t *testing.T) {
 // TestRecordThatNoVoterHas checks that the quorum does not go on without a committed record, and names it.
 // The log of a broker then helps.
 func TestRecordThatNoVoterHas(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := startWithThreeTopics(t)
 		n.launch(4, "broker")
@@ -171,6 +173,7 @@ func TestTailIsCutAfterPowerFailure(t *testing.T) {
 
 // TestScrubRepairsTheOnlyVoter damages each kind of file while the node runs. The next start must find no damage.
 func TestScrubRepairsTheOnlyVoter(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		w := startBroker(t, disk, map[string]string{"metadata.log.max.snapshot.interval.ms": "0"})

@@ -20,6 +20,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -96,6 +97,7 @@ func describeFindings(r *migration.Report) (text string) {
 // TestCheckAndStartAgree gives a directory of Apache Kafka each thing that the check looks for there. The start must be
 // refused exactly if a finding stops the move, and neither may change a byte then.
 func TestCheckAndStartAgree(t *testing.T) {
+	slow.Test(t)
 	appending := func(r metadata.Record) func(*testing.T, *vfs.MemFS) {
 		return func(t *testing.T, disk *vfs.MemFS) { appendMetadata(t, disk, encodeNewest(r)) }
 	}

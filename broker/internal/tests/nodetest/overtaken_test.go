@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -112,6 +113,7 @@ func (c compactingCluster) table() string {
 // TestAbsentReplicaRevivesNothing lets node 3 miss a tombstone, the abort of a transaction and the deletion of a group.
 // All three are gone from the other nodes when it returns.
 func TestAbsentReplicaRevivesNothing(t *testing.T) {
+	slow.Test(t)
 	type absence struct {
 		olderDisk bool // The node runs, and then returns with a copy of its disk from before.
 		meanwhile func(compactingCluster)
@@ -175,6 +177,7 @@ func TestAbsentReplicaRevivesNothing(t *testing.T) {
 // TestUncleanElectionBringsOlderValuesBack elects a replica that has only the old value of a key. The other one has removed
 // that value for a newer one, which it must now cut off.
 func TestUncleanElectionBringsOlderValuesBack(t *testing.T) {
+	slow.Test(t)
 	t.Run("before the last shared record", func(t *testing.T) { electOlderValue(t, "map[key:older other:x]", "key=older", "other=x") })
 	t.Run("as the last one", func(t *testing.T) { electOlderValue(t, "map[key:older other:x]", "other=x", "key=older") })
 	t.Run("as the only one", func(t *testing.T) { electOlderValue(t, "map[key:older]", "key=older") })

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/offline"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -167,6 +168,7 @@ func batchWith(segment []byte, text string) batch.Batch {
 // TestRepairMetadata damages the metadata log of a single node. The start must be refused, and the
 // repair must bring back all topics and every user whose record is readable.
 func TestRepairMetadata(t *testing.T) {
+	slow.Test(t)
 	edit := func(change func([]byte) []byte) func(*testing.T, *vfs.MemFS, filledNode) {
 		return func(t *testing.T, disk *vfs.MemFS, _ filledNode) {
 			mustSucceed(t, editFile(disk, firstSegment, change))
@@ -295,6 +297,7 @@ func TestUnsyncedEndIsNoDamage(t *testing.T) {
 // TestInterruptedRepair fails the repair at each of its changes to the disk, and then cuts the power.
 // A second repair must give the same result as one that was not interrupted.
 func TestInterruptedRepair(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := fillNode(t)
 		mustSucceed(t, editFile(n.stopped, firstSegment, func(b []byte) []byte { batchWith(b, "first")[70] ^= 1; return b }))
@@ -353,6 +356,7 @@ func (f hookedFS) SyncDir(name string) error {
 // TestCrashIsNoDamage crashes a single node at each change of a directory, while the node formats,
 // rolls its metadata log, takes snapshots and deletes old segments. No start may be refused.
 func TestCrashIsNoDamage(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		settings := map[string]string{"metadata.log.max.record.bytes.between.snapshots": "1", "metadata.max.retention.bytes": "1", "metadata.log.segment.ms": "1000"}
 		disk, random := vfs.NewMemFS(), rand.New(rand.NewPCG(1, 2))

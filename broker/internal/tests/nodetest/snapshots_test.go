@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -91,6 +92,7 @@ func countSnapshots(t *testing.T, disk *vfs.MemFS) int {
 
 // TestEveryRoleDeletesOldMetadata checks that the files of the metadata log stay few while topics come and go.
 func TestEveryRoleDeletesOldMetadata(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.extra = map[string]string{

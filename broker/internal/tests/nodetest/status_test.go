@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -104,6 +105,7 @@ func (d sizedDisk) Usage(string) (total, usable int64, err error) {
 
 // TestNodeThatAnswersButCannotWorkIsNotHealthy harms a follower of an idle partition, so that it stays in the ISR.
 func TestNodeThatAnswersButCannotWorkIsNotHealthy(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		harm func(*testing.T, *testCluster, *sickNode) (mend func())
 		text string

@@ -11,12 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // TestTieredReplicaMovesUnderLoad moves a replica to another directory while records come, are uploaded and leave the
 // disk. It kills the node at each step on either disk. Neither start offset may be lost (kafka#15557, kafka#15947).
 func TestTieredReplicaMovesUnderLoad(t *testing.T) {
+	slow.Test(t)
 	const before, during, deleted = 40, 30, 3
 	settings := withDirs("/one,/two")
 	settings["moldau.remote.url"], settings["log.retention.check.interval.ms"], settings["log.initial.task.delay.ms"] = "file:///bucket", "1000", "0"

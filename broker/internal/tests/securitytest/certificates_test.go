@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // mutualTLSConfig returns a client TLS config that always presents cert, even if the broker asks for a
@@ -31,6 +32,7 @@ func (c *conn) serverCertificate() *x509.Certificate {
 }
 
 func TestClientCertificates(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		clientAuth, commonName string // An empty name means no certificate.
 		age                    time.Duration

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -102,6 +103,7 @@ func (bed *testbed) prepareWorkload() {
 }
 
 func TestClusterReplicatesAcrossSessions(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		bed.startCluster(bed.clusterConfigs())
@@ -120,6 +122,7 @@ func TestClusterReplicatesAcrossSessions(t *testing.T) {
 // with the client's principal. Two of the three brokers must forward requests, and they connect to
 // the controller as the super user "node".
 func TestClusterForwardsRequestsAsTheClient(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		bed.startCluster(bed.clusterConfigs())
@@ -139,6 +142,7 @@ func TestClusterForwardsRequestsAsTheClient(t *testing.T) {
 }
 
 func TestClusterSurvivesFullRestart(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		configs := bed.clusterConfigs()
@@ -164,6 +168,7 @@ func TestClusterSurvivesFullRestart(t *testing.T) {
 // tokens from a file. The first token expires before the workload begins, so the nodes must read the
 // file again.
 func TestClusterLogsInWithBearerTokens(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		const lifetime = 15 * time.Second
 		bed := newTestbed(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 const (
@@ -197,6 +198,7 @@ func TestAddedListenerNeedsALogin(t *testing.T) {
 
 // TestClusterAdvertisesAddedListeners checks that brokers register a new listener and keep their leaderships.
 func TestClusterAdvertisesAddedListeners(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		bed.startCluster(bed.clusterConfigs())

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/moldau-broker/moldau/broker/offline"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -37,6 +38,7 @@ func forEachMechanism(t *testing.T, test func(bed *testbed, address string, conf
 }
 
 func TestClientsWorkWithEachMechanism(t *testing.T) {
+	slow.Test(t)
 	forEachMechanism(t, func(bed *testbed, address string, config *tls.Config, login sasl.Mechanism) {
 		bed.connect(address, config).mustLogIn(login).checkUser("alice")
 		bed.runWorkload(address, config, login)
@@ -44,6 +46,7 @@ func TestClientsWorkWithEachMechanism(t *testing.T) {
 }
 
 func TestRawMessagesAfterHandshakeVersion0(t *testing.T) {
+	slow.Test(t)
 	forEachMechanism(t, func(bed *testbed, address string, config *tls.Config, login sasl.Mechanism) {
 		c := bed.connect(address, config)
 		requireNoError(bed.t, c.logInWithHandshake(login, 0))

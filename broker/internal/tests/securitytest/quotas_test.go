@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // checkRate calls use as often as the broker allows, and checks that the amount used per second is
@@ -165,6 +166,7 @@ func TestControllerMutationRate(t *testing.T) {
 // creation. One broker is the active controller and the other two forward to it, but all three must
 // charge the same quota.
 func TestMutationRateLimitsAutomaticCreation(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		bed.startCluster(bed.clusterConfigs())

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/auth/jaas"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -50,6 +51,7 @@ func (bed *testbed) checkLogins(address, user, password string, want error) {
 }
 
 func TestDeletedOrChangedUserLosesAllAccess(t *testing.T) {
+	slow.Test(t)
 	for name, change := range map[string]func(*conn){
 		"deleted": func(admin *conn) { admin.deleteUser("alice") },
 		"changed": func(admin *conn) { admin.setPassword("alice", "new") },
@@ -106,6 +108,7 @@ func TestLoginFailsIfItsUserIsDeletedMeanwhile(t *testing.T) {
 
 // TestNoTokenOutlivesItsUser sends requests while the controller has the deletion, and no broker knows it yet.
 func TestNoTokenOutlivesItsUser(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		configs := bed.clusterConfigs()
@@ -181,6 +184,7 @@ func TestStartAppliesChangesOfTheList(t *testing.T) {
 }
 
 func TestNodesWithAnOldListUndoNothing(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		configs := bed.clusterConfigs()
@@ -215,6 +219,7 @@ func TestNodesWithAnOldListUndoNothing(t *testing.T) {
 }
 
 func TestEditOfTheListIsAppliedOnce(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		configs := bed.clusterConfigs()

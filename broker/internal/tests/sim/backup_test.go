@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -30,6 +31,7 @@ var backupSeeds = flag.Uint64("sim.backups", 2, "how many seeds to play with a b
 // TestBackupSeeds plays plans with the production code of the backup and a faulty store. Each whole cut counts as a
 // disaster: it is read back, and compared with what the cluster has committed.
 func TestBackupSeeds(t *testing.T) {
+	slow.Test(t)
 	var whole, loose, open, cleaned int
 	for i := range *backupSeeds {
 		p := backupPlan(*firstSeed + i)

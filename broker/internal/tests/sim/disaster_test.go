@@ -28,6 +28,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -67,6 +68,7 @@ const coveringDisasters = 100
 
 // TestDisasters plays seeds until they have had the number of disasters in -sim.disasters.
 func TestDisasters(t *testing.T) {
+	slow.Test(t)
 	counts, seed := map[coveragePoint]int{}, *firstSeed
 	for ; counts[disaster] < *disasterCount; seed++ {
 		p := disasterPlan(seed)

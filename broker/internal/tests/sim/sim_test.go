@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 const (
@@ -30,6 +32,7 @@ var (
 )
 
 func TestSeeds(t *testing.T) {
+	slow.Test(t)
 	if *tiered {
 		playSeeds(t, tieredSeeds+*firstSeed)
 		return

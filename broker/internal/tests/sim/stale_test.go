@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // Ordinary plans take the replicas away within a moment, so an unclean election rarely loses a record that a cleaner has
@@ -21,6 +23,7 @@ var staleActions = map[coveragePoint]func(action){
 }
 
 func TestStaleElections(t *testing.T) {
+	slow.Test(t)
 	lossy := 0
 	for i := range *staleSeeds {
 		p := stalePlan(*firstSeed + i)

@@ -15,6 +15,7 @@ import (
 	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -38,6 +39,7 @@ const (
 )
 
 func TestVerifiedCuts(t *testing.T) {
+	slow.Test(t)
 	counts := map[coveragePoint]int{}
 	for i := range *verifiedSeeds {
 		p := verifiedPlan(*firstSeed + i)

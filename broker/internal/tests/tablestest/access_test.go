@@ -19,6 +19,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -309,6 +310,7 @@ func TestOnlyNodesHaveNoQuota(t *testing.T) {
 }
 
 func TestStalledClientsOfTheRegistryStopNoTable(t *testing.T) {
+	slow.Test(t)
 	runWithUsers(t, "admin", func(c *cluster) {
 		url := c.RegistryURLs()[0]
 		c.call("admin", http.MethodPost, url+"/subjects/t-value/versions", fmt.Sprintf(`{"schema":%q}`, `{"type":"int","x":"`+strings.Repeat("x", 400_000)+`"}`))

@@ -12,9 +12,11 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestCommandsNameAStoreThatHangs(t *testing.T) {
+	slow.Test(t)
 	for _, action := range []tablestate.Action{tablestate.Flush, tablestate.Status, tablestate.Check, tablestate.Preview} {
 		t.Run(string(action), func(t *testing.T) {
 			run(t, 1, "", func(c *cluster) {

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 const (
@@ -86,6 +87,7 @@ func TestCompactionWaitsForATableWithOldTimestamps(t *testing.T) {
 }
 
 func TestCompactionWaitsOnFollowersAndAfterRestarts(t *testing.T) {
+	slow.Test(t)
 	run(t, 3, eagerCleaner+"default.replication.factor=3", func(c *cluster) {
 		c.createTopic("t", 1, compacted)
 		c.overwrite("t", 1)

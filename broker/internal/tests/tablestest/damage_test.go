@@ -22,10 +22,12 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // The CRC of a batch does not cover its offset and its epoch. The leader must notice the damage, so that another replica takes over.
 func TestBitFlipsInTheHeaderOfABatch(t *testing.T) {
+	slow.Test(t)
 	const records = 20
 	cases := map[string]struct {
 		settings  string
@@ -96,6 +98,7 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 
 // A consumer meets the damage. Then the partition moves, so that the table reads a copy that has never been damaged.
 func TestLossIsAGapAfterAMove(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		settings, log string // Records, those of a transaction, its commit marker, a transaction in another topic, a kill. The capital is damaged.
 		rows          string

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -80,6 +81,7 @@ func TestStatusNamesAPartitionWithoutALeader(t *testing.T) {
 
 // The first check of the files after a restart fails. The second passes, and a slow merge follows it.
 func TestFlushDoesNotWaitForAMerge(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", func(c *cluster) {
 		var isReadable, isMerging atomic.Bool
 		c.lake.SetFaults(func(call objectstore.Call) (f objectstore.Fault) {
@@ -129,6 +131,7 @@ func TestFlushNeedsTheJournal(t *testing.T) {
 }
 
 func TestNewLeaderStoresTheHintOfADeadOne(t *testing.T) {
+	slow.Test(t)
 	run(t, 3, "", func(c *cluster) {
 		c.createTopic("t", 3)
 		c.produce("t", 1, "a")
@@ -145,6 +148,7 @@ func TestNewLeaderStoresTheHintOfADeadOne(t *testing.T) {
 }
 
 func TestJobThatHasWaitedReadsNothingByOldSettings(t *testing.T) {
+	slow.Test(t)
 	for _, mode := range []string{"off", "text"} {
 		run(t, 1, "", func(c *cluster) {
 			c.createTopic("t", 1)

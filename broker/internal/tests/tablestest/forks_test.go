@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -74,6 +75,7 @@ func (c *cluster) awaitRowCount(rows int64) {
 }
 
 func TestForkOfSeveralEpochs(t *testing.T) {
+	slow.Test(t)
 	run(t, 3, "", func(c *cluster) {
 		first, second := c.createUncleanTopic("moldau.table=raw")
 		c.produce("t", 0, "a", "b")
@@ -119,6 +121,7 @@ func (c *cluster) begin(id string) *kgo.Client {
 
 // The table ends at the open transaction y. A power cut takes only the marker of x, which lies behind that end.
 func TestLostMarkerBehindTheEnd(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		wasCommitted, isCommitted bool
 		before, problem, after    string
@@ -373,6 +376,7 @@ func TestForkBeforeTheFirstRow(t *testing.T) {
 }
 
 func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {
+	slow.Test(t)
 	dir := t.TempDir()
 	runWith(t, testcluster.Config{Nodes: 3, Dir: dir, Settings: parse(quickCleaner)}, func(c *cluster) {
 		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 1, Configs: parse(
@@ -461,6 +465,7 @@ func TestGapOfATableThatBeginsLate(t *testing.T) {
 
 // The overruled replica leads again, and has compacted its own records at the offsets of the lost rows.
 func TestForkThatCompactionHides(t *testing.T) {
+	slow.Test(t)
 	run(t, 3, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
 		first, second := c.createUncleanTopic("moldau.table=raw cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")
 		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte("kept"), Value: []byte("a")}}))
@@ -509,6 +514,7 @@ func TestForkBelowTheLogStart(t *testing.T) {
 
 // A power cut takes the last two batches of a mirror. The test writes the batches in the mirror's place.
 func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
+	slow.Test(t)
 	for again, isFork := range map[string]bool{"b": false, "other": true} {
 		dir := t.TempDir()
 		runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse(silentSource(t))}, func(c *cluster) {
@@ -607,6 +613,7 @@ func TestOldLeaderEpochIsNoticed(t *testing.T) {
 
 // Retention passes before the operator comes, and takes what shows the forks.
 func TestAllForksAreStoredAtOnce(t *testing.T) {
+	slow.Test(t)
 	for name, hinder := range map[string]func(c *cluster){
 		"in one look": func(*cluster) {},
 		"after the table has stopped": func(c *cluster) {

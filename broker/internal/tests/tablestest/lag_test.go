@@ -9,10 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // The table's own job waits behind those of many others, and the command has only so much patience.
 func TestFlushOvertakesOtherTables(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", func(c *cluster) {
 		const others = 100
 		c.createTopic("t", 1)

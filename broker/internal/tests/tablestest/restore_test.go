@@ -28,6 +28,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/testkit"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
@@ -101,6 +102,7 @@ func (n *backedUp) restore(o restore.Options) {
 }
 
 func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		lake, backup := objectstore.NewMem(), objectstore.NewMem()
 		old, then := startWithHistory(t, lake, backup, 4*time.Minute)
@@ -132,6 +134,7 @@ func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
 
 // The old cluster commits once more before it learns of the restore. No mark is due, which would store the hint too.
 func TestRestoredClusterTakesItsHintBack(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		lake, backup := objectstore.NewMem(), objectstore.NewMem()
 		old, then := startWithHistory(t, lake, backup, 0)
@@ -192,6 +195,7 @@ func TestTrap22RestoreAfterALongStop(t *testing.T) {
 }
 
 func TestTrap22DrillWritesNothing(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		lake, backup := objectstore.NewMem(), objectstore.NewMem()
 		old, then := startWithHistory(t, lake, backup, 4*time.Minute)
@@ -215,6 +219,7 @@ func TestTrap22DrillWritesNothing(t *testing.T) {
 
 // The restored cluster has the backup off. It adds a row to t, or drops t.
 func TestUndoGivesTheOldClusterItsTable(t *testing.T) {
+	slow.Test(t)
 	for name, drops := range map[string]bool{"a row is added": false, "the table is dropped": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -243,6 +248,7 @@ func TestUndoGivesTheOldClusterItsTable(t *testing.T) {
 }
 
 func TestRestoreFromACopyLeavesTheTablesAlone(t *testing.T) {
+	slow.Test(t)
 	for name, action := range map[string]tablestate.Action{"it drops the table": tablestate.Drop, "it takes the table over": tablestate.Resume} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -278,6 +284,7 @@ func TestRestoreFromACopyLeavesTheTablesAlone(t *testing.T) {
 
 // A restore may have replaced the cluster, which only the old store tells.
 func TestClusterThatLeavesItsBackupStoreStopsItsTables(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		lake := objectstore.NewMem()
 		n, _ := startWithHistory(t, lake, objectstore.NewMem(), time.Second)
@@ -298,6 +305,7 @@ func TestClusterThatLeavesItsBackupStoreStopsItsTables(t *testing.T) {
 
 // The restore fences nobody, because the old cluster no longer looks into that store.
 func TestRestoreFromAFormerStoreLeavesTheTablesAlone(t *testing.T) {
+	slow.Test(t)
 	for name, isLakeLate := range map[string]bool{"the table stops": false, "a drop comes first": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -333,6 +341,7 @@ func TestRestoreFromAFormerStoreLeavesTheTablesAlone(t *testing.T) {
 
 // The store of the old cluster's backup knows of no restore.
 func TestResumeInAnotherClusterStopsTheOldOne(t *testing.T) {
+	slow.Test(t)
 	for name, appends := range map[string]bool{"it appends": true, "it only drops": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -379,6 +388,7 @@ func TestClusterWithoutABackupStoreAdoptsNothing(t *testing.T) {
 
 // The original is idle. The copy drops the table as soon as it runs.
 func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		lake, disk, copied := objectstore.NewMem(), t.TempDir(), t.TempDir()
 		start := func(dir string) *backedUp {
@@ -510,6 +520,7 @@ func TestDroppedTableOutlivesAStartWithoutItsBackup(t *testing.T) {
 
 // The test deletes a file in the place of a copy, which leaves no other trace.
 func TestFilesThatWentDuringASilenceAreMissed(t *testing.T) {
+	slow.Test(t)
 	for _, restarts := range []bool{true, false} {
 		runWith(t, testcluster.Config{Nodes: 1, Dir: t.TempDir(), Settings: parse()}, func(c *cluster) {
 			c.createTopic("t", 1)
@@ -538,6 +549,7 @@ func TestFilesThatWentDuringASilenceAreMissed(t *testing.T) {
 
 // The old cluster starts again, and cannot learn that it was replaced.
 func TestOnlyAnAnswerOfTheBackupAllowsAHint(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		lake, backup := objectstore.NewMem(), objectstore.NewMem()
 		old, then := startWithHistory(t, lake, backup, 0)
@@ -631,6 +643,7 @@ func TestRepairOfTheMetadataRemovesNoRows(t *testing.T) {
 }
 
 func TestRepairedNodeKeepsItsGenerationAndItsJournal(t *testing.T) {
+	slow.Test(t)
 	for _, isDrill := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			lake, backup := objectstore.NewMem(), objectstore.NewMem()
@@ -689,6 +702,7 @@ func (c *cluster) wantRowsToStay(h *plan.Head, want int) {
 }
 
 func TestDropAfterAnOldDiskSnapshotKeepsTheNewerTable(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := startWithHistory(t, objectstore.NewMem(), objectstore.NewMem(), time.Second)
 		n.stop()

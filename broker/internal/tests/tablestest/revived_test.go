@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 const quickCleaner = "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0"
@@ -28,6 +29,7 @@ func (c *cluster) put(keys string) {
 
 // Compaction removes the offset 1 for the offset 3 before the table reads it. The next leader has only the offset 1.
 func TestForkRevivesACompactedRecord(t *testing.T) {
+	slow.Test(t)
 	for isLost, fork := range map[bool]int64{true: 1, false: 5} { // Otherwise only a record from after that read is lost.
 		t.Run(fmt.Sprint("the newer value is lost: ", isLost), func(t *testing.T) {
 			run(t, 3, quickCleaner, func(c *cluster) {
@@ -53,6 +55,7 @@ func TestForkRevivesACompactedRecord(t *testing.T) {
 
 // The table passes the removed offset 1, and later a gap. The next leader has neither compacted nor deleted.
 func TestGapDoesNotHideARevivedRecord(t *testing.T) {
+	slow.Test(t)
 	run(t, 3, quickCleaner, func(c *cluster) {
 		first, second := c.createCompactedTopic()
 		c.put("akb")
@@ -74,6 +77,7 @@ func TestGapDoesNotHideARevivedRecord(t *testing.T) {
 
 // Compaction removes all that the second leader has written at the table's offsets. Then a new replica copies the log.
 func TestCompactionAndAMoveHideNoFork(t *testing.T) {
+	slow.Test(t)
 	run(t, 3, quickCleaner, func(c *cluster) {
 		first, second := c.createCompactedTopic()
 		third := 6 - first - second

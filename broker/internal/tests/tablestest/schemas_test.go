@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -78,6 +79,7 @@ func (c *cluster) link(topic, before, after string) {
 }
 
 func TestTableWaitsForTheMirrorOfItsSchemas(t *testing.T) {
+	slow.Test(t)
 	runWithMirrors(t, func(c *cluster, report func(mirrorstate.Partition)) {
 		c.register("first", "int")
 		c.link("_schemas", "", fromOld)

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // The simulation runs package keeper on three brokers, against models of the log, the journal, the store and the
@@ -359,6 +360,7 @@ func runSeed(seed uint64) (seen map[string]int, found *violation) {
 }
 
 func TestSeeds(t *testing.T) {
+	slow.Test(t)
 	all := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		seen, v := runSeed(seed)
@@ -384,6 +386,7 @@ func TestSeeds(t *testing.T) {
 }
 
 func TestSeedRepeatsItsRun(t *testing.T) {
+	slow.Test(t)
 	first, _ := runSeed(3)
 	if second, _ := runSeed(3); !maps.Equal(first, second) {
 		t.Errorf("first %v, and then %v", first, second)

@@ -9,9 +9,11 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestTablesThatWaitForTieredRecordsHoldUpNoOther(t *testing.T) {
+	slow.Test(t)
 	t.Run("the bucket is down", func(t *testing.T) { catchUpFromBucket(t, objectstore.Fault{Err: errDown}, 3*time.Second) })
 	t.Run("it is slow", func(t *testing.T) {
 		catchUpFromBucket(t, objectstore.Fault{Delay: 300 * time.Millisecond}, 15*time.Second)

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // The traps are mistakes of other products; docs/internals/adr/0036-tables.md has their sources.
@@ -379,6 +380,7 @@ func TestTrap19RecordThatIsABomb(t *testing.T) {
 }
 
 func TestTrap21LongQuery(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", func(c *cluster) {
 		c.createTopic("t", 1)
 		// A query begins every two seconds, and reads its files only at the end of the grace.

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -37,6 +38,7 @@ func (c *cluster) fill(topic string, commits int) {
 }
 
 func TestIdleTableIsTidyAndMakesNoRequest(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", func(c *cluster) {
 		c.createTopic("t", 2)
 		c.fill("t", 20)
@@ -327,6 +329,7 @@ func TestNewTableNamesAForgottenOne(t *testing.T) {
 
 // Such a row has no time, and expires by its commit.
 func TestVerifyAcceptsAnExpiredRowOfAfterTheYear9999(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", func(c *cluster) {
 		c.createTopic("t", 1, "moldau.table.retention.ms=3600000", "message.timestamp.after.max.ms=9223372036854775807")
 		b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))

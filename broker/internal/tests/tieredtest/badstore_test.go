@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // failCalls gives a fault to the calls of some kinds, or to all.
@@ -30,6 +31,7 @@ func failCalls(fault objectstore.Fault, ops ...objectstore.Op) func(*cluster) {
 
 // Each harm meets a broker that has records in the bucket, and a backup.
 func TestBadStoreCostsNoRecordAndIsReported(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		harm     func(*cluster)
 		reason   string // In the log.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
@@ -131,6 +132,7 @@ func (c *cluster) committedFrom(topic string, offset, end int64) (values []strin
 
 // kafka#17676, redpanda#7819, kafka#17659.
 func TestTransactionsReadAsFromAnUntieredTwin(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", "local.retention.bytes=6000", func(c *cluster) {
 		c.createTopic("twin", 1)
 		var producers [3]*kgo.Client
@@ -175,6 +177,7 @@ func TestTransactionsReadAsFromAnUntieredTwin(t *testing.T) {
 
 // kafka#17659. There are so many segments that the ledger has a page.
 func TestAbortFarAheadCostsOneAux(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", "internal.segment.bytes=1400", func(c *cluster) {
 		cl := c.client(kgo.TransactionalID("long"))
 		defer cl.Close()
@@ -198,6 +201,7 @@ func TestAbortFarAheadCostsOneAux(t *testing.T) {
 
 // kafka#20045, kafka#20088, kafka#20654.
 func TestManyColdPartitionsAndAHotOneAllAdvance(t *testing.T) {
+	slow.Test(t)
 	const partitions, blockBytes = 500, 8000
 	const cacheBytes, maxBytes = 64 * blockBytes, 10 * blockBytes // The default cache holds as many blocks.
 	run(t, 1, fmt.Sprint("moldau.remote.cache.bytes=", cacheBytes), "remote.storage.enable=false", func(c *cluster) {

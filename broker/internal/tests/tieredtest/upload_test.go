@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
@@ -187,6 +188,7 @@ func TestOldRecordsOnDiskDoNotExpireNewerOnesInTheBucket(t *testing.T) {
 
 // kafka#21049, kafka#20218.
 func TestRecordsExpireDuringAnOutage(t *testing.T) {
+	slow.Test(t)
 	run(t, 1, "", "retention.ms=120000", func(c *cluster) {
 		c.produce(6)
 		c.awaitEmptyDisks("t", 1)
@@ -242,6 +244,7 @@ func TestDeleteRecordsInTheBucketAndOnDisk(t *testing.T) {
 
 // kafka#15817, kafka#16959, inkless#494.
 func TestCrashAtEachCallLosesAndLeaksNothing(t *testing.T) {
+	slow.Test(t)
 	for at, reached := int32(1), true; reached; at++ {
 		run(t, 1, "", "retention.bytes=7000", func(c *cluster) {
 			var calls atomic.Int32

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestMain lets the test binary also act as the brokers of a comparison. With the argument "floor" it
@@ -45,6 +47,7 @@ func runMinimalServerCommand(args []string) error {
 // TestComparisonGoesOn checks that a comparison continues if a broker does not start. The report must
 // show the reason in the rows of that broker, and the other brokers are still measured.
 func TestComparisonGoesOn(t *testing.T) {
+	slow.Test(t)
 	c := brokerComparison{
 		moldau: os.Args[0], scale: 0.001, runs: 2, starts: 1, idle: time.Millisecond, dir: t.TempDir(),
 		apache: "/nowhere/control", only: "acks 1", limit: cellLimit,

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // startMinimalServer runs a MinimalServer until the test ends. It returns the server as a benchmark target,
@@ -40,6 +42,7 @@ func startMinimalServer(t *testing.T) (TargetBroker, string) {
 // TestDriversAgainstFloor runs the produce, consume and end-to-end benchmarks against the minimal
 // server. It checks the numbers of records, bytes and latency samples that they report.
 func TestDriversAgainstFloor(t *testing.T) {
+	slow.Test(t)
 	target, dir := startMinimalServer(t)
 	target.PID = os.Getpid()
 	for name, tc := range map[string]struct {

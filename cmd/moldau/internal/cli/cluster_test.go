@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // chanWriter is an io.Writer that sends the text of each Write call to a channel.
@@ -24,6 +25,7 @@ func (s chanWriter) Write(p []byte) (int, error) {
 // TestWatchCluster checks that "cluster --watch" keeps showing the current state while the cluster
 // loses its bootstrap node, loses its quorum, and recovers.
 func TestWatchCluster(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 21))
 		create := kmsg.NewPtrCreateTopicsRequest()
@@ -119,6 +121,7 @@ func TestConsumeWaitsForNewLeader(t *testing.T) {
 
 // TestStatusLinksOnlyToTheCause has one cause each time, and several findings that follow from it.
 func TestStatusLinksOnlyToTheCause(t *testing.T) {
+	slow.Test(t)
 	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
 		c.cl.FindGroupCoordinators(c.t.Context(), "readers")
 		c.WaitForTopic("__consumer_offsets")

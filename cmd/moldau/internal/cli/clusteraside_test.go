@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -66,6 +67,7 @@ func runClusterCommand(t *testing.T, mb *brokertest.Cluster, args ...string) (st
 }
 
 func TestRecordsThatAnUncleanElectionCutsOffAreReadBack(t *testing.T) {
+	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		var lost []brokertest.Record
 		mb := cutOff(t, func(mb *brokertest.Cluster) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -207,6 +208,7 @@ func (c deadConn) Write(p []byte) (int, error) {
 }
 
 func TestControllerRemovesTheThrottleOfAKilledCommand(t *testing.T) {
+	slow.Test(t)
 	for name, failover := range map[string]bool{"the same controller": false, "the next controller": true} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, []int32{1}, func(c testCluster) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // stepCounter counts the steps of a command, and calls hit before the step with the number at. A step is a
@@ -73,7 +74,7 @@ func TestCommandsEndIfANodeDiesAtAnyStep(t *testing.T) {
 		for role, victim := range map[string]int{"source": source, "bystander": bystander, "target": target, "controller": controller} {
 			t.Run(line+"/"+role, func(t *testing.T) {
 				t.Parallel()
-				for step, died := 1, true; died && !t.Failed() && (step <= 2 || !testing.Short()); step++ {
+				for step, died := 1, true; died && !t.Failed() && (step <= 2 || !slow.WantsSample()); step++ {
 					died = false
 					inCluster(t, 6, []int32{source, bystander, 3}, func(c testCluster) {
 						dead := victim
@@ -125,6 +126,7 @@ func (c testCluster) wantSettled(gone int32, after string) {
 // TestStuckMoveGetsAnotherTarget checks moves that neither end nor may be cancelled, because an old replica
 // is dead and a new one is in sync.
 func TestStuckMoveGetsAnotherTarget(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct {
 		minISR string
 		dead   []int
@@ -158,6 +160,7 @@ func TestStuckMoveGetsAnotherTarget(t *testing.T) {
 }
 
 func TestDrainEndsIfTheOnlyReplicaDies(t *testing.T) {
+	slow.Test(t)
 	inCluster(t, 4, []int32{4}, func(c testCluster) {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Minute)
 		defer cancel()

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // All nodes ask at the same moment, and each alone may stop. One of them is the active controller.
 func TestNodesThatRaceStopOneAtATime(t *testing.T) {
+	slow.Test(t)
 	inCluster(t, 5, []int32{2, 3, 5}, func(c testCluster) {
 		var down atomic.Int32
 		var racing sync.WaitGroup
@@ -34,6 +36,7 @@ func TestNodesThatRaceStopOneAtATime(t *testing.T) {
 }
 
 func TestReservedStop(t *testing.T) {
+	slow.Test(t)
 	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
 		const taken = "the permission to stop is taken for at most another .*, and node 2 has not restarted yet"
 		c.run("may-stop 2 --reserve 0s", 2)

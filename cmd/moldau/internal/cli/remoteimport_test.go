@@ -14,10 +14,12 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestRemoteImport takes Moldau's own tiered topic for one of Apache Kafka. The check "migration/import" plays the real thing.
 func TestRemoteImport(t *testing.T) {
+	slow.Test(t)
 	inCluster(t, 2, []int32{1, 2}, func(c testCluster) {
 		var changes []kadm.AlterConfig
 		for name, value := range map[string]string{"remote.storage.enable": "true", "local.retention.ms": "1"} {

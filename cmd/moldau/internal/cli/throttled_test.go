@@ -9,10 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // Readers that share a quota get answers without records, although they wait as they are told.
 func TestQuotaIsNotTheEndOfAPartition(t *testing.T) {
+	slow.Test(t)
 	inCluster(t, 2, []int32{1, 2}, func(c testCluster) {
 		t := c.t
 		setQuota := func(op kadm.AlterClientQuotaOp) {

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -74,6 +75,7 @@ func copyOfDir(t *testing.T, from fs.FS, name string) string {
 }
 
 func TestVerifyDirectoriesOfOtherPrograms(t *testing.T) {
+	slow.Test(t)
 	const root = "../../../../"
 	sources := map[string]fs.FS{"Kafka 4.2": os.DirFS(root + "logstore/testdata/kafka-4.2")}
 	for name, path := range map[string]string{
@@ -121,6 +123,7 @@ func findDataDir(t *testing.T, root string, node int) (dir string) {
 }
 
 func TestVerifyFindsHarm(t *testing.T) {
+	slow.Test(t)
 	root := t.TempDir()
 	c := brokertest.Start(t, brokertest.Dir(root), brokertest.Topic("orders", 1, "segment.bytes=1048576"))
 	for range 12 { // Four segments.
@@ -189,6 +192,7 @@ func TestVerifyFindsHarm(t *testing.T) {
 
 // TestClusterVerify changes a record on one replica, with a right checksum, so that only a comparison can find it.
 func TestClusterVerify(t *testing.T) {
+	slow.Test(t)
 	root := t.TempDir()
 	c := brokertest.Start(t, brokertest.Nodes(3), brokertest.Dir(root), brokertest.Topic("orders", 1), brokertest.Topic("state", 2, "cleanup.policy=compact"))
 	for i := range 3 {

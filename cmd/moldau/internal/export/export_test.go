@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -158,6 +159,7 @@ func (r *rig) moveTo(store *objectstore.Mem) { r.store, r.options.Store = store,
 // TestDeathAtEachCall lets a run die at each call to the store, before and after the call takes effect. The next run
 // must complete the export. The schema changes in the middle, so the deaths also hit the rewriting of files.
 func TestDeathAtEachCall(t *testing.T) {
+	slow.Test(t)
 	withRig(t, 2, func(r *rig) {
 		r.add(0, 1, 40)
 		r.add(1, 2, 5)
@@ -324,6 +326,7 @@ func TestValuesWithoutSchemasLeaveThePlaceEmpty(t *testing.T) {
 // TestALaterRunTakesOver freezes a run before each of its calls to the store, while another does the whole export, or
 // the half of it. The first run then goes on, or dies after that call.
 func TestALaterRunTakesOver(t *testing.T) {
+	slow.Test(t)
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 15)
 		r.add(0, 2, 1) // The first file is written again, and deleted.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // makeUnclean makes t again, on the nodes 1 and 2, with unclean elections and some blank-separated settings.
@@ -36,6 +37,7 @@ func (r *rig) makeUnclean(settings string) {
 
 // Compaction removes the offset 0 for the offset 2, which lies beyond the first export.
 func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
+	slow.Test(t)
 	for _, c := range []struct {
 		isLost, hasFrom bool
 		later           string

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -23,6 +24,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // output for the .session files. The .commands files hold commands that are not part of that
 // comparison.
 func TestSessions(t *testing.T) {
+	slow.Test(t)
 	files, err := filepath.Glob("testdata/*.[sc]*[sn]")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no sessions: %v", err)

@@ -10,11 +10,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // TestZooKeeperPort checks that zookeeper-server-start accepts connections on its client port until
 // it is stopped. Scripts that wait for ZooKeeper's port need this.
 func TestZooKeeperPort(t *testing.T) {
+	slow.Test(t)
 	file := filepath.Join(t.TempDir(), "zookeeper.properties")
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

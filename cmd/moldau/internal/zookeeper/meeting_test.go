@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // fakeServer answers the few requests of a session, without versions and ephemeral nodes. integration/zookeeper
@@ -118,6 +119,7 @@ func (l logLines) Write(line []byte) (int, error) {
 }
 
 func TestNoWriteStopsARunningBroker(t *testing.T) {
+	slow.Test(t)
 	for name, tc := range map[string]struct{ roster, presence, want string }{
 		"another cluster":         {`{"cluster":"Y"}`, "{}", "has restored the roster"},
 		"no JSON":                 {"?", "?", "has restored the roster"},

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 func TestDoubtEndsWhenItsMendHasArrived(t *testing.T) {
@@ -35,6 +37,7 @@ func TestDoubtEndsWhenItsMendHasArrived(t *testing.T) {
 }
 
 func TestManyDoubtsOfOneKindCrowdOutNoOther(t *testing.T) {
+	slow.Test(t)
 	var d Doubts
 	var names []string
 	for i := range 100_000 {

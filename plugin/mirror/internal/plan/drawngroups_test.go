@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 var groupSeeds = flag.Uint64("groups.seeds", 20_000, "the number of seeds of TestDrawnGroups")
@@ -294,6 +295,7 @@ func (s *story) play() string {
 }
 
 func TestDrawnGroups(t *testing.T) {
+	slow.Test(t)
 	shortest, moves := map[string]*story{}, uint64(0)
 	for seed := range *groupSeeds {
 		s := &story{Groups: NewGroups(time.Hour), rng: rand.New(rand.NewPCG(seed, 0)), isShare: seed%3 == 0, source: [2]int64{100, 100}}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 var trialPartitions = [3]client.TopicPartition{{Topic: "a"}, {Topic: "a", Partition: 1}, {Topic: "b"}}
@@ -22,6 +23,7 @@ const (
 
 // TestEveryTrialIsNamed plays all short histories of a group that works on both sides while no round ends.
 func TestEveryTrialIsNamed(t *testing.T) {
+	slow.Test(t)
 	for history := range trialSteps * trialSteps * trialSteps * trialSteps {
 		if problem := cmp.Or(playTrial(history, true), playTrial(history, false)); problem != "" {
 			t.Fatalf("after the steps %04d, read from the right: %s", history, problem)

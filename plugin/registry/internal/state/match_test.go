@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 )
 
@@ -105,6 +106,7 @@ func (r testRegistry) wantFirstID(spellings []string) {
 // TestEverySpellingHasOneID draws 500 schemas in each language. Whichever spelling is stored first, all others get
 // its id, and a schema in which one field has another type gets a new one.
 func TestEverySpellingHasOneID(t *testing.T) {
+	slow.Test(t)
 	for typ, draw := range map[schema.Type]func(*drawer) string{
 		schema.Avro: func(d *drawer) string { return d.avro("R", 0) }, schema.JSON: func(d *drawer) string { return d.json(0) }, schema.Protobuf: (*drawer).protobuf,
 	} {

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 )
 
@@ -33,6 +34,7 @@ func describe(t interface{ Fatalf(string, ...any) }, im *Image) (lines []string)
 // TestCompactionChangesNothing draws requests, and compacts the topic between them. A replay must always give the
 // image of the node that has seen all records, and no id may ever stand for two schemas.
 func TestCompactionChangesNothing(t *testing.T) {
+	slow.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		im, meanings := NewImage("NONE"), map[string]string{}
 		var topic []record.Record

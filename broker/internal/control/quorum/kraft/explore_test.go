@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -24,6 +25,7 @@ var exploreAll = flag.Bool("kraft.all", false, "explore all states within the fu
 //   - If two logs have a record of the same epoch at the same offset, they are equal up to that
 //     offset.
 func TestExplore(t *testing.T) {
+	slow.Test(t)
 	for name, c := range map[string]struct {
 		start       func(*explorer) clusterState
 		quick, full searchLimits

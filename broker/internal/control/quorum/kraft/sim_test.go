@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 var simSeeds = flag.Int("kraft.seeds", 50, "how many clusters to simulate")
@@ -24,6 +26,7 @@ var simSeeds = flag.Int("kraft.seeds", 50, "how many clusters to simulate")
 //
 // A failure names its seed. Runs with the same seed are identical.
 func TestSimulation(t *testing.T) {
+	slow.Test(t)
 	var total simStats
 	for seed := range *simSeeds {
 		c := newSimCluster(uint64(seed))
@@ -599,7 +602,7 @@ func TestSlowSyncsCauseNoElection(t *testing.T) {
 // No vote may be split, and no voter may wait for its election timeout.
 func TestFrozenLeaderIsReplacedInOneRound(t *testing.T) {
 	const runs = 300
-	slow := 0
+	late := 0
 	for seed := range uint64(runs) {
 		c, leader := newSettledCluster(seed)
 		if c.voters != 3 {
@@ -612,10 +615,10 @@ func TestFrozenLeaderIsReplacedInOneRound(t *testing.T) {
 		elections := c.stats.Elections
 		c.runFor(2300 * time.Millisecond)
 		if c.stats.Elections == elections {
-			slow++
+			late++
 		}
 	}
-	if slow > runs/100 { // The timers can still meet by chance.
-		t.Errorf("%d elections took more than 300 ms after the fetch timeout", slow)
+	if late > runs/100 { // The timers can still meet by chance.
+		t.Errorf("%d elections took more than 300 ms after the fetch timeout", late)
 	}
 }
