@@ -12,6 +12,7 @@ import (
 // that do not exist in the API version of the received response are ignored. An error message is a detail, and so
 // is a placeholder next to the right error code (see isPlaceholder).
 func RequireEqualFields[R kmsg.Response](t *T, what string, got, want R) {
+	t.transcript.focus(got)
 	want.SetVersion(got.GetVersion())
 	said := want.RequestKind().ResponseKind()
 	said.SetVersion(got.GetVersion())

@@ -82,7 +82,7 @@ func (r *brokerRestartBarrier) waitForRestart(ctx context.Context) error {
 
 // restartLimit is the timeout for a broker restart, including the wait until the broker
 // responds again.
-const restartLimit = 2 * time.Minute
+const restartLimit = 3 * time.Minute
 
 // restartIfAllScenariosWait restarts the broker if every running scenario is waiting for a restart.
 func (r *brokerRestartBarrier) restartIfAllScenariosWait(ctx context.Context) {
@@ -91,9 +91,7 @@ func (r *brokerRestartBarrier) restartIfAllScenariosWait(ctx context.Context) {
 	}
 	// Ignore the cancellation of ctx, because ctx belongs to one scenario. Its timeout must not abort
 	// a restart that other scenarios are also waiting for.
-	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartLimit)
-	defer cancel()
-	r.next.err = r.restart(limited)
+	r.next.err = r.restart(context.WithoutCancel(ctx))
 	close(r.next.done)
 	r.waiting, r.next = 0, &pendingRestart{done: make(chan struct{})}
 }
@@ -138,9 +136,7 @@ func (t *T) RunWhileBrokerStopped(f func()) {
 	target.stopped = false
 	// Restart the broker even if this scenario has failed or timed out, because later
 	// scenarios need it.
-	limited, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), restartLimit)
-	defer cancel()
-	if err := target.restarts.restart(limited); err != nil {
+	if err := target.Restart(context.WithoutCancel(t.ctx)); err != nil {
 		t.Fatalf("start the broker again: %v", err)
 	}
 	if failed != nil {

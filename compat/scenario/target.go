@@ -101,6 +101,8 @@ func (t *TargetBroker) APIVersionResults(k kmsg.ApiVersionsResponseApiKey) []API
 // is set, scenarios that restart the broker are skipped.
 func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
 	t.restarts = newBrokerRestartBarrier(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, t.scale(restartLimit))
+		defer cancel()
 		if err := restart(ctx); err != nil {
 			return err
 		}
@@ -125,13 +127,9 @@ func (t *TargetBroker) scale(limit time.Duration) time.Duration {
 
 // Restart calls the function that was passed to SetRestartFunc, and waits until the broker is ready for scenarios.
 // No scenario may be running.
-func (t *TargetBroker) Restart(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, t.scale(restartLimit))
-	defer cancel()
-	return t.restarts.restart(ctx)
-}
+func (t *TargetBroker) Restart(ctx context.Context) error { return t.restarts.restart(ctx) }
 
-// WaitUntilResponsive waits until the broker responds after a startup, at most for two minutes.
+// WaitUntilResponsive waits until the broker responds after a startup, at most for three minutes.
 func (t *TargetBroker) WaitUntilResponsive(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, t.scale(restartLimit))
 	defer cancel()

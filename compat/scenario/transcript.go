@@ -27,6 +27,7 @@ type Exchange struct {
 	Key string `json:"-"`
 
 	fingerprint uint32
+	decoded     kmsg.Response // The response as the scenario got it.
 }
 
 // noResponse is the response of an Exchange until the scenario reads one.
@@ -44,6 +45,13 @@ type transcript struct {
 func (tr *transcript) touch(e *Exchange) {
 	tr.recent = append(slices.DeleteFunc(tr.recent, func(other *Exchange) bool { return other == e }), e)
 	tr.recent = tr.recent[max(0, len(tr.recent)-shownExchanges):]
+}
+
+// focus makes the exchange with this response the newest, so that a failure shows it.
+func (tr *transcript) focus(resp kmsg.Response) {
+	if i := slices.IndexFunc(tr.sent, func(e *Exchange) bool { return e.decoded == resp }); i >= 0 {
+		tr.touch(tr.sent[i])
+	}
 }
 
 // copyWithKeys returns copies of those exchanges that are still in the transcript, with their keys.
@@ -85,6 +93,7 @@ func (c *Conn) noteResponse(e *Exchange, resp any, err error) {
 		e.Response = "(" + describeError(err) + ")"
 	} else {
 		e.Response = FormatMessage(resp)
+		e.decoded, _ = resp.(kmsg.Response)
 	}
 	c.owner.transcript.touch(e)
 	c.owner.noteProgress()

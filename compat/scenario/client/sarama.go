@@ -52,7 +52,17 @@ func (s *SaramaFixture) RequireNoError(what string, err error) {
 }
 
 // CloseOnCleanup calls the given function at the end of the scenario and ignores its error.
-func (s *SaramaFixture) CloseOnCleanup(closing func() error) { s.T.Cleanup(func() { _ = closing() }) }
+// A producer closes only after its last retry, so the wait ends at the time limit.
+func (s *SaramaFixture) CloseOnCleanup(closing func() error) {
+	s.T.Cleanup(func() {
+		closed := make(chan error, 1)
+		go func() { closed <- closing() }()
+		select {
+		case <-closed:
+		case <-s.T.Context().Done():
+		}
+	})
+}
 
 // BootstrapAddrs returns the bootstrap address.
 func (s *SaramaFixture) BootstrapAddrs() []string { return []string{s.T.CurrentBrokerAddr()} }

@@ -140,9 +140,9 @@ func testSessionRotatesPartitionOrder(t *scenario.T) {
 		served := map[int32]bool{}
 		// MaxBytes allows only one batch per fetch. Kafka takes four fetches to get data from all three
 		// partitions, because the broker serves the same partition first in the first two fetches of
-		// a session.
+		// a session. The limit is high enough for a broker that serves them in a random order.
 		fetches := 0
-		for ; fetches < 20 && len(served) < 3; fetches++ {
+		for ; fetches < 200 && len(served) < 3; fetches++ {
 			var resp *kmsg.FetchResponse
 			if fetches == 0 {
 				resp = s.SendNextFetch(one, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
@@ -157,7 +157,7 @@ func testSessionRotatesPartitionOrder(t *scenario.T) {
 				}
 			}
 		}
-		scenario.RequireEqual(t, "partitions served in 20 fetches", len(served), 3)
+		scenario.RequireEqual(t, "partitions served in 200 fetches", len(served), 3)
 		scenario.CheckDetail(t, "four fetches serve all partitions", fetches <= 4, true)
 	})
 }

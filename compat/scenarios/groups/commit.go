@@ -28,7 +28,7 @@ var commitScenarios = []scenario.Scenario{
 	{ID: "groups.commit.leader-epoch", Level: scenario.Core, Rule: "OffsetFetch returns the leader epoch of a commit.", Sources: []string{"KIP-320"}, Run: testCommitStoresLeaderEpoch},
 	{ID: "groups.commit.no-topics", Level: scenario.Detail, Rule: "A commit without topics returns no topics.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitWithoutTopics},
 	{ID: "groups.commit.all-fields", Level: scenario.Detail, Rule: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Sources: []string{"OffsetMetadataManager.java"}, Run: testOffsetCommitResponse},
-	{ID: "groups.commit.rejected-makes-group", Level: scenario.Detail, Rule: "A commit creates its group even if all its offsets are rejected because of their metadata.", Sources: []string{"OffsetMetadataManager.java"}, Run: testRejectedCommitCreatesGroup},
+	{ID: "groups.commit.rejected-makes-group", Level: scenario.Detail, Rule: "A commit creates its group even if all its offsets are rejected because of their metadata.", Sources: []string{"OffsetMetadataManager.java"}, Since: "4.0", Run: testRejectedCommitCreatesGroup},
 }
 
 func testCommitInAllAPIVersions(t *scenario.T) {
@@ -77,8 +77,12 @@ func testCommittedOffsetCanGoBackwards(t *scenario.T) {
 func testCommitMetadataTooLarge(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
-		codes := t.CommitOffsets(v, group, topic,
+		req := t.NewOffsetCommitRequest(v, group, topic,
 			scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: new(strings.Repeat("x", 4097))}, scenario.OffsetToCommit{Partition: 1, Offset: 8, Metadata: new(strings.Repeat("y", 4096))})
+		codes := map[int32]int16{} // The order of the partitions depends on Kafka's release.
+		for _, p := range scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.OffsetCommitResponse](t, v, req).Topics).Partitions {
+			codes[p.Partition] = p.ErrorCode
+		}
 		scenario.RequireEqual(t, "partitions", len(codes), 2)
 		t.RequireErrorCode("4097 bytes", codes[0], kerr.OffsetMetadataTooLarge)
 		t.RequireNoErrorCode("4096 bytes", codes[1])

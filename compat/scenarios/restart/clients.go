@@ -41,14 +41,18 @@ func startBackgroundProducer(t *scenario.T, topic string, write func(value strin
 			}
 		}
 	}()
-	t.Cleanup(func() { w.stop() })
+	t.Cleanup(cancel) // An idempotent write may return only when a later cleanup closes its client.
 	return w
 }
 
 // stop stops the producer and returns how many records it has produced.
 func (w *backgroundProducer) stop() int {
 	w.halt()
-	<-w.done
+	select {
+	case <-w.done:
+	case <-w.t.Context().Done():
+		w.t.Fatalf("the producer's last record was never acknowledged")
+	}
 	return w.n
 }
 
@@ -115,7 +119,7 @@ func testSaramaSurvivesBrokerRestart(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	c := s.NewConfig()
 	c.Producer.Idempotent = true
-	c.Producer.Retry.Max, c.Producer.Retry.Backoff = 1000, 50*time.Millisecond
+	c.Producer.Retry.Max, c.Producer.Retry.Backoff = 10000, 50*time.Millisecond
 	c.Metadata.Retry.Max = 1000 // Otherwise sarama gives up as soon as a partition has no leader.
 	producer := s.NewProducer(c)
 	w := startBackgroundProducer(t, topic, func(value string) error {

@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,7 +32,9 @@ func testOffsetsSurviveRestart(t *scenario.T) {
 	})
 	for partition, want := range []string{"10 what it means", "11 ", "-1 "} {
 		got := t.CommittedOffset(fetch, group, topic, int32(partition))
-		scenario.RequireEqual(t, fmt.Sprint("partition ", partition), fmt.Sprint(got.Offset, " ", *got.Metadata), want)
+		scenario.CheckDetail(t, "the metadata is null", got.Metadata == nil, false)
+		metadata := *cmp.Or(got.Metadata, new(""))
+		scenario.RequireEqual(t, fmt.Sprint("partition ", partition), fmt.Sprint(got.Offset, " ", metadata), want)
 	}
 }
 

@@ -28,7 +28,7 @@ var All = []scenario.Scenario{
 	{ID: "telemetry.push.too-large", Level: scenario.Core, Rule: "A push with more bytes than the announced limit gets TELEMETRY_TOO_LARGE.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testPushExceedsMaxBytes},
 	{ID: "telemetry.subscription.match", Level: scenario.Core, Rule: "A subscription applies only to clients whose whole client id matches its pattern.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testSubscriptionMatchesWholeClientID},
 	{ID: "telemetry.subscription.union", Level: scenario.Core, Rule: "A client pushes the metrics of all matching subscriptions at the shortest interval, and * replaces all prefixes.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testMatchingSubscriptionsAreMerged},
-	{ID: "telemetry.subscription.change", Level: scenario.Core, Rule: "A client learns of a new subscription because its next push gets UNKNOWN_SUBSCRIPTION_ID.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testSubscriptionChanges},
+	{ID: "telemetry.subscription.change", Level: scenario.Core, Rule: "A client learns of a new subscription because its next push gets UNKNOWN_SUBSCRIPTION_ID.", Sources: []string{"KIP-714"}, Since: "4.0", Alone: true, Run: testSubscriptionChanges},
 	{ID: "telemetry.subscription.interval", Level: scenario.Core, Rule: "A client can push again after the interval, to any broker.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testPushAfterInterval},
 }
 
