@@ -148,7 +148,7 @@ func (t *T) cleanUp(ctx context.Context) (left []string) {
 	for _, f := range slices.Backward(t.cleanups) {
 		if watchdogs == 0 || t.ctx.Err() != nil && watchdogs < cleanupStalls {
 			watchdogs++
-			defer t.startWatchdog(ctx, limit)() //nolint:gocritic // It must last for the following cleanups.
+			defer t.startWatchdog(ctx, limit)() // It must last for the following cleanups.
 			t.main = nil                        // The old connection may be broken.
 		}
 		if end := t.runAndRecover(func(*T) { f() }); end != nil && end.failure != nil {

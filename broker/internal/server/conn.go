@@ -71,7 +71,6 @@ func (e *clientCausedError) Unwrap() error { return e.err }
 // resources.
 func (c *conn) serve() {
 	ctx := c.life
-	c.info.Lifetime = ctx
 	c.watch.c = c
 	c.room = c.reserveResponseMemory
 	c.ctx = handlerContext{Context: ctx, watch: &c.watch}

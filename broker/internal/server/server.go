@@ -314,6 +314,7 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	activity.Opened.Add(time.Now(), 1)
 	activity.adjustConnectionCount(ClientSoftware{}, 1)
 	c.life, c.cancel = context.WithCancelCause(s.ctx)
+	c.info.Lifetime = c.life
 	if l.hasAuthentication() {
 		c.preAuth = s.preAuth.add(c, ip)
 	}

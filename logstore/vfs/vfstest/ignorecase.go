@@ -47,8 +47,10 @@ func (c caseInsensitiveFS) Rename(from, to string) error {
 
 func (c caseInsensitiveFS) Remove(name string) error    { return c.inner.Remove(c.resolve(name)) }
 func (c caseInsensitiveFS) RemoveAll(name string) error { return c.inner.RemoveAll(c.resolve(name)) }
+
 func (c caseInsensitiveFS) Stat(name string) (fs.FileInfo, error) {
 	return c.inner.Stat(c.resolve(name))
 }
+
 func (c caseInsensitiveFS) SyncDir(name string) error           { return c.inner.SyncDir(c.resolve(name)) }
 func (c caseInsensitiveFS) Lock(name string) (io.Closer, error) { return c.inner.Lock(c.resolve(name)) }

@@ -219,11 +219,11 @@ func printSample(w io.Writer, s *tablestate.Sample) error {
 }
 
 func describePartialRows(records string, warnings []string) string {
-	text := records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"
+	lines := []string{records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"}
 	for _, warning := range warnings {
-		text += "\n  " + escaped(warning)
+		lines = append(lines, escaped(warning))
 	}
-	return text
+	return strings.Join(lines, "\n  ")
 }
 
 func escaped(text string) string { return string(appendForTerminal(nil, []byte(text))) }
