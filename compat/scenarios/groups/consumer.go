@@ -203,7 +203,9 @@ func testConsumerStaticMembership(t *scenario.T) {
 func testConsumerRebalanceTimeout(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
-	a.Rebalance = 300
+	// Longer than any pause between two heartbeats on a busy machine. Otherwise a broker that restarts its timer at
+	// each heartbeat would pass by chance.
+	a.Rebalance = 3000
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	t.WaitUntil("the second member to own all partitions", func() bool {
 		if resp := a.TryHeartbeat(nil); resp.ErrorCode == 0 {
