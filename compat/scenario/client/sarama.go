@@ -55,8 +55,11 @@ func (s *SaramaFixture) RequireNoError(what string, err error) {
 // A producer closes only after its last retry, so the wait ends at the time limit.
 func (s *SaramaFixture) CloseOnCleanup(closing func() error) {
 	s.T.Cleanup(func() {
-		closed := make(chan error, 1)
-		go func() { closed <- closing() }()
+		closed := make(chan struct{})
+		go func() {
+			defer close(closed)
+			_ = closing() // The scenario has its result already.
+		}()
 		select {
 		case <-closed:
 		case <-s.T.Context().Done():

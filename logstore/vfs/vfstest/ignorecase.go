@@ -52,5 +52,6 @@ func (c caseInsensitiveFS) Stat(name string) (fs.FileInfo, error) {
 	return c.inner.Stat(c.resolve(name))
 }
 
-func (c caseInsensitiveFS) SyncDir(name string) error           { return c.inner.SyncDir(c.resolve(name)) }
+func (c caseInsensitiveFS) SyncDir(name string) error { return c.inner.SyncDir(c.resolve(name)) }
+
 func (c caseInsensitiveFS) Lock(name string) (io.Closer, error) { return c.inner.Lock(c.resolve(name)) }
