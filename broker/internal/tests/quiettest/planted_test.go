@@ -72,7 +72,7 @@ func TestPlantedFaults(t *testing.T) {
 			out, err := cmd.CombinedOutput()
 			found := regexp.MustCompile(".*(" + f.finding + ").*").Find(out)
 			switch {
-			case err == nil && strings.Contains(string(out), "SKIP "):
+			case err == nil && strings.Contains(string(out), "--- SKIP: TestQuiet"):
 				t.Skipf("%s", out)
 			case err == nil || found == nil:
 				t.Errorf("the check does not find it:\n%s", out)
