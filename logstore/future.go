@@ -69,7 +69,6 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	if err := s.adopt(l); err != nil {
 		return err
 	}
-	l.closeIdleFiles() // Windows cannot rename a directory with open files.
 	return l.dir.MoveDurablyTo(live)
 }
 

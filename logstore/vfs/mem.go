@@ -23,6 +23,8 @@ import (
 // Creations, removals and renames are kept in one ordered list for all directories, because a rename
 // may affect two directories.
 type MemFS struct {
+	FS // A memDisk, or with the build tag "windowsrules" the layers of Windows on top of it.
+
 	mu struct {
 		sync.RWMutex
 
@@ -34,6 +36,9 @@ type MemFS struct {
 		now    func() time.Time
 	}
 }
+
+// memDisk implements FS for a MemFS, with the rules of Unix.
+type memDisk struct{ *MemFS }
 
 // inode is a file or directory. As on Unix, open files can still use it after it is unlinked.
 type inode struct {
@@ -93,6 +98,10 @@ func (o directoryChange) affectedDirEntries() []dirEntryKey {
 // NewMemFS returns an empty file system. It resolves relative paths from its root directory.
 func NewMemFS() *MemFS {
 	m := &MemFS{}
+	m.FS = memDisk{m}
+	if memHasWindowsRules {
+		m.FS = newUnixLikeFS(newWindowsMemDisk(m))
+	}
 	m.mu.now = time.Now
 	m.mu.root = newDirInode(time.Time{})
 	m.mu.locked = map[string]bool{}
@@ -167,14 +176,14 @@ func (m *MemFS) changeDirEntryLocked(n *inode, from, to dirEntryKey) {
 }
 
 // OpenFile implements FS. It ignores permissions.
-func (m *MemFS) OpenFile(name string, flag int, _ fs.FileMode) (File, error) {
+func (m memDisk) OpenFile(name string, flag int, _ fs.FileMode) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.openLocked(name, flag)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
-	return &memFile{m: m, n: n, name: name, flag: flag}, nil
+	return &memFile{m: m.MemFS, n: n, name: name, flag: flag}, nil
 }
 
 func (m *MemFS) openLocked(name string, flag int) (*inode, error) {
@@ -205,7 +214,7 @@ func (m *MemFS) openLocked(name string, flag int) (*inode, error) {
 }
 
 // Remove implements FS.
-func (m *MemFS) Remove(name string) error {
+func (m memDisk) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	err := func() error {
@@ -231,7 +240,7 @@ func (m *MemFS) Remove(name string) error {
 
 // RemoveAll implements FS. It removes a directory's contents first. Each removal is a separate
 // change, so a simulated crash may keep only some of them.
-func (m *MemFS) RemoveAll(name string) error {
+func (m memDisk) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at, err := m.resolveParentLocked(name)
@@ -255,7 +264,7 @@ func (m *MemFS) removeAllLocked(n *inode, at dirEntryKey) {
 }
 
 // Rename implements FS.
-func (m *MemFS) Rename(oldName, newName string) error {
+func (m memDisk) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.renameLocked(oldName, newName); err != nil {
@@ -307,7 +316,7 @@ func treeContainsDir(n, dir *inode) bool {
 }
 
 // MkdirAll implements FS.
-func (m *MemFS) MkdirAll(name string, _ fs.FileMode) error {
+func (m memDisk) MkdirAll(name string, _ fs.FileMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.mu.root
@@ -326,7 +335,7 @@ func (m *MemFS) MkdirAll(name string, _ fs.FileMode) error {
 }
 
 // ReadDir implements FS.
-func (m *MemFS) ReadDir(name string) ([]fs.DirEntry, error) {
+func (m memDisk) ReadDir(name string) ([]fs.DirEntry, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	n, err := m.findInodeLocked(name)
@@ -344,7 +353,7 @@ func (m *MemFS) ReadDir(name string) ([]fs.DirEntry, error) {
 }
 
 // Stat implements FS.
-func (m *MemFS) Stat(name string) (fs.FileInfo, error) {
+func (m memDisk) Stat(name string) (fs.FileInfo, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	n, err := m.findInodeLocked(name)
@@ -356,7 +365,7 @@ func (m *MemFS) Stat(name string) (fs.FileInfo, error) {
 
 // SyncDir implements FS. Changes in other directories become durable only if a change in this
 // directory depends on them.
-func (m *MemFS) SyncDir(name string) error {
+func (m memDisk) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.findInodeLocked(name)
@@ -402,7 +411,7 @@ func treeSizeBytes(n *inode) int64 {
 
 // Lock implements FS. Locks do not survive a crash: no file is locked in the copy that SimulateCrash
 // returns.
-func (m *MemFS) Lock(name string) (io.Closer, error) {
+func (m memDisk) Lock(name string) (io.Closer, error) {
 	f, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return nil, err
@@ -417,7 +426,7 @@ func (m *MemFS) Lock(name string) (io.Closer, error) {
 		return nil, &fs.PathError{Op: "lock", Path: name, Err: ErrLocked}
 	}
 	m.mu.locked[key] = true
-	return &memLock{m: m, key: key}, nil
+	return &memLock{m: m.MemFS, key: key}, nil
 }
 
 type memLock struct {

@@ -9,7 +9,7 @@ import (
 )
 
 // OS is the file system of the machine.
-var OS FS = osFS{}
+var OS = newOS()
 
 type osFS struct{}
 

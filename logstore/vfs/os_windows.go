@@ -9,10 +9,6 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// syncDir does nothing, because Windows cannot sync a directory. NTFS records directory
-// changes in its journal.
-func syncDir(string) error { return nil }
-
 func lockFile(f *os.File) error {
 	err := windows.LockFileEx(windows.Handle(f.Fd()),
 		windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY,

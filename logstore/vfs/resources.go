@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"errors"
+	"slices"
 	"syscall"
 )
 
@@ -21,5 +22,6 @@ func ResourcesAt(fsys FS, path string) Resources {
 
 // IsNoSpace reports whether a write failed because a disk or a quota is full.
 func IsNoSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+		slices.ContainsFunc(noSpaceErrors, func(full error) bool { return errors.Is(err, full) })
 }

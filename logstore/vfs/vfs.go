@@ -9,7 +9,7 @@
 //   - FaultFS wraps another file system. It can inject errors, record calls, and run a hook before
 //     each call.
 //
-// Begin with FS and File, then read crash.go.
+// Begin with FS and File, then read crash.go. All three behave like Unix, also on Windows: see unixlike.go.
 //
 // This package promises only the durability that POSIX guarantees. File.Sync makes the content and
 // size of a file durable, but not its directory entry. FS.SyncDir makes the entries of one directory
@@ -28,6 +28,8 @@ import (
 
 // FS is a file system: it opens, renames and removes files. Paths use the operating system's
 // syntax. Errors are *fs.PathError or *os.LinkError. Any goroutine may call the methods.
+//
+// An open file stays usable if it or its directory is renamed, replaced or removed.
 type FS interface {
 	// OpenFile opens a file as os.OpenFile does. It refuses O_APPEND, because every write must give
 	// an explicit file position (WriteAt).
@@ -62,6 +64,7 @@ type File interface {
 	Truncate(size int64) error
 	// Sync makes the file's content and size durable. If Sync fails, the kernel may have dropped the
 	// unsynced changes. The file then cannot be trusted, even if a later Sync succeeds.
+	// On Windows, the file must be open for writing.
 	Sync() error
 	// Stat describes the file.
 	Stat() (fs.FileInfo, error)

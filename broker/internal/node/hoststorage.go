@@ -97,13 +97,15 @@ func (h backupStore) NewestUndone(ctx context.Context) (newest int32, _ error) {
 
 func (h pluginHost) NewTemporaryFile() (host.TemporaryFile, error) {
 	name := ".moldau_table_" + strconv.FormatInt(h.node.services.files.Add(1), 10)
-	f := &temporaryFile{node: h.node, path: filepath.Join(h.node.dir.Path, name)}
-	var err error
-	if f.File, err = h.node.FS.OpenFile(f.path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600); err != nil {
+	path := filepath.Join(h.node.dir.Path, name)
+	f, err := h.node.FS.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	if err != nil {
 		return nil, err
 	}
-	f.isRemoved = h.node.FS.Remove(f.path) == nil // So a crash leaves nothing behind. Windows refuses it.
-	return f, nil
+	if err := h.node.FS.Remove(path); err != nil { // So a crash leaves nothing behind.
+		return nil, errors.Join(err, f.Close())
+	}
+	return &temporaryFile{File: f, node: h.node}, nil
 }
 
 // temporaryStepBytes is how much a temporary file may grow after one look at the disk.
@@ -112,10 +114,8 @@ const temporaryStepBytes = 1 << 20
 // temporaryFile leaves half of the free space to the logs, because producers must not wait for tables.
 type temporaryFile struct {
 	vfs.File
-	node      *Node
-	path      string
-	isRemoved bool
-	reserved  int64
+	node     *Node
+	reserved int64
 }
 
 func (f *temporaryFile) WriteAt(p []byte, offset int64) (int, error) {
@@ -132,9 +132,5 @@ func (f *temporaryFile) WriteAt(p []byte, offset int64) (int, error) {
 
 func (f *temporaryFile) Close() error {
 	f.node.services.fileBytes.Add(-f.reserved)
-	err := f.File.Close()
-	if !f.isRemoved {
-		err = errors.Join(err, f.node.FS.Remove(f.path))
-	}
-	return err
+	return f.File.Close()
 }

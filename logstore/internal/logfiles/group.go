@@ -124,7 +124,7 @@ func (g *Group) Drop() error {
 	return g.forEach(func(f *File) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.closeLocked() // Windows cannot rename an open file.
+		f.closeLocked()
 		err := f.renameLocked(suffix)
 		f.named = err == nil
 		return ignoreMissing(err)
@@ -137,7 +137,7 @@ func (g *Group) HandOver(to *Dir) error {
 	f := &g.files[Data]
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.closeLocked() // Windows cannot rename an open file.
+	f.closeLocked()
 	err := f.lookUpLocked(false, func(path string) error {
 		return f.pool().fs.Rename(path, filepath.Join(to.Path(), FileName(g.base, LogSuffix)))
 	})

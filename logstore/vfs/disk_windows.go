@@ -1,0 +1,76 @@
+package vfs
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/windows"
+)
+
+var noSpaceErrors = []error{windows.ERROR_DISK_FULL, windows.ERROR_HANDLE_DISK_FULL, windows.ERROR_DISK_QUOTA_EXCEEDED}
+
+func newOS() FS { return newUnixLikeFS(windowsDisk{}) }
+
+// windowsDisk is the machine's file system as a windowsFS.
+type windowsDisk struct{ osFS }
+
+func (windowsDisk) link(oldName, newName string) error { return os.Link(oldName, newName) }
+
+func (windowsDisk) abs(name string) string {
+	// filepath.Abs would turn a reserved name into the path of a device, so it gets only the beginning of the path.
+	name = filepath.Clean(name)
+	root := filepath.VolumeName(name)
+	if len(name) > len(root) && os.IsPathSeparator(name[len(root)]) {
+		root = name[:len(root)+1]
+	}
+	if filepath.IsAbs(name) {
+		return name
+	}
+	dir, err := filepath.Abs(root + ".")
+	if err != nil {
+		return name // The system call with this name reports the error.
+	}
+	return filepath.Join(dir, name[len(root):])
+}
+
+func (windowsDisk) Remove(name string) error {
+	return retryWhileBusy(func() error { return os.Remove(name) })
+}
+
+func (windowsDisk) RemoveAll(name string) error {
+	return retryWhileBusy(func() error { return os.RemoveAll(name) })
+}
+
+func (windowsDisk) Rename(oldName, newName string) error {
+	return retryWhileBusy(func() error { return os.Rename(oldName, newName) })
+}
+
+// retryWhileBusy repeats a call for about two seconds, because virus scanners and the search indexer open new files for
+// a moment. The go command waits as long.
+func retryWhileBusy(call func() error) error {
+	for pause := time.Millisecond; ; pause *= 2 {
+		err := call()
+		if pause > 1500*time.Millisecond || !errors.Is(err, windows.ERROR_SHARING_VIOLATION) && !errors.Is(err, windows.ERROR_ACCESS_DENIED) {
+			return err
+		}
+		time.Sleep(pause)
+	}
+}
+
+// syncDir flushes a directory, which needs a handle with the right to write. NTFS can do that. Some other file
+// systems cannot, and syncDir ignores their refusal, as it does on Unix.
+func syncDir(name string) error {
+	d, err := os.OpenFile(name, os.O_WRONLY|windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	if err == nil {
+		err = errors.Join(d.Sync(), d.Close())
+	}
+	for _, refusal := range []error{fs.ErrPermission, errors.ErrUnsupported, windows.ERROR_INVALID_FUNCTION, windows.ERROR_INVALID_PARAMETER} {
+		if errors.Is(err, refusal) {
+			return nil
+		}
+	}
+	return err
+}

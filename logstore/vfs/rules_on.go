@@ -1,0 +1,5 @@
+//go:build windowsrules
+
+package vfs
+
+const memHasWindowsRules = true
