@@ -2,10 +2,8 @@ package control
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
@@ -49,7 +47,7 @@ func probeBroker(ctx context.Context, peers peer.Options, m controller.Probe) co
 	if err == nil {
 		conn.Close()
 	}
-	return controller.ProbeResult{Probe: m, Accepted: err == nil, Refused: errors.Is(err, syscall.ECONNREFUSED)}
+	return controller.ProbeResult{Probe: m, Accepted: err == nil, Refused: peer.IsRefused(err)}
 }
 
 // predecessor returns what the quorum knows of the controller before the one in this process.

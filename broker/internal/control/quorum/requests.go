@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -88,7 +87,7 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 				n.failed = writeFatalErrorMarker(n.opts.FS, n.log.Dir(), conflict)
 			}
 			n.checkClusterID(s.To, resp, theirs)
-			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
+			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: peer.IsRefused(err)}, in)
 		})
 	})
 }
