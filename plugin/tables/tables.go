@@ -167,6 +167,10 @@ func (s *service) Start() error {
 		return err
 	}
 	s.journal.follower.Start()
+	// Only a table that is turned on after the first look counts as new, so that look must come before any client's request.
+	s.mu.Lock()
+	s.refreshLocked()
+	s.mu.Unlock()
 	s.running.Go(s.schedule)
 	if !s.isDrill {
 		s.running.Go(s.watchForTwin)
