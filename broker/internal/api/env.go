@@ -129,6 +129,8 @@ type Controller interface {
 	// AwaitForwarded waits up to five seconds for this broker to apply the changes of the requests that Forward has
 	// returned from.
 	AwaitForwarded(context.Context)
+	// CatchUp waits until this broker has applied all that the active controller had committed before the call.
+	CatchUp(context.Context) error
 	// CheckNotFrozen returns an error while this node cannot follow the cluster's metadata, because its disk is full.
 	CheckNotFrozen() error
 }

@@ -86,6 +86,8 @@ func (f *Fake) ReportClosedConnection(uint64) {}
 
 func (f *Fake) AwaitForwarded(context.Context) {}
 
+func (f *Fake) CatchUp(context.Context) error { return nil }
+
 func (f *Fake) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	return f.OnCallLocal(ctx, req)
 }

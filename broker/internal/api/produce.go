@@ -84,6 +84,7 @@ type produceOperation struct {
 	memory        int                                      // Memory used by results but not reserved yet, in bytes.
 	mayTxn        bool                                     // The client may use the transactional id, and there is a transactional batch.
 	txnPartitions map[topicPartition]*txnPartitionToVerify // The partitions with transactional batches.
+	caughtUp      func() error                             // See mayTrustDuplicate. It is nil before the first duplicate.
 	waiting       []uncommittedBatch
 	throttle      time.Duration
 }
@@ -304,6 +305,10 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 	})
 	if err != nil {
 		part.produceResult = newRejectedBatchProduceResult(err, r)
+		return
+	}
+	if a.Duplicate && batch.Batch(records).IsTransactional() && !p.mayTrustDuplicate(ctx) {
+		refuse(kerr.RequestTimedOut.Code)
 		return
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart

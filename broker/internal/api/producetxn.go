@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -58,6 +60,32 @@ func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMem
 		p.txnPartitions[topicPartition{parts[i].topic, parts[i].n}] = &parts[i]
 	}
 	return nil
+}
+
+// catchUpTimeout is how long a retried batch waits for the controller. The producer then retries again.
+const catchUpTimeout = 5 * time.Second
+
+// mayTrustDuplicate reports whether this broker may acknowledge a transactional batch that its log seems to have already.
+//
+// Without KIP-890, the epoch stays the same after an abort, and librdkafka can give the sequence numbers of an aborted
+// batch to new records. Only the abort marker tells the two apart, and a leader that has been replaced may lack it. Such a
+// leader cannot commit a new batch, but a duplicate needs no follower. So the broker first catches up with the controller.
+// If that ends its leadership, the wait for the commit fails.
+func (p *produceOperation) mayTrustDuplicate(ctx context.Context) bool {
+	if p.q.version >= produceAdd {
+		return true
+	}
+	if p.caughtUp == nil {
+		controller := p.env.Controller
+		p.caughtUp = sync.OnceValue(func() error {
+			ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+			defer cancel()
+			return controller.CatchUp(ctx)
+		})
+	}
+	err := p.caughtUp()
+	// A node whose ACLs never let it ask would reject each retry forever. It answers as Kafka does.
+	return err == nil || errors.Is(err, kerr.ClusterAuthorizationFailed)
 }
 
 func hasConcurrentTransactionsError(parts []txnPartitionToVerify) bool {

@@ -109,6 +109,8 @@ func (c *Controller) CatchUp(ctx context.Context) error {
 			return errMoved
 		}
 		st.Committed = t[0].Partitions[0].HighWatermark
+	} else if c.quorum.IsCutOff() { // A leader that resumes after a freeze may have a successor.
+		return errMoved
 	}
 	c.images.AwaitApplied(ctx, st.Committed)
 	return ctx.Err()
