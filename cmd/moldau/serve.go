@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -211,20 +212,31 @@ func (f *serveFlags) meetAndRun(ctx context.Context, cfg broker.Config) error {
 	return f.run(ctx, cfg)
 }
 
-// run runs a broker until ctx is done or the broker fails.
+// run runs a broker until ctx is done or the broker fails. A running node outlasts a full disk, so a start waits for
+// free space, too. Otherwise a restart in that time would need an operator once the supervisor has given up.
 func (f *serveFlags) run(ctx context.Context, cfg broker.Config) error {
-	b, err := broker.New(cfg)
-	if err != nil {
-		return err
-	}
 	go releaseMemoryWhenIdle(ctx)
-	done := make(chan error, 1)
-	go func() { done <- b.Run(ctx) }()
-	if ready, err := awaitReady(b, done, cfg.Logger); !ready {
-		return err
+	for pause := time.Second; ; pause = min(2*pause, 30*time.Second) {
+		b, err := broker.New(cfg)
+		if err != nil {
+			return err
+		}
+		done := make(chan error, 1)
+		go func() { done <- b.Run(ctx) }()
+		ready, err := awaitReady(b, done, cfg.Logger)
+		if ready {
+			f.announceReadiness(ctx, cfg.Logger, fmt.Sprint(b.Addr()), describeAddresses(b))
+			return <-done
+		}
+		if !vfs.IsNoSpace(err) {
+			return err
+		}
+		cfg.Logger.Error("the node cannot start because a disk is full; it starts by itself when space is freed",
+			slog.Any("err", err), slog.Duration("next_attempt_in", pause), runbook.DiskFull.Attr())
+		if retry.Sleep(ctx, pause) != nil {
+			return nil
+		}
 	}
-	f.announceReadiness(ctx, cfg.Logger, fmt.Sprint(b.Addr()), describeAddresses(b))
-	return <-done
 }
 
 // awaitReady waits until the broker is ready or has ended. A slow start says what it waits for.

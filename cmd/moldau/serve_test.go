@@ -1,9 +1,52 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/testkit"
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
 )
+
+func TestStartWaitsForFreeSpace(t *testing.T) {
+	slow.Test(t)
+	disk, log := vfstest.NewFillingDisk(vfs.NewMemFS()), new(testkit.LogBuffer)
+	disk.FillAfter(0)
+	flags := serveFlags{portFile: filepath.Join(t.TempDir(), "port")}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	done := make(chan error, 1)
+	go func() {
+		done <- flags.run(ctx, broker.Config{FS: disk, Dir: "/data", Listen: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(log, nil))})
+	}()
+	await := func(check func() error) {
+		t.Helper()
+		if err := testkit.Poll(time.Minute, 10*time.Millisecond, check); err != nil {
+			t.Fatalf("%v\n%s", err, log)
+		}
+	}
+	await(func() error {
+		if !strings.Contains(log.String(), "it starts by itself when space is freed") {
+			return errors.New("the node does not say that it waits for space")
+		}
+		return nil
+	})
+	disk.Free()
+	await(func() error { _, err := os.Stat(flags.portFile); return err })
+	stop()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
 
 // TestEmptyPathsAreRefused plays a script whose variable is not set, such as: moldau serve "$CONFIG".
 func TestEmptyPathsAreRefused(t *testing.T) {
