@@ -32,8 +32,8 @@ func TestManyNodes(t *testing.T) {
 	c := NewStopped(t, addrs, controllers)
 	c.Start(t)
 	c.AwaitFullISR(t)
-	wide := newWideLoad(t, c, int32(10**manyNodes))
 	load := c.NewSteadyWorkload(t, 50*time.Millisecond)
+	wide := newWideLoad(t, c, load, int32(10**manyNodes))
 	c.AwaitFullISR(t)
 	load.RunClientsDuring(func() {
 		defer wide.start(t)()
@@ -66,14 +66,14 @@ type wideLoad struct {
 
 const wideTopic = "wide"
 
-func newWideLoad(t *testing.T, c *Cluster, partitions int32) *wideLoad {
+func newWideLoad(t *testing.T, c *Cluster, load *Workload, partitions int32) *wideLoad {
 	t.Helper()
 	if _, err := c.Admin.CreateTopic(t.Context(), partitions, 3, nil, wideTopic); err != nil {
 		t.Fatal(err)
 	}
 	// Without StopProducerOnDataLossDetected the client hides lost records.
-	client, err := newClusterLoad(c.Addrs()).newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.StopProducerOnDataLossDetected(),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	client, err := kgo.NewClient(load.ClientOptions(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.StopProducerOnDataLossDetected(),
+		kgo.UnknownTopicRetries(-1), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package kubernetes
 import (
 	"context"
 	"errors"
-	"maps"
+	"fmt"
 	"strconv"
 	"sync"
 	"time"
@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/integration"
+	"github.com/moldau-broker/moldau/integration/history"
 )
 
 const (
@@ -20,31 +21,26 @@ const (
 	recordInterval = 50 * time.Millisecond
 )
 
-type place struct {
-	partition int32
-	offset    int64
-}
-
 // ledger is an idempotent producer that notes where the cluster has put each record. Only the test's goroutine calls it.
 type ledger struct {
 	*namespace
-	topic  string
-	access access
-	client *kgo.Client
-	stop   func()
-	failed integration.FirstError
-	mu     struct {
+	topic   string
+	access  access
+	client  *kgo.Client
+	stop    func()
+	failed  integration.FirstError
+	began   time.Time
+	history history.History
+	mu      struct {
 		sync.Mutex
-		acknowledged map[place]string
-		longestWait  time.Duration // From a send to its acknowledgement, since the last call of note.
-		waitEnded    time.Time
+		longestWait time.Duration // From a send to its acknowledgement, since the last call of note.
+		waitEnded   time.Time
 	}
 }
 
 // startLedger creates a topic, and writes to its partitions in turn until the test calls stop.
 func (n *namespace) startLedger(topic string, replicas int16, a access) *ledger {
-	l := &ledger{namespace: n, topic: topic, access: a}
-	l.mu.acknowledged = map[place]string{}
+	l := &ledger{namespace: n, topic: topic, access: a, began: time.Now()}
 	// Brokers that have only just started may not know the topic for a while.
 	l.client = n.newClient(a, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	l.retry("the topic exists", func(ctx context.Context) error {
@@ -80,12 +76,11 @@ func (l *ledger) send(count int) {
 			l.failed.Add(err)
 			return
 		}
+		l.history.AddOperation(history.ClientOperation{
+			Begin: sent.Sub(l.began), End: time.Since(l.began), Outcome: history.Committed, Sends: []history.Record{recordOf(r)},
+		})
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if other, ok := l.mu.acknowledged[place{r.Partition, r.Offset}]; ok {
-			l.failed.Add(errors.New("the records " + other + " and " + string(r.Value) + " were acknowledged with the same offset"))
-		}
-		l.mu.acknowledged[place{r.Partition, r.Offset}] = string(r.Value)
 		if wait := time.Since(sent); wait > l.mu.longestWait {
 			l.mu.longestWait, l.mu.waitEnded = wait, time.Now()
 		}
@@ -115,13 +110,14 @@ func (l *ledger) note(what string) time.Duration {
 	return wait
 }
 
+func recordOf(r *kgo.Record) history.Record {
+	return history.Record{Partition: history.Partition(fmt.Sprint(r.Topic, "-", r.Partition)), Offset: r.Offset, Value: string(r.Value)}
+}
+
 // check reads the topic with a new client. It must hold each acknowledged record at its offset, and no other. The producer must have stopped.
 func (l *ledger) check() {
 	l.t.Helper()
-	l.mu.Lock()
-	missing := maps.Clone(l.mu.acknowledged)
-	l.mu.Unlock()
-	count := len(missing)
+	count := len(l.history.Ops)
 	if count == 0 {
 		l.t.Fatal("no record was acknowledged")
 	}
@@ -129,17 +125,16 @@ func (l *ledger) check() {
 	defer cancel()
 	consumer := l.newClient(l.access, kgo.ConsumeTopics(l.topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	defer consumer.Close()
-	for len(missing) > 0 {
-		fetches := consumer.PollFetches(ctx)
-		if ctx.Err() != nil {
-			l.t.Fatalf("%d of %d acknowledged records are lost", len(missing), count)
+	final := map[history.Partition][]history.Record{}
+	for read := 0; read < count && ctx.Err() == nil; {
+		for r := range consumer.PollFetches(ctx).RecordsAll() {
+			record := recordOf(r)
+			final[record.Partition], read = append(final[record.Partition], record), read+1
 		}
-		for r := range fetches.RecordsAll() {
-			if want := missing[place{r.Partition, r.Offset}]; want != string(r.Value) {
-				l.t.Fatalf("offset %d of partition %d has the record %q, and the ledger has %q", r.Offset, r.Partition, r.Value, want)
-			}
-			delete(missing, place{r.Partition, r.Offset})
-		}
+	}
+	l.history.Final, l.history.Logs = final, final
+	if found := history.FindAnomalies(&l.history); len(found) > 0 {
+		l.t.Fatalf("%d anomalies in %d acknowledged records; the first: %v", len(found), count, found[0])
 	}
 	l.t.Logf("%s has all %d acknowledged records", l.topic, count)
 }
