@@ -2,6 +2,7 @@ package backup
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,7 +37,7 @@ func TestComposeFile(t *testing.T) {
 	p.run(0, "moldau tool kafka-console-consumer --bootstrap-server localhost:9092 --topic numbers --from-beginning --max-messages 100 --timeout-ms 60000", `(?s)^1\n.*\n100\n`)
 }
 
-var tablesPython = flag.String("tables", "", "the python of compat/tables/install; without it TestTablesComposeFile is skipped")
+var tablesPython = flag.String("tables", "", "the python of compat/tables/install; without it the tests of tables are skipped")
 
 // TestTablesComposeFile does the same for deploy/compose/tables.yml, and lets DuckDB and PyIceberg read tables on SeaweedFS.
 func TestTablesComposeFile(t *testing.T) {
@@ -53,6 +54,21 @@ func TestTablesComposeFile(t *testing.T) {
 	p.env = append(p.env, "PYTHONPATH="+integration.RepoPath("compat/tables"), "QUERY="+strings.ReplaceAll(find(`(?s)duckdb -c "(.*?)"`), "#", ""),
 		"MOLDAU=moldau", "BOOTSTRAP=localhost:9092", "REGISTRY=http://localhost:8081", "CATALOG=http://localhost:8181", "S3=localhost:8333")
 	p.run(0, *tablesPython+` -c 'import judges, os; print(judges.connect_duckdb().execute(os.environ["QUERY"]).fetchall())'`, `\('tea',\)`)
+	p.run(0, *tablesPython+" -m catalog", "the readers agree")
+}
+
+// TestTablesOnGarage lets the readers of TestTablesComposeFile read from the second S3 server.
+func TestTablesOnGarage(t *testing.T) {
+	if *tablesPython == "" {
+		t.Skip("it needs Garage and the readers; run make check WHAT=tables")
+	}
+	store, p := startGarage(t), newPlayer(t, "", 1)
+	registry, catalog := integration.FindFreeAddr(t), integration.FindFreeAddr(t)
+	_, wait := p.serve(p.dirs[0], fmt.Sprintf("moldau serve --listen %s --set moldau.registry.listener=%s --set moldau.tables.listener=%s --set 'moldau.tables.url=%s'",
+		p.addrs[0], registry, catalog, store))
+	wait()
+	p.env = append(p.env, "PYTHONPATH="+integration.RepoPath("compat/tables"), "MOLDAU=moldau", "BOOTSTRAP="+p.addrs[0],
+		"REGISTRY=http://"+registry, "CATALOG=http://"+catalog, "S3="+regexp.MustCompile(`endpoint=http://([^&]+)`).FindStringSubmatch(store)[1])
 	p.run(0, *tablesPython+" -m catalog", "the readers agree")
 }
 
