@@ -95,18 +95,27 @@ func (r *run) freeze(i int) {
 	cluster.SignalSender(syscall.SIGCONT)(r.t, r.Nodes[i])
 }
 
-// fillDisk lets another program take all space. Meanwhile a transaction times out, so the node must write its markers.
-// The other nodes must take over its partitions.
-func (r *run) fillDisk(i int) {
+// openTransaction writes to each partition of a topic. The ledger lacks these records, so no reader may get them.
+func (r *run) openTransaction(id string, timeout time.Duration) *kgo.Client {
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.TransactionalID("abandoned"), kgo.TransactionTimeout(10*time.Second))
+		kgo.TransactionalID(id), kgo.TransactionTimeout(timeout))
 	must(r.t, err)
 	must(r.t, client.BeginTransaction())
-	for p := range int32(partitions) { // The ledger lacks these records, so no reader may get them.
-		record := &kgo.Record{Topic: audit, Partition: p, Value: []byte("abandoned")}
-		must(r.t, client.ProduceSync(r.t.Context(), record).FirstErr())
+	for p := range int32(partitions) {
+		must(r.t, client.ProduceSync(r.t.Context(), &kgo.Record{Topic: audit, Partition: p, Value: []byte(id)}).FirstErr())
 	}
-	client.Close()
+	return client
+}
+
+// fillDisk lets another program take all space. One transaction is aborted at once, so that its markers reach the node
+// before it leaves the cluster. Another one times out while the other nodes serve its partitions.
+func (r *run) fillDisk(i int) {
+	r.openTransaction("abandoned", 10*time.Second).Close()
+	client := r.openTransaction("aborted", 2*time.Minute)
+	defer client.Close()
+	r.disks[i].Fill(r.t)
+	aborted := make(chan error, 1)
+	go func() { aborted <- client.EndTransaction(r.t.Context(), kgo.TryAbort) }()
 
 	began := time.Now()
 	for ; time.Since(began) < outage; <-time.After(20 * time.Millisecond) {
@@ -116,6 +125,7 @@ func (r *run) fillDisk(i int) {
 		r.t.Errorf("while the disk is full, %v", err)
 	}
 	r.disks[i].RemoveFillerFile(r.t)
+	must(r.t, <-aborted)
 }
 
 // jumpClock sets the clock of a node wrong, and later right again, as NTP would.

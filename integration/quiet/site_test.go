@@ -31,7 +31,7 @@ const (
 	changes  = "changes"  // Transactions; compacted, with a table.
 	clicks   = "clicks"   // No transactions. An event deletes it and creates it again.
 	imported = "imported" // No transactions; a mirror of the source.
-	audit    = "audit"    // Only transactions that their producer has abandoned.
+	audit    = "audit"    // Only transactions that end with an abort.
 )
 
 const (
