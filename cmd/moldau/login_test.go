@@ -97,7 +97,7 @@ func TestCommandsLogInWithOAuth(t *testing.T) {
 	}{
 		"the token is valid":              {"clientSecret=hunter2 scope=alice", 0, "1 acknowledged"},
 		"the provider rejects the secret": {"clientSecret=hunter3 scope=alice", 1, "invalid_client"},
-		"the broker rejects the token":    {"clientSecret=hunter2", 1, "no user name"},
+		"the broker rejects the token":    {"clientSecret=hunter2", 1, "invalid_token"},
 	} {
 		file := writeTempFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url="+provider.URL+
 			"\nsasl.jaas.config="+jaas.OAuthBearerModule+" required clientId=app "+tc.options+";")

@@ -68,7 +68,7 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "the order of members and partitions in the uniform assignor",
-		Reference: deviations + "uniform-order",
+		Reference: deviations + "hash-order",
 		is: func(d *ResponseDifference) bool {
 			count := countAssignedPartitions
 			if strings.Contains(d.Path, ".TargetAssignment") { // Ignore current assignments, which may differ for other reasons.
@@ -88,7 +88,7 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "Kafka raises the epoch of a group whose members prefer two assignors equally often",
-		Reference: deviations + "assignor-tie", // In Kafka, ConsumerGroup.preferredServerAssignor and computePreferredServerAssignor break the tie differently.
+		Reference: deviations + "hash-order", // In Kafka, ConsumerGroup.preferredServerAssignor and computePreferredServerAssignor break the tie differently.
 		is: func(d *ResponseDifference) bool {
 			here, _ := strconv.Atoi(d.Here)
 			there, _ := strconv.Atoi(d.There)
@@ -98,7 +98,7 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "which member leads a classic group after its leader has left",
-		Reference: deviations + "next-group-leader", // Kafka's ClassicGroup.remove picks the first key of a HashMap as the new leader.
+		Reference: deviations + "hash-order", // Kafka's ClassicGroup.remove picks the first key of a HashMap as the new leader.
 		is: func(d *ResponseDifference) bool {
 			return d.API == kmsg.JoinGroup && d.Path == ".LeaderID" && strings.HasPrefix(d.Here, "member-") && strings.HasPrefix(d.There, "member-") &&
 				slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
@@ -109,14 +109,14 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one",
-		Reference: deviations + "overtaken-join", // Kafka's ClassicGroupMember has room for one waiting request; a second one replaces it.
+		Reference: deviations + "unanswered-requests", // Kafka's ClassicGroupMember has room for one waiting request; a second one replaces it.
 		is: func(d *ResponseDifference) bool {
 			return isJoinOrSyncGroup(d.API) && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:REBALANCE_IN_PROGRESS")
 		},
 	},
 	{
 		Name:      "Kafka never answers a waiting SyncGroup after its member has left",
-		Reference: deviations + "sync-after-leave", // Kafka's GroupMetadataManager.removeMemberAndUpdateClassicGroup answers only members that wait for JoinGroup.
+		Reference: deviations + "unanswered-requests", // Kafka's GroupMetadataManager.removeMemberAndUpdateClassicGroup answers only members that wait for JoinGroup.
 		is: func(d *ResponseDifference) bool {
 			return d.API == kmsg.SyncGroup && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:UNKNOWN_MEMBER_ID") && memberHasLeftGroup(d)
 		},
@@ -168,7 +168,7 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "a fetch session that continues in a version without diverging epochs",
-		Reference: deviations + "fetch-session-older-version", // Kafka's FetchResponse.json does not mark the diverging epoch as "ignorable".
+		Reference: deviations + "kafka-exceptions", // Kafka's FetchResponse.json does not mark the diverging epoch as "ignorable".
 		is: func(d *ResponseDifference) bool {
 			req, ok := d.sent.(*kmsg.FetchRequest)
 			resp, answered := d.answers[1].(*kmsg.FetchResponse)

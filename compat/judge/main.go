@@ -187,15 +187,13 @@ func mustRunOnFullFeaturedBroker(name string, excluded map[string]string) bool {
 }
 
 // reasons lists the valid reasons for excluding a test. Most reasons name a feature that the tested
-// broker lacks. Four reasons have a different meaning:
+// broker lacks. Three reasons have a different meaning:
 //   - "control": Apache Kafka fails the test too.
 //   - "suite": the test suite itself skips the test.
 //   - "race": the result depends on timing.
-//   - "answer": the test runs separately, with moldau.auto.create.topics.wait=false. This setting
-//     makes the broker answer Metadata requests as Kafka does.
 var reasons = []string{
 	"share-groups", "sasl", "acls", "scram", "quotas", "several-brokers",
-	"control", "suite", "race", "answer",
+	"control", "suite", "race",
 }
 
 // readTestList reads a file with one test name per line. In the list of excluded tests, a reason

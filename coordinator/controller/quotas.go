@@ -61,7 +61,20 @@ func NewAlterQuotaResponseEntry(e kmsg.AlterClientQuotasRequestEntry, code int16
 	for _, part := range e.Entity {
 		result.Entity = append(result.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 	}
+	slices.SortStableFunc(result.Entity, func(a, b kmsg.AlterClientQuotasResponseEntryEntity) int { return CompareQuotaKeys(a.Type, b.Type) })
 	return result
+}
+
+// quotaKeyOrder is the order in which Kafka's hash maps return the types of an entity, and up to three of its quotas.
+var quotaKeyOrder = []string{
+	metadata.EntityClientID, metadata.EntityUser,
+	metadata.QuotaConsumerBytes, metadata.QuotaMutations, metadata.QuotaRequestPercent, metadata.QuotaProducerBytes,
+}
+
+// CompareQuotaKeys orders two entity types, or two names of quotas, as Kafka's responses do. The protocol promises no
+// order, but the tests of clients compare whole responses.
+func CompareQuotaKeys(a, b string) int {
+	return slices.Index(quotaKeyOrder, a) - slices.Index(quotaKeyOrder, b)
 }
 
 // quotaChangeRecords validates the operations on one entity's quotas and returns their records. An

@@ -313,7 +313,7 @@ func (c *consumerGroup) allSubscribedTopics() []string {
 // group.consumer.assignors.
 //
 // Kafka usually breaks the tie in the same way, but its result depends on the iteration order of a
-// hash map (in ConsumerGroup.preferredServerAssignor). See "assignor-tie" in docs/reference/deviations.md.
+// hash map (in ConsumerGroup.preferredServerAssignor). See "hash-order" in docs/reference/deviations.md.
 func (c *consumerGroup) preferredAssignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {

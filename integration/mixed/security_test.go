@@ -113,38 +113,32 @@ func newComparison(t *testing.T, p *nodePair) *comparison {
 // intendedDifferences lists the cases in which Moldau must differ from Apache Kafka. Each entry has
 // the documented reason, and a text that Moldau's response must contain.
 var intendedDifferences = map[string]struct{ reason, moldauSays string }{
-	"SCRAM with an unknown user":      {"deviations.md#scram-unknown-user", secondMessageFails},
-	"SCRAM with an unknown token":     {"deviations.md#scram-unknown-user", secondMessageFails},
-	"a request after the handshake":   {"deviations.md#request-during-login", "ListGroups closed"},
-	"ApiVersions after the handshake": {"deviations.md#request-during-login", "ApiVersions code 0"},
-	"an expired token logs in":        {"deviations.md#expired-token-login", "SASL_AUTHENTICATION_FAILED"},
-	"a quota for a host name":         {"deviations.md#quota-host-names", "INVALID_REQUEST"},
+	"SCRAM with an unknown user":  {"deviations.md#scram-unknown-user", secondMessageFails},
+	"SCRAM with an unknown token": {"deviations.md#scram-unknown-user", secondMessageFails},
+	"an expired token logs in":    {"deviations.md#expired-token-login", "SASL_AUTHENTICATION_FAILED"},
+	"a quota for a host name":     {"deviations.md#quota-host-names", "INVALID_REQUEST"},
 
-	"create for an unknown resource type":       {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"delete an unknown operation":               {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"create for any operation":                  {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"create for any permission":                 {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"create for any resource type":              {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"create with the pattern MATCH":             {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"a quota with a type twice":                 {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
-	"describe an unknown operation":             {"deviations.md#invalid-security-requests", "{}"},
-	"create without a password":                 {"deviations.md#invalid-security-requests", "UNACCEPTABLE_CREDENTIAL"},
-	"create for a group as owner":               {"deviations.md#token-owner-is-user", "INVALID_PRINCIPAL_TYPE"},
-	"ApiVersions twice":                         {"deviations.md#request-during-login", "completed=true"},
-	"a JWT that is issued in the future":        {"deviations.md#token-issue-time", "invalid_token"},
-	"a JWT without an issue time":               {"deviations.md#token-issue-time", "completed=true"},
-	"re-authenticate with a disabled mechanism": {"deviations.md#reauthentication-errors", "UNSUPPORTED_SASL_MECHANISM"},
-	"re-authenticate with another mechanism":    {"deviations.md#reauthentication-errors", "SASL_AUTHENTICATION_FAILED"},
-	"a subject with a BMPString":                {"deviations.md#subject-encodings", "CN=ař"},
-	"a subject with a T61String":                {"deviations.md#subject-encodings", "CN=café"},
+	"create for an unknown resource type": {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"delete an unknown operation":         {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"create for any operation":            {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"create for any permission":           {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"create for any resource type":        {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"create with the pattern MATCH":       {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"a quota with a type twice":           {"deviations.md#malformed-requests", "INVALID_REQUEST"},
+	"describe an unknown operation":       {"deviations.md#malformed-requests", "{}"},
+	"create without a password":           {"deviations.md#malformed-requests", "UNACCEPTABLE_CREDENTIAL"},
+	"create for a group as owner":         {"deviations.md#token-owner-is-user", "INVALID_PRINCIPAL_TYPE"},
+	"ApiVersions twice":                   {"deviations.md#api-versions-twice", "completed=true"},
+	"a subject with a BMPString":          {"deviations.md#subject-encodings", "CN=ař"},
+	"a subject with a T61String":          {"deviations.md#subject-encodings", "CN=café"},
 }
 
 // unimplementedInApache matches the names of the cases in which Apache Kafka advertises an API on the
-// controller but does not serve it (deviations.md#describe-on-controller).
+// controller but does not serve it (deviations.md#kafka-exceptions).
 var unimplementedInApache = regexp.MustCompile(`^Describe(DelegationToken|UserSCRAMCredentials)\(.* on the controller$`)
 
 // shareFetchOfUnknownTopic matches the names of the cases in which Apache Kafka fails a whole
-// ShareFetch because of an unknown topic id (deviations.md#share-unknown-topic-id).
+// ShareFetch because of an unknown topic id (deviations.md#kafka-exceptions).
 var shareFetchOfUnknownTopic = regexp.MustCompile(`^ShareFetch\(\) v\d+ unknown `)
 
 const secondMessageFails = "SASLAuthenticate {}; SASLAuthenticate {ErrorCode=SASL_AUTHENTICATION_FAILED}"

@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -86,9 +85,6 @@ func (w *rawConn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(in.Src)
 }
 
-// invalidToken is the prefix of the error message for a rejected bearer token.
-const invalidToken = `{"status":"invalid_token"}`
-
 // sendAndRecord sends a request and adds a summary of the response to the transcript. It returns the SASL
 // bytes of the response, if there are any.
 func (w *rawConn) sendAndRecord(req kmsg.Request) (message []byte, err error) {
@@ -105,8 +101,6 @@ func (w *rawConn) sendAndRecord(req kmsg.Request) (message []byte, err error) {
 		switch text := resp.ErrorMessage; {
 		case resp.SessionLifetimeMillis != 0:
 			line += " for " + (time.Duration(resp.SessionLifetimeMillis) * time.Millisecond).Round(time.Hour).String()
-		case text != nil && strings.HasPrefix(*text, invalidToken):
-			line += invalidToken // Moldau adds the reason: deviations.md#token-errors.
 		case text != nil:
 			line += *text
 		}

@@ -3,6 +3,7 @@ package batch
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"slices"
@@ -68,14 +69,9 @@ func (r *ValidationRules) codecForStorage(c codec.Codec) codec.Codec {
 // place. If the records must be rewritten, it returns a new batch instead. The caller must still set
 // the base offset and the leader epoch.
 //
-// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *UnsupportedCodecError.
+// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError, *UnsupportedCodecError and *CompressionError.
 // ValidateForAppend runs its checks in the same order as Kafka, and leaves the input unchanged on
 // error. Like Kafka, it ignores an incomplete batch after the first batch.
-//
-// In three cases, Kafka answers UNKNOWN_SERVER_ERROR and this function is more specific:
-//   - The records cannot be decompressed: *InvalidRecordsError.
-//   - The offset deltas of compressed records are not 0, 1, 2, …: *InvalidRecordsError.
-//   - The codec is unknown: *UnsupportedCodecError.
 //
 // If uncompressed records have wrong offset deltas, ValidateForAppend corrects the deltas. Kafka
 // stores them unchanged, so two records can get the same offset there.
@@ -108,7 +104,7 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	case target != b.Codec() || !dense && target == codec.None:
 		return rewriteBatch(b, &r, target)
 	case !dense:
-		return nil, newInvalidBatchError("offset deltas of the records are not 0, 1, 2, …")
+		return nil, &CompressionError{"offset deltas of the compressed records are not 0, 1, 2, …"}
 	case b.UsesLogAppendTime() && !r.LogAppendTime:
 		// The flag has hidden the records' own timestamps from the checks, and it is cleared. Kafka then keeps the newest timestamp that
 		// the header claims, so that no search by time finds the records.
@@ -137,7 +133,7 @@ func ParseSingleBatch(in []byte, allowZstd bool) (Batch, error) {
 		return nil, err
 	}
 	if b.Codec() == codec.Zstd && !allowZstd {
-		return nil, &UnsupportedCodecError{codec.Zstd}
+		return nil, &UnsupportedCodecError{}
 	}
 	switch _, _, err := ParseFirstBatch(rest); {
 	case err == nil || isLegacyFormatError(err):
@@ -186,7 +182,7 @@ func checkFrame(b Batch, r *ValidationRules) error {
 		return err
 	}
 	if !b.Codec().IsKnown() {
-		return &UnsupportedCodecError{b.Codec()}
+		return &CompressionError{fmt.Sprintf("compression type %d is unknown", int8(b.Codec()))}
 	}
 	return nil
 }

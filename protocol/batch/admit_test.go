@@ -80,6 +80,8 @@ func errorLabel(err error) string {
 		return "large"
 	case errors.As(err, &unknown):
 		return "codec"
+	case errors.As(err, new(*CompressionError)):
+		return "compression"
 	default:
 		return err.Error()
 	}
@@ -118,7 +120,7 @@ func headerCases() map[string]headerCase {
 		"a byte too large":                {good, rulesWith(func(r *ValidationRules) { r.MaxBytes = len(good) - 1 }), "large", ""},
 		"too large and damaged":           {flipBit(good, 70), rulesWith(func(r *ValidationRules) { r.MaxBytes = 80 }), "large", ""},
 		"no size limit":                   {good, rulesWith(func(r *ValidationRules) { r.MaxBytes = 0 }), "ok", ""},
-		"unknown codec":                   {modifiedBatch(addAttributes(5)), defaults, "codec", "unknown"},
+		"unknown codec":                   {modifiedBatch(addAttributes(5)), defaults, "compression", "unknown"},
 		"unknown codec, damaged":          {flipBit(modifiedBatch(addAttributes(5)), 70), defaults, "corrupt", ""},
 		"zstd in an old request":          {sampleBatch(codec.Zstd, 1, 1), old, "codec", ""},
 		"zstd in an old request, damaged": {flipBit(sampleBatch(codec.Zstd, 1, 1), 65), old, "codec", ""},
@@ -337,7 +339,7 @@ func TestAdmitUndecodable(t *testing.T) {
 			in := Batch(append(bytes.Clone(whole[:HeaderLen]), payload...))
 			in.setLength()
 			in.UpdateCRC()
-			if _, err := ValidateForAppend(in, defaults); errorLabel(err) != "invalid" {
+			if _, err := ValidateForAppend(in, defaults); errorLabel(err) != "compression" {
 				t.Errorf("%v, %s: %v", c, name, err)
 			}
 			r := rulesWith(func(r *ValidationRules) { r.HeaderOnly = true; r.AfterMaxMs = math.MaxInt64 })
@@ -466,7 +468,7 @@ func TestAdmitOffsetDeltas(t *testing.T) {
 				r := rulesWith(func(r *ValidationRules) { r.Recompress, r.Codec = true, to })
 				b, err := ValidateForAppend(batchOfRawRecords(t, from, int32(len(records)), records...), r)
 				if from == to && from != codec.None {
-					if errorLabel(err) != "invalid" {
+					if errorLabel(err) != "compression" {
 						t.Errorf("%s, %v: %v", name, from, err)
 					}
 					continue

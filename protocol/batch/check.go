@@ -183,5 +183,8 @@ func (c *recordValidator) invalidRecordsError() error {
 
 // newInvalidRecordError returns the error for a record that cannot be read.
 func newInvalidRecordError(index int32, err error) error {
+	if errors.Is(err, codec.ErrCorrupt) {
+		return &CompressionError{fmt.Sprintf("record %d: %v", index, err)}
+	}
 	return newInvalidBatchError("record %d: %v", index, err)
 }

@@ -1,10 +1,6 @@
 package batch
 
-import (
-	"fmt"
-
-	"github.com/moldau-broker/moldau/protocol/codec"
-)
+import "fmt"
 
 // CorruptError reports bytes that are not a valid record batch, because they are truncated,
 // have another format, or are corrupted.
@@ -77,13 +73,14 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("record batch of %d bytes is larger than max.message.bytes, %d", e.Size, e.Max)
 }
 
-// UnsupportedCodecError reports a codec that is unknown or not allowed in this version of Produce:
-// Kafka's UNSUPPORTED_COMPRESSION_TYPE.
-type UnsupportedCodecError struct{ Codec codec.Codec }
+// UnsupportedCodecError reports a codec that is not allowed in this version of Produce: Kafka's
+// UNSUPPORTED_COMPRESSION_TYPE.
+type UnsupportedCodecError struct{}
 
-func (e *UnsupportedCodecError) Error() string {
-	if e.Codec == codec.Zstd {
-		return "zstd needs Produce version 7 or later"
-	}
-	return fmt.Sprintf("compression type %d is unknown", int8(e.Codec))
-}
+func (*UnsupportedCodecError) Error() string { return "zstd needs Produce version 7 or later" }
+
+// CompressionError reports a batch whose codec is unknown, or whose compressed records are unusable. Kafka has no
+// error code for that, and answers UNKNOWN_SERVER_ERROR.
+type CompressionError struct{ Reason string }
+
+func (e *CompressionError) Error() string { return e.Reason }

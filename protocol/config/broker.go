@@ -104,7 +104,6 @@ const (
 	AdvertisedListeners = "moldau.advertised.listeners"
 	ProduceValidation   = "moldau.produce.validation"
 	AdminListener       = "moldau.admin.listener"
-	AutoCreateWait      = "moldau.auto.create.topics.wait"
 	EarlyFencing        = "moldau.early.fencing"
 	FirstUsers          = "moldau.users"
 	GenerateTLS         = "moldau.tls"
@@ -283,11 +282,6 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: ConsoleListener, Type: String, Default: "", Class: Works,
 			Doc: "The name of the listener that the web console connects to; empty selects the best protected listener.",
-		},
-		{
-			Name: AutoCreateWait, Type: Boolean, Default: "true", Class: Works,
-			Doc: "Whether a Metadata request that creates a topic waits and returns it. If not, the response has " +
-				"UNKNOWN_TOPIC_OR_PARTITION and the client asks again, as with Kafka.",
 		},
 		{
 			Name: EarlyFencing, Type: Boolean, Default: "true", Class: Works,

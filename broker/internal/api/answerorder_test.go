@@ -24,7 +24,7 @@ func TestRefusedAmongServed(t *testing.T) {
 		"Metadata": {
 			autoCreateRequest("deny", "none", "no name/", "t", "deny2", "nocreate", "u", "new"),
 			[]string{"DESCRIBE TOPIC deny", "DESCRIBE TOPIC deny2", "CREATE TOPIC nocreate", "CREATE CLUSTER kafka-cluster"},
-			`t, u, none UNKNOWN_TOPIC_OR_PARTITION, no name/ INVALID_TOPIC_EXCEPTION, new, nocreate TOPIC_AUTHORIZATION_FAILED, deny TOPIC_AUTHORIZATION_FAILED, deny2 TOPIC_AUTHORIZATION_FAILED`,
+			`t, u, none UNKNOWN_TOPIC_OR_PARTITION, no name/ INVALID_TOPIC_EXCEPTION, new UNKNOWN_TOPIC_OR_PARTITION, nocreate TOPIC_AUTHORIZATION_FAILED, deny TOPIC_AUTHORIZATION_FAILED, deny2 TOPIC_AUTHORIZATION_FAILED`,
 		},
 		"Metadata that makes nothing": {
 			metadataRequest(12, "deny", "none", "t", "deny2", "u", "no name/"),

@@ -50,6 +50,8 @@ type HandlerEnv struct {
 	ReadFromRack bool
 	// AutoCreateTopics is Kafka's auto.create.topics.enable.
 	AutoCreateTopics bool
+	// NamesZooKeeper is true if the node's settings were written for a Kafka broker that uses ZooKeeper.
+	NamesZooKeeper bool
 	// NoConsumerProtocol and NoStreamsProtocol are set if group.coordinator.rebalance.protocols
 	// lacks consumer or streams.
 	NoConsumerProtocol, NoStreamsProtocol bool

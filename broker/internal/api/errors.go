@@ -116,6 +116,8 @@ func batchErrorCode(err error) (int16, bool) {
 		return kerr.MessageTooLarge.Code, true
 	case isErrorOfType[*batch.UnsupportedCodecError](err):
 		return kerr.UnsupportedCompressionType.Code, true
+	case isErrorOfType[*batch.CompressionError](err):
+		return kerr.UnknownServerError.Code, true
 	case isErrorOfType[*producer.StaleEpochError](err):
 		return kerr.InvalidProducerEpoch.Code, true
 	case isErrorOfType[*producer.OutOfOrderSequenceError](err):

@@ -46,6 +46,7 @@ func TestCode(t *testing.T) {
 		{&batch.CorruptError{}, kerr.CorruptMessage},
 		{&batch.TooLargeError{}, kerr.MessageTooLarge},
 		{&batch.UnsupportedCodecError{}, kerr.UnsupportedCompressionType},
+		{&batch.CompressionError{}, kerr.UnknownServerError},
 		{&producer.StaleEpochError{}, kerr.InvalidProducerEpoch},
 		{&producer.OutOfOrderSequenceError{}, kerr.OutOfOrderSequenceNumber},
 		{&producer.InvalidTxnStateError{}, kerr.InvalidTxnState},

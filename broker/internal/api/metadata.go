@@ -169,12 +169,7 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 			out = append(out, m.describeExistingTopic(t))
 			continue
 		}
-		t, err := m.autoCreateTopic(ctx, name)
-		if err == nil {
-			missing = append(missing, m.describeExistingTopic(t))
-			continue
-		}
-		rt := m.newTopicErrorResult(asked.Topic, [16]byte{}, errorCodeOf(err))
+		rt := m.newTopicErrorResult(asked.Topic, [16]byte{}, m.autoCreateTopic(ctx, name).Code)
 		if rt.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 			rt.IsInternal = isInternalTopic(name)
 			uncreated = append(uncreated, rt)
@@ -186,34 +181,32 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 	return append(out, slices.Concat(missing, uncreated, refused)...)
 }
 
-// autoCreateTopic creates a missing topic if the request and the settings allow it. By default,
-// Moldau delays the response until the topic exists. The setting moldau.auto.create.topics.wait=false
-// turns this off. Kafka never waits: it answers UNKNOWN_TOPIC_OR_PARTITION and creates the topic in
-// the background (docs/reference/deviations.md#auto-create-wait).
-func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
+// autoCreateTopic creates a missing topic if the request and the settings allow it. It returns the error for the
+// topic's entry. As in Kafka, a topic that has just been created gets an error too, and the client asks again.
+func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) *kerr.Error {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
 	if !allowed || !m.env.AutoCreateTopics || config.IsJournalTopic(name) { // A journal needs its own settings.
 		if controller.CheckTopicName(name) != "" {
-			return nil, kerr.InvalidTopicException
+			return kerr.InvalidTopicException
 		}
-		return nil, kerr.UnknownTopicOrPartition
+		return kerr.UnknownTopicOrPartition
 	}
 	if !m.env.mayAccessClusterNoAudit(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
-		return nil, kerr.TopicAuthorizationFailed
+		return kerr.TopicAuthorizationFailed
 	}
 	if blocksOwnTopic(name) {
-		return nil, kerr.InvalidTopicException
+		return kerr.InvalidTopicException
 	}
 	err := m.env.Topics.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		return m.env.sendToControllerOnBehalfOfClient(ctx, m.call, req)
 	})
-	if t, ok := m.env.Image().Topic(name); ok && m.env.brokerSettings().Bool(config.AutoCreateWait) {
-		return t, nil
+	switch {
+	case errors.Is(err, kerr.InvalidTopicException):
+		return kerr.InvalidTopicException
+	case m.env.NamesZooKeeper: // Kafka with ZooKeeper sends this code, and KafkaJS asks again only after this one.
+		return kerr.LeaderNotAvailable
 	}
-	if errors.Is(err, kerr.InvalidTopicException) {
-		return nil, kerr.InvalidTopicException
-	}
-	return nil, kerr.UnknownTopicOrPartition
+	return kerr.UnknownTopicOrPartition
 }
 
 // describeExistingTopic returns the metadata of an existing topic.

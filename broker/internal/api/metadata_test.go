@@ -74,27 +74,35 @@ func TestMetadataCreates(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct {
-		version int16
-		allowed bool
-		create  bool // Whether the broker creates topics automatically.
-		err     error
-		want    string
+		version   int16
+		allowed   bool
+		create    bool // Whether the broker creates topics automatically.
+		zooKeeper bool
+		err       error
+		want      *kerr.Error
+		created   bool
 	}{
-		"made":                        {12, true, true, nil, `"new" id9: 0, 2 partitions`},
-		"not wanted":                  {4, false, true, nil, `"new" id0: 3, 0 partitions`},
-		"always wanted before 4":      {3, false, true, nil, `"new" id0: 0, 2 partitions`},
-		"not allowed":                 {12, true, false, nil, `"new" id0: 3, 0 partitions`},
-		"refused":                     {12, true, true, kerr.InvalidReplicationFactor, `"new" id0: 3, 0 partitions`},
-		"refused because of its name": {12, true, true, kerr.InvalidTopicException, `"new" id0: 17, 0 partitions`},
+		"made":                        {12, true, true, false, nil, kerr.UnknownTopicOrPartition, true},
+		"made, with ZooKeeper":        {12, true, true, true, nil, kerr.LeaderNotAvailable, true},
+		"not wanted":                  {4, false, true, true, nil, kerr.UnknownTopicOrPartition, false},
+		"always wanted before 4":      {3, false, true, false, nil, kerr.UnknownTopicOrPartition, true},
+		"not allowed":                 {12, true, false, false, nil, kerr.UnknownTopicOrPartition, false},
+		"refused":                     {12, true, true, false, kerr.InvalidReplicationFactor, kerr.UnknownTopicOrPartition, false},
+		"refused because of its name": {12, true, true, false, kerr.InvalidTopicException, kerr.InvalidTopicException, false},
 	} {
 		n := newNode(t, 1)
+		n.NamesZooKeeper = tc.zooKeeper
 		if tc.create {
 			n.Fake().OnAutoCreate = makes(n, tc.err)
 		}
 		req := metadataRequest(tc.version, "new")
 		req.AllowAutoTopicCreation = tc.allowed
-		if diff := cmp.Diff([]string{tc.want}, askTopicSummaries(t, n.HandlerEnv, req)); diff != "" {
+		want := fmt.Sprintf(`"new" id0: %d, 0 partitions`, tc.want.Code)
+		if diff := cmp.Diff([]string{want}, askTopicSummaries(t, n.HandlerEnv, req)); diff != "" {
 			t.Errorf("%s: %s", name, diff)
+		}
+		if _, created := n.Image().Topic("new"); created != tc.created {
+			t.Errorf("%s: the topic exists: %t", name, created)
 		}
 	}
 }

@@ -330,7 +330,7 @@ func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResul
 		res.logStart = r.LogStartOffset()
 	}
 	if isErrorOfType[*replica.SchemasUnavailableError](err) || errors.Is(err, logdir.ErrFull) || errors.Is(err, replica.ErrEarlierTxnOpen) ||
-		isErrorOfType[*replica.PolicyViolationError](err) { // The code alone would mislead.
+		isErrorOfType[*replica.PolicyViolationError](err) || isErrorOfType[*batch.CompressionError](err) { // The code alone would mislead.
 		res.message = new(err.Error())
 	}
 	e, ok := errors.AsType[*batch.InvalidRecordsError](err)

@@ -35,6 +35,12 @@ func serveDescribeClientQuotas(_ context.Context, env *HandlerEnv, call *rpc.Req
 		for _, q := range quotas {
 			entry.Values = append(entry.Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: q.Name, Value: q.Value})
 		}
+		slices.SortFunc(entry.Entity, func(a, b kmsg.DescribeClientQuotasResponseEntryEntity) int {
+			return controller.CompareQuotaKeys(a.Type, b.Type)
+		})
+		slices.SortFunc(entry.Values, func(a, b kmsg.DescribeClientQuotasResponseEntryValue) int {
+			return controller.CompareQuotaKeys(a.Key, b.Key)
+		})
 		resp.Entries = append(resp.Entries, entry)
 	}
 	return resp, nil

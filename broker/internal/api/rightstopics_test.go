@@ -53,7 +53,7 @@ var rightsOfTopics = []authzCase{
 			req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = true, false
 			return req
 		},
-		served: `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{Topic:"new" TopicID:id9 Partitions:[{Leader:1 LeaderEpoch:5 Replicas:[1] ISR:[1]}]}]}`,
+		served: `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{UNKNOWN_TOPIC_OR_PARTITION Topic:"new"}]}`,
 		without: []deniedCase{
 			{"DESCRIBE TOPIC new", `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{TOPIC_AUTHORIZATION_FAILED Topic:"new"}]}`},
 			{"CREATE TOPIC new; CREATE CLUSTER kafka-cluster", `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{TOPIC_AUTHORIZATION_FAILED Topic:"new"}]}`},
@@ -66,7 +66,7 @@ var rightsOfTopics = []authzCase{
 			req.AllowAutoTopicCreation = true
 			return req
 		},
-		served: `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{Topic:"__transaction_state" TopicID:id9 IsInternal:true Partitions:[{Leader:1 LeaderEpoch:5 Replicas:[1] ISR:[1]}]}]}`,
+		served: `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{UNKNOWN_TOPIC_OR_PARTITION Topic:"__transaction_state"}]}`,
 		without: []deniedCase{
 			{"DESCRIBE TOPIC __transaction_state", `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{TOPIC_AUTHORIZATION_FAILED Topic:"__transaction_state"}]}`},
 			{"CREATE TOPIC __transaction_state; CREATE CLUSTER kafka-cluster", `{Brokers:[{NodeID:1 Host:"host1" Port:9092} {NodeID:2 Host:"host2" Port:9092}] ClusterID:"cluster" ControllerID:1 Topics:[{TOPIC_AUTHORIZATION_FAILED Topic:"__transaction_state" IsInternal:true}]}`},

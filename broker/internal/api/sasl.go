@@ -28,6 +28,22 @@ func checkAuthenticated(c *rpc.Request) error {
 	return nil
 }
 
+// maxAnsweredBytesDuringLogin limits the requests that rejectRequestDuringLogin decodes. A decoded request can take 90
+// times its size, and the sender has not authenticated.
+const maxAnsweredBytesDuringLogin = 1 << 10
+
+// rejectRequestDuringLogin ends a connection that has sent another request where SaslAuthenticate was due. Clients do
+// that if they take the rejection of a bearer token for a success.
+func (e *HandlerEnv) rejectRequestDuringLogin(ctx context.Context, call *rpc.Request) rpc.Response {
+	answer := rpc.Response{None: true}
+	if call.Stream == nil && len(call.Body) <= maxAnsweredBytesDuringLogin {
+		if req, err := decodeRequest(call); err == nil {
+			answer = e.serializeResponse(call, call.Version, newErrorResponse(req, kerr.IllegalSaslState.Code))
+		}
+	}
+	return call.Conn.FailLogin(ctx, answer, fmt.Errorf("the client sent %s before the end of its SASL authentication", kmsg.NameForKey(call.Key)))
+}
+
 // serveSaslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the SASL mechanism. A
 // client that uses version 0 then sends raw SASL messages, without Kafka request headers. A client
 // that uses version 1 then sends SaslAuthenticate requests.
@@ -45,11 +61,14 @@ func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *rpc.Request)
 	if refusal != nil {
 		resp.ErrorCode = refusal.Code
 	}
-	answer := env.serializeResponse(call, call.Version, resp)
-	if refusal != nil && !conn.Authenticated {
-		return conn.FailLogin(ctx, answer, fmt.Errorf("SASL handshake for %.32q: %w", mechanism, refusal)), nil
+	if refusal == nil || conn.Authenticated {
+		return env.serializeResponse(call, call.Version, resp), nil
 	}
-	return answer, nil
+	answer := rpc.Response{None: true}
+	if earlier, _ := conn.SASL.Identity(); earlier == nil { // Kafka does not answer a re-authentication with a wrong mechanism.
+		answer = env.serializeResponse(call, call.Version, resp)
+	}
+	return conn.FailLogin(ctx, answer, fmt.Errorf("SASL handshake for %.32q: %w", mechanism, refusal)), nil
 }
 
 // serveSaslAuthenticate serves SaslAuthenticate (36), versions 0 to 2. Each request carries one SASL
@@ -69,6 +88,9 @@ func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 	}
 	var failure *sasl.AuthenticationError
 	if resp.SASLAuthBytes, failure = conn.Authenticate(ctx, decoded.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); failure != nil {
+		if failure.Message == "" {
+			return conn.FailLogin(ctx, rpc.Response{None: true}, failure), nil
+		}
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &failure.Message
 		return conn.FailLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
 	}

@@ -68,6 +68,9 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response
 		}
 		return rpc.Response{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
+	if call.Conn.SASL.ExpectsAuthMessage() && call.Key != int16(kmsg.SASLAuthenticate) {
+		return e.rejectRequestDuringLogin(ctx, call), nil
+	}
 	if !r.early {
 		if err := checkAuthenticated(call); err != nil {
 			return rpc.Response{}, err

@@ -37,6 +37,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 // Options is broker.Config after its settings were parsed and its defaults filled in.
@@ -324,6 +325,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 		NodeID: s.NodeID, ClusterID: n.dir.Meta.ClusterID, Logger: n.Logger, LogLevel: n.LogLevel, Buffers: new(protocol.BufferPool),
 		InterBrokerListener: s.InterBrokerListener, TokenSecret: s.Controller.Tokens.Secret, FetchMaxBytes: s.Requests.FetchMaxBytes, AutoCreateTopics: s.Requests.AutoCreate,
 		NoConsumerProtocol: !s.Requests.ConsumerProtocol, NoStreamsProtocol: !s.Requests.StreamsProtocol, ReadFromRack: s.Requests.ReadFromRack,
+		NamesZooKeeper: s.NamesZooKeeper(),
 
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
@@ -350,6 +352,12 @@ func (n *Node) announce(context.Context) error {
 	id := n.Settings.NodeID
 	say := func(line, logger string) {
 		n.Logger.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.
+	}
+	if n.Settings.Roles.Controller {
+		for c := range n.control.Image().SCRAMCredentials() {
+			say(fmt.Sprintf("[QuorumController id=%d] Replayed UserScramCredentialRecord creating new entry for %s with mechanism %v.",
+				id, c.Name, scram.Mechanism(c.Mechanism)), "org.apache.kafka.controller.ScramControlManager")
+		}
 	}
 	if n.Settings.Roles.Broker {
 		say(fmt.Sprintf("[BrokerLifecycleManager id=%d] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.", id),

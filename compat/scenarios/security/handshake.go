@@ -50,6 +50,18 @@ func testRejectsRequestDuringLogin(t *scenario.T) {
 	requireErrorIs(t, "ListGroups", err, nil)
 	t.RequireErrorCode("ListGroups", resp.(*kmsg.ListGroupsResponse).ErrorCode, kerr.IllegalSaslState)
 	t.RequireConnClosed(c)
+
+	c = dialAndHandshake(t, t.AdminLogin().Mechanism)
+	topics := scenario.RoundTripOnConn[*kmsg.MetadataResponse](t, c, 9, scenario.NewMetadataRequest("orders")).Topics
+	topic := scenario.RequireOneElement(t, "topics", topics)
+	t.RequireStringEqual("topic", topic.Topic, "orders")
+	t.RequireErrorCode("Metadata", topic.ErrorCode, kerr.IllegalSaslState)
+	t.RequireConnClosed(c)
+
+	c = dialAndHandshake(t, t.AdminLogin().Mechanism)
+	versions := scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, c, 0, kmsg.NewPtrApiVersionsRequest())
+	t.RequireErrorCode("ApiVersions", versions.ErrorCode, kerr.IllegalSaslState)
+	t.RequireConnClosed(c)
 }
 
 func testRejectsUnknownSASLMechanism(t *scenario.T) {

@@ -2,6 +2,7 @@ package security
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +15,7 @@ var quotaScenarios = []scenario.Scenario{
 	{ID: "security.quotas.invalid", Level: scenario.Detail, Rule: "AlterClientQuotas rejects unknown keys and entity types, and byte rates that are not positive integers.", Sources: []string{"ClientQuotaControlManager.java"}, Run: testInvalidQuotas},
 	{ID: "security.quotas.produce", Level: scenario.Core, Rule: "A producer over its quota gets a successful response with a throttle time, without waiting for that time.", Sources: []string{"KIP-219"}, Run: testProduceQuota},
 	{ID: "security.quotas.fetch", Level: scenario.Core, Rule: "A consumer over its quota gets a response with a throttle time.", Sources: []string{"KIP-219"}, Run: testFetchQuota},
+	{ID: "security.quotas.order", Level: scenario.Detail, Rule: "Responses about quotas have the client id before the user, and the rate of consumers before that of producers.", Sources: []string{"ClientQuotasImage.java"}, Run: testOrderOfQuotas},
 	{ID: "security.quotas.precedence", Level: scenario.Core, Rule: "The quota of a user with a client id overrides the quota of the user.", Sources: []string{"KIP-55"}, Run: testQuotaPrecedence},
 	{ID: "security.quotas.mutations", Level: scenario.Core, Rule: "CreateTopics over controller_mutation_rate gets THROTTLING_QUOTA_EXCEEDED and a throttle time.", Sources: []string{"KIP-599"}, Run: testControllerMutationQuota},
 }
@@ -58,6 +60,31 @@ func setQuota(t *scenario.T, e quotaEntity, key string, value float64) {
 	t.RequireNoErrorCode("set "+key, alterQuota(t, e, quotaChange{Key: key, Value: value}))
 	t.Cleanup(func() { alterQuota(t, e, quotaChange{Key: key, Remove: true}) })
 	t.WaitUntil("the quota "+key, func() bool { return len(describeQuotas(t, e)) > 0 })
+}
+
+func testOrderOfQuotas(t *scenario.T) {
+	user, client := t.UniqueName("user"), t.UniqueName("client")
+	entry := kmsg.AlterClientQuotasRequestEntry{
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: &user}, {Type: "client-id", Name: &client}},
+	}
+	entity := quotaEntity{"user": user, "client-id": client}
+	for _, key := range []string{produceRate, "consumer_byte_rate", "request_percentage"} {
+		entry.Ops = append(entry.Ops, quotaChange{Key: key, Value: 1000})
+		t.Cleanup(func() { alterQuota(t, entity, quotaChange{Key: key, Remove: true}) })
+	}
+	req := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
+	altered := scenario.RequireOneElement(t, "entries", roundTrip[*kmsg.AlterClientQuotasResponse](t, t.Conn(), req).Entries)
+	t.RequireNoErrorCode("AlterClientQuotas", altered.ErrorCode)
+	scenario.RequireEqual(t, "the first type of the altered entity", altered.Entity[0].Type, "client-id")
+
+	t.WaitUntil("the quotas", func() bool { return len(describeQuotas(t, entity)) > 0 })
+	described := describeQuotas(t, entity)[0]
+	scenario.RequireEqual(t, "the first type of the described entity", described.Entity[0].Type, "client-id")
+	var keys []string
+	for _, v := range described.Values {
+		keys = append(keys, v.Key)
+	}
+	scenario.RequireEqual(t, "the quotas", strings.Join(keys, " "), "consumer_byte_rate request_percentage producer_byte_rate")
 }
 
 // newUserAndTopic creates a user and a topic. If the broker has an authorizer, the user gets all

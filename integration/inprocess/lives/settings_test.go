@@ -100,12 +100,6 @@ func TestAutoCreationDisabled(t *testing.T) {
 	}, "auto.create.topics.enable=false")
 }
 
-func TestAutoCreationAsKafka(t *testing.T) {
-	runWithConfig(t, func(t *scenario.T) {
-		findScenario(t, "metadata.auto-create")(t) // A difference in a detail also fails the test.
-	}, "moldau.auto.create.topics.wait=false")
-}
-
 func TestDefaultsOfNewTopics(t *testing.T) {
 	runWithConfig(t, func(t *scenario.T) {
 		name := t.UniqueName("auto")

@@ -52,7 +52,7 @@ func TestKeysOfProviders(t *testing.T) {
 			options.WithHeader("x5t", tc.thumbprint)
 		}
 		signer := must(jose.NewSigner(jose.SigningKey{Algorithm: algorithm, Key: private}, options))
-		claims := must(json.Marshal(claimSet{"sub": "alice", "iss": "issuer", "aud": "kafka", "exp": nowSeconds + 60}))
+		claims := must(json.Marshal(claimSet{"sub": "alice", "iss": "issuer", "aud": "kafka", "iat": nowSeconds, "exp": nowSeconds + 60}))
 
 		var log strings.Builder
 		v := newFakeIdentityProvider(published).newValidator()

@@ -98,9 +98,11 @@ func (v *TokenValidator) checkClaims(now time.Time, c jwt.Claims) error {
 		return errors.New("the token has no expiry time (exp)")
 	case !c.Expiry.Time().After(now.Add(-v.ClockSkew)):
 		return fmt.Errorf("the token expired at %s", c.Expiry.Time().UTC().Format(time.RFC3339))
-	case c.NotBefore.Time().After(latest), c.IssuedAt.Time().After(latest):
+	case c.NotBefore.Time().After(latest), v.AcceptUnsigned && c.IssuedAt.Time().After(latest):
 		return errors.New("the token is not valid yet (nbf, iat); compare the clocks of the broker and the identity provider")
 	case v.AcceptUnsigned:
+	case c.IssuedAt == nil: // Kafka requires the claim in a signed token, but accepts any time in it.
+		return errors.New("the token has no issue time (iat)")
 	case !v.AnyIssuer && c.Issuer != v.Issuer:
 		return fmt.Errorf("the token's issuer %q is not sasl.oauthbearer.expected.issuer", c.Issuer)
 	case !v.AnyAudience && !slices.ContainsFunc(v.Audiences, c.Audience.Contains):

@@ -38,7 +38,7 @@ func generateKey(id string) jose.JSONWebKey {
 // signToken returns a signed token for the user alice. The entries of changes override the valid
 // default claims, and a nil value removes a claim.
 func signToken(key jose.JSONWebKey, changes claimSet) string {
-	claims := claimSet{"sub": "alice", "iss": "issuer", "aud": "kafka", "exp": nowSeconds + 60}
+	claims := claimSet{"sub": "alice", "iss": "issuer", "aud": "kafka", "iat": nowSeconds, "exp": nowSeconds + 60}
 	maps.Copy(claims, changes)
 	maps.DeleteFunc(claims, func(_ string, v any) bool { return v == nil })
 	algorithm := jose.ES256
@@ -84,6 +84,8 @@ func TestClaims(t *testing.T) {
 		"expired by the skew":         {claimSet{"exp": nowSeconds - 30}, "expired"},
 		"early within the skew":       {claimSet{"nbf": nowSeconds + 30}, "user alice"},
 		"too early":                   {claimSet{"nbf": nowSeconds + 31}, "not valid yet"},
+		"no issue time":               {claimSet{"iat": nil}, "no issue time"},
+		"issued in the future":        {claimSet{"iat": nowSeconds + 3600}, "user alice"},
 		"a blank user":                {claimSet{"sub": " "}, "no user name"},
 		"a very long token":           {claimSet{"x": strings.Repeat("x", maxTokenBytes)}, "longer than"},
 	} {

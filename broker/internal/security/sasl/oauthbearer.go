@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TokenVerifier validates a bearer token, and returns the token's user and expiry time. The text of a
-// returned error is sent to the client.
+// TokenVerifier validates a bearer token, and returns the token's user and expiry time. A returned error
+// is for the broker's log.
 type TokenVerifier func(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error)
 
 // These patterns match the first message of an OAUTHBEARER client, and the token in that message
@@ -28,7 +28,7 @@ func NewOAuthBearerExchange(check TokenVerifier) AuthExchange {
 	var rejection error
 	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {
 		if rejection != nil {
-			return "", nil, &AuthenticationError{Message: invalidTokenReply + ": " + rejection.Error()}
+			return "", nil, &AuthenticationError{Message: invalidTokenReply, Cause: rejection}
 		}
 		m := oauthClientFirst.FindStringSubmatch(message)
 		if m == nil {

@@ -69,13 +69,16 @@ func (c *Config) MechanismNames() []string {
 
 // AuthenticationError is a failed authentication. The caller must close the connection.
 type AuthenticationError struct {
-	Message string // For the client. It does not reveal whether a user exists.
+	Message string // For the client. It does not reveal whether a user exists. If it is empty, the client gets no response.
 	Cause   error  // For the broker's log; may be nil. It contains no secret.
 }
 
 func (f *AuthenticationError) Error() string {
-	if f.Cause == nil {
+	switch {
+	case f.Cause == nil:
 		return f.Message
+	case f.Message == "":
+		return f.Cause.Error()
 	}
 	return f.Message + ": " + f.Cause.Error()
 }
@@ -163,8 +166,7 @@ func (s *Session) Handshake(now time.Time, mechanism string, raw bool) *kerr.Err
 	s.raw = raw
 	if s.identity != nil && mechanism != s.mechanism.Name {
 		s.exchange = func(context.Context, time.Time, string) (string, *Identity, error) {
-			return "", nil, &AuthenticationError{Message: fmt.Sprintf(
-				"SASL mechanism '%s' requested by client is not supported for re-authentication of mechanism '%s'", mechanism, s.mechanism.Name)}
+			return "", nil, &AuthenticationError{Cause: fmt.Errorf("the client has logged in with %s, and re-authenticates with %s", s.mechanism.Name, mechanism)}
 		}
 		return nil
 	}

@@ -1,6 +1,7 @@
 package sasl
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -61,7 +62,7 @@ func sendSASLMessage(t *testing.T, s *Session, now time.Time, message string) st
 		if ok || s.ExpectsAuthMessage() || strings.Contains(namesInError.ReplaceAllString(failure.Error(), ""), "hunter2") {
 			t.Errorf("%.80q: the session continues after a failure, or the error has a secret: %v", message, failure)
 		}
-		return failure.Message
+		return cmp.Or(failure.Message, "no response")
 	case ok:
 		return "user " + id.User
 	}
@@ -123,8 +124,8 @@ func TestOversizedMessage(t *testing.T) {
 
 func TestRejectedTokenGetsNoSecondAttempt(t *testing.T) {
 	got := logIn(t, newTestSession(nil, 0), testNow, "OAUTHBEARER", firstMessages["an invalid token"].message, bearerAlice)
-	if !strings.Contains(got, "the signature is invalid") {
-		t.Errorf("got %q, want the reason for the first token", got)
+	if got != invalidTokenReply {
+		t.Errorf("got %q, want the rejection of the first token", got)
 	}
 }
 
@@ -151,7 +152,7 @@ func TestReauthentication(t *testing.T) {
 		"in an endless session":     {0, time.Hour, "PLAIN", plainAlice, "ILLEGAL_SASL_STATE", true},
 		"with a wrong password":     {time.Minute, time.Second, "PLAIN", plainAlice + "x", wrongPassword, false},
 		"as another user":           {time.Minute, time.Second, "PLAIN", "\x00bob\x00hunter2b", "Cannot change principals", false},
-		"with another mechanism":    {time.Minute, time.Second, "OAUTHBEARER", bearerAlice, "not supported for re-authentication", false},
+		"with another mechanism":    {time.Minute, time.Second, "OAUTHBEARER", bearerAlice, "no response", false},
 		"with an unknown mechanism": {time.Minute, time.Second, "GSSAPI", "", "UNSUPPORTED_SASL_MECHANISM", false},
 	} {
 		s, later := newTestSession(nil, tc.limit), testNow.Add(tc.after)

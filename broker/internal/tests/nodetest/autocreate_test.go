@@ -31,6 +31,7 @@ func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 				return len(resp.Topics[0].Partitions), kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 			}
 
+			_, _ = metadata("orders") // The request that creates a topic does not return it yet.
 			if n, err := metadata("orders"); n != 1 || err != nil {
 				t.Fatalf("a new topic has %d partitions: %v", n, err)
 			}
@@ -41,6 +42,7 @@ func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 				}
 				time.Sleep(recreateDelay / 2)
 			}
+			_, _ = metadata("orders")
 			if n, err := metadata("orders"); n != 1 || err != nil {
 				t.Errorf("%v after the deletion: %d partitions, %v", recreateDelay, n, err)
 			}

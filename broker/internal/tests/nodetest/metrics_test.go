@@ -29,6 +29,7 @@ func TestCoordinatorMetrics(t *testing.T) {
 		if _, _, err := cl.ProducerID(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		createTopics(t, cl, 1, "lines")
 		mustSucceed(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsetAt("lines", 7)))
 
 		web := &http.Client{Transport: &http.Transport{DialContext: w.net.Dial, DisableKeepAlives: true}}

@@ -10,13 +10,16 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 )
 
-// expectTopicLayout checks the number of partitions and the replication factor of a topic. Its Metadata
+// expectTopicLayout checks the number of partitions and the replication factor of a topic. Its first Metadata
 // request may auto-create the topic.
 func (n *testCluster) expectTopicLayout(at int, topic string, partitions, replicas int) {
 	n.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
-	resp, err := req.RequestWith(n.t.Context(), n.client(at).SeedBrokers()[0])
+	seed := n.client(at).SeedBrokers()[0]
+	_, err := req.RequestWith(n.t.Context(), seed)
+	mustSucceed(n.t, err)
+	resp, err := req.RequestWith(n.t.Context(), seed)
 	mustSucceed(n.t, err)
 	if got := resp.Topics[0].Partitions; len(got) != partitions || len(got[0].Replicas) != replicas {
 		n.t.Errorf("%s has %+v, want %d partitions with %d replicas", topic, got, partitions, replicas)

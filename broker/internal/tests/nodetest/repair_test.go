@@ -118,6 +118,7 @@ func fillNode(t *testing.T) (n filledNode) {
 	produce(t, cl, "first", 2, 3)
 	produce(t, cl, "deleted", 0, 3)
 	mustSucceed(t, adm.CommitAllOffsets(t.Context(), "g", offsetAt("first", 2)))
+	cl.PurgeTopicsFromClient("deleted") // The client would create the topic again.
 	deleteTopic(t, cl, "deleted")
 	produce(t, cl, "last", 0, 3)
 	addUser(adm, "late")

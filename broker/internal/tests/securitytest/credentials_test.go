@@ -66,7 +66,7 @@ func (bed *testbed) oauthSettings() settings {
 // signBearerToken returns a JWT for alice.
 func signBearerToken(lifetime time.Duration) string {
 	encode := base64.RawURLEncoding.EncodeToString
-	claims := fmt.Appendf(nil, `{"iss":"provider","aud":"kafka","sub":"alice","exp":%d}`, time.Now().Add(lifetime).Unix())
+	claims := fmt.Appendf(nil, `{"iss":"provider","aud":"kafka","sub":"alice","iat":1,"exp":%d}`, time.Now().Add(lifetime).Unix())
 	signed := encode([]byte(`{"alg":"EdDSA","kid":"1"}`)) + "." + encode(claims)
 	return signed + "." + encode(ed25519.Sign(providerKey, []byte(signed)))
 }

@@ -178,8 +178,11 @@ func TestMutationRateLimitsAutomaticCreation(t *testing.T) {
 			for id := 1; id <= 3; id++ {
 				req := metadataRequest(fmt.Sprint("topic-", round, "-", id)).(*kmsg.MetadataRequest)
 				req.AllowAutoTopicCreation = true
-				resp := bed.connectToBroker(id, "admin").expect(req, want).(*kmsg.MetadataResponse)
+				c := bed.connectToBroker(id, "admin")
+				resp := c.expect(req, kerr.UnknownTopicOrPartition).(*kmsg.MetadataResponse)
 				checkEqual(t, "throttle time", resp.ThrottleMillis, 0)
+				req.AllowAutoTopicCreation = false
+				c.expect(req, want)
 			}
 		}
 	})

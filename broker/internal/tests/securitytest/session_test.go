@@ -39,15 +39,18 @@ func TestSessionExpiresWithoutReauthentication(t *testing.T) {
 }
 
 func TestFailedReauthenticationEndsTheSession(t *testing.T) {
-	for name, login := range map[string]sasl.Mechanism{
-		"the user differs":      userLogin("admin"),
-		"the mechanism differs": plain.Auth{User: "alice", Pass: passwordOf("alice")}.AsMechanism(),
-		"the password is wrong": scramclient.Auth{User: "alice", Pass: "wrong"}.AsSha256Mechanism(),
+	for name, tc := range map[string]struct {
+		login sasl.Mechanism
+		want  error
+	}{
+		"the user differs":      {userLogin("admin"), kerr.SaslAuthenticationFailed},
+		"the mechanism differs": {plain.Auth{User: "alice", Pass: passwordOf("alice")}.AsMechanism(), io.EOF},
+		"the password is wrong": {scramclient.Auth{User: "alice", Pass: "wrong"}.AsSha256Mechanism(), kerr.SaslAuthenticationFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				alice := startSingleNode(t, reauthSettings).connectAs("alice")
-				checkError(t, "second login", alice.logIn(login), kerr.SaslAuthenticationFailed)
+				checkError(t, "second login", alice.logIn(tc.login), tc.want)
 				alice.expectDisconnect(metadataRequest(topic))
 			})
 		})

@@ -1,6 +1,7 @@
 package securitytest
 
 import (
+	"errors"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -29,10 +30,35 @@ func (bed *testbed) checkAPIsNeedLogin(address string) {
 			if key != kmsg.SASLAuthenticate {
 				c := bed.connect(address, nil)
 				c.expect(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, nil)
-				c.expectDisconnect(req)
+				c.expectRejectionDuringLogin(req)
 			}
 		}
 	}
+}
+
+// expectRejectionDuringLogin checks that the response has ILLEGAL_SASL_STATE, or is empty if it has no place for an error.
+// The broker must then close the connection.
+func (c *conn) expectRejectionDuringLogin(req kmsg.Request) {
+	c.t.Helper()
+	if req.Key() == int16(kmsg.Produce) && req.GetVersion() < 3 { // These versions are advertised, but never served.
+		c.expectDisconnect(req)
+		return
+	}
+	resp := c.send(req)
+	isEmpty := len(resp.AppendTo(nil)) == len(req.ResponseKind().AppendTo(nil))
+	if err := firstError(c.t, resp); !errors.Is(err, kerr.IllegalSaslState) && (err != nil || !isEmpty) {
+		c.t.Errorf("%s version %d during the login: got %s", kmsg.NameForKey(req.Key()), req.GetVersion(), formatJSON(c.t, resp))
+	}
+	c.awaitClose()
+}
+
+// TestLargeRequestDuringLoginIsNotDecoded relies on the response, which only a decoded request gets.
+func TestLargeRequestDuringLoginIsNotDecoded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startSingleNode(t, nil).connect(saslAddress, nil)
+		c.expect(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, nil)
+		c.expectDisconnect(&kmsg.DescribeGroupsRequest{Groups: make([]string, 1000)})
+	})
 }
 
 func TestAPIsNeedLogin(t *testing.T) {
