@@ -25,7 +25,7 @@ func rootCommand() *cobra.Command {
 		return &cli.UsageError{Err: fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	})
 	root.AddCommand(serveCommand(), repairMetadataCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand())
-	root.AddCommand(backupCommand(), remoteCommand(), restoreCommand())
+	root.AddCommand(backupCommand(), remoteCommand(), restoreCommand(), kafkaHomeCommand())
 	root.AddCommand(pod.Command())
 	root.AddCommand(cli.Commands()...)
 	root.AddCommand(cli.MigrateCommand(new(nodeToCheck)))

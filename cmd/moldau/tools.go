@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkahome"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
 )
 
@@ -34,6 +35,31 @@ func kafkaToolCommand() *cobra.Command {
 			return cmd.Help()
 		},
 	}
+}
+
+// kafkaHomeCommand returns `moldau kafka-home DIR`.
+func kafkaHomeCommand() *cobra.Command {
+	return cli.ReportInJSON(&cobra.Command{
+		Use:   "kafka-home DIR",
+		Short: "Write a folder that looks like Kafka's distribution, for KAFKA_HOME",
+		Long: "Write a folder with the scripts and settings files of Apache Kafka's distribution, such as\n" +
+			"bin/kafka-server-start.sh and config/server.properties. The scripts run a copy of this binary.\n" +
+			"Give the folder to test fixtures that start Kafka from KAFKA_HOME.\n\n" +
+			"DIR must be new or empty. A second run updates the binary and the scripts, and keeps the settings.",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			program, err := os.Executable()
+			if err != nil {
+				return err
+			}
+			if err := kafkahome.Write(args[0], program, kafkatools.ToolNames()); err != nil {
+				return err
+			}
+			cli.AddFact(cmd.OutOrStdout(), "dir", args[0])
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s; use it as KAFKA_HOME.\n", args[0])
+			return err
+		},
+	})
 }
 
 // parseKafkaToolInvocation returns the name and arguments of a Kafka tool if the command line runs one.

@@ -118,6 +118,9 @@ func reviewJVMOptions(env, settings map[string]string) (findings []config.Findin
 		if _, works := propertySettings[o.name]; works {
 			continue
 		}
+		if o.name == "java.security.manager" && (o.value == "allow" || o.value == "disallow") {
+			continue // These values install no security manager.
+		}
 		f := config.Finding{Name: o.name, Instead: "there is no JVM that could read this option of " + o.variable}
 		for _, c := range jvmOptionClasses {
 			if slices.ContainsFunc(c.prefixes, func(prefix string) bool { return strings.HasPrefix(o.name, prefix) }) {

@@ -34,6 +34,8 @@ func TestReviewVariables(t *testing.T) {
 		"flags of bitnami's image":   {variables: "KAFKA_EXTRA_FLAGS=--override a=hunter2", fromEnvironment: true, refused: "KAFKA_EXTRA_FLAGS"},
 		"JMX":                        {variables: "KAFKA_JMX_PORT=9101|KAFKA_JMX_HOSTNAME=h", fromEnvironment: true, warned: "no JMX"},
 		"options that tune the JVM":  {variables: `KAFKA_HEAP_OPTS=-Xmx1g -XX:+UseG1GC|KAFKA_OPTS=--add-opens a/b=C -Dfile.encoding="UTF 8"`},
+		"a security manager":         {variables: "KAFKA_OPTS=-Djava.security.manager", refused: "java.security.manager"},
+		"one that is only allowed":   {variables: "KAFKA_JVM_PERFORMANCE_OPTS=-Djava.security.manager=allow"},
 		"a file of options":          {variables: "KAFKA_OPTS=@/etc/options", refused: "@/etc/options"},
 		"an agent in EXTRA_ARGS":     {variables: "EXTRA_ARGS=-javaagent:/jmx.jar", warned: "-javaagent has no effect"},
 		"an agent":                   {variables: "KAFKA_OPTS=-javaagent:/jmx.jar=7071:/c.yml", warned: "-javaagent has no effect"},
