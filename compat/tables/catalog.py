@@ -50,7 +50,7 @@ def expect(topic, column, want, condition="true"):
     db, location = judges.connect_duckdb(), status(topic)["location"]
     if S3:
         keys = f"KEY_ID '{env['AWS_ACCESS_KEY_ID']}', SECRET '{env['AWS_SECRET_ACCESS_KEY']}'"
-        db.execute(f"CREATE SECRET (TYPE s3, {keys}, ENDPOINT '{S3}', URL_STYLE 'path', USE_SSL false)")
+        db.execute(f"CREATE SECRET (TYPE s3, {keys}, REGION 'us-east-1', ENDPOINT '{S3}', URL_STYLE 'path', USE_SSL false)")
     db.execute(f"ATTACH '' AS m (TYPE iceberg, ENDPOINT '{CATALOG}', AUTHORIZATION_TYPE 'none')")
     got = {}
     for way, table in {"catalog": f"m.kafka.{topic}", "path": f"iceberg_scan('{location}')"}.items():
