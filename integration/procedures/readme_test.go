@@ -23,7 +23,7 @@ func findCommands(page string) procedure {
 	return p
 }
 
-// playReadme does what a new user does. The namespace has no network, so "make build" must have filled
+// playReadme does what a new user does. The namespace has no network, so the check must have filled
 // Go's cache of modules.
 func playReadme(p *player) {
 	// A copy instead of "git clone", which would miss the changes that are not committed.
