@@ -133,6 +133,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	}
 	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.stable.Offset)
 	filter.KeepDeletionsLonger(c.hold.Deletions)
+	filter.KeepGuessedAborts(c.hold.GuessedAborts)
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
 		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].BaseOffset()); err != nil {

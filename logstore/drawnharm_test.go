@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -88,6 +89,58 @@ func TestDrawnHarms(t *testing.T) {
 	}
 }
 
+// TestDrawnHarmsOfOwnFiles harms only files that Apache Kafka does not have. All records are intact, so none may be hidden,
+// removed or named as lost.
+func TestDrawnHarmsOfOwnFiles(t *testing.T) {
+	slow.Test(t)
+	for _, d := range new(harmDraws).withFlags() {
+		t.Run(fmt.Sprint(d.seed), func(t *testing.T) {
+			h := drawLog(t, d.seed, d.kills)
+			for range 3 {
+				h.restart(h.harmOwnFiles)
+				if h.maybeCompact(); h.random.IntN(2) == 0 {
+					h.check()
+				}
+			}
+			h.scrub()
+			if end := h.consume(h.log); len(h.named()) > 0 || h.log.LostEnd() || end < h.log.LastStableOffset() {
+				h.failf("a consumer gets to %d; named as lost: %v; the end is lost: %v", end, offsetsOfHoles(h.named()), h.log.LostEnd())
+			}
+			closeWithoutFlush(t, h.store)
+		})
+	}
+}
+
+// harmOwnFiles harms some files of the log and of the data directory that only Moldau writes, and the boot id.
+func (h *harmedLog) harmOwnFiles() {
+	for _, dir := range []string{dataDir, h.log.Dir()} {
+		entries, err := h.disk.ReadDir(dir)
+		h.must(err)
+		for _, e := range entries {
+			if !strings.Contains(e.Name(), "moldau") && e.Name() != lockName || h.random.IntN(3) == 0 {
+				continue
+			}
+			kind := h.random.IntN(6)
+			h.tell("%s %s,", []string{"delete", "cut", "zero", "flip in", "flip in", "flip in"}[kind], e.Name())
+			harm := func(b []byte) []byte {
+				switch at := h.random.IntN(max(len(b), 1)); {
+				case kind == 1 || len(b) == 0:
+					return b[:at]
+				case kind == 2:
+					clear(b[at:])
+				default:
+					b[at] ^= 1 << h.random.IntN(8)
+				}
+				return b
+			}
+			if kind == 0 {
+				harm = nil
+			}
+			damageFile(h.t, h.disk, path.Join(dir, e.Name()), harm)
+		}
+	}
+}
+
 func drawLog(t *testing.T, seed uint64, kills bool) *harmedLog {
 	h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
 	if kills {
@@ -116,9 +169,11 @@ type harmedLog struct {
 	visible       map[int64]bool // By base offset: a consumer must get it.
 	producerEpoch [3]int16
 	hasGaps       bool           // The cleaner has run before the harm.
-	named         []Hole         // The metadata keeps them.
+	lost, guessed []Hole         // The holes and the aborted transactions that the log has named. The metadata keeps them.
 	delivered     map[int64]bool // By base offset: a consumer has got it since the damage was given up. Nil before.
 }
+
+func (h *harmedLog) named() []Hole { return slices.Concat(h.lost, h.guessed) }
 
 func (h *harmedLog) tell(format string, args ...any) {
 	h.story = append(h.story, fmt.Sprintf(format, args...))
@@ -209,8 +264,8 @@ func (h *harmedLog) maybeAbort() {
 		return
 	}
 	for _, e := range h.log.OpenTransactions() {
-		if h.tell("abort%c,", 'X'+rune(e.ProducerID)); slices.ContainsFunc(h.named, func(n Hole) bool { return n.To > e.TxnFirst }) {
-			h.named = append(h.named, Hole{From: e.TxnFirst, To: h.log.EndOffset()})
+		if h.tell("abort%c,", 'X'+rune(e.ProducerID)); slices.ContainsFunc(h.named(), func(n Hole) bool { return n.To > e.TxnFirst }) {
+			h.guessed = append(h.guessed, Hole{From: e.TxnFirst, To: h.log.EndOffset()})
 		}
 		_, err := h.log.AppendMarker(t0, markerBatch(e.ProducerID, h.producerEpoch[e.ProducerID]+1, false, t0), h.log.LastEpoch(), 0)
 		h.must(err)
@@ -223,8 +278,35 @@ func (h *harmedLog) maybeCompact() bool {
 		return false
 	}
 	h.tell("compact,")
+	h.log.SetCleanerHold(func(time.Time) compact.Hold {
+		hold := compact.Hold{End: math.MaxInt64}
+		for _, g := range h.guessed {
+			hold.GuessedAborts = append(hold.GuessedAborts, compact.OffsetRange{From: g.From, To: g.To})
+		}
+		return hold
+	})
+	before := h.committedOnDisk()
 	compactNow(h.store)
+	if after := h.committedOnDisk(); !slices.Equal(before, after) {
+		h.failf("the cleaner has left the committed batches %v of %v", after, before)
+	}
 	return true
+}
+
+// committedOnDisk returns the base offsets of the committed batches whose bytes are intact, whatever a consumer gets.
+func (h *harmedLog) committedOnDisk() (bases []int64) {
+	var all strings.Builder
+	for _, seg := range h.log.state.Load().segments {
+		data, _ := vfs.ReadFile(h.disk, seg.DataFilePath())
+		all.Write(data)
+	}
+	for _, f := range h.ledger {
+		isLost := slices.ContainsFunc(h.lost, func(n Hole) bool { return n.From <= f.base && f.base < n.To })
+		if h.visible[f.base] && f.base >= h.log.StartOffset() && !isLost && strings.Contains(all.String(), f.bytes) {
+			bases = append(bases, f.base)
+		}
+	}
+	return bases
 }
 
 // liveOn is the time after the damage is given up. That decision must hold: no restart, rebuilt index or compaction may take more.
@@ -427,7 +509,9 @@ func (h *harmedLog) repairFrom(replica []fetchedBatch) {
 
 // mend does what the only replica does after an error, and reports whether a read may succeed now.
 func (h *harmedLog) mend() bool {
-	defer func() { h.named = slices.Concat(h.named, h.log.Lost(), h.log.GuessedAborts()) }()
+	defer func() {
+		h.lost, h.guessed = append(h.lost, h.log.Lost()...), append(h.guessed, h.log.GuessedAborts()...)
+	}()
 	h.repairFrom(h.elsewhere)
 	if h.log.Damage() != nil {
 		err := h.log.SkipDamage(0, h.log.EndOffset())
@@ -528,7 +612,7 @@ func (h *harmedLog) consume(l *Log) (next int64) {
 		} else if h.delivered[f.base] && f.base < next {
 			h.failf("a consumer lacks the batch %d, which it got after the damage was given up", f.base)
 		}
-		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named, func(n Hole) bool { return n.From <= f.base && f.base < n.To }) {
+		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named(), func(n Hole) bool { return n.From <= f.base && f.base < n.To }) {
 			h.failf("a consumer lacks the committed batch %d, and the log has not named it", f.base)
 		}
 	}

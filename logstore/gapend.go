@@ -15,7 +15,7 @@ func (l *Log) storeGap(x batchSummary) error {
 	if err := l.storeGapEpochs(x.gapEpochs); err != nil {
 		return err
 	}
-	return l.dir.ReplaceFile(gapEndName, []byte(strconv.FormatInt(x.last+1, 10)))
+	return l.dir.ReplaceSideFile(gapEndName, []byte(strconv.FormatInt(x.last+1, 10)))
 }
 
 // readGapEnd returns 0 if the file is missing or damaged.
@@ -23,7 +23,7 @@ func (l *Log) readGapEnd(files fileStatsByName) (int64, error) {
 	if _, exists := files[gapEndName]; !exists {
 		return 0, nil
 	}
-	text, err := l.readIfExists(gapEndName)
+	text, err := l.readSideFile(gapEndName)
 	end, _ := strconv.ParseInt(string(text), 10, 64)
 	return end, err
 }

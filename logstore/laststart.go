@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/sidefile"
 )
 
 // lastStartName is the file that names the last start of a broker on this directory. Its first line has
@@ -28,7 +28,8 @@ type Start struct {
 }
 
 func (s *Store) readLastStart() error {
-	text, err := vfs.ReadFile(s.fs, s.pathInDataDir(lastStartName))
+	text, err := sidefile.Read(s.fs, s.pathInDataDir(lastStartName))
+	warnIfCorrupt(s.logger, err)
 	s.lastStart.Store(&text)
 	return errIfUnreadable(err)
 }
@@ -59,7 +60,7 @@ func (s *Store) RecordStart(start Start) {
 	for _, id := range slices.SortedFunc(maps.Keys(start.Dirs), func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }) {
 		text = fmt.Appendf(text, "%d %x\n", start.Dirs[id], id)
 	}
-	err := vfs.WriteFileAtomic(s.fs, path, text)
+	err := sidefile.Write(s.fs, path, text)
 	if err == nil {
 		s.lastStart.Store(&text)
 		return

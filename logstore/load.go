@@ -126,7 +126,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.forgetHolesOutside(st)
 	l.queuePutBack(known.putBack)
 	// Apache Kafka may have run the log, and notes none of the gaps that it copies. Kafka writes no list, and a crash may have come while there was none.
-	if clean && known.listed != nil || !l.list.exists || known.hasNewIndexes || len(l.listLackingEnds(st.segments)) > 0 {
+	if clean && known.listed != nil || !l.list.exists || l.list.isDue || known.hasNewIndexes || len(l.listLackingEnds(st.segments)) > 0 {
 		l.writeSegmentList(clean)
 	}
 	if clean && !l.keepsKafkaFiles() { // The leader epoch file must be correct up to the recovery point. See also loadTiered.

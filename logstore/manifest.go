@@ -228,7 +228,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 		return listErr
 	}
 	isUnlisted := func(seg *segment.Segment) bool { return l.checkIsListed(seg, list) != nil }
-	if isCorruptionError(err) || len(findWrongAbortSums(segs, list)) > 0 || slices.ContainsFunc(segs, isUnlisted) {
+	if isCorruptionError(err) || l.list.isDue || len(findWrongAbortSums(segs, list)) > 0 || slices.ContainsFunc(segs, isUnlisted) {
 		for _, seg := range segs {
 			seg.Files().Close()
 		}

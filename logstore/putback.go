@@ -92,7 +92,7 @@ func (l *Log) readHoleNotes(files fileStatsByName) error {
 	if _, exists := files[holeNotesName]; !exists {
 		return nil
 	}
-	text, err := l.readIfExists(holeNotesName)
+	text, err := l.readSideFile(holeNotesName)
 	if l.list.holes = new(holeNotes); err == nil && json.Unmarshal(text, l.list.holes) != nil {
 		*l.list.holes = nil
 		l.store.logger.Warn("a list of damaged offsets cannot be read; delete it, and put no copies of segments into its folder", slog.String("path", l.filePath(holeNotesName)))
@@ -125,7 +125,7 @@ func (l *Log) changeHoleNotes(change func(holeNotes) holeNotes) {
 	var err error
 	if l.list.holes = &notes; len(notes) > 0 {
 		text, _ := json.Marshal(notes) // It has only numbers.
-		err = l.dir.ReplaceFile(holeNotesName, text)
+		err = l.dir.ReplaceSideFile(holeNotesName, text)
 	}
 	if len(notes) == 0 || err != nil { // With the old notes, a start would take new batches for those that were lost.
 		err = errors.Join(err, l.dir.DeleteDurably(holeNotesName))

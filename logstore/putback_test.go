@@ -39,7 +39,7 @@ func TestSegmentsArePutBack(t *testing.T) {
 				h.must(err)
 			}
 			h.log.SetHighWatermark(h.log.EndOffset())
-			h.named = []Hole{{To: h.log.EndOffset()}} // These aborts may hit what has lost its commit marker.
+			h.guessed = []Hole{{To: h.log.EndOffset()}} // These aborts may hit what has lost its commit marker.
 			bases, isWhole := slices.Sorted(maps.Keys(copies)), false
 			h.random.Shuffle(len(bases), func(i, j int) { bases[i], bases[j] = bases[j], bases[i] })
 			for some := range slices.Chunk(bases, 1+h.random.IntN(3)) {
@@ -53,13 +53,13 @@ func TestSegmentsArePutBack(t *testing.T) {
 				})
 				// Nothing tells a gap of compaction from the rest of a hole that has ended a file; see the limits.
 				if isWhole = slices.Contains(some, bases[len(bases)-1]) && !h.hasGaps; isWhole {
-					h.named = nil
+					h.lost, h.guessed = nil, nil
 				}
 				h.check()
 			}
 			for range 2 {
-				if end := h.consume(h.log); isWhole && (end != h.log.EndOffset() || len(h.named) > 0) {
-					h.failf("a consumer does not get to the end, or the log names the losses %v", h.named)
+				if end := h.consume(h.log); isWhole && (end != h.log.EndOffset() || len(h.named()) > 0) {
+					h.failf("a consumer does not get to the end, or the log names the losses %v", h.named())
 				}
 				h.restart(func() {})
 			}

@@ -56,7 +56,7 @@ type segmentListFile struct {
 	sync.Mutex // Held while the file is written or removed.
 
 	exists   bool
-	isDue    bool   // The last write has failed.
+	isDue    bool   // The last write has failed, or the file is corrupt.
 	changing int32  // The number of operations that are changing closed segments.
 	written  string // The content, if this process has written it.
 	changed  int64  // The number of those operations that have ended.
@@ -95,20 +95,22 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) error {
 	}
 	cleaned := l.cleanedOffsets()
 	if (isDamaged || l.Damage() != nil) && l.list.exists {
-		text, err := l.dir.ReadFile(segmentListName)
+		text, err := l.readSideFile(segmentListName)
 		if err != nil {
 			return err
 		}
-		var old []listedSegment
-		cleaned, old = parseSegmentList(text)
-		list = keepEvidence(list, old, segs)
+		if len(text) > 0 {
+			var old []listedSegment
+			cleaned, old = parseSegmentList(text)
+			list = keepEvidence(list, old, segs)
+		}
 	}
 	text := string(append(encodeSegmentList(cleaned, list), l.list.unindexedLinesLocked(segs)...))
 	if len(list)+len(l.list.unindexed) == 0 && !l.list.exists || text == l.list.written || l.list.changing > 0 {
 		return nil
 	}
 	l.list.exists = true
-	if err := l.dir.ReplaceFile(segmentListName, []byte(text)); err != nil {
+	if err := l.dir.ReplaceSideFile(segmentListName, []byte(text)); err != nil {
 		if !l.list.isDue {
 			l.store.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
 		}
@@ -179,7 +181,7 @@ func (l *Log) changeClosedSegments(change func() error) error {
 	var err error
 	cleaned := l.cleanedOffsets()
 	if holes := l.listLackingEnds(l.state.Load().segments); len(holes) > 0 {
-		err = l.dir.ReplaceFile(segmentListName, encodeSegmentList(cleaned, holes))
+		err = l.dir.ReplaceSideFile(segmentListName, encodeSegmentList(cleaned, holes))
 		l.list.exists = l.list.exists || err == nil
 	} else if l.list.exists {
 		err = l.dir.DeleteDurably(segmentListName)
@@ -204,15 +206,18 @@ type listedSegment struct {
 	sum             uint32
 }
 
-// readSegmentList returns the lines of the list of segments that can be read. complete is false if the
+// readSegmentList returns the lines of the list of segments. A corrupt list has none, and is written again. complete is false if the
 // segments may have been compacted since, for example by Apache Kafka. It also sets Log.confirmed and the unindexed segments.
 func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, complete bool, err error) {
 	if _, l.list.exists = files[segmentListName]; !l.list.exists {
 		return nil, false, nil
 	}
-	text, err := l.readIfExists(segmentListName)
+	text, err := l.readSideFile(segmentListName)
 	if err != nil {
 		return nil, false, err
+	}
+	if l.list.isDue = len(text) == 0; l.list.isDue {
+		return nil, false, nil
 	}
 	cleaned, list := parseSegmentList(text)
 	l.list.unindexed = parseUnindexedLines(text)
@@ -222,7 +227,7 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 	return list, cleaned.checkpoint == l.cleanedOffsets().checkpoint, nil
 }
 
-// parseSegmentList returns those lines of a list that can be read.
+// parseSegmentList skips the lines that it does not know.
 func parseSegmentList(text []byte) (cleaned cleanedOffsets, list []listedSegment) {
 	first, lines, _ := strings.Cut(string(text), "\n")
 	cleaned = cleanedOffsets{first, first}
@@ -276,12 +281,12 @@ func (l *Log) checkIsListed(seg *segment.Segment, list []listedSegment) error {
 func (l *Log) addToSegmentList(lines []byte) error {
 	l.list.Lock()
 	defer l.list.Unlock()
-	text, err := l.readIfExists(segmentListName)
+	text, err := l.readSideFile(segmentListName)
 	if err != nil {
 		return err
 	}
 	first, rest, _ := strings.Cut(string(text), "\n") // The order of the last lines has a meaning.
-	if err := l.dir.ReplaceFile(segmentListName, []byte(cmp.Or(first, "0")+"\n"+string(lines)+rest)); err != nil {
+	if err := l.dir.ReplaceSideFile(segmentListName, []byte(cmp.Or(first, "0")+"\n"+string(lines)+rest)); err != nil {
 		return err
 	}
 	l.list.exists, l.list.written = true, ""

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/sidefile"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -60,6 +61,19 @@ func explainFailedRead(err error) error {
 func (l *Log) readIfExists(name string) ([]byte, error) {
 	content, err := l.dir.ReadFile(name)
 	return content, errIfUnreadable(err)
+}
+
+// readSideFile is readIfExists for a file in the format of package sidefile. A corrupt file has no content.
+func (l *Log) readSideFile(name string) ([]byte, error) {
+	content, err := l.dir.ReadSideFile(name)
+	warnIfCorrupt(l.store.logger, err)
+	return content, errIfUnreadable(err)
+}
+
+func warnIfCorrupt(logger *slog.Logger, err error) {
+	if errors.Is(err, sidefile.ErrCorrupt) {
+		logger.Warn("a corrupt file was ignored; it has no records, but check the disk", slog.Any("err", err))
+	}
 }
 
 // hasBadSector reports whether the error of a read of the transaction index is an EIO that comes again.

@@ -27,10 +27,10 @@ func (l *Log) noteWrongEpoch(offset int64, epoch int32) {
 		return
 	}
 	line := fmt.Appendf(nil, wrongEpochFormat, offset, epoch)
-	text, err := l.readIfExists(wrongEpochsName)
+	text, err := l.readSideFile(wrongEpochsName)
 	if err == nil && !strings.Contains("\n"+string(text), "\n"+string(line)) {
 		l.hasWrongEpochs.Store(true)
-		err = l.dir.ReplaceFile(wrongEpochsName, append(line, text...))
+		err = l.dir.ReplaceSideFile(wrongEpochsName, append(line, text...))
 	}
 	if err != nil {
 		l.store.logger.Warn("a wrong leader epoch was not noted; if this node crashes before the repair, run moldau cluster verify", slog.String("dir", l.Dir()), slog.Any("err", err))
@@ -53,7 +53,7 @@ func (l *Log) recallWrongEpochs() error {
 	if !l.hasWrongEpochs.Load() {
 		return nil
 	}
-	text, err := l.readIfExists(wrongEpochsName)
+	text, err := l.readSideFile(wrongEpochsName)
 	st := l.state.Load()
 	for line := range strings.Lines(string(text)) {
 		var offset int64

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"path"
 	"path/filepath"
 	"slices"
@@ -16,7 +17,7 @@ var nameChanges = []string{"Rename", "Remove", "RemoveAll", "WriteFileAtomic", "
 // nameChangers are the folders and files of the log store that may call them. Only the first has the files of a log.
 var nameChangers = []string{
 	"logstore/internal/logfiles",
-	"logstore/vfs", "internal/objectstore", "logstore/remote",
+	"logstore/vfs", "logstore/sidefile", "internal/objectstore", "logstore/remote",
 	// These have the files that are directly in a data directory.
 	"logstore/internal/checkpoint", "logstore/laststart.go", "logstore/manifest.go",
 }
@@ -35,7 +36,7 @@ func TestOnlyOnePackageRenamesTheFilesOfALog(t *testing.T) {
 			t.Fatal(err)
 		}
 		for n := range ast.Preorder(parsed) {
-			if use, ok := n.(*ast.SelectorExpr); ok && slices.Contains(nameChanges, use.Sel.Name) {
+			if use, ok := n.(*ast.SelectorExpr); ok && (slices.Contains(nameChanges, use.Sel.Name) || types.ExprString(use) == "sidefile.Write") {
 				if seen++; !isWithin(f.path, nameChangers...) {
 					t.Errorf("%s:%d uses %s; ask package logfiles instead", f.path, fset.Position(use.Pos()).Line, use.Sel.Name)
 				}

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/sidefile"
 )
 
 // flushRuleName is the file with the FlushRule of the running broker, as JSON. It is missing for the zero value. The settings at a
@@ -46,13 +46,18 @@ func (r FlushRule) encode() []byte {
 	return text
 }
 
-// readFlushRule returns the zero rule for a file that is missing, empty or damaged.
+// readFlushRule returns the zero rule for a file that is missing, empty or corrupt. A corrupt file still exists, because
+// its name alone tells of a power cut.
 func (d *Dir) readFlushRule(name string) (r FlushRule, exists bool) {
-	text, err := vfs.ReadFile(d.set.FS, filepath.Join(d.Path, name))
+	text, err := sidefile.Read(d.set.FS, filepath.Join(d.Path, name))
 	if err != nil || json.Unmarshal(text, &r) != nil {
 		r = FlushRule{}
 	}
-	return r, !errors.Is(err, fs.ErrNotExist)
+	isCorrupt := errors.Is(err, sidefile.ErrCorrupt)
+	if isCorrupt {
+		d.set.opt.Logger.Warn("a corrupt file was ignored; it has no records, but check the disk", slog.Any("err", err))
+	}
+	return r, isCorrupt || !errors.Is(err, fs.ErrNotExist)
 }
 
 // RecordFlushRule durably stores a rule in each online directory. Call it after NotePowerCut, and before a replica follows the rule.
@@ -64,7 +69,7 @@ func (s *Set) RecordFlushRule(r FlushRule) {
 		}
 		path, err := filepath.Join(d.Path, flushRuleName), error(nil)
 		if text != nil {
-			err = vfs.WriteFileAtomic(s.FS, path, text)
+			err = sidefile.Write(s.FS, path, text)
 		}
 		if text == nil || err != nil { // The old rule may promise too much.
 			err = errors.Join(err, s.FS.Remove(path), s.FS.SyncDir(d.Path))

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/sidefile"
 )
 
 // The store knows of a power cut only at the first start after it. A partition may get its next leader several starts
@@ -30,7 +30,7 @@ func (d *Dir) NotePowerCut() {
 			last = last.intersect(safe)
 		}
 		if !exists || !bytes.Equal(last.encode(), safe.encode()) {
-			safe, err = last, vfs.WriteFileAtomic(d.set.FS, path, last.encode())
+			safe, err = last, sidefile.Write(d.set.FS, path, last.encode())
 		}
 	}
 	d.powerCut.Store(&safe)

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/sidefile"
 )
 
 // ScrubOptions configure the periodic scrub.
@@ -180,7 +180,7 @@ func (c *caretaker) hasScrubWork(now time.Time) bool {
 	c.mu.Unlock()
 	var stored repair.Schedule
 	if !loaded && c.m.opt.Scrub.Period > 0 {
-		text, _ := vfs.ReadFile(c.m.dirs.FS, filepath.Join(c.dir.Path, scheduleName))
+		text, _ := sidefile.Read(c.m.dirs.FS, filepath.Join(c.dir.Path, scheduleName))
 		if json.Unmarshal(text, &stored) != nil {
 			stored = repair.Schedule{} // Without the file, the first pass comes soon.
 		}
@@ -304,7 +304,7 @@ func (c *caretaker) saveSchedule() {
 	text, err := json.Marshal(c.mu.schedule)
 	c.mu.Unlock()
 	if err == nil {
-		err = vfs.WriteFileAtomic(c.m.dirs.FS, filepath.Join(c.dir.Path, scheduleName), text)
+		err = sidefile.Write(c.m.dirs.FS, filepath.Join(c.dir.Path, scheduleName), text)
 	}
 	if err != nil && c.dir.Err() == nil {
 		c.m.logger.Warn("progress of the scrub not stored, a restart repeats some of it", slog.String("dir", c.dir.Path), slog.Any("err", err))
