@@ -292,7 +292,7 @@ func TestCleanStartWritesAMissingListOfSegments(t *testing.T) {
 	for _, hasManifest := range []bool{false, true} {
 		stopped := newStoppedStory(t, "ra|p|p", true)
 		if _ = stopped.disk.Remove(path.Join(stopped.dir, segmentListName)); !hasManifest {
-			_ = stopped.disk.Remove(path.Join(path.Dir(stopped.dir), ".moldau_manifest"))
+			_ = stopped.disk.Remove(path.Join(path.Dir(stopped.dir), "moldau-manifest"))
 		}
 		s, l := openLog(t, stopped.disk, holesConfig)
 		closeWithoutFlush(t, s)

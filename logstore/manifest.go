@@ -27,7 +27,9 @@ import (
 //
 // Startup uses the manifest only after a clean shutdown. It uses the saved state of a partition only
 // if all files of the partition still have the saved sizes and modification times.
-const manifestName = ".moldau_manifest"
+//
+// It is the only file of ours that is not hidden; see isCompleteCopy.
+const manifestName = "moldau-manifest"
 
 // manifestVersion is the version of the manifest's file format. A manifest with another version is
 // ignored.
@@ -82,6 +84,17 @@ func (files fileStatsByName) expect(segs []*segment.Segment) {
 			files[name] = fileSizeAndModTime{sizeBytes: 1}
 		}
 	}
+}
+
+// segmentSizes returns the size of each data file, by name.
+func (files fileStatsByName) segmentSizes() map[string]int64 {
+	sizes := map[string]int64{}
+	for name, file := range files {
+		if strings.HasSuffix(name, logfiles.LogSuffix) {
+			sizes[name] = file.sizeBytes
+		}
+	}
+	return sizes
 }
 
 // listFiles lists the files in a directory. unsettled is true if the directory contains files
@@ -187,6 +200,23 @@ func (s *Store) readShutdownManifest(bytes []byte) map[partitionKey]shutdownMani
 		s.logger.Warn("manifest ignored, reading all logs instead", slog.String("path", s.pathInDataDir(manifestName)), slog.Any("err", err))
 	}
 	return all
+}
+
+// isCompleteCopy reports whether the directory has each segment of a manifest, with its size. A command like "cp -r old/* new"
+// leaves out the hidden clean shutdown file, and the copy would otherwise count as one after a power cut.
+func (s *Store) isCompleteCopy(manifest []byte) bool {
+	logs, err := decodeShutdownManifest(manifest)
+	if err != nil {
+		return false
+	}
+	for key, log := range logs {
+		files, _, err := listFiles(s.fs, s.pathInDataDir(partitionDirName(key.topic, key.partition)))
+		if err != nil || !maps.Equal(files.segmentSizes(), log.files.segmentSizes()) {
+			return false
+		}
+	}
+	s.logger.Info("a complete copy of a stopped directory was found, without its hidden files", slog.String("dir", s.dir))
+	return true
 }
 
 // ForgetBrokerEpochIfLogsChanged resets the stored broker epoch to -1 if the size or modification

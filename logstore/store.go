@@ -227,6 +227,7 @@ func Open(o Options) (*Store, error) {
 	if err := makeDir(s.fs, s.dir); err != nil {
 		return nil, &DirNotWritableError{s.dir, err}
 	}
+	_, noLockFile := s.fs.Stat(s.pathInDataDir(lockName))
 	lock, err := s.fs.Lock(filepath.Join(s.dir, lockName))
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
@@ -241,7 +242,7 @@ func Open(o Options) (*Store, error) {
 	if s.ignoresCase {
 		s.mu.topicByLowerKey = make(map[partitionKey]string)
 	}
-	if err := s.readDataDirMetadata(); err != nil {
+	if err := s.readDataDirMetadata(errors.Is(noLockFile, fs.ErrNotExist)); err != nil {
 		return nil, errors.Join(explainFailedRead(err), lock.Close())
 	}
 	s.aside = aside.NewShelf(aside.Options{
@@ -271,8 +272,8 @@ func makeDir(fsys vfs.FS, path string) error {
 }
 
 // readDataDirMetadata reads the top-level files of the data directory, such as meta.properties and the
-// checkpoints.
-func (s *Store) readDataDirMetadata() error {
+// checkpoints. hadNoLockFile says that no broker has run at this place, because even a power cut leaves that file.
+func (s *Store) readDataDirMetadata(hadNoLockFile bool) error {
 	m, err := checkpoint.ReadMetaProperties(s.fs, s.pathInDataDir(checkpoint.MetaProperties))
 	switch {
 	case err == nil:
@@ -305,6 +306,7 @@ func (s *Store) readDataDirMetadata() error {
 		if err := s.fs.SyncDir(s.dir); err != nil {
 			return &DirNotWritableError{s.dir, err}
 		}
+		s.clean = hadNoLockFile && s.isCompleteCopy(manifest)
 	}
 	s.points = make(map[partitionKey]checkpointOffsets)
 	for _, c := range []struct {
@@ -349,8 +351,8 @@ func (s *Store) readDataDirMetadata() error {
 // readBootID compares the id in the lock file with the current boot id. If they are equal, the machine has run without a reboot
 // since the logs were last loaded, so even unsynced writes are intact. A system without a boot id never shows that.
 func (s *Store) readBootID() error {
-	was, err := vfs.ReadFile(s.fs, s.pathInDataDir(lockName))              // Apache Kafka leaves the file empty.
-	if err := errIfUnreadable(err); err != nil && vfs.BootID(s.fs) != "" { // Windows does not read a locked file.
+	was, err := vfs.ReadFile(s.fs, s.pathInDataDir(lockName)) // Apache Kafka leaves the file empty.
+	if err := errIfUnreadable(err); err != nil {
 		return err
 	}
 	s.hasRunBefore = len(was) > 0

@@ -126,6 +126,8 @@ func TestVerdicts(t *testing.T) {
 		"compaction may hide an abort":              {sharedEpoch("abort") + "compacted; " + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
 		"compaction has left only the commit":       {sharedEpoch("abort") + open + "end a 100/0 commit v=3; compacted", OpenTxn{Doubted: true}, Abort, false},
 		"a commit follows only commits":             {sharedEpoch("commit") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Leave, false},
+		"the partition would show that abort":       {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true, HasAllAborts: true}, Leave, false},
+		"it has all aborts, but may lack records":   {open, OpenTxn{Doubted: true, HasAllAborts: true}, Abort, true},
 		"a commit would include an abort":           {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"strings"
 )
 
 // OS is the file system of the machine.
@@ -35,14 +34,8 @@ func (osFS) SyncDir(name string) error                    { return syncDir(name)
 // Usage returns the total and usable disk space in bytes; see vfs.DiskUsage.
 func (osFS) Usage(name string) (total, usable int64, err error) { return diskUsage(name) }
 
-// BootID returns the kernel's boot id on Linux, and "" on other systems; see vfs.BootID.
-func (osFS) BootID() string {
-	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(id))
-}
+// BootID is for vfs.BootID.
+func (osFS) BootID() string { return bootID() }
 
 func (osFS) Lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)

@@ -9,10 +9,12 @@ import (
 	"golang.org/x/sys/windows"
 )
 
+// lockFile locks one byte far behind the content, because Windows lets no other handle read or write a locked range. Java locks
+// all bytes, so Apache Kafka and Moldau still exclude each other.
 func lockFile(f *os.File) error {
 	err := windows.LockFileEx(windows.Handle(f.Fd()),
 		windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY,
-		0, 1, 0, new(windows.Overlapped))
+		0, 1, 0, &windows.Overlapped{Offset: 1 << 30})
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
 		return ErrLocked
 	}

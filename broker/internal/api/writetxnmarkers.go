@@ -62,7 +62,27 @@ func WriteTxnMarkers(ctx context.Context, replicas ReplicaManager, groups GroupC
 		*c.code = errorCodeOf(c.replica.WaitUntilCommitted(ctx, c.batch))
 	}
 	w.marking.Wait()
+	w.syncAborts()
 	return resp
+}
+
+// parallelAbortSyncs limits the threads that one request blocks. A file system can combine concurrent syncs.
+const parallelAbortSyncs = 16
+
+// syncAborts syncs the committed markers that need it; see replica.Partition.SyncsAborts. Other appends do not wait for that.
+func (w *txnMarkerWriter) syncAborts() {
+	var syncs sync.WaitGroup
+	slots := make(chan struct{}, parallelAbortSyncs)
+	for _, a := range w.aborts {
+		if *a.code == 0 && a.replica.SyncsAborts() {
+			slots <- struct{}{}
+			syncs.Go(func() {
+				*a.code = errorCodeOf(a.replica.SyncAbort())
+				<-slots
+			})
+		}
+	}
+	syncs.Wait()
 }
 
 // txnMarkerWriter holds the state of one WriteTxnMarkers request.
@@ -73,6 +93,13 @@ type txnMarkerWriter struct {
 	now      time.Time
 	appended []uncommittedTxnMarker
 	marking  sync.WaitGroup // Waits for the markers that the group coordinator writes.
+	aborts   []sharedEpochAbort
+}
+
+// sharedEpochAbort is an abort marker of a producer whose next transaction may have the same epoch.
+type sharedEpochAbort struct {
+	replica *replica.Partition
+	code    *int16
 }
 
 // uncommittedTxnMarker is a marker that is appended but not known to be committed.
@@ -89,6 +116,9 @@ func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic strin
 	if err != nil {
 		*result = kerr.UnknownTopicOrPartition.Code // Like Kafka, treat an offline partition as unknown.
 		return
+	}
+	if !m.Committed && m.TransactionVersion < 2 { // From version 2 on, each marker raises the epoch (KIP-890).
+		w.aborts = append(w.aborts, sharedEpochAbort{p, result})
 	}
 	if topic == consumerOffsets {
 		w.marking.Go(func() {

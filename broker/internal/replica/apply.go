@@ -339,6 +339,8 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if a.leads(want) && !a.leads(p.assigned) {
 		p.stepStateMachine(a.now, a.m.apply.brokers)
 	}
+	// The other replicas were all that kept its abort markers through a power cut; see Partition.SyncsAborts.
+	isLeftAlone := p.assigned != nil && len(p.assigned.Replicas) > 1 && len(want.Replicas) == 1
 	p.noteRole(a.m.opt.NodeID, p.assigned, want)
 	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
@@ -353,7 +355,7 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding, ELR: want.ELR,
 		Directory: dir, Offline: offline, Unclean: want.Recovering, LastUncleanEpoch: want.LastUncleanEpoch(), Substitute: a.hasSubstitute(want),
-	}) {
+	}) || isLeftAlone {
 		a.unflushed = append(a.unflushed, p)
 	}
 	a.noteLostRecords(p, want)
@@ -398,6 +400,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 		a.m.moves.request(p, found.moveTo, &found.earlier)
 	}
 	p.mayBeShort.Store(a.m.apply.offset < 0 && mayHaveLostAtStart(p, found))
+	p.hasAllAborts.Store(!found.lost && !log.LostEnd())
 	p.reportDamageOfStart(a.now)
 	into.partitions.set(n, p)
 }

@@ -60,6 +60,9 @@ func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
 // noteRole must be called before the replica gets its next role. was is nil for the first.
 func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	p.storedLossEpoch.Store(next.LossEpoch())
+	if len(next.Replicas) > 1 {
+		p.hasAllAborts.Store(false)
+	}
 	switch {
 	case next.Leader == node && (was == nil || was.Leader != node || was.LeaderEpoch != next.LeaderEpoch):
 		wasComplete := was != nil && was.MayBeComplete(node) && !mayHaveMissedCommits(node, was, next)

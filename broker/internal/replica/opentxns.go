@@ -104,12 +104,23 @@ func (p *Partition) joinTxnLeadersLocked() {
 func (p *Partition) inheritTxnsLocked(afterLoss bool) {
 	for _, t := range p.openTxns() {
 		p.joinTxnLeadersLocked()
-		if afterLoss || p.isBeforeLoss(t.First) {
+		switch {
+		case p.isBeforeLoss(t.First), afterLoss && !p.hasAllAborts.Load():
 			p.owner.txns.Doubt(t)
+		case afterLoss:
+			p.owner.txns.DoubtUnsynced(t)
 		}
 		p.opt.txnLeaders.urgent.Store(true) // There may also be doubts from an earlier epoch.
 	}
 }
+
+// SyncsAborts reports whether an abort marker without an epoch of its own (before KIP-890) counts as written only after
+// SyncAbort. If a power cut took that marker, the producer's next commit would also commit the aborted records, so the leader
+// would have to abort that commit. With further replicas, only a power cut of all of them can take a marker, and no abort waits.
+func (p *Partition) SyncsAborts() bool { return len(p.view.Load().Replicas) == 1 }
+
+// SyncAbort makes the abort markers durable that were appended so far.
+func (p *Partition) SyncAbort() error { return p.flush(time.Now()) }
 
 // doubtDamagedTxnsLocked runs before the holes in a range are given up. It makes the coordinators decide about the transactions
 // that were open at such a hole.

@@ -59,7 +59,9 @@ type Partition struct {
 	// leadsAfterLoss passes the news to the next leader epoch.
 	mayBeShort     atomic.Bool
 	leadsAfterLoss atomic.Bool
-	loss           atomic.Pointer[Loss]
+	// hasAllAborts is true if the start has found all that was synced, and the replica has been the only one since. See SyncsAborts.
+	hasAllAborts atomic.Bool
+	loss         atomic.Pointer[Loss]
 	// storedLossEpoch is controller.Partition.LossEpoch.
 	storedLossEpoch atomic.Int32
 

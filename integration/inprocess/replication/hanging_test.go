@@ -40,6 +40,21 @@ func (c cluster) loseEnds(topics ...string) {
 	}
 }
 
+// loseMarker is loseEnds for a topic that ends with a marker. The only replica has synced an abort without an epoch of its own.
+func (c cluster) loseMarker(topic string, commit kgo.TransactionEndTry, protocol []kgo.Opt) {
+	c.Helper()
+	if isSynced := len(c.Addrs()) == 1 && commit == kgo.TryAbort && protocol != nil; !isSynced {
+		c.loseEnds(topic)
+		return
+	}
+	c.Settle()
+	before := c.firstEpochEnd(topic)
+	c.cutPower()
+	if after := c.firstEpochEnd(topic); after != before {
+		c.Fatalf("%s had %d records with its abort marker, and has kept %d", topic, before, after)
+	}
+}
+
 // firstEpochEnd returns how many records of a topic have the first leader epoch, so it ignores repairs after a restart.
 func (c cluster) firstEpochEnd(name string) (sum int64) {
 	c.Helper()
@@ -68,7 +83,7 @@ func TestLostMarkerIsWrittenAgain(t *testing.T) {
 					p.end(commit)
 					p.Close()
 					c.setFlush(!mayAllLose, txnTopic)
-					c.loseEnds(topic)
+					c.loseMarker(topic, commit, protocol)
 					// The next producer's marker must not decide about the old record, so it gets the other one.
 					next := c.newTransactor("writer", protocol...)
 					next.begin("milk")
@@ -137,7 +152,7 @@ func TestLostMarkerOfOffsetsIsWrittenAgain(t *testing.T) {
 				p.addOffset("writer", "readers", 1)
 				c.setFlush(false, offsetsTopic)
 				p.end(commit)
-				c.loseEnds(offsetsTopic)
+				c.loseMarker(offsetsTopic, commit, protocol)
 				wait(5 * time.Second)
 				if got := c.stableOffset("readers"); got != want {
 					c.Errorf("the group is at %d, want %d", got, want)

@@ -11,8 +11,9 @@ type OpenTxn struct {
 type WatchedTxn struct {
 	OpenTxn
 
-	Doubted    bool // The log may have lost its marker or some of its records.
-	Superseded bool // Its producer has sent a batch or a marker of a later transaction.
+	Doubted      bool // The log may have lost its marker or some of its records.
+	HasAllAborts bool // It is doubted only because of a power cut, and its abort marker would have been synced.
+	Superseded   bool // Its producer has sent a batch or a marker of a later transaction.
 }
 
 // TxnWatch decides about which open transactions a leader asks their coordinators, and what must wait for the answer.
@@ -42,8 +43,16 @@ func (w *TxnWatch) put(t WatchedTxn) {
 // Doubt says that the log may have lost records since the transaction began.
 func (w *TxnWatch) Doubt(t OpenTxn) {
 	watched := w.get(t)
-	watched.Doubted = true
+	watched.Doubted, watched.HasAllAborts = true, false
 	w.put(watched)
+}
+
+// DoubtUnsynced is Doubt for a log that has lost nothing that was synced, and has synced each abort marker.
+func (w *TxnWatch) DoubtUnsynced(t OpenTxn) {
+	if watched := w.get(t); !watched.Doubted {
+		watched.Doubted, watched.HasAllAborts = true, true
+		w.put(watched)
+	}
 }
 
 // Trust says that the coordinator will end the transaction. Its answer counts only for the reasons that it was told.

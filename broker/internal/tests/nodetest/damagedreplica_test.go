@@ -123,7 +123,7 @@ func TestWrongListOfEpochsCutsNoFollower(t *testing.T) {
 		restart(4, func() {})
 		produceSegments()
 		restart(4, func() {
-			mustSucceed(t, n.disks[4].Remove("/data/.moldau_manifest"))
+			mustSucceed(t, n.disks[4].Remove("/data/moldau-manifest"))
 			mustSucceed(t, editFile(n.disks[4], "/data/lines-0/leader-epoch-checkpoint", func(b []byte) []byte {
 				b[4] ^= 1
 				return bytes.TrimSpace(b) // Without the checksum, as from Apache Kafka.

@@ -166,7 +166,7 @@ func TestVerifyFindsHarm(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := copyOfDir(t, os.DirFS(whole), ".")
-			for _, name := range []string{".moldau_manifest", ".kafka_cleanshutdown"} { // However slow the copy was.
+			for _, name := range []string{"moldau-manifest", ".kafka_cleanshutdown"} { // However slow the copy was.
 				mustNotFail(t, os.Chtimes(filepath.Join(dir, name), time.Unix(1e9, 0), time.Unix(1e9, 0)))
 			}
 			if path := nthFile(t, dir, tc.pattern, tc.n); tc.edit == nil {
