@@ -154,9 +154,9 @@ func parseEnviron(environ []string) map[string]string {
 }
 
 // settingsFromEnv converts environment variables to broker settings, and also returns warnings.
-// Bitnami's KAFKA_CFG_ variables override the other variables.
+// If KAFKA_X and KAFKA_CFG_X differ, the variable of the image for which the file was written wins.
 func settingsFromEnv(env map[string]string) (map[string]string, []string) {
-	out := map[string]string{}
+	out, sources := map[string]string{}, map[string]string{}
 	var warnings, links []string
 	names := slices.Sorted(maps.Keys(env))
 	for _, name := range names {
@@ -167,20 +167,35 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 			links = append(links, name)
 		default:
 			if key := envVarToSettingName(name); key != "" {
-				out[key] = env[name]
+				out[key], sources[key] = env[name], name
 			}
 		}
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, bitnamiPrefix) && !isIgnoredVariable(name) {
-			out[bitnamiEnvVarToSettingName(name)] = env[name]
+		if !strings.HasPrefix(name, bitnamiPrefix) {
+			continue
 		}
+		key, winner := bitnamiEnvVarToSettingName(name), name
+		if loser := sources[key]; loser != "" && env[loser] != env[name] {
+			if !isWrittenForBitnami(env) {
+				winner, loser = loser, winner
+			}
+			warnings = append(warnings, loser+" has no effect, because "+winner+" sets "+key+", too; remove one of the two")
+		}
+		out[key] = env[winner]
 	}
 	if len(links) > 0 {
 		warnings = append(warnings, "Kubernetes sets "+strings.Join(links, ", ")+
 			" for a service called kafka. They are not settings and are ignored; enableServiceLinks: false in the pod removes them")
 	}
 	return out, warnings
+}
+
+// isWrittenForBitnami reports whether the variables that no broker can do without have Bitnami's names. Files for other
+// images often have leftover KAFKA_CFG_ variables, which those images ignore.
+func isWrittenForBitnami(env map[string]string) bool {
+	return env["ALLOW_PLAINTEXT_LISTENER"] != "" || env[bitnamiPrefix+"PROCESS_ROLES"] != "" || env[bitnamiPrefix+"ZOOKEEPER_CONNECT"] != "" ||
+		env[prefix+"PROCESS_ROLES"] == "" && env[prefix+"ZOOKEEPER_CONNECT"] == ""
 }
 
 // clusterIDFromEnv returns the cluster ID from the environment. If several variables set it, the first one

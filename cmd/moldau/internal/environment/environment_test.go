@@ -119,7 +119,14 @@ func TestRead(t *testing.T) {
 			},
 			want: StartupConfig{ClusterID: "abc", Settings: with(map[string]string{
 				"node.id": "0", "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
-			})},
+			}), Warnings: []string{"KAFKA_NODE_ID has no effect, because KAFKA_CFG_NODE_ID sets node.id, too; remove one of the two"}},
+		},
+		"a leftover of bitnami in a file for another image": {
+			environ: []string{"KAFKA_PROCESS_ROLES=broker", "KAFKA_NODE_ID=5", "KAFKA_CFG_NODE_ID=0", "KAFKA_PORT=1", "KAFKA_CFG_PORT=1"},
+			want: StartupConfig{
+				Settings: with(map[string]string{"process.roles": "broker", "node.id": "5", "port": "1", "listeners": "PLAINTEXT://:1"}),
+				Warnings: []string{"KAFKA_CFG_NODE_ID has no effect, because KAFKA_NODE_ID sets node.id, too; remove one of the two"},
+			},
 		},
 		"wurstmeister": {
 			environ: []string{

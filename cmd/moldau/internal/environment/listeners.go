@@ -81,7 +81,11 @@ func loopbackClientListeners(listeners []string, settings map[string]string) []s
 // listenersEnvVarName returns the name of the environment variable that configures the listeners, or
 // "listeners" if the value comes from the mounted file.
 func (src ConfigSources) listenersEnvVarName(env map[string]string) string {
-	for _, name := range []string{bitnamiPrefix + "LISTENERS", prefix + "LISTENERS"} {
+	names := []string{prefix + "LISTENERS", bitnamiPrefix + "LISTENERS"}
+	if isWrittenForBitnami(env) {
+		slices.Reverse(names)
+	}
+	for _, name := range names {
 		if _, ok := env[name]; ok && !src.FileAlone {
 			return name
 		}
