@@ -27,8 +27,8 @@ func run(argv []string) int {
 	if name, args, ok := parseKafkaToolInvocation(argv); ok {
 		return runKafkaTool(ctx, name, args)
 	}
-	cmd := rootCommand()
-	cmd.SetArgs(argv[1:])
+	cmd, args := commandForProgram(argv)
+	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "moldau:", err)
 		return cli.ExitCode(err)

@@ -51,6 +51,8 @@ type serveFlags struct {
 	mountedFile string    // The settings file that a container has read.
 	warnings    []string  // Warnings about the environment variables.
 	rootLevel   bool      // logLevel comes from the environment and is for the root logger.
+
+	onReady func(context.Context, *slog.Logger) // Called when the broker is ready, unless it is nil.
 }
 
 // defaultDataDir is the data directory if no setting names one.
@@ -263,6 +265,9 @@ func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, ad
 	}
 	if f.readyJSON {
 		_ = json.NewEncoder(f.stderr).Encode(line) // An error means that the parent is gone.
+	}
+	if f.onReady != nil {
+		f.onReady(ctx, log)
 	}
 	notifySystemd(log, "READY=1")
 	context.AfterFunc(ctx, func() { notifySystemd(log, "STOPPING=1") })

@@ -32,6 +32,7 @@ func TestCompose(t *testing.T) {
 		"confluent.yml":      {broker: "broker", parts: 1, registry: "schema-registry"},
 		"bitnami.yml":        {broker: "kafka", parts: 2},
 		"wurstmeister.yml":   {broker: "kafka", topics: []string{"UploadFile 1", "Seen 3"}, parts: 1},
+		"redpanda.yml":       {broker: "redpanda", topics: []string{"events 3"}, parts: 1, registry: "redpanda"},
 		"debezium.yml": {
 			broker: "kafka", topics: []string{"my_connect_configs 1", "my_connect_offsets 25", "my_connect_statuses 5"}, parts: 1,
 		},
