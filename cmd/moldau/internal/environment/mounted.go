@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -96,6 +97,27 @@ func ContainerSetting(name string) (string, error) {
 	}
 	settings, err := config.ResolveProviderReferences(start.Settings)
 	return settings[name], err
+}
+
+// OwnPlaintextAddress returns the address of a PLAINTEXT listener of the broker whose variables this process has, as it
+// does under `docker exec`. It returns "" if they are not those of a broker with ZooKeeper, or if there is no such listener.
+func OwnPlaintextAddress() string {
+	src, readErr := ReadContainerConfig("")
+	start, err := BuildStartupConfig(src)
+	if readErr != nil || err != nil || start.Settings["zookeeper.connect"] == "" {
+		return ""
+	}
+	plaintext := listenerNamesForProtocols(start.Settings, "PLAINTEXT")
+	for _, l := range config.SplitList(start.Settings["listeners"]) {
+		if name, address, _ := strings.Cut(l, "://"); slices.Contains(plaintext, strings.ToUpper(name)) {
+			host, port, _ := net.SplitHostPort(address)
+			if host == "" || net.ParseIP(host).IsUnspecified() {
+				host = "localhost"
+			}
+			return net.JoinHostPort(host, port)
+		}
+	}
+	return ""
 }
 
 // ReadPropertiesFile reads the settings of a server.properties.

@@ -148,6 +148,9 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	if t.o.has("alter") && len(t.types) != len(t.names) {
 		return newIllegalArgumentException("An entity name must be specified for every entity type")
 	}
+	if stored, err := t.storeFirstUser(ctx); stored || err != nil {
+		return err
+	}
 	connection, err := t.e.adminConnection(ctx, t.o.stringValue("bootstrap-server"), t.o.stringValue("command-config"))
 	if err != nil {
 		return err
@@ -352,12 +355,16 @@ func (t *configTool) alter(ctx context.Context, set properties) error {
 	if err := apply(ctx, set, t.o.trimmedValues("delete-config")); err != nil {
 		return err
 	}
+	t.printCompleted()
+	return nil
+}
+
+func (t *configTool) printCompleted() {
 	if kind, name := t.types[0], t.names[0]; name == "" {
 		fmt.Fprintf(t.e.Out, "Completed updating default config for %s in the cluster.\n", kind)
 	} else {
 		fmt.Fprintf(t.e.Out, "Completed updating config for %s %s.\n", strings.TrimSuffix(kind, "s"), name)
 	}
-	return nil
 }
 
 func (t *configTool) alterEntityConfigs(ctx context.Context, set properties, remove []string) error {

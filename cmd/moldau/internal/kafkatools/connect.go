@@ -221,6 +221,9 @@ var serverPattern = regexp.MustCompile(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z
 // parseBootstrapServers parses bootstrap.servers. It logs a warning for each host that does not resolve, and
 // fails if no host resolves. Call it only once, so that the warnings are not repeated.
 func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]string, error) {
+	if e.viaZooKeeper {
+		return e.findBrokersOfZooKeeper(ctx, servers)
+	}
 	var seeds []string
 	for server := range strings.SplitSeq(servers, ",") {
 		server = strings.TrimSpace(server)

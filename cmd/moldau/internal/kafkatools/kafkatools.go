@@ -34,6 +34,9 @@ type Env struct {
 	// Serve runs a broker until ctx is done. configFile is the path of a server.properties file. The
 	// overrides take precedence over the settings in that file.
 	Serve func(ctx context.Context, configFile string, overrides map[string]string) error
+
+	// viaZooKeeper is true if the value of --bootstrap-server was given as the address of ZooKeeper.
+	viaZooKeeper bool
 }
 
 // toolMainFunc runs one of Kafka's tools. Run turns its error into the exit code.
@@ -42,6 +45,8 @@ type toolMainFunc func(ctx context.Context, e *Env, args []string) error
 // tools holds all tools by their names in Kafka's distribution.
 var tools = map[string]toolMainFunc{
 	"cub":                       runConfluentCubTool,
+	"curl":                      runCurl,
+	"dub":                       runConfluentUbTool,
 	"kafka-acls":                runKafkaACLs,
 	"kafka-broker-api-versions": runKafkaBrokerAPIVersions,
 	"kafka-client-metrics":      runKafkaClientMetrics,
@@ -93,7 +98,7 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 		fmt.Fprintf(e.Err, "moldau: no tool is called %q\n", name)
 		return 1
 	}
-	err := run(ctx, e, args)
+	err := run(ctx, e, e.replaceZooKeeperOption(name, args))
 	if err == nil {
 		return 0
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strconv"
@@ -11,12 +12,13 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 )
 
-// runNetcat implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
-// tests whether a port is open.
+// runNetcat implements a minimal nc for health checks. It tests whether a port is open, and without -z it
+// connects that port to standard input and output.
 func runNetcat(ctx context.Context, e *Env, args []string) error {
 	var rest []string
 	zero, verbose := false, false
@@ -33,7 +35,7 @@ func runNetcat(ctx context.Context, e *Env, args []string) error {
 				zero = true
 			case 'v':
 				verbose = true
-			case 'n', '4', '6', 't':
+			case 'n', 'N', '4', '6', 't':
 			case 'w', 'q', 'i':
 				value := arg[j+2:]
 				if value == "" && i+1 < len(args) {
@@ -48,15 +50,15 @@ func runNetcat(ctx context.Context, e *Env, args []string) error {
 					wait = time.Duration(seconds) * time.Second
 				}
 			default:
-				return exitWithMessage(e, "nc: -%c is not supported: moldau's nc only looks whether a port is open, nc -z [-v] [-w SECONDS] HOST PORT", letter)
+				return exitWithMessage(e, "nc: -%c is not supported: moldau's nc is only a client, nc [-z] [-v] [-w SECONDS] HOST PORT", letter)
 			}
 			if strings.ContainsRune("wqi", letter) {
 				break
 			}
 		}
 	}
-	if !zero || len(rest) != 2 {
-		return exitWithMessage(e, "nc: moldau's nc only looks whether a port is open: nc -z [-v] [-w SECONDS] HOST PORT")
+	if len(rest) != 2 {
+		return exitWithMessage(e, "nc: moldau's nc is only a client: nc [-z] [-v] [-w SECONDS] HOST PORT")
 	}
 	conn, err := (&net.Dialer{Timeout: wait}).DialContext(ctx, "tcp", net.JoinHostPort(rest[0], rest[1]))
 	if err != nil {
@@ -69,16 +71,64 @@ func runNetcat(ctx context.Context, e *Env, args []string) error {
 	if verbose {
 		fmt.Fprintf(e.Err, "Connection to %s %s port [tcp/*] succeeded!\n", rest[0], rest[1])
 	}
+	if !zero {
+		exchange(ctx, e, conn, wait)
+	}
 	return nil
 }
 
-// runConfluentCubTool implements cub, a helper tool in Confluent's container images. It supports
-// only "cub kafka-ready -b HOST:PORT BROKERS SECONDS".
+// exchange sends standard input, and prints the answer until the server closes the connection or the time is over.
+func exchange(ctx context.Context, e *Env, conn net.Conn, wait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	go func() {
+		// As in nc, an error only ends the exchange.
+		_, _ = io.Copy(conn, e.In)
+		_ = conn.(*net.TCPConn).CloseWrite()
+	}()
+	_, _ = io.Copy(e.Out, conn)
+}
+
+// runConfluentCubTool implements cub, a helper tool in Confluent's container images. It supports the commands that
+// wait for brokers, ZooKeeper and the schema registry.
 func runConfluentCubTool(ctx context.Context, e *Env, args []string) error {
-	if len(args) == 0 || args[0] != "kafka-ready" {
-		return exitWithMessage(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
+	switch {
+	case len(args) > 0 && args[0] == "kafka-ready":
+		return runKafkaReadyCommand(ctx, e, "cub", args[1:])
+	case len(args) == 3 && args[0] == "zk-ready":
+		return awaitService(ctx, e, args[1], args[2], func(ctx context.Context) error { return zookeeper.Ping(ctx, args[1]) })
+	case len(args) == 4 && args[0] == "sr-ready":
+		address := net.JoinHostPort(args[1], args[2])
+		return awaitService(ctx, e, address, args[3], func(ctx context.Context) error {
+			ask := curlCall{url: "http://" + address + "/config", output: "-", fail: true}
+			if failure := ask.run(ctx, &Env{Out: io.Discard}); failure != nil {
+				return failure.error
+			}
+			return nil
+		})
 	}
-	return runKafkaReadyCommand(ctx, e, "cub", args[1:])
+	return exitWithMessage(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS, "+
+		"cub zk-ready HOST:PORT SECONDS and cub sr-ready HOST PORT SECONDS")
+}
+
+// awaitService repeats ask until it succeeds, or until the seconds are over.
+func awaitService(ctx context.Context, e *Env, address, seconds string, ask func(context.Context) error) error {
+	wait, err := time.ParseDuration(seconds + "s")
+	if err != nil {
+		return exitWithMessage(e, "%q is not a number of seconds", seconds)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		err := ask(ctx)
+		if err == nil {
+			return nil
+		}
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
+			return exitWithMessage(e, "%s is not ready after %s seconds: %v", address, seconds, err)
+		}
+	}
 }
 
 // runKafkaReadyCommand implements the kafka-ready command of Confluent's container tools. It waits
@@ -154,16 +204,28 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	}
 }
 
-// runConfluentUbTool implements ub, Confluent's newer tool for containers. It supports the commands that the
+// runConfluentUbTool implements ub, Confluent's newer tool for containers, and the older dub. It supports the commands that the
 // startup scripts of Confluent's images use, except template rendering.
 func runConfluentUbTool(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
-		return exitWithMessage(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
+		return exitWithMessage(e, "ub: name a command: kafka-ready, wait, ensure, ensure-atleast-one, path or listeners")
 	}
 	rest := args[1:]
 	switch args[0] {
 	case "kafka-ready":
 		return runKafkaReadyCommand(ctx, e, "ub", rest)
+	case "wait":
+		if len(rest) != 3 {
+			return exitWithMessage(e, "ub wait needs a host, a port and the seconds to wait")
+		}
+		address := net.JoinHostPort(rest[0], rest[1])
+		return awaitService(ctx, e, address, rest[2], func(ctx context.Context) error {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		})
 	case "ensure":
 		for _, name := range rest {
 			if _, ok := os.LookupEnv(name); !ok {

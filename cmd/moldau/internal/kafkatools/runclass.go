@@ -64,5 +64,5 @@ func runKafkaRunClass(ctx context.Context, e *Env, args []string) error {
 	if daemon {
 		return startDaemon(name, output, args[1:])
 	}
-	return tools[name](ctx, e, args[1:])
+	return tools[name](ctx, e, e.replaceZooKeeperOption(name, args[1:]))
 }

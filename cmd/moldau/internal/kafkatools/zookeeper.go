@@ -3,9 +3,14 @@ package kafkatools
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"slices"
+	"strings"
 
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/listen"
 )
@@ -52,4 +57,55 @@ func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 func runZooKeeperStopStub(_ context.Context, e *Env, _ []string) error {
 	_, err := fmt.Fprintln(e.Out, noZooKeeper)
 	return err
+}
+
+// zooKeeperOptions has the option with which a tool of Kafka 2 was told ZooKeeper's address, and what precedes
+// the address in the option's value.
+var zooKeeperOptions = map[string]struct{ name, before string }{
+	"kafka-acls":                {"--authorizer-properties", "zookeeper.connect="},
+	"kafka-configs":             {name: "--zookeeper"},
+	"kafka-console-consumer":    {name: "--zookeeper"},
+	"kafka-reassign-partitions": {name: "--zookeeper"},
+	"kafka-topics":              {name: "--zookeeper"},
+}
+
+// replaceZooKeeperOption renames a tool's option for ZooKeeper to --bootstrap-server. parseBootstrapServers then
+// asks ZooKeeper where the brokers are.
+func (e *Env) replaceZooKeeperOption(tool string, args []string) []string {
+	indexOf := func(option string) int {
+		return slices.IndexFunc(args, func(arg string) bool { name, _, _ := strings.Cut(arg, "="); return name == option })
+	}
+	option, hadOne := zooKeeperOptions[tool]
+	at := indexOf(option.name)
+	if !hadOne || at < 0 || indexOf("--bootstrap-server") >= 0 {
+		return args
+	}
+	_, value, isJoined := strings.Cut(args[at], "=")
+	end := at + 1
+	if !isJoined && end < len(args) {
+		value, end = args[end], end+1
+	}
+	address, ok := strings.CutPrefix(value, option.before)
+	if !ok || address == "" {
+		return args
+	}
+	e.viaZooKeeper = true
+	return slices.Concat(args[:at], []string{"--bootstrap-server", address}, args[end:])
+}
+
+// findBrokersOfZooKeeper returns the PLAINTEXT listeners of the brokers that meet in a ZooKeeper. A script that
+// knows only ZooKeeper has no login and no certificate for the others.
+func (e *Env) findBrokersOfZooKeeper(ctx context.Context, connect string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
+	brokers, err := zookeeper.FindBrokers(ctx, connect, "PLAINTEXT", slog.New(slog.NewTextHandler(e.Err, nil)))
+	if errors.Is(err, zookeeper.ErrStandIn) {
+		if own := environment.OwnPlaintextAddress(); own != "" {
+			return []string{own}, nil
+		}
+	}
+	if err != nil {
+		fmt.Fprintf(e.Err, "No broker was found through ZooKeeper at %s: %v. Name a broker with --bootstrap-server.\n", connect, err)
+	}
+	return brokers, err
 }

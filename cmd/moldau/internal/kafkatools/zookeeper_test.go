@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
@@ -62,4 +64,39 @@ func TestZooKeeperPort(t *testing.T) {
 	if got := <-code; got != 0 {
 		t.Errorf("exit code %d after it was ended, want 0", got)
 	}
+}
+
+// TestZooKeeperOption runs the tools of Kafka 2 with the variables of a broker, as `docker exec` does, beside the stand-in.
+// integration/zookeeper has the test with a real ZooKeeper.
+func TestZooKeeperOption(t *testing.T) {
+	slow.Test(t)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go func() {
+		var standIn zookeeper.StandIn
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			go standIn.Serve(c)
+		}
+	}()
+	run := func(line, want string) {
+		t.Helper()
+		tool, args, _ := parseSessionLine(t, line, l.Addr().String(), "")
+		var out strings.Builder
+		code := Run(t.Context(), &Env{Out: &out, Err: &out}, tool, args)
+		if got := fmt.Sprint(out.String(), "exit ", code); !strings.Contains(got, want) {
+			t.Errorf("%s printed\n%s\nwant %q", line, got, want)
+		}
+	}
+	run("kafka-topics --zookeeper $B --list", "Name a broker with --bootstrap-server")
+	t.Setenv("KAFKA_ZOOKEEPER_CONNECT", l.Addr().String())
+	t.Setenv("KAFKA_LISTENERS", "SSL://:1,PLAINTEXT://"+brokertest.Start(t).Addr())
+	run("cub zk-ready $B 10", "exit 0")
+	run("kafka-topics --create --topic orders --zookeeper $B", "Created topic orders.\nexit 0")
+	run("kafka-run-class kafka.admin.TopicCommand --zookeeper=$B --list", "orders\nexit 0")
+	run("kafka-configs --zookeeper $B --alter --user alice --add-config SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[password=b]", "exit 0")
+	run("kafka-configs --zookeeper $B --describe --user alice", "SCRAM-SHA-256=iterations=4096, SCRAM-SHA-512=iterations=4096")
+	run("kafka-acls --authorizer-properties zookeeper.connect=$B --list", "SecurityDisabledException")
 }

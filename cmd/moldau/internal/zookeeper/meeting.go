@@ -3,7 +3,7 @@
 // quorum, of which each broker becomes a voter (docs/internals/adr/0016-zookeeper-as-meeting-place.md).
 //
 // Begin with Meet. roster.go decides, session.go talks to ZooKeeper, and settings.go writes the result into
-// the broker's settings.
+// the broker's settings. find.go and users.go serve the programs that know only ZooKeeper's address.
 package zookeeper
 
 import (
@@ -28,6 +28,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 const (
@@ -54,9 +56,13 @@ type Meeting struct {
 	peers   broker.ClientListener // The inter-broker listener.
 	port    string                // Of the controller listener.
 
+	listeners []broker.ClientListener // All client listeners, peers first.
+
 	state   state
 	cluster string // That of the data, or the chosen one; empty before.
 	brokers int    // How many brokers are known.
+	// firstUsers are the credentials with which this broker founds the cluster.
+	firstUsers []*metadata.UserScramCredentialRecord
 
 	session  *session // Nil without a connection.
 	since    time.Time
@@ -91,7 +97,7 @@ func Meet(ctx context.Context, cfg *broker.Config) (*Meeting, error) {
 			slog.Int("node_id", int(m.state.ID)), slog.Any("brokers", m.state.Roster.ids()), slog.String("quorum_port", m.port))
 	}
 	if err == nil && found {
-		_, err = offline.Format(*cfg, offline.FirstVoters{Standalone: true})
+		_, err = offline.Format(*cfg, offline.FirstVoters{Standalone: true}, m.firstUsers...)
 	}
 	if err != nil {
 		m.disconnect()
@@ -107,12 +113,12 @@ func newMeeting(cfg *broker.Config, s map[string]string, get config.SettingValue
 	if s["zookeeper.connect"] == "" || cmp.Or(s["process.roles"], s["controller.quorum.voters"], s["controller.quorum.bootstrap.servers"]) != "" {
 		return nil, nil
 	}
-	peers, mayMeet, err := findInterBrokerListener(*cfg, get)
+	listeners, mayMeet, err := findListeners(*cfg, get)
 	if err != nil {
 		return nil, err
 	}
 	dirs := dataDirs(cfg, get)
-	m := &Meeting{log: cfg.Logger, dir: dirs[0], peers: peers}
+	m := &Meeting{log: cfg.Logger, dir: dirs[0], listeners: listeners}
 	m.servers, m.chroot = parseConnect(s["zookeeper.connect"])
 	meta, metaErr := readMeta(dirs)
 	if m.state, err = loadState(m.dir); err == nil && m.state.Token == "" && meta != nil {
@@ -136,13 +142,14 @@ func newMeeting(cfg *broker.Config, s map[string]string, get config.SettingValue
 		m.state.ID = int32(id)
 	}
 	m.cluster = meta["cluster.id"]
-	m.port, err = choosePort(peers.Host, m.state.Name)
+	m.peers = listeners[0]
+	m.port, err = choosePort(m.peers.Host, m.state.Name)
 	if err != nil {
 		return nil, err
 	}
 	hostname, _ := os.Hostname()
 	// Certificates and Kerberos principals name the host that the inter-broker listener advertises.
-	m.state.Name = cmp.Or(m.state.Name, net.JoinHostPort(cmp.Or(peers.AdvertisedHost, hostname, "localhost"), m.port))
+	m.state.Name = cmp.Or(m.state.Name, net.JoinHostPort(cmp.Or(m.peers.AdvertisedHost, hostname, "localhost"), m.port))
 	return m, nil
 }
 
@@ -223,6 +230,14 @@ func (m *Meeting) step(ctx context.Context) (d decision, err error) {
 			m.log.Warn("somebody had written another cluster into ZooKeeper, so this broker has restored the roster")
 		}
 	}
+	if d.found { // StoreFirstUsers relies on this order: first the roster, then the users.
+		if m.firstUsers, err = m.session.readUsers(); err != nil {
+			return d, err
+		}
+		for _, u := range m.firstUsers {
+			m.log.Info("a user was taken over from ZooKeeper", slog.String("user", u.Name), slog.String("mechanism", scram.Mechanism(u.Mechanism).String()))
+		}
+	}
 	if d.found && s.knownRoster().Cluster != "" {
 		m.log.Warn("all brokers have lost their data, so they form a new cluster", slog.String("old_cluster_id", s.knownRoster().Cluster))
 	}
@@ -253,7 +268,7 @@ func (m *Meeting) connect(ctx context.Context) (err error) {
 	server := m.servers[m.attempts%len(m.servers)]
 	m.attempts++
 	if m.state.Token == "" {
-		switch askStandIn(ctx, server) {
+		switch askStandIn(ctx, server, standInQuestion) {
 		case runAlone:
 			return errRunAlone
 		case taken:
@@ -294,13 +309,18 @@ func (m *Meeting) checkNoKafka() error {
 }
 
 func (m *Meeting) presence() presence {
-	host := m.peers.Host
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = m.session.localHost
+	boundHost := func(l broker.ClientListener) string {
+		if ip := net.ParseIP(l.Host); l.Host == "" || ip != nil && ip.IsUnspecified() {
+			return m.session.localHost
+		}
+		return l.Host
 	}
-	advertised := net.JoinHostPort(cmp.Or(m.peers.AdvertisedHost, host), strconv.Itoa(cmp.Or(m.peers.AdvertisedPort, m.peers.Port)))
+	var endpoints []string
+	for _, l := range m.listeners {
+		endpoints = append(endpoints, l.Protocol+"://"+net.JoinHostPort(cmp.Or(l.AdvertisedHost, boundHost(l)), strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port))))
+	}
 	return presence{
-		Token: m.state.Token, ID: m.state.ID, Cluster: m.cluster, Address: net.JoinHostPort(host, m.port), Endpoint: m.peers.Protocol + "://" + advertised,
+		Token: m.state.Token, ID: m.state.ID, Cluster: m.cluster, Address: net.JoinHostPort(boundHost(m.peers), m.port), Endpoint: strings.Join(endpoints, ","),
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
@@ -103,6 +105,7 @@ func joinWithData(t *testing.T, f *fakeServer, log slog.Handler) *Meeting {
 		log: slog.New(log), servers: []string{f.address}, chroot: "/", dir: t.TempDir(), port: "9093", cluster: "X",
 		peers: broker.ClientListener{Protocol: "PLAINTEXT", Port: 9092, AdvertisedHost: "kafka"}, state: state{Token: "disk1", ID: 1},
 	}
+	m.listeners = []broker.ClientListener{m.peers, {Protocol: "PLAINTEXT", Port: 1}, {Protocol: "SASL_SSL", Port: 9093, AdvertisedHost: "out"}}
 	t.Cleanup(m.disconnect)
 	if _, err := m.await(t.Context()); err != nil {
 		t.Fatal(err)
@@ -150,10 +153,31 @@ func TestFindBrokers(t *testing.T) {
 	joinWithData(t, ours, slog.DiscardHandler)
 	apaches.nodes.Store("/kafka/brokers/ids/1", `{"endpoints":["IN://a:1","OUT://b:2"],"listener_security_protocol_map":{"IN":"PLAINTEXT","OUT":"SSL"}}`)
 	for _, tc := range [][3]string{
-		{ours.address, "PLAINTEXT", "[kafka:9092] <nil>"}, {ours.address, "SSL", "none with SSL"}, {apaches.address + "/kafka", "SSL", "[b:2] <nil>"},
+		{ours.address, "PLAINTEXT", "[kafka:9092] <nil>"}, {ours.address, "SASL_SSL", "[out:9093] <nil>"},
+		{ours.address, "SSL", "none with SSL"}, {apaches.address + "/kafka", "SSL", "[b:2] <nil>"},
 	} {
 		if got := fmt.Sprint(FindBrokers(t.Context(), tc[0], tc[1], slog.New(slog.DiscardHandler))); !strings.Contains(got, tc[2]) {
 			t.Errorf("%s, want %s", got, tc[2])
 		}
 	}
+}
+
+func TestStoreFirstUsers(t *testing.T) {
+	f := startFakeServer(t)
+	wantStored := func(when, password string, want bool) {
+		t.Helper()
+		passwords := []kadm.UpsertSCRAM{{User: "a/b", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: password}}
+		if stored, err := StoreFirstUsers(t.Context(), f.address, passwords); stored != want || err != nil {
+			t.Errorf("%s: stored is %v, and the error is %v", when, stored, err)
+		}
+	}
+	wantStored("before the cluster", "secret", true)
+	if users, err := joinWithData(t, f, slog.DiscardHandler).session.readUsers(); len(users) != 1 || users[0].Name != "a/b" {
+		t.Errorf("a founder would get %v: %v", users, err)
+	}
+	f.nodes.Store("/moldau/roster", `{"cluster":"X","brokers":{"1":{"address":"127.0.0.1:1"}}}`)
+	wantStored("the same before a restart", "secret", true)
+	wantStored("another password before a restart", "other", false)
+	f.nodes.Store("/moldau/roster", `{"cluster":"X","brokers":{"1":{"address":"`+f.address+`"}}}`)
+	wantStored("the same while a broker runs", "secret", false)
 }

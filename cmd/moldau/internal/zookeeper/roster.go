@@ -43,7 +43,7 @@ type presence struct {
 	ID      int32  `json:"id"`      // noID until the broker has one.
 	Cluster string `json:"cluster"` // Empty while the broker has no data and has chosen no cluster.
 	Address string `json:"address"`
-	// Endpoint is PROTOCOL://HOST:PORT of the inter-broker listener, for a schema registry that knows only ZooKeeper.
+	// Endpoint lists PROTOCOL://HOST:PORT of each client listener, for FindBrokers. The inter-broker listener is the first.
 	Endpoint string `json:"endpoint"`
 
 	answers bool // Its controller listener accepts connections.

@@ -96,7 +96,7 @@ func TestStandInServesOneHost(t *testing.T) {
 		if want == taken {
 			standIn.first.Store(new("another host"))
 		}
-		if got := askStandIn(t.Context(), l.Addr().String()); got != want {
+		if got := askStandIn(t.Context(), l.Addr().String(), standInQuestion); got != want {
 			t.Errorf("the answer is %q, want %q", got, want)
 		}
 	}

@@ -19,6 +19,7 @@ const dialTimeout = 2 * time.Second
 // data refuses a client that has seen more, forever. Only one goroutine at a time may use it.
 //
 // Below the chroot, /moldau/roster has the roster, and /moldau/present has an ephemeral node for each process.
+// /moldau/users has the credentials of StoreFirstUsers.
 type session struct {
 	conn      *zk.Conn
 	chroot    string

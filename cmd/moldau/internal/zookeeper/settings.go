@@ -109,26 +109,28 @@ func readMeta(dirs []string) (map[string]string, error) {
 	return nil, nil
 }
 
-// findInterBrokerListener validates the settings, and returns the listener on which brokers reach each other. ok
-// is false if the settings rule a meeting out.
-func findInterBrokerListener(cfg broker.Config, get config.SettingValueGetter) (l broker.ClientListener, ok bool, err error) {
+// findListeners validates the settings, and returns the client listeners. The first is the one on which brokers reach
+// each other. ok is false if the settings rule a meeting out.
+func findListeners(cfg broker.Config, get config.SettingValueGetter) (all []broker.ClientListener, ok bool, err error) {
 	if _, err := broker.New(cfg); err != nil {
-		return l, false, err
+		return nil, false, err
 	}
 	// Look at the listeners as they are without Moldau's shortcuts for a single node.
 	cfg.Settings = maps.Clone(cfg.Settings)
 	delete(cfg.Settings, config.FirstUsers)
 	b, err := broker.New(cfg)
 	if err != nil {
-		return l, false, err
+		return nil, false, err
 	}
-	all := b.ClientListeners()
+	all = b.ClientListeners()
 	hasSASL := slices.ContainsFunc(all, func(l broker.ClientListener) bool { return strings.HasPrefix(l.Protocol, "SASL") })
 	if cfg.Listen != "" || strings.EqualFold(get(config.GenerateTLS), "true") || get(config.FirstUsers) != "" && !hasSASL {
-		return l, false, nil
+		return nil, false, nil
 	}
 	name := cmp.Or(get("inter.broker.listener.name"), get("security.inter.broker.protocol"))
-	return all[max(0, slices.IndexFunc(all, func(l broker.ClientListener) bool { return strings.EqualFold(l.Name, name) }))], true, nil
+	i := max(0, slices.IndexFunc(all, func(l broker.ClientListener) bool { return strings.EqualFold(l.Name, name) }))
+	all[0], all[i] = all[i], all[0]
+	return all, true, nil
 }
 
 // choosePort returns a free port for the quorum: that of name, or else one below the range of outgoing connections.

@@ -11,6 +11,8 @@ import (
 // A broker asks this before it opens a session. A real ZooKeeper reads only its own command "srvr".
 const (
 	standInQuestion = "srvr moldau\n"
+	toolQuestion    = "srvr moldau?" // As long as standInQuestion. A tool must not take the broker's place.
+	standsIn        = "moldau: stand-in\n"
 	runAlone        = "moldau: run alone\n"
 	taken           = "moldau: taken\n"
 )
@@ -27,7 +29,11 @@ func (s *StandIn) Serve(c net.Conn) {
 	if c.SetDeadline(time.Now().Add(time.Second)) != nil {
 		return
 	}
-	if _, err := io.ReadFull(c, question); err != nil || string(question) != standInQuestion {
+	_, err := io.ReadFull(c, question)
+	if err == nil && string(question) == toolQuestion {
+		_, _ = io.WriteString(c, standsIn)
+	}
+	if err != nil || string(question) != standInQuestion {
 		return
 	}
 	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
@@ -38,14 +44,14 @@ func (s *StandIn) Serve(c net.Conn) {
 	_, _ = io.WriteString(c, answer) // The broker asks again.
 }
 
-// askStandIn returns runAlone or taken if the server is a StandIn.
-func askStandIn(ctx context.Context, server string) string {
+// askStandIn returns the server's answer. Only a StandIn gives one of those above.
+func askStandIn(ctx context.Context, server, question string) string {
 	c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return ""
 	}
 	defer c.Close()
-	if _, err := io.WriteString(c, standInQuestion); err != nil || c.SetDeadline(time.Now().Add(dialTimeout)) != nil {
+	if _, err := io.WriteString(c, question); err != nil || c.SetDeadline(time.Now().Add(dialTimeout)) != nil {
 		return ""
 	}
 	answer, _ := io.ReadAll(io.LimitReader(c, 64))
