@@ -13,7 +13,7 @@
 //
 // View.Read finds the segment and the last index entry before the offset, and reads batch headers from
 // there. It returns a BatchSpan, which is a byte range of the segment file. The broker sends this
-// range with sendfile, or copies it with BatchSpan.ReadAt.
+// range with sendfile or from a mapping (BatchSpan.Mapped), or copies it with BatchSpan.ReadAt.
 //
 // # Who may do what
 //
@@ -58,7 +58,7 @@
 //	Log.sync.mu
 //	the locks of an aside.Shelf
 //	Log.mu, Store.mu
-//	the locks of a segment, then those of package logfiles
+//	the locks of a segment, then those of package logfiles, then those of package mmap
 //
 // # Crashes
 //

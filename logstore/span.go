@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
@@ -25,6 +26,7 @@ type openSegmentByteRange struct {
 	handle   *logfiles.Handle
 	bytes    []byte      // The batches, if they are in memory.
 	loaded   *[]byte     // Set by BatchSpan.Load.
+	lent     mmap.Range  // Set by BatchSpan.Mapped.
 	at       logPosition // First offset asked for, and position of the first batch.
 	n        int64
 	cuts     uint32 // The truncations of seg when the span was made.
@@ -108,6 +110,21 @@ func (s BatchSpan) File() (fd uintptr, offset int64, ok bool) {
 	return fd, s.r.at.Position, ok
 }
 
+// Mapped returns the batches in a mapping of the segment file, or nil if the caller must use ReadAt. Only the kernel may read
+// the result, as in writev, because a page fault in Go code can stop the process. It is valid until Release. As with File, the
+// bytes change if the log is truncated after the call.
+func (s BatchSpan) Mapped() []byte {
+	r := s.r
+	if r == nil || r.isInMemory() {
+		return nil
+	}
+	r.lent.Release()
+	if r.lent = r.handle.Lend(r.at.Position, int(r.n)); r.seg.Truncations() != r.cuts {
+		return nil
+	}
+	return r.lent.Bytes
+}
+
 // ReadAt implements io.ReaderAt. off is relative to the start of the file range that s covers.
 func (s BatchSpan) ReadAt(p []byte, off int64) (int, error) {
 	if s.r == nil || off >= s.r.n {
@@ -166,6 +183,7 @@ func (s BatchSpan) Release() {
 	if r.loaded != nil {
 		loadedSpans.Put(r.loaded)
 	}
+	r.lent.Release()
 	r.handle.Unpin()
 	r.log.store.pool.Lend(-1)
 }

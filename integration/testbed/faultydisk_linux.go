@@ -35,7 +35,9 @@ func (d *FaultyDisk) Mount(t *testing.T) {
 	t.Helper()
 	root, err := fs.NewLoopbackRoot(d.Medium.Dir)
 	if err == nil {
-		d.server, err = fuse.NewServer(faultyCalls{fs.NewNodeFS(root, &fs.Options{}), d}, d.Dir, &fuse.MountOptions{DirectMountStrict: true})
+		// With passthrough, the kernel would send reads and writes to the medium itself, and they would never fail or hang.
+		options := &fuse.MountOptions{DirectMountStrict: true, DisabledCapabilities: fuse.CAP_PASSTHROUGH}
+		d.server, err = fuse.NewServer(faultyCalls{fs.NewNodeFS(root, &fs.Options{}), d}, d.Dir, options)
 	}
 	if err == nil {
 		go d.server.Serve()

@@ -39,7 +39,13 @@ func TryLoopDisk(t *testing.T, fileSystem string) error {
 // NewLoopDisk mounts an empty file system of 512 MiB, "ext4" or "xfs". It is unmounted when the test ends.
 func NewLoopDisk(t *testing.T, fileSystem string) LoopDisk {
 	t.Helper()
-	d := LoopDisk{image: filepath.Join(NewRAMDisk(t, 512<<20).Dir, "image"), Dir: t.TempDir()}
+	return NewLoopDiskIn(t, NewRAMDisk(t, 512<<20).Dir, fileSystem)
+}
+
+// NewLoopDiskIn is NewLoopDisk with the image in a given directory. In that of a FaultyDisk, the block device can fail and hang.
+func NewLoopDiskIn(t *testing.T, dir, fileSystem string) LoopDisk {
+	t.Helper()
+	d := LoopDisk{image: filepath.Join(dir, "image"), Dir: t.TempDir()}
 	runCommand(t, "truncate", "-s", "512M", d.image)
 	runCommand(t, "mkfs."+fileSystem, "-q", d.image)
 	runCommand(t, "mount", "-o", "loop", d.image, d.Dir)
@@ -51,6 +57,14 @@ func NewLoopDisk(t *testing.T, fileSystem string) LoopDisk {
 func (d LoopDisk) Sync(t *testing.T) {
 	t.Helper()
 	runCommand(t, "sync", "--file-system", d.Dir)
+}
+
+// DropCaches takes the files and the image out of the page cache, apart from the pages that a process has mapped.
+func (d LoopDisk) DropCaches(t *testing.T) {
+	t.Helper()
+	d.Sync(t)
+	runCommand(t, "sync", d.image)
+	runCommand(t, "find", d.Dir, d.image, "-type", "f", "-exec", "dd", "if={}", "iflag=nocache", "count=0", "status=none", ";")
 }
 
 // CutPower drops all that the kernel has not written to the disk. Every call to the disk fails until RestorePower.

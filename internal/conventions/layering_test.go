@@ -169,7 +169,7 @@ type importRestriction struct {
 var restrictedImports = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
 	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "cmd/moldau-bench"}, false},
-	{[]string{"unsafe"}, []string{"logstore/vfs"}, true},
+	{[]string{"unsafe"}, []string{"logstore/internal/mmap", "logstore/vfs"}, true},
 	{[]string{"github.com/testcontainers"}, []string{"integration"}, false},
 	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "compat/cmd"}, false},
 	{[]string{"github.com/magiconair/properties"}, []string{"protocol/config", "logstore/internal/checkpoint"}, false},

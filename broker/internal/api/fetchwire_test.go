@@ -103,3 +103,4 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 }
 
 func (memFileRange) CheckReadable() {}
+func (memFileRange) Mapped() []byte { return nil }

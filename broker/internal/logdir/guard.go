@@ -242,6 +242,17 @@ func (f *guardedFile) Sync() error                { return run(f.dir, f.inner.Sy
 func (f *guardedFile) Stat() (fs.FileInfo, error) { return get(f.dir, f.inner.Stat) }
 func (f *guardedFile) Fd() (uintptr, bool)        { return f.inner.Fd() }
 
+// PrepareMapping is for vfs.PrepareMapping. Reads from a mapping pass this guard, but they use only the page cache.
+func (f *guardedFile) PrepareMapping() (uintptr, bool) {
+	fd, err := get(f.dir, func() (uintptr, error) {
+		if fd, ok := vfs.PrepareMapping(f.inner); ok {
+			return fd, nil
+		}
+		return 0, errors.ErrUnsupported
+	})
+	return fd, err == nil
+}
+
 func (f *guardedFile) Close() error {
 	if f.dir.Err() != nil {
 		go f.inner.Close() // The failure of the disk is known.

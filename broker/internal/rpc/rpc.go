@@ -205,6 +205,8 @@ type FileRange interface {
 	// File returns the file descriptor and the start position of this range of log data, for sendfile.
 	// It returns false if the data is not in a single file.
 	File() (fd uintptr, off int64, ok bool)
+	// Mapped returns the bytes in a mapping of their file, or nil. Only the kernel may read them.
+	Mapped() []byte
 }
 
 // ErrUnavailable is wrapped by a handler's error if the node starts or stops. The connection closes, and its client is

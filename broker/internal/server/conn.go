@@ -27,7 +27,7 @@ type conn struct {
 	listener Listener
 	raw      net.Conn     // The accepted socket; other goroutines may use only this field, listener and cancel.
 	nc       net.Conn     // Same as raw, or the TLS connection that wraps raw.
-	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile.
+	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile and writev.
 	info     rpc.Conn
 	life     context.Context // Canceled when the connection closes.
 	ctx      context.Context // The context for handlers; a handlerContext that wraps conn.life.

@@ -21,8 +21,12 @@ const heldBytes = 16 << 10
 const stagingBytes = 64 << 10
 
 // sendfileBytes is the minimum size of a byte range of the log that the server sends with sendfile. A smaller range is
-// copied, because it can then share one write, and one wake-up of the client, with the bytes around it.
+// mapped or copied, because it can then share one write, and one wake-up of the client, with the bytes around it.
 const sendfileBytes = 32 << 10
+
+// gatheredBytes is how many mapped bytes one writev sends at most. As with sendfileStep, the server can then tell whether the client
+// is still reading.
+const gatheredBytes = 256 << 10
 
 // responseBuffer holds small responses until they are written to the connection. Normally only the
 // connection's goroutine may use it. While a request handler waits, the goroutine that watches for
@@ -58,7 +62,7 @@ func (c *conn) sendResponse(parts []rpc.Part, more bool) error {
 // checkFilesAfter returns err. Records are read only while they are sent, so nobody else sees that their file is cut or
 // has a bad sector. Without this, a consumer would lose its connection there again and again.
 func checkFilesAfter(err error, parts []rpc.Part) error {
-	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) {
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EFAULT) {
 		for _, p := range parts {
 			if p.Span != nil {
 				p.Span.CheckReadable()
@@ -128,6 +132,11 @@ type bufferedWriter struct {
 	c   *conn
 	buf []byte
 	n   int
+
+	// gathered has the mapped ranges that wait for the next write, each after the piece of buf that precedes it.
+	gathered net.Buffers
+	taken    int // The bytes of buf in gathered.
+	mapped   int // The other bytes in gathered.
 }
 
 func (w *bufferedWriter) Write(p []byte) (int, error) {
@@ -146,9 +155,17 @@ func (w *bufferedWriter) Write(p []byte) (int, error) {
 func (w *bufferedWriter) writeFileRange(s rpc.FileRange) error {
 	if canSendfile && w.c.tcp != nil && s.Len() >= sendfileBytes {
 		if fd, off, ok := s.File(); ok {
+			if err := w.flushGathered(); err != nil {
+				return err
+			}
 			before := w.buf[:w.n]
 			w.n = 0
 			return w.c.sendfile(before, fd, off, s.Len())
+		}
+	}
+	if w.c.tcp != nil { // Any other connection would read the mapping in Go code.
+		if mapped := s.Mapped(); mapped != nil {
+			return w.gather(mapped)
 		}
 	}
 	for off := 0; off < s.Len(); {
@@ -170,7 +187,34 @@ func (w *bufferedWriter) writeFileRange(s rpc.FileRange) error {
 	return nil
 }
 
+func (w *bufferedWriter) gather(mapped []byte) error {
+	w.gathered = append(w.gathered, w.buf[w.taken:w.n], mapped)
+	if w.taken, w.mapped = w.n, w.mapped+len(mapped); w.mapped < gatheredBytes {
+		return nil
+	}
+	return w.flushGathered()
+}
+
+// flushGathered writes the mapped ranges and the buffer with writev, if there are such ranges.
+func (w *bufferedWriter) flushGathered() error {
+	if w.mapped == 0 {
+		return nil
+	}
+	rest := append(w.gathered, w.buf[w.taken:w.n])
+	w.gathered, w.n, w.taken, w.mapped = rest[:0], 0, 0, 0
+	for len(rest) > 0 {
+		w.c.extendWriteDeadline()
+		if n, err := rest.WriteTo(w.c.tcp); err != nil && !isTimeoutAfterPartialWrite(n, err) {
+			return err
+		}
+	}
+	return nil
+}
+
 func (w *bufferedWriter) flush() error {
+	if err := w.flushGathered(); err != nil {
+		return err
+	}
 	err := w.c.write(w.buf[:w.n])
 	w.n = 0
 	return err

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -19,11 +20,12 @@ import (
 )
 
 // testFileRange is an rpc.FileRange over a part of a real file. A test chooses whether it offers a file
-// descriptor.
+// descriptor, and bytes that stand for a mapping.
 type testFileRange struct {
 	file   *os.File
 	off, n int
 	fd     bool
+	mapped []byte // Of the whole file.
 	reads  *atomic.Int64
 }
 
@@ -36,6 +38,13 @@ func (s testFileRange) ReadAt(p []byte, off int64) (int, error) {
 
 func (s testFileRange) File() (uintptr, int64, bool) {
 	return s.file.Fd(), int64(s.off), s.fd
+}
+
+func (s testFileRange) Mapped() []byte {
+	if s.mapped == nil || s.n >= sendfileBytes {
+		return nil
+	}
+	return s.mapped[s.off:][:s.n]
 }
 
 // createPatternFile creates a file of n bytes, and returns the open file and its bytes. The byte pattern varies
@@ -58,11 +67,14 @@ func createPatternFile(t *testing.T, n int) (*os.File, []byte) {
 	return f, b
 }
 
+// smallRanges is how many ranges end the result of mixedResponseParts. They need more than one writev.
+const smallRanges = 2 * gatheredBytes / sendfileBytes
+
 // mixedResponseParts returns response parts that mix plain bytes with ranges of the file f. It also returns the
 // bytes that the client must receive.
-func mixedResponseParts(f *os.File, b []byte, fd bool, reads *atomic.Int64) (parts []rpc.Part, want []byte) {
+func mixedResponseParts(f *os.File, b []byte, fd bool, mapped []byte, reads *atomic.Int64) (parts []rpc.Part, want []byte) {
 	span := func(off, n int) {
-		s := testFileRange{file: f, off: off, n: n, fd: fd, reads: reads}
+		s := testFileRange{file: f, off: off, n: n, fd: fd, mapped: mapped, reads: reads}
 		parts = append(parts, rpc.Part{Span: s})
 		want = append(want, b[off:off+n]...)
 	}
@@ -77,6 +89,10 @@ func mixedResponseParts(f *os.File, b []byte, fd bool, reads *atomic.Int64) (par
 	span(99, 3<<20)
 	text("three")
 	span(1<<20, sendfileBytes)
+	for i := range smallRanges {
+		span(i, sendfileBytes-1)
+		text(strings.Repeat("four", i*i*100))
+	}
 	return parts, want
 }
 
@@ -89,19 +105,22 @@ func respondWithParts(parts []rpc.Part, size int) handlerFunc {
 }
 
 // TestSplicedAnswersOverTCP checks that the client gets the same bytes whether the server sends file
-// ranges with sendfile or through a copy buffer.
+// ranges with sendfile, from a mapping or through a copy buffer.
 func TestSplicedAnswersOverTCP(t *testing.T) {
 	f, b := createPatternFile(t, 4<<20)
 	for name, tc := range map[string]struct {
 		fd     bool
+		mapped []byte
 		copied int // The bytes that the server must read with ReadAt.
 	}{
-		"sendfile where large": {true, 100 + sendfileBytes - 1},
-		"no descriptor":        {false, 100 + 2*sendfileBytes - 1 + 3<<20},
+		"sendfile where large":     {true, nil, 100 + (1+smallRanges)*(sendfileBytes-1)},
+		"a mapping where small":    {true, b, 0},
+		"a mapping between copies": {false, b, sendfileBytes + 3<<20},
+		"no descriptor":            {false, nil, 100 + (1+smallRanges)*(sendfileBytes-1) + sendfileBytes + 3<<20},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var reads atomic.Int64
-			parts, want := mixedResponseParts(f, b, tc.fd, &reads)
+			parts, want := mixedResponseParts(f, b, tc.fd, tc.mapped, &reads)
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
 				Handler:   respondWithParts(parts, len(want)),
@@ -143,7 +162,7 @@ func TestSplicedAnswersInMemory(t *testing.T) {
 	f, b := createPatternFile(t, 4<<20)
 	synctest.Test(t, func(t *testing.T) {
 		var reads atomic.Int64
-		parts, want := mixedResponseParts(f, b, true, &reads)
+		parts, want := mixedResponseParts(f, b, true, make([]byte, len(b)), &reads) // Go code must not read the mapping.
 		c := startServer(t, respondWithParts(parts, len(want)), nil).dial()
 		c.send(requestFrame(kmsg.Fetch, 1, ""))
 		c.wantResponse(1, string(want))

@@ -7,8 +7,8 @@
 // never opens the file of another segment. If the log has removed the file, the error is ErrRemoved. Any other missing
 // file is damage.
 //
-// Begin with group.go, which has the life of a segment's files. file.go opens them, and pool.go closes them. dir.go
-// has the directory and its small files.
+// Begin with group.go, which has the life of a segment's files. file.go opens them, handle.go maps them, and pool.go
+// closes them. dir.go has the directory and its small files.
 //
 // The locks, in their order, are those of a File, of its Dir and of the Pool.
 //

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -16,6 +17,8 @@ type Pool struct {
 	maxFiles int
 	lent     atomic.Int64 // See Lend.
 
+	dataWindows, indexWindows *mmap.Cache
+
 	mu struct {
 		sync.Mutex // Never held during a system call or while waiting for a File's lock.
 
@@ -27,8 +30,18 @@ type Pool struct {
 // NewPool returns a pool that opens files in the given file system. The pool keeps at most
 // maxFiles idle files.
 func NewPool(fs vfs.FS, maxFiles int) *Pool {
-	return &Pool{fs: fs, maxFiles: maxFiles}
+	indexes := indexWindowLimits
+	indexes.Windows = int(min(int64(indexes.Windows), mmap.LockableBytes()/(indexes.WindowBytes+indexes.ReadBytes)))
+	return &Pool{fs: fs, maxFiles: maxFiles, dataWindows: mmap.NewCache(dataWindowLimits), indexWindows: mmap.NewCache(indexes)}
 }
+
+var (
+	// dataWindowLimits allow 136 MiB of the page cache to count as resident memory. Longer ranges go by sendfile.
+	dataWindowLimits = mmap.Limits{Windows: 256, WindowBytes: 512 << 10, ReadBytes: 32 << 10}
+	// indexWindowLimits lock at most 8 MiB, which is what Linux allows by default. The windows are small, because a search
+	// touches only a few places of an index.
+	indexWindowLimits = mmap.Limits{Windows: 120, WindowBytes: 64 << 10, ReadBytes: 4 << 10}
+)
 
 // CountFiles returns the number of open files.
 func (p *Pool) CountFiles() int {
@@ -43,8 +56,10 @@ func (p *Pool) Lend(n int) { p.lent.Add(int64(n)) }
 // IsCrowded reports whether such pins may hold half of the files. The other half is for appends and syncs.
 func (p *Pool) IsCrowded() bool { return 2*p.lent.Load() >= int64(p.maxFiles) }
 
-// CloseIdleFiles closes files that were not used since the last CloseIdleFiles.
+// CloseIdleFiles closes files that were not used since the last CloseIdleFiles. It also unmaps the idle windows of the others.
 func (p *Pool) CloseIdleFiles() {
+	p.dataWindows.DropIdle()
+	p.indexWindows.DropIdle()
 	p.mu.Lock()
 	var closing []*Handle
 	for i := 0; i < len(p.mu.open); {

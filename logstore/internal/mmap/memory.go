@@ -1,4 +1,3 @@
-// Package mmap takes memory directly from the system.
 package mmap
 
 // AllocateOffHeap returns zeroed memory from outside the Go heap, and a function that frees it. Use
@@ -9,5 +8,5 @@ func AllocateOffHeap(sizeBytes int) (bytes []byte, free func()) {
 	if err != nil {
 		return make([]byte, sizeBytes), func() {}
 	}
-	return bytes, func() { _ = unmapMemory(bytes) } // Unmapping a valid mapping cannot fail.
+	return bytes, func() { _ = unmap(bytes) } // Unmapping a valid mapping cannot fail.
 }

@@ -167,7 +167,7 @@ func (x *indexFile) searchEntriesOnDisk(n int64, above func([]byte) bool) (int64
 	lo, hi := int64(0), n // The predicate is false for entries < lo, true for entries >= hi.
 	for (hi-lo)*x.entrySize() > int64(len(buf)) {
 		mid := lo + (hi-lo)/2
-		if _, err := f.ReadAt(buf[:x.entrySize()], mid*x.entrySize()); err != nil {
+		if _, err := readEntriesAt(f, n*x.entrySize(), buf[:x.entrySize()], mid*x.entrySize()); err != nil {
 			return 0, err
 		}
 		if above(buf[:x.entrySize()]) {
@@ -177,10 +177,18 @@ func (x *indexFile) searchEntriesOnDisk(n int64, above func([]byte) bool) (int64
 		}
 	}
 	block := buf[:(hi-lo)*x.entrySize()]
-	if _, err := f.ReadAt(block, lo*x.entrySize()); err != nil && len(block) > 0 {
+	if _, err := readEntriesAt(f, n*x.entrySize(), block, lo*x.entrySize()); err != nil && len(block) > 0 {
 		return 0, err
 	}
 	return lo + searchEntriesInMemory(block, x.entrySize(), above), nil
+}
+
+// readEntriesAt reads from an index file of the given size. One that a search reads with one call is not worth a mapping.
+func readEntriesAt(f *logfiles.Handle, sizeBytes int64, p []byte, position int64) (int, error) {
+	if sizeBytes <= bufferBytes {
+		return f.ReadAt(p, position)
+	}
+	return f.ReadEntriesAt(p, position)
 }
 
 // readEntry copies the i-th entry to dst.
@@ -201,7 +209,7 @@ func (x *indexFile) readEntry(i int64, dst []byte) error {
 		return err
 	}
 	defer f.Unpin()
-	_, err = f.ReadAt(dst[:x.entrySize()], pos)
+	_, err = readEntriesAt(f, stored, dst[:x.entrySize()], pos)
 	return err
 }
 
