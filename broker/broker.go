@@ -19,7 +19,10 @@ import (
 
 // Broker is one node, which can be both controller and broker. It opens no ports and no
 // data directory until Run is called. Any goroutine may call its methods.
-type Broker struct{ node *node.Node }
+type Broker struct {
+	node    *node.Node
+	metrics *borrowedRegisterer
+}
 
 // New validates the configuration and returns a Broker. A validation error names the setting
 // and says what to change.
@@ -28,12 +31,15 @@ func New(cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Broker{node.New(o)}, nil
+	metrics := &borrowedRegisterer{registerer: o.Metrics, logger: o.Logger}
+	o.Metrics = metrics
+	return &Broker{node.New(o), metrics}, nil
 }
 
 // CheckConfig validates the configuration like New, and also reads the keystores and other files that it names. It logs
 // the warnings of a start. It opens no port and no data directory, so it can run beside a broker with the same settings.
 func CheckConfig(ctx context.Context, cfg Config) error {
+	cfg.Metrics = nil // The check registers metrics, too.
 	o, err := cfg.nodeOptions()
 	if err != nil {
 		return err
@@ -45,7 +51,10 @@ func CheckConfig(ctx context.Context, cfg Config) error {
 // returns nil, even if startup had not finished. If the broker stops for any other reason, Run
 // returns an error with a one-line message. If a disk hangs, Run can return while goroutines still wait for
 // that disk. They use the network no more. Run must be called only once.
-func (b *Broker) Run(ctx context.Context) error { return b.node.Run(ctx) }
+func (b *Broker) Run(ctx context.Context) error {
+	defer b.metrics.unregisterAll()
+	return b.node.Run(ctx)
+}
 
 // Ready returns a channel that is closed when startup is complete and the broker serves clients.
 func (b *Broker) Ready() <-chan struct{} { return b.node.Ready() }

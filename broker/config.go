@@ -59,8 +59,8 @@ type Config struct {
 	// LogLevel is the variable from which Logger takes its level. If it is set, clients with the right
 	// to alter the cluster's settings can change the level (KIP-412).
 	LogLevel *slog.LevelVar
-	// Metrics registers the broker's metrics. Default: a new registry, which the admin
-	// listener serves.
+	// Metrics registers the broker's metrics. Run removes them when it returns. Brokers that run at the same time
+	// need distinct labels; see prometheus.WrapRegistererWith. Default: a new registry, which the admin listener serves.
 	Metrics prometheus.Registerer
 	// Gatherer provides the metrics that the admin listener serves at /metrics. It defaults to the
 	// field Metrics, if that value implements prometheus.Gatherer.

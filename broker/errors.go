@@ -14,7 +14,8 @@ var ErrAbort = node.ErrAbort
 // These errors of New and Run can be told apart with errors.As. Each message says
 // what to do.
 type (
-	// A SettingError says which broker setting is invalid (Name, Value), and how to correct it (Mend).
+	// A SettingError says which broker setting is invalid (Name, Value), and how to correct it (Mend). Value is
+	// empty if it could not be parsed.
 	SettingError = settings.Error
 	// A ForeignDirectoryError means that a data directory belongs to another node or cluster.
 	ForeignDirectoryError = datadir.ForeignDirectoryError

@@ -49,7 +49,7 @@ func (s parser) parseRemote() error {
 		return nil
 	}
 	if err := objectstore.CheckURL(s.Remote.URL); err != nil {
-		return fmt.Errorf("setting %s: %w", config.RemoteURL, err) // Without the value, which may have a secret.
+		return invalidValue(config.RemoteURL, fmt.Errorf("setting %s: %w", config.RemoteURL, err))
 	}
 	return nil
 }

@@ -83,6 +83,20 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("setting %s cannot be %q: %s", e.Name, e.Value, e.Mend)
 }
 
+// invalidValue returns an error with the message of err, in which errors.As also finds an *Error. That lacks the
+// value, which may be a secret.
+func invalidValue(name string, err error) error {
+	return invalidValueError{err, &Error{Name: name, Mend: err.Error()}}
+}
+
+type invalidValueError struct {
+	error
+
+	setting *Error
+}
+
+func (e invalidValueError) Unwrap() []error { return []error{e.error, e.setting} }
+
 // defaultSettings returns the settings of a broker without configuration: a cluster of one node.
 func defaultSettings() map[string]string {
 	return map[string]string{
@@ -172,7 +186,7 @@ func (s parser) addSetting(name, value string) error {
 	}
 	normal, err := d.NormalizeValue(value)
 	if err != nil {
-		return fmt.Errorf("broker setting: %w", err)
+		return invalidValue(name, fmt.Errorf("broker setting: %w", err))
 	}
 	s.Static[name] = normal
 	return nil
