@@ -113,7 +113,7 @@ func recordLossAtStart(opts Options, storedEnd int64, log kraft.LogSummary, elec
 		return log, nil, err
 	}
 	if log.End >= had.End && !opts.LostRecords {
-		if storedEnd < had.End {
+		if storedEnd < had.End && had.Epoch >= 0 { // A restore and a repair write a snapshot without a log, and no epoch.
 			opts.Logger.Warn("the metadata log lost records while the node was stopped, but a snapshot has them all; check the disk",
 				slog.String("dir", dir), slog.Int64("from_offset", storedEnd))
 		}

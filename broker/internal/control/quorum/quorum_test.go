@@ -404,11 +404,19 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 			t.Fatal("the only voter started although it had synced records after the snapshot")
 		}
 		deleteLog() // That start has made an empty one.
-		if err := WriteSyncedEnd(mem, metaDir, at); err != nil {
+		var logged strings.Builder
+		withLog := func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }
+		if err := WriteSyncedEnd(mem, metaDir, at); err != nil { // As ReplaceLog does.
 			t.Fatal(err)
 		}
-		var logged strings.Builder
-		k := startNode(t, mem, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
+		if startNode(t, mem, withLog).stop(); strings.Contains(logged.String(), "check the disk") {
+			t.Errorf("the first start after a restore reports a loss: %s", &logged)
+		}
+		deleteLog()
+		if err := vfs.WriteFileAtomic(mem, syncedEndPath(metaDir), encodeSyncedEnd(kraft.EpochEndOffset{Epoch: ids[0].Epoch, End: at})); err != nil {
+			t.Fatal(err)
+		}
+		k := startNode(t, mem, withLog)
 		l = k.waitForLeader(t)
 		if got := k.committedLevels(t); !slices.Equal(got, []int{42}) {
 			t.Errorf("read without the log %v", got)
