@@ -30,7 +30,7 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 	for _, opt := range opts {
 		opt(o)
 	}
-	if err := errors.Join(o.errs...); err != nil {
+	if err := errors.Join(append(o.errs, o.checkStoresAreReachable())...); err != nil {
 		t.Fatal(err)
 	}
 	if o.Logger == nil {

@@ -41,7 +41,8 @@ func (c *Cluster) Restart(nodes ...int) {
 }
 
 // Pause makes the given nodes, or all nodes if none are given, unresponsive until Resume. Clients keep
-// their connections but get no responses, and the other nodes cannot reach a paused node.
+// their connections but get no responses, and the other nodes cannot reach a paused node. Its HTTP
+// listeners, such as that of the schema registry, still respond; use Cut to disconnect those, too.
 func (c *Cluster) Pause(nodes ...int) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Pause(nodes...))
@@ -72,7 +73,7 @@ func (c *Cluster) Heal() { c.cluster.HealNetwork() }
 
 // Advance moves the cluster's clock forward by d, as if all clients had been idle for that time.
 // Group members, transactions and committed offsets expire if they are due. Retention and compaction
-// run.
+// run, but not for segments in tiered storage.
 //
 // Advance does not affect the clocks of clients or the timeouts between nodes. To move those too, run
 // the test in a testing/synctest bubble.

@@ -1,6 +1,9 @@
 package brokertest
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -41,4 +44,15 @@ func (c *Cluster) RegistryURLs() []string {
 		c.t.Fatal("the cluster has no schema registry; start it with the option With(registry.Plugin())")
 	}
 	return urls
+}
+
+// checkStoresAreReachable rejects a store that needs real files, which a node with its data in memory does not see.
+func (o *options) checkStoresAreReachable() error {
+	for _, setting := range []string{config.RemoteURL, config.TablesURL} {
+		url := o.Settings[setting]
+		if !o.Disk && o.Dir == "" && (strings.HasPrefix(url, "file:") || strings.Contains(url, "key-file=")) {
+			return fmt.Errorf("setting %s names a file or directory, but the cluster's file system is in memory; add the option brokertest.Disk()", setting)
+		}
+	}
+	return nil
 }

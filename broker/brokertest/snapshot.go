@@ -20,7 +20,7 @@ type Snapshot struct{ data *testcluster.Snapshot }
 
 // Snapshot saves the cluster's data: its topics with their records, its groups and its transactions.
 // It shares the records with the cluster instead of copying them, and does not disturb clients. It
-// works only with in-memory storage, which is the default.
+// works only with in-memory storage, which is the default, and without an object store (moldau.remote.url, moldau.tables.url).
 func (c *Cluster) Snapshot() *Snapshot {
 	c.t.Helper()
 	snapshot, err := c.cluster.Snapshot()

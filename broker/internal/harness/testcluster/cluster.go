@@ -112,8 +112,10 @@ func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, 
 		if port := n.ports[0]; port.addr() == strings.Replace(address, "localhost:", "127.0.0.1:", 1) || address == c.advertisedAddress(n, 0) {
 			to, address = port, port.addr()
 		}
-		if n.registry != nil && address == n.registry.addr() {
-			to = *n.registry
+		for _, port := range n.httpPorts {
+			if address == port.addr() {
+				to = port
+			}
 		}
 	}
 	return to.dial(ctx, network, address)

@@ -20,17 +20,16 @@ import (
 	brokernode "github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // node is one machine of the cluster. It exists as long as the cluster.
 type node struct {
-	id       int
-	ports    []boundClientListener // One for each of Config.Listeners.
-	registry *boundClientListener  // The port of the schema registry; nil if it is off.
-	storage  nodeStorage           // Guarded by Cluster.nodesLock.
-	admin    atomic.Pointer[http.Handler]
-	pause    pauseGate // Closed while the node is paused.
+	id        int
+	ports     []boundClientListener          // One for each of Config.Listeners.
+	httpPorts map[string]boundClientListener // By setting; see httpListeners.
+	storage   nodeStorage                    // Guarded by Cluster.nodesLock.
+	admin     atomic.Pointer[http.Handler]
+	pause     pauseGate // Closed while the node is paused.
 }
 
 // boundClientListener is a client listener of one node. Its ports are already chosen, so none of them is 0.
@@ -47,8 +46,8 @@ func (n *node) forEachClientListener(do func(clientNetwork)) {
 	for _, p := range n.ports {
 		do(p.clientNetwork)
 	}
-	if n.registry != nil {
-		do(n.registry.clientNetwork)
+	for _, p := range n.httpPorts {
+		do(p.clientNetwork)
 	}
 }
 
@@ -64,7 +63,7 @@ func (c *Cluster) createNodes() error {
 			}
 			n.ports = append(n.ports, port)
 		}
-		if err := c.bindRegistry(n); err != nil {
+		if err := c.bindHTTPPorts(n); err != nil {
 			return err
 		}
 	}
@@ -127,8 +126,8 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 		host := nodeHostAddress(n.id)
 		listeners = append(listeners, fmt.Sprintf("%s://%s:%d,CONTROLLER://%s:%d", internal, host, brokerPort, host, controllerPort))
 	}
-	if n.registry != nil {
-		settings[config.RegistryListener] = n.registry.bindAddress()
+	for setting, p := range n.httpPorts {
+		settings[setting] = p.bindAddress()
 	}
 	settings["listeners"], settings["advertised.listeners"] = strings.Join(listeners, ","), strings.Join(advertised, ",")
 	return settings
@@ -155,10 +154,7 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 		cfg.DialFunc = c.links.dialer(n.id, c.Dial)
 	}
 	cfg.ListenFunc = func(network, address string) (net.Listener, error) {
-		if n.registry != nil && address == n.registry.bindAddress() {
-			return n.registry.listen(network, address)
-		}
-		for _, p := range n.ports {
+		for _, p := range slices.AppendSeq(slices.Clone(n.ports), maps.Values(n.httpPorts)) {
 			if address == p.bindAddress() {
 				return p.listen(network, address)
 			}

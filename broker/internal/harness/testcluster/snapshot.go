@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // producerIDsPerReset is how much the first producer id increases with each reset of the cluster,
@@ -30,6 +31,12 @@ type Snapshot struct {
 func (c *Cluster) Snapshot() (s *Snapshot, err error) {
 	if !c.isInMemory() {
 		return nil, errors.New("snapshots need a cluster with data in memory")
+	}
+	// The store would keep what is written after the snapshot, and serve it in place of the records after a restore.
+	for _, setting := range []string{config.RemoteURL, config.TablesURL} {
+		if c.cfg.Settings[setting] != "" {
+			return nil, fmt.Errorf("a snapshot cannot include the object store of %s; start a new cluster instead", setting)
+		}
 	}
 	err = c.lockAndUpdateNodes(nil, func(nodes []*node) error {
 		var disks []*vfs.MemFS
@@ -60,7 +67,7 @@ func StartFromSnapshot(s *Snapshot, fork SnapshotStartConfig) (*Cluster, error) 
 		cfg.Listeners = append(cfg.Listeners, l)
 	}
 	cfg.Listeners[0].Port = fork.Port
-	cfg.moveRegistryToFreePorts()
+	cfg.useFreeHTTPPorts()
 	if fork.ReportDefect != nil {
 		cfg.ReportDefect = fork.ReportDefect
 	}

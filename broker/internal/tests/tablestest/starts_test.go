@@ -178,3 +178,11 @@ func TestTableWithColdRecordsHoldsNoOtherUp(t *testing.T) {
 		c.awaitTrouble("cold", "log")
 	})
 }
+
+func TestClusterWithAStoreHasNoSnapshots(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		if _, err := c.Snapshot(); err == nil || !strings.Contains(err.Error(), "moldau.tables.url") {
+			t.Errorf("the snapshot gives %v", err)
+		}
+	})
+}
