@@ -36,6 +36,7 @@ type drawing struct {
 	random *rand.Rand
 	// isLossy allows what takes records from a topic: unclean elections, and power cuts of several nodes.
 	isLossy               bool
+	wasPaused             bool // Compaction does not wait for a table that is turned off.
 	isCompacted, isTiered bool
 	replicas              int
 	// badNode, if not 0, has a disk that damages t and the coordinators' logs. The two other replicas have all records.
@@ -174,6 +175,7 @@ func (d *drawing) step() {
 		d.heal()
 	case kind < 13:
 		mode := []string{"off", "raw", "raw"}[d.random.IntN(3)]
+		d.wasPaused = d.wasPaused || mode == "off"
 		d.note("moldau.table=%s: %v", mode, set(ctx, d.admin, "t", "moldau.table="+mode))
 	case kind < 14:
 		d.note("the bucket of the table fails")

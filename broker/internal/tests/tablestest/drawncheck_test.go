@@ -76,7 +76,8 @@ func (d *drawing) check() {
 	pass(10 * time.Second) // A table finds a fork at its end only with its next look.
 	h := d.awaitCaughtUp()
 	rows := d.countRows(h)
-	if slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool { return !d.isLossy || !g.IsFork }) {
+	hasCause := func(g plan.Gap) bool { return g.IsFork && d.isLossy || !g.IsFork && g.Compacted > 0 && d.wasPaused }
+	if slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool { return !hasCause(g) }) {
 		d.t.Errorf("the table names a loss that cannot have happened: %+v", h.Gaps)
 	}
 	if d.badNode != 0 {

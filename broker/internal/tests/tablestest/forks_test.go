@@ -99,10 +99,14 @@ func TestForkOfSeveralEpochs(t *testing.T) {
 // mark writes a marker into t behind the back of the transaction's coordinator.
 func (c *cluster) mark(producer int64, epoch int16, isCommitted bool) {
 	c.t.Helper()
+	marker := kmsg.WriteTxnMarkersRequestMarker{
+		ProducerID: producer, ProducerEpoch: epoch, Committed: isCommitted, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}},
+	}
+	if !isCommitted { // Without an epoch of its own (KIP-890), an abort marker is synced, and no power cut could take it.
+		marker.ProducerEpoch, marker.TransactionVersion = epoch+1, 2
+	}
 	c.await(func() error {
-		resp, err := c.SendToAnyNode(c.ctx(), &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
-			ProducerID: producer, ProducerEpoch: epoch, Committed: isCommitted, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}},
-		}}})
+		resp, err := c.SendToAnyNode(c.ctx(), &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{marker}})
 		if err != nil {
 			return err
 		}
