@@ -200,7 +200,8 @@ func (w *bufferedWriter) flushGathered() error {
 	if w.mapped == 0 {
 		return nil
 	}
-	rest := append(w.gathered, w.buf[w.taken:w.n])
+	w.gathered = append(w.gathered, w.buf[w.taken:w.n])
+	rest := w.gathered // WriteTo consumes it.
 	w.gathered, w.n, w.taken, w.mapped = rest[:0], 0, 0, 0
 	for len(rest) > 0 {
 		w.c.extendWriteDeadline()

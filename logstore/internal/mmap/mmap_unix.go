@@ -45,7 +45,7 @@ func cachedPrefix(pages []byte) int64 {
 	var room [32]byte
 	n := (int64(len(pages)) + pageBytes - 1) / pageBytes
 	states := slices.Grow(room[:0], int(n))[:n]
-	//nolint:gosec,staticcheck // Package unix has no function for this call.
+	//nolint:gosec // Package unix has no function for this call.
 	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&pages[0])), uintptr(len(pages)), uintptr(unsafe.Pointer(&states[0])))
 	if errno != 0 {
 		return 0

@@ -33,8 +33,15 @@ type shape struct {
 // logs. Only the second meets pages that the node has not sent just before.
 func BenchmarkFetch(b *testing.B) {
 	for _, s := range []shape{
-		{false, 1, 16}, {false, 50, 2}, {false, 50, 16}, {false, 50, 48}, {false, 50, 100}, {false, 50, 1024},
-		{true, 1, 16}, {true, 50, 16}, {true, 50, 1024},
+		{false, 1, 16},
+		{false, 50, 2},
+		{false, 50, 16},
+		{false, 50, 48},
+		{false, 50, 100},
+		{false, 50, 1024},
+		{true, 1, 16},
+		{true, 50, 16},
+		{true, 50, 1024},
 	} {
 		b.Run(fmt.Sprintf("tls=%v/%dx%dKiB", s.usesTLS, s.partitions, s.kib), func(b *testing.B) {
 			conn, batches := startNode(b, s)
