@@ -40,8 +40,21 @@ func (windowsDisk) Remove(name string) error {
 	return retryWhileBusy(func() error { return os.Remove(name) })
 }
 
-func (windowsDisk) RemoveAll(name string) error {
-	return retryWhileBusy(func() error { return os.RemoveAll(name) })
+// RemoveAll does without os.RemoveAll, whose system call wine 8 lacks.
+func (w windowsDisk) RemoveAll(name string) error {
+	if info, err := os.Lstat(name); err == nil && info.IsDir() { // Not a link or a junction.
+		entries, err := os.ReadDir(name)
+		for _, e := range entries {
+			err = errors.Join(err, w.RemoveAll(literalIfReserved(w, filepath.Join(name, e.Name()))))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := w.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func (windowsDisk) Rename(oldName, newName string) error {

@@ -47,13 +47,7 @@ func newUnixLikeFS(inner windowsFS) *unixLikeFS {
 	return u
 }
 
-// innerPath returns a form of the path in which Windows takes each name literally.
-func (u *unixLikeFS) innerPath(name string) string {
-	if !hasReservedName(name) {
-		return name
-	}
-	return toLiteralPath(u.inner.abs(name))
-}
+func (u *unixLikeFS) innerPath(name string) string { return literalIfReserved(u.inner, name) }
 
 func (u *unixLikeFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	u.names.RLock()

@@ -175,7 +175,7 @@ func TestWindowsBehavesLikeUnix(t *testing.T) {
 
 func TestThisSystemBehavesLikeUnix(t *testing.T) {
 	slow.Test(t)
-	root := t.TempDir()
+	root := tempDir(t)
 	rapid.Check(t, func(t *rapid.T) {
 		mustSucceed(t, errors.Join(OS.RemoveAll(root+"/drawn"), OS.MkdirAll(root+"/drawn", 0o755)))
 		checkBehavesLikeUnix(t, OS, root+"/drawn")

@@ -14,14 +14,21 @@ import (
 
 // forEachFS runs test on every implementation of FS, because all must behave the same.
 func forEachFS(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
-	t.Run("os", func(t *testing.T) { test(t, OS, t.TempDir()) })
+	t.Run("os", func(t *testing.T) { test(t, OS, tempDir(t)) })
 	t.Run("mem", func(t *testing.T) {
 		dir := filepath.FromSlash("/data")
 		m := NewMemFS()
 		must(t, m.MkdirAll(dir, 0o755))
 		test(t, m, dir)
 	})
-	t.Run("fault", func(t *testing.T) { test(t, NewFaultFS(OS), t.TempDir()) })
+	t.Run("fault", func(t *testing.T) { test(t, NewFaultFS(OS), tempDir(t)) })
+}
+
+// tempDir is t.TempDir for Windows, too, where only OS can remove reserved names and open files.
+func tempDir(t *testing.T) string {
+	dir := t.TempDir()
+	t.Cleanup(func() { must(t, OS.RemoveAll(dir)) })
+	return dir
 }
 
 func must(t *testing.T, err error) {

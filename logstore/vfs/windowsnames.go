@@ -8,11 +8,12 @@ import (
 // literalPrefix begins an absolute path whose names Windows does not interpret.
 const literalPrefix = `\\?\`
 
-// toLiteralPath adds literalPrefix to a clean, absolute path.
-func toLiteralPath(path string) string {
-	if strings.HasPrefix(path, literalPrefix) {
+// literalIfReserved returns a form of the path in which Windows takes each name literally.
+func literalIfReserved(fsys windowsFS, path string) string {
+	if !hasReservedName(path) || strings.HasPrefix(path, literalPrefix) {
 		return path
 	}
+	path = fsys.abs(path)
 	if share, ok := strings.CutPrefix(path, `\\`); ok {
 		return literalPrefix + `UNC\` + share
 	}
