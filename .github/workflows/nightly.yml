@@ -29,10 +29,15 @@ jobs:
           name: logs
           path: bin/checks
 
+  systems:
+    permissions:
+      contents: read
+    uses: ./.github/workflows/systems.yml
+
   # A job of its own, so that no code of the repository runs with the right to write.
   report:
-    needs: nightly
-    if: always() && needs.nightly.result != 'success' && github.event_name == 'schedule'
+    needs: [nightly, systems]
+    if: always() && (needs.nightly.result != 'success' || needs.systems.result != 'success') && github.event_name == 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     permissions:

@@ -1,0 +1,63 @@
+# The binary and the packages on the systems that the other checks only emulate or compile for.
+name: systems
+
+on:
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, windows-2025, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    defaults:
+      run:
+        shell: bash
+    env:
+      MOLDAU_BINARY: ${{ github.workspace }}/bin/moldau${{ startsWith(matrix.runner, 'windows') && '.exe' || '' }}
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "17"
+      - run: |
+          go build -o bin/ ./cmd/moldau
+          go build -C compat -o ../bin/ ./cmd/moldau-compat
+      - name: the file system
+        run: go test ./logstore/vfs
+      - name: the suite
+        run: |
+          # The commands that restart the broker need the signals of Unix.
+          if [ "$RUNNER_OS" = Windows ]; then restart=(-u RESTART); else restart=(); fi
+          scripts/with-broker moldau env "${restart[@]}" scripts/suite
+      - name: Python
+        working-directory: packages/python
+        run: |
+          pip install -c requirements-dev.txt . kafka-python pytest pytest-asyncio pytest-xdist
+          pytest
+          python tests/starts.py 200
+      - name: Node.js
+        working-directory: packages/node
+        run: npm ci --ignore-scripts && npm run build && npm test
+      - name: JVM
+        run: mvn -B -ntp -f packages/jvm test
