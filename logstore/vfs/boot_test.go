@@ -10,7 +10,7 @@ import (
 
 // A store keeps the boot id in the file that it has locked.
 func TestBootIDCanBeKeptInALockedFile(t *testing.T) {
-	path, id := filepath.Join(t.TempDir(), ".lock"), BootID(OS)
+	path, id := filepath.Join(tempDir(t), ".lock"), BootID(OS)
 	lock, err := OS.Lock(path)
 	if err != nil {
 		t.Fatal(err)
