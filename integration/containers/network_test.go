@@ -1,10 +1,13 @@
 package containers
 
 import (
+	"context"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/testcontainers/testcontainers-go"
 	"github.com/testcontainers/testcontainers-go/network"
 	"github.com/testcontainers/testcontainers-go/wait"
@@ -33,6 +36,36 @@ func TestNothingConfigured(t *testing.T) {
 	}
 	if log := logOf(t, c); strings.Contains(log, misleading) {
 		t.Errorf("somebody was misled:\n%s", log)
+	}
+}
+
+// TestDockerDesktop plays `docker run -p 9092:9092` on an engine in a virtual machine. Such an engine resolves
+// host.docker.internal, and its host reaches nothing of the container but localhost:9092.
+func TestDockerDesktop(t *testing.T) {
+	bridge, err := network.New(t.Context())
+	testcontainers.CleanupNetwork(t, bridge)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := startContainer(t, network.WithNetwork([]string{"kafka"}, bridge), testcontainers.WithExposedPorts("9092/tcp"),
+		testcontainers.WithHostConfigModifier(func(h *container.HostConfig) { h.ExtraHosts = []string{"host.docker.internal:192.168.65.254"} }),
+		testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
+	published := publishedAddr(t, c, "9092/tcp")
+	host := newClient(t, "localhost:9092", kgo.Dialer(func(ctx context.Context, kind, address string) (net.Conn, error) {
+		if address != "localhost:9092" {
+			t.Errorf("the host was sent to %s", address)
+		}
+		return new(net.Dialer).DialContext(ctx, kind, published)
+	}))
+	if err := host.ProduceSync(t.Context(), &kgo.Record{Topic: "words", Value: []byte("hello")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	other := startContainer(t, network.WithNetwork([]string{"other"}, bridge), testcontainers.WithCmd("sleep", "600"))
+	if out, code := execInContainer(t, other, "moldau", "consume", "words", "-b", "kafka:9092"); code != 0 || out != "hello\n" {
+		t.Errorf("another container read %q (exit code %d)", out, code)
+	}
+	if log := logOf(t, c); strings.Contains(log, misleading) {
+		t.Errorf("the broker warns:\n%s", log)
 	}
 }
 

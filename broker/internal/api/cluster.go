@@ -167,7 +167,7 @@ func (e *HandlerEnv) authorizedOperations(c *rpc.Conn, ops []kmsg.ACLOperation, 
 // false if b has no such listener.
 //
 // If b is the local broker and has no advertised address configured, the result is the address that
-// the client connected to.
+// the client connected to. Behind a published port, that was localhost.
 func (e *HandlerEnv) advertisedEndpoint(c *rpc.Conn, b *controller.Broker) (host string, port int32, ok bool) {
 	for _, ep := range b.Endpoints {
 		if ep.Listener != c.Listener {
@@ -175,6 +175,9 @@ func (e *HandlerEnv) advertisedEndpoint(c *rpc.Conn, b *controller.Broker) (host
 		}
 		if b.ID == e.NodeID && e.Advertiser.UsesLocalAddress(c.Listener) {
 			if host, port, ok := splitAddr(c.Local); ok {
+				if e.Advertiser.IsBehindPublishedPort(c) {
+					host = "localhost"
+				}
 				return host, port, true
 			}
 		}

@@ -154,6 +154,9 @@ type Advertiser interface {
 	// UsesLocalAddress reports whether a listener advertises the address to which the client has
 	// connected. A listener does this if no advertised address is configured for it.
 	UsesLocalAddress(listener string) bool
+	// IsBehindPublishedPort reports whether the client is on the host of this broker's container, and
+	// reaches the container only through a port that is published on its localhost.
+	IsBehindPublishedPort(conn *rpc.Conn) bool
 	// WarnLoopback is called when the broker advertises a loopback address to a client on another
 	// machine. Without port forwarding, that client will try to connect to its own machine.
 	WarnLoopback(conn *rpc.Conn, host string)

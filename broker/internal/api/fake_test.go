@@ -78,6 +78,7 @@ func (f *Fake) IsDirCordoned(string) bool                          { return fals
 func (f *Fake) IsActive() bool                                     { return f.OnIsActive() }
 func (f *Fake) CheckNotFrozen() error                              { return nil }
 func (f *Fake) Describe(ctx context.Context) (QuorumState, error)  { return f.OnDescribe(ctx) }
+func (f *Fake) IsBehindPublishedPort(*rpc.Conn) bool               { return false }
 func (f *Fake) UsesLocalAddress(listener string) bool              { return f.OnUsesLocalAddress(listener) }
 func (f *Fake) WarnLoopback(c *rpc.Conn, host string)              { f.OnWarnLoopback(c, host) }
 func (f *Fake) NextID(ctx context.Context) (int64, error)          { return f.OnNextID(ctx) }

@@ -2,12 +2,15 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
@@ -86,6 +89,41 @@ func (a *advertiser) UsesLocalAddress(name string) bool {
 	return slices.ContainsFunc(a.listeners(), func(l settings.Listener) bool { return l.Name == name && l.AdvertisedHost == "" })
 }
 
+// IsBehindPublishedPort implements api.Advertiser. On Linux, the host reaches a container's own address, which is
+// right for any number of the published port. So only an engine in a virtual machine needs localhost.
+func (a *advertiser) IsBehindPublishedPort(c *rpc.Conn) bool {
+	local, localErr := netip.ParseAddrPort(c.Local.String())
+	peer, peerErr := netip.ParseAddrPort(c.Peer.String())
+	networks := containerNetworks()
+	return localErr == nil && peerErr == nil && comesFromHost(networks, local.Addr().Unmap(), peer.Addr().Unmap()) && isEngineInVM()
+}
+
+// containerNetworks returns the networks of this container, or nil outside of a container of Docker or Podman.
+var containerNetworks = sync.OnceValue(func() []netip.Prefix {
+	for _, mark := range []string{"/.dockerenv", "/run/.containerenv"} {
+		if _, err := os.Stat(mark); err == nil && os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
+			return localNetworks()
+		}
+	}
+	return nil
+})
+
+// comesFromHost reports whether a connection has reached a container's address, and not from a container in one of its networks.
+func comesFromHost(networks []netip.Prefix, local, peer netip.Addr) bool {
+	isOwn := !local.IsLoopback() && slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Addr() == local })
+	isNeighbour := slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(peer) })
+	return isOwn && (!isNeighbour || containerGatewayIPs(networks)[peer])
+}
+
+// isEngineInVM reports whether the engine gives its host a name, as Docker Desktop does and Docker on Linux does not.
+// Such an engine answers at once. The timeout is for Linux without a name server.
+var isEngineInVM = sync.OnceValue(func() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", "host.docker.internal")
+	return err == nil
+})
+
 // WarnLoopback logs, once per listener, that a remote client was told to connect to a loopback address. It
 // suggests a value for advertised.listeners.
 //
@@ -93,7 +131,7 @@ func (a *advertiser) UsesLocalAddress(name string) bool {
 // client runs on the container's host, where a loopback address does reach a published port.
 func (a *advertiser) WarnLoopback(c *rpc.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
-	if err != nil {
+	if err != nil || a.IsBehindPublishedPort(c) {
 		return
 	}
 	a.mu.Lock()

@@ -20,3 +20,21 @@ func TestContainerGatewayIPs(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestComesFromHost(t *testing.T) {
+	networks := []netip.Prefix{netip.MustParsePrefix("127.0.0.1/8"), netip.MustParsePrefix("172.17.0.2/16")}
+	for name, tc := range map[string]struct {
+		local, peer string
+		want        bool
+	}{
+		"the gateway of the bridge":     {"172.17.0.2", "172.17.0.1", true},
+		"the virtual machine's network": {"172.17.0.2", "192.168.65.1", true},
+		"another container":             {"172.17.0.2", "172.17.0.3", false},
+		"this container":                {"127.0.0.1", "127.0.0.1", false},
+		"a network in a test's memory":  {"10.0.0.1", "10.0.0.2", false},
+	} {
+		if got := comesFromHost(networks, netip.MustParseAddr(tc.local), netip.MustParseAddr(tc.peer)); got != tc.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

@@ -37,8 +37,7 @@ func (l Listener) AdvertisedAddress() (address, serves string) {
 	case l.AdvertisedHost == "":
 		// Each client is told the local address of its connection. In a container with a forwarded
 		// port, that is the container's own address. Only clients on the container's Linux host can
-		// reach it. If the host runs its containers in a virtual machine, even the host cannot reach
-		// it.
+		// reach it. A host that runs its containers in a virtual machine is told localhost instead.
 		return "", "whoever reaches that address itself, by a forwarded port or without"
 	case isLoopback(l.AdvertisedHost):
 		serves = "clients on this machine"
