@@ -184,7 +184,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots/mozilla", "cmd/moldau"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"internal/auth/kerberos", "integration"}, false},
 	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
-	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "integration"}, false},
+	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "cmd/moldau/internal/redpanda", "integration"}, false},
 	{[]string{"maragu.dev/gomponents"}, []string{"plugin/console"}, false},
 	{[]string{"github.com/tidwall/btree"}, []string{"coordinator", "plugin/registry/internal/state"}, false},
 	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},

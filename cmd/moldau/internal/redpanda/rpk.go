@@ -117,7 +117,7 @@ func (r *rpk) startCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "start", Short: "Run a broker with Redpanda's flags", DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := ParseStart(args, os.Getenv, func(path string) bool { _, err := os.Stat(path); return err == nil })
+			n, err := ParseStart(args, os.Getenv, os.ReadFile)
 			if err != nil {
 				return err
 			}

@@ -1,8 +1,8 @@
 // Package redpanda lets Moldau's image take the place of Redpanda's in a compose file. It reads the command line of
 // `redpanda start`, and has the commands of rpk and the pages of the admin API that health checks and set-up scripts use.
 //
-// Begin with ParseStart, which turns flags into broker settings. companions.go opens the further ports of a node, and
-// rpk.go and topics.go have the commands. Redpanda's logins, TLS, configuration files and HTTP proxy are not here.
+// Begin with ParseStart, which turns flags into broker settings. files.go turns Redpanda's files into flags. companions.go opens the
+// further ports of a node, and rpk.go and topics.go have the commands. Redpanda's logins, TLS and HTTP proxy are not here.
 package redpanda
 
 import (
@@ -82,17 +82,20 @@ var protectingProperty = regexp.MustCompile(`sasl|tls|auth|kafka_api`)
 
 const noProtection = "Redpanda's logins and TLS are not there; remove this, and use MOLDAU_USERS or MOLDAU_TLS in a file for Kafka's image"
 
-// configFiles can hold any property, also one that keeps clients out.
-var configFiles = []string{"/etc/redpanda/redpanda.yaml", "/etc/redpanda/.bootstrap.yaml"}
-
-// ParseStart reads the arguments that follow `redpanda start`. exists tells whether there is a file at a path.
-func ParseStart(args []string, getenv func(name string) string, exists func(path string) bool) (*Node, error) {
-	flags := splitFlags(args)
+// ParseStart reads the arguments that follow `redpanda start`. They override the variables, which override the files.
+func ParseStart(args []string, getenv func(name string) string, readFile func(path string) ([]byte, error)) (*Node, error) {
+	given := splitFlags(args)
+	flags, err := readConfigFiles(given.takeLast("config"), readFile)
+	if err != nil {
+		return nil, err
+	}
 	for flag, variable := range flagVariables {
-		if value := getenv(variable); value != "" && flags[flag] == nil {
+		if value := getenv(variable); value != "" {
 			flags[flag] = []string{value}
 		}
 	}
+	given["set"] = append(flags["set"], given["set"]...)
+	maps.Copy(flags, given)
 	n := &Node{Settings: environment.SingleNodeDefaults(), LogLevel: "info"}
 	n.Settings["log.dirs"] = dataDir
 	if err := cmp.Or(n.setListeners(flags), n.setCluster(flags), n.setRegistry(flags), n.setLogLevel(flags)); err != nil {
@@ -101,9 +104,6 @@ func ParseStart(args []string, getenv func(name string) string, exists func(path
 	var findings []config.Finding
 	for _, pair := range flags.take("set") {
 		findings = append(findings, n.setProperty(pair)...)
-	}
-	for _, file := range append(slices.DeleteFunc(slices.Clone(configFiles), func(f string) bool { return !exists(f) }), flags.take("config")...) {
-		findings = append(findings, config.Finding{Name: file, Severity: config.Unsafe, Instead: "only the flags of redpanda start give settings"})
 	}
 	for _, flag := range slices.Sorted(maps.Keys(flags)) {
 		switch {
@@ -330,7 +330,7 @@ func (n *Node) setProperty(pair string) []config.Finding {
 	case known:
 	case !protectingProperty.MatchString(name) || strings.Contains(name, "cloud_storage") || strings.Contains(name, "_client."):
 		return []config.Finding{{Name: name, Instead: "there is no such property"}}
-	case value != "false":
+	case value != "false" && value != "[]":
 		return []config.Finding{{Name: name, Severity: config.Unsafe, Instead: noProtection}}
 	}
 	return nil

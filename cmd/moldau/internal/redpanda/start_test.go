@@ -2,6 +2,8 @@ package redpanda
 
 import (
 	"fmt"
+	"io/fs"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -14,9 +16,9 @@ func TestParseStart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		args     []string
 		env      map[string]string
-		file     string
-		want     []string // Settings.
-		warnings []string // The beginning of each.
+		files    map[string]string // In /etc/redpanda.
+		want     []string          // Settings.
+		warnings []string          // The beginning of each.
 		err      string
 	}{
 		"tuning is silent": {
@@ -49,10 +51,26 @@ func TestParseStart(t *testing.T) {
 		"what is missing is named": {args: []string{"--pandaproxy-addr 0.0.0.0:8082 --new 1 2"}, warnings: []string{"2 has", "--new has", "--pandaproxy-addr has"}},
 		"logins are not dropped":   {args: []string{"--set redpanda.enable_sasl=true"}, err: "does not start"},
 		"nor those of a listener":  {args: []string{"--kafka-addr in://a:1|sasl"}, err: "asks for sasl"},
-		"a file may have logins":   {file: "/etc/redpanda/.bootstrap.yaml", err: "does not start"},
+		"a file may have logins":   {files: map[string]string{".bootstrap.yaml": "enable_sasl: true"}, err: "does not start"},
+		"also for one listener":    {files: map[string]string{"redpanda.yaml": "redpanda: {kafka_api: {address: a, port: 1, authentication_method: sasl}}"}, err: "asks for sasl"},
+		"a named file must exist":  {args: []string{"--config /a.yaml"}, err: "cannot read /a.yaml"},
+		"flags override files": {
+			args: []string{"--advertise-kafka-addr in://b:2 --set redpanda.rack=flag"},
+			files: map[string]string{
+				".bootstrap.yaml": "{rack: file, default_topic_partitions: 3}",
+				"redpanda.yaml": `redpanda: {node_id: 5, kafka_api_tls: [], kafka_api: [{name: in, address: 0.0.0.0, port: 1}], advertised_kafka_api: {address: a, port: 1}, ` +
+					`seed_servers: [{host: {address: s, port: 3}}], advertised_rpc_api: {address: s, port: 3}}`,
+			},
+			want: []string{"broker.rack=flag", "num.partitions=3", "node.id=5", "advertised.listeners=IN://b:2,REPLICATION://s:4,CONTROLLER://s:3"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, err := ParseStart(tc.args, func(name string) string { return tc.env[name] }, func(path string) bool { return path == tc.file })
+			n, err := ParseStart(tc.args, func(name string) string { return tc.env[name] }, func(file string) ([]byte, error) {
+				if text, ok := tc.files[path.Base(file)]; ok {
+					return []byte(text), nil
+				}
+				return nil, fs.ErrNotExist
+			})
 			if err != nil || tc.err != "" {
 				if tc.err == "" || !strings.Contains(fmt.Sprint(err), tc.err) {
 					t.Fatalf("the error is %v, want %q", err, tc.err)
