@@ -83,25 +83,55 @@ checksum:
   extra_files: &chart
     - glob: bin/release/moldau-*.tgz
 
+# Each image is built for both processors, and a manifest gives the two one name.
 dockers:
-  - id: full
+  - id: full-amd64
     ids: [moldau]
-    image_templates: ["{{ .Env.REGISTRY }}/moldau:{{ .Version }}"]
+    goarch: amd64
+    image_templates: [&full-amd64 "{{ .Env.REGISTRY }}/moldau:{{ .Version }}-amd64"]
     dockerfile: deploy/image/Dockerfile
     extra_files: [bin/image]
-    build_flag_templates: [--build-arg=FILES=bin/image, --network=none]
-  - id: scratch
+    build_flag_templates: [--platform=linux/amd64, --build-arg=FILES=bin/image, --build-arg=ARCH=amd64]
+  - id: full-arm64
     ids: [moldau]
-    image_templates: ["{{ .Env.REGISTRY }}/moldau:{{ .Version }}-scratch"]
+    goarch: arm64
+    image_templates: [&full-arm64 "{{ .Env.REGISTRY }}/moldau:{{ .Version }}-arm64"]
     dockerfile: deploy/image/Dockerfile
     extra_files: [bin/image]
-    build_flag_templates: [--build-arg=FILES=bin/image, --network=none, --target=bare]
-  - id: compat
+    build_flag_templates: [--platform=linux/arm64, --build-arg=FILES=bin/image, --build-arg=ARCH=arm64]
+  - id: scratch-amd64
+    ids: [moldau]
+    goarch: amd64
+    image_templates: [&scratch-amd64 "{{ .Env.REGISTRY }}/moldau:{{ .Version }}-scratch-amd64"]
+    dockerfile: deploy/image/Dockerfile
+    extra_files: [bin/image]
+    build_flag_templates: [--platform=linux/amd64, --build-arg=FILES=bin/image, --target=bare]
+  - id: scratch-arm64
+    ids: [moldau]
+    goarch: arm64
+    image_templates: [&scratch-arm64 "{{ .Env.REGISTRY }}/moldau:{{ .Version }}-scratch-arm64"]
+    dockerfile: deploy/image/Dockerfile
+    extra_files: [bin/image]
+    build_flag_templates: [--platform=linux/arm64, --build-arg=FILES=bin/image, --target=bare]
+  - id: compat-amd64
     ids: [compat]
-    image_templates: ["{{ .Env.REGISTRY }}/moldau-compat:{{ .Version }}"]
+    goarch: amd64
+    image_templates: [&compat-amd64 "{{ .Env.REGISTRY }}/moldau-compat:{{ .Version }}-amd64"]
     dockerfile: deploy/image/compat.Dockerfile
     extra_files: [bin/release/compat]
-    build_flag_templates: [--build-arg=FILES=bin/release/compat, --network=none]
+    build_flag_templates: [--platform=linux/amd64, --build-arg=FILES=bin/release/compat]
+  - id: compat-arm64
+    ids: [compat]
+    goarch: arm64
+    image_templates: [&compat-arm64 "{{ .Env.REGISTRY }}/moldau-compat:{{ .Version }}-arm64"]
+    dockerfile: deploy/image/compat.Dockerfile
+    extra_files: [bin/release/compat]
+    build_flag_templates: [--platform=linux/arm64, --build-arg=FILES=bin/release/compat]
+
+docker_manifests:
+  - {name_template: "{{ .Env.REGISTRY }}/moldau:{{ .Version }}", image_templates: [*full-amd64, *full-arm64]}
+  - {name_template: "{{ .Env.REGISTRY }}/moldau:{{ .Version }}-scratch", image_templates: [*scratch-amd64, *scratch-arm64]}
+  - {name_template: "{{ .Env.REGISTRY }}/moldau-compat:{{ .Version }}", image_templates: [*compat-amd64, *compat-arm64]}
 
 release:
   # A maintainer reads the page of the release before it becomes public.

@@ -20,6 +20,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
+      - run: sudo apt-get update -q && sudo apt-get install -qy qemu-user-static # For the images of arm64.
       # Only root can install the packages into an overlay.
       - run: |
           sudo git config --system safe.directory "$PWD"
@@ -44,7 +45,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false
-      - run: sudo apt-get update -q && deploy/release/tools
+      - run: deploy/release/tools
       - run: docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<<"$TOKEN"
         env:
           USERNAME: ${{ vars.REGISTRY_USER || github.actor }}

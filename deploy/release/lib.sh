@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Functions of check and check-package.
+# Functions of check, check-package and deploy/image/check.
 
 fail() {
 	echo "FAIL: $1" >&2
