@@ -5,7 +5,6 @@
 #   docker compose -f backup.yml up -d
 #
 # A real backup belongs on another machine, with keys of your own. See docs/guide/backup.md.
-name: moldau-backup
 services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev}
@@ -43,6 +42,7 @@ services:
         until echo s3.bucket.list | weed shell -master=s3:9333 | grep -q backups; do
         echo s3.bucket.create -name backups | weed shell -master=s3:9333; sleep 1; done
 
+# The volumes have names, so that no other file in this folder uses them.
 volumes:
-  data:
-  objects:
+  data: {name: moldau-backup_data}
+  objects: {name: moldau-backup_objects}

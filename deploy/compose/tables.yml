@@ -6,7 +6,6 @@
 #     ATTACH '' AS m (TYPE iceberg, ENDPOINT 'http://localhost:8181', AUTHORIZATION_TYPE 'none'); SELECT value FROM m.kafka.notes"
 #
 # Real tables need keys of your own, and readers need keys that only read. See docs/guide/tables.md.
-name: moldau-tables
 services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev}
@@ -49,6 +48,7 @@ services:
         until echo s3.bucket.list | weed shell -master=s3:9333 | grep -q lake; do
         echo s3.bucket.create -name lake | weed shell -master=s3:9333; sleep 1; done
 
+# The volumes have names, so that no other file in this folder uses them.
 volumes:
-  data:
-  objects:
+  data: {name: moldau-tables_data}
+  objects: {name: moldau-tables_objects}

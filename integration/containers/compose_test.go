@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -79,6 +80,17 @@ func TestCompose(t *testing.T) {
 				t.Errorf("down -v left %q", left)
 			}
 		})
+	}
+}
+
+// TestComposeFilesParse also covers the files that need an image which cannot be pulled here. integration/backup runs their commands.
+func TestComposeFilesParse(t *testing.T) {
+	files, err := filepath.Glob("../../deploy/compose/*.yml")
+	if len(files) == 0 {
+		t.Fatalf("no files: %v", err)
+	}
+	for _, file := range files {
+		newComposeProject(t, filepath.Base(file)).mustRun(t, "config", "-q")
 	}
 }
 
