@@ -86,6 +86,26 @@ def test_timeout_says_what_the_broker_saw(kafka_broker: Moldau) -> None:
     assert failure.value.code == "timeout"
 
 
+def test_default_timeout_of_sockets_does_not_end_a_wait(kafka_broker: Moldau) -> None:
+    socket.setdefaulttimeout(0.01)
+    try:
+        with pytest.raises(MoldauError, match="after 200ms"):
+            kafka_broker.wait_for_stable_group("kitchen", timeout=0.2)
+    finally:
+        socket.setdefaulttimeout(None)
+
+
+def test_string_in_place_of_a_list_is_rejected(kafka_broker: Moldau) -> None:
+    with pytest.raises(TypeError, match=r"topics=\['orders'\]"):
+        Moldau(topics="orders")
+    with pytest.raises(TypeError, match="super_users"):
+        Moldau(users={"ann": "secret"}, super_users="ann")
+    with pytest.raises(TypeError, match="records"):
+        kafka_broker.create_topic("orders", records="tea")
+    with pytest.raises(TypeError, match="apis"):
+        kafka_broker.add_fault("drop", apis="Produce")
+
+
 def test_invalid_setting_fails_the_start() -> None:
     with pytest.raises(MoldauError, match="num.partitions"):
         Moldau(settings={"num.partitions": "many"})
@@ -107,8 +127,15 @@ def test_close_frees_the_port(moldau_server: Server, shared: bool) -> None:
         connect(kafka.bootstrap_servers)
 
 
-def test_broker_ends_when_python_is_killed() -> None:
-    script = "import moldau; kafka = moldau.Moldau(); print(kafka.bootstrap_servers, flush=True); input()"
+@pytest.mark.parametrize("fork", [False, True] if sys.platform != "win32" else [False])
+def test_broker_ends_when_python_is_killed(fork: bool) -> None:
+    script = f"""if True:
+        import moldau, os, sys
+        kafka = moldau.Moldau()
+        if not {fork} or os.fork():
+            print(kafka.bootstrap_servers, flush=True)
+        sys.stdin.read()  # A forked child lives until the test ends.
+    """
     with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as python:
         assert python.stdout
         with connect(python.stdout.readline().decode().strip()) as connection:

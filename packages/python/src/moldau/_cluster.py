@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal
 
-from ._records import Record, Topic, decode_records, encode_records, encode_topic, without_none
+from ._records import Record, Topic, as_list, decode_records, encode_records, encode_topic, without_none
 from ._server import Server
 
 if TYPE_CHECKING:
@@ -56,10 +56,10 @@ class Moldau:
         options = without_none(
             name=self._name,
             nodes=nodes,
-            topics=[encode_topic(topic) for topic in topics],
+            topics=[encode_topic(topic) for topic in as_list("topics", topics)],
             settings=dict(settings) if settings else None,
             users=dict(users) if users else None,
-            superUsers=super_users,
+            superUsers=None if super_users is None else as_list("super_users", super_users),
             tls=tls,
             registry=registry,
         )
@@ -132,6 +132,7 @@ class Moldau:
             skip: Let this many matching requests pass first.
             times: The number of requests to disturb. Default: no limit.
         """
+        apis = None if apis is None else as_list("apis", apis)
         selection = without_none(apis=apis, topic=topic, clientId=client_id, node=node, skip=skip, times=times)
         self.call("POST", "/faults", without_none(action=action, error=error, ms=ms) | selection)
 

@@ -3,7 +3,9 @@
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -39,6 +41,13 @@ def without_none(**fields: object) -> dict[str, object]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
+def as_list(name: str, items: Iterable[T]) -> list[T]:
+    """Reject a single string, which type checkers accept and which would be split into its characters."""
+    if isinstance(items, str | bytes | bytearray):
+        raise TypeError(f"{name} must be a list: write {name}=[{items!r}]")
+    return list(items)
+
+
 def encode_topic(topic: Topic | str) -> dict[str, object]:
     if isinstance(topic, str):
         topic = Topic(topic)
@@ -48,7 +57,7 @@ def encode_topic(topic: Topic | str) -> dict[str, object]:
 
 
 def encode_records(records: Iterable[Record | bytes | str]) -> dict[str, object]:
-    return {"encoding": "base64", "records": [_encode_record(record) for record in records]}
+    return {"encoding": "base64", "records": [_encode_record(record) for record in as_list("records", records)]}
 
 
 def decode_records(response: Any) -> list[Record]:

@@ -58,7 +58,10 @@ class Server:
         except OSError as error:
             raise MoldauError(f"cannot run {find_binary()}: {error}; MOLDAU_BINARY can name another binary") from error
 
-        assert self._process.stderr
+        assert self._process.stdin and self._process.stderr
+        if sys.platform != "win32":
+            # The broker ends when the last copy of this pipe is closed, so a forked child must not keep one.
+            os.register_at_fork(after_in_child=self._process.stdin.close)
         self._stderr: list[str] = []
         for line in self._process.stderr:
             if line.startswith("{"):
@@ -75,8 +78,9 @@ class Server:
         """Call an operation of the test API, such as `call("GET", "/clusters")`, and return its JSON response."""
         url = urlsplit(self.api_url)
         try:
-            # Unlike urllib, http.client ignores the proxy variables.
-            with closing(http.client.HTTPConnection(url.netloc)) as connection:
+            # Unlike urllib, http.client ignores the proxy variables. The broker ends each wait, so the
+            # timeout of socket.setdefaulttimeout must not apply.
+            with closing(http.client.HTTPConnection(url.netloc, timeout=None)) as connection:
                 connection.request(method, url.path + path, None if body is None else json.dumps(body).encode())
                 response = connection.getresponse()
                 result = json.load(response)
@@ -88,11 +92,10 @@ class Server:
 
     def close(self) -> None:
         """End the process and all its clusters."""
-        # Closing stdin is not enough, because a forked child of this process would keep the pipe open.
         with self._process as process:
             assert process.stdin
             process.stdin.close()
-            process.kill()
+            process.kill()  # The data is in memory, so a clean shutdown has nothing to save.
             self._reader.join()
 
     def __enter__(self) -> Self:
