@@ -54,7 +54,8 @@ export class Moldau implements AsyncDisposable {
       const state = await server.call<ClusterState>("POST", "/clusters", {
         ...options,
         name: randomBytes(6).toString("hex"),
-        topics: topics?.map((topic) => (typeof topic === "string" ? { name: topic } : topic)),
+        // The broker rejects anything but a list, and names the option.
+        topics: Array.isArray(topics) ? topics.map((t) => (typeof t === "string" ? { name: t } : t)) : topics,
       });
       return new Moldau(state, server, !shared);
     } catch (error) {

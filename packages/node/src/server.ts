@@ -1,7 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { spawn, type ChildProcessByStdio } from "node:child_process";
-import { request, type IncomingMessage } from "node:http";
-import type { Socket } from "node:net";
+import { connect, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 
@@ -28,6 +27,20 @@ export function findBinary(): string {
       `the package ${name} is missing; install moldau with its optional dependencies, or set MOLDAU_BINARY`,
     );
   }
+}
+
+/**
+ * Sends a request over a plain socket, because tests often intercept `fetch` and `node:http`, as MSW does.
+ * With HTTP/1.0, the response has no chunks and ends with the connection.
+ */
+async function exchange(method: string, url: URL, body: string): Promise<{ ok: boolean; body: string }> {
+  const socket = connect(Number(url.port), url.hostname);
+  socket.write(
+    `${method} ${url.pathname}${url.search} HTTP/1.0\r\n` +
+      `Host: ${url.host}\r\nContent-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`,
+  );
+  const response = await text(socket);
+  return { ok: response.startsWith("HTTP/1.0 200 "), body: response.slice(response.indexOf("\r\n\r\n")) };
 }
 
 const flags = "--test-api --ready-json --exit-with-stdin --listen=127.0.0.1:0 --set=moldau.admin.listener=127.0.0.1:0";
@@ -74,20 +87,15 @@ export class Server implements AsyncDisposable {
 
   /** Calls an operation of the test API, such as `call("GET", "/clusters")`, and returns its JSON response. */
   async call<T = unknown>(method: "GET" | "POST" | "DELETE", path: string, body?: object): Promise<T> {
-    const json = JSON.stringify(body);
-    let response: IncomingMessage, result;
+    const json = JSON.stringify(body) ?? "";
+    let response, result;
     try {
-      // Tests often replace the global fetch, and the global agent may use a proxy.
-      response = await new Promise((resolve, reject) =>
-        request(this.apiUrl + path, { method, agent: false }, resolve)
-          .on("error", reject)
-          .end(json),
-      );
-      result = JSON.parse(await text(response));
+      response = await exchange(method, new URL(this.apiUrl + path), json);
+      result = JSON.parse(response.body);
     } catch (error) {
       throw new MoldauError([`${method} ${path} failed: ${error}`, ...this.stderr].join("\n"));
     }
-    if (response.statusCode !== 200) {
+    if (!response.ok) {
       throw new MoldauError(result.message, result.code);
     }
     return result;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
+import http from "node:http";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { Moldau, Server } from "moldau";
@@ -76,6 +77,23 @@ test("a failed start gives its reason", async () => {
   assert.match(node(start, { MOLDAU_TEST_SEED: "x" }).output, /MoldauError: .* MOLDAU_TEST_SEED cannot be "x"/);
 });
 
+test("a string in place of a list is rejected", async (t) => {
+  const kafka = await startKafka(t);
+  const invalid = (option) => ({ code: "invalid", message: new RegExp(option) });
+  await assert.rejects(startKafka(t, { topics: "orders" }), invalid("topics"));
+  await assert.rejects(startKafka(t, { users: { ann: "secret" }, superUsers: "ann" }), invalid("superUsers"));
+  await assert.rejects(kafka.createTopic("orders", { records: "tea" }), invalid("records"));
+  await assert.rejects(kafka.addFault({ action: "drop", apis: "Produce" }), invalid("apis"));
+});
+
+test("mocks of HTTP do not see the calls", async (t) => {
+  t.mock.method(http, "request", () => assert.fail("intercepted"));
+  t.mock.method(globalThis, "fetch", () => assert.fail("intercepted"));
+  const long = "č".repeat(100_000); // HTTP/1.1 would send this in chunks.
+  const kafka = await startKafka(t, { topics: [{ name: "orders", records: [{ value: long }] }] });
+  assert.deepEqual(await values(kafka), [long]);
+});
+
 test("stop frees the port", async (t) => {
   const shared = await Server.start();
   t.after(shared.stop);
@@ -98,6 +116,11 @@ test("the broker ends when Node.js is killed", { timeout: 60_000 }, async () => 
   const socket = await dial(String(await once(child.stdout, "data")).trim());
   child.kill("SIGKILL");
   await new Promise((resolve) => socket.on("error", resolve).on("close", resolve).resume());
+});
+
+test("Jest shares the broker of beforeAll, and separates concurrent tests", () => {
+  const { status, output } = node(["node_modules/jest/bin/jest.js", "test/fixtures/scopes"]);
+  assert.equal(status, 0, output);
 });
 
 // Each fixture has two tests that need a clean broker, and one that fails.
