@@ -2,6 +2,7 @@ package io.github.moldaubroker.spring;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -107,6 +108,11 @@ class EmbeddedMoldauTest {
     } finally {
       broker.destroy();
     }
+  }
+
+  @Test
+  void topologyTestDriverStaysOnTheClassPath() {
+    assertNotNull(getClass().getResource("/org/apache/kafka/streams/TopologyTestDriver.class"));
   }
 
   private static KafkaConsumer<Integer, String> consumer(String group, EmbeddedKafkaBroker broker) {
