@@ -43,6 +43,8 @@ func serveDescribeClientQuotas(_ context.Context, env *HandlerEnv, call *rpc.Req
 		})
 		resp.Entries = append(resp.Entries, entry)
 	}
+	// Kafka's order depends on hashes of the names. This one lists a user before the user's client ids, as clients' tests expect.
+	slices.SortStableFunc(resp.Entries, func(a, b kmsg.DescribeClientQuotasResponseEntry) int { return len(a.Entity) - len(b.Entity) })
 	return resp, nil
 }
 

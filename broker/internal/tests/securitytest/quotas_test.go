@@ -188,6 +188,18 @@ func TestMutationRateLimitsAutomaticCreation(t *testing.T) {
 	})
 }
 
+func TestQuotaOfAUserIsListedBeforeThoseOfItsClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		admin := startSingleNode(t, nil).connectAs("admin")
+		ofClient := quotaRequest("user", "alice", "producer_byte_rate", 1000).(*kmsg.AlterClientQuotasRequest)
+		ofClient.Entries[0].Entity = append(ofClient.Entries[0].Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: "client-id", Name: new("app")})
+		admin.applyChange(ofClient)
+		admin.applyChange(quotaRequest("user", "alice", "producer_byte_rate", 1000))
+		entries := admin.expect(&kmsg.DescribeClientQuotasRequest{}, nil).(*kmsg.DescribeClientQuotasResponse).Entries
+		checkEqual(t, "parts of the first entity", len(entries[0].Entity), 1)
+	})
+}
+
 func TestConnectionCreationRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 2
