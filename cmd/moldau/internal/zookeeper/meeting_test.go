@@ -153,8 +153,10 @@ func TestFindBrokers(t *testing.T) {
 	joinWithData(t, ours, slog.DiscardHandler)
 	apaches.nodes.Store("/kafka/brokers/ids/1", `{"endpoints":["IN://a:1","OUT://b:2"],"listener_security_protocol_map":{"IN":"PLAINTEXT","OUT":"SSL"}}`)
 	for _, tc := range [][3]string{
-		{ours.address, "PLAINTEXT", "[kafka:9092] <nil>"}, {ours.address, "SASL_SSL", "[out:9093] <nil>"},
-		{ours.address, "SSL", "none with SSL"}, {apaches.address + "/kafka", "SSL", "[b:2] <nil>"},
+		{ours.address, "PLAINTEXT", "[kafka:9092] <nil>"},
+		{ours.address, "SASL_SSL", "[out:9093] <nil>"},
+		{ours.address, "SSL", "none with SSL"},
+		{apaches.address + "/kafka", "SSL", "[b:2] <nil>"},
 	} {
 		if got := fmt.Sprint(FindBrokers(t.Context(), tc[0], tc[1], slog.New(slog.DiscardHandler))); !strings.Contains(got, tc[2]) {
 			t.Errorf("%s, want %s", got, tc[2])
