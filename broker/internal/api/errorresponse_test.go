@@ -29,7 +29,10 @@ func TestErrorResponseOfEveryAPI(t *testing.T) {
 		if req := kmsg.RequestForKey(key); req != nil {
 			giveEachListAnElement(reflect.ValueOf(req).Elem())
 			req.SetVersion(req.MaxVersion())
-			newErrorResponse(req, kerr.IllegalSaslState.Code).AppendTo(nil)
+			encoded := newErrorResponse(req, kerr.IllegalSaslState.Code).AppendTo(nil)
+			if err := req.ResponseKind().ReadFrom(encoded); err != nil {
+				t.Errorf("%s: %v", kmsg.NameForKey(key), err)
+			}
 		}
 	}
 }
