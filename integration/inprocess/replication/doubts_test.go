@@ -46,8 +46,12 @@ func TestDoubtsOutliveTheirLeader(t *testing.T) {
 				wait(10 * time.Second)
 				p.begin("aborted")
 				tc.lose(c, func() {
-					p.end(kgo.TryAbort)
-					p.begin("lost")
+					if len(tc.replicas) == 1 { // The only replica syncs its abort markers, so it can lose only a record.
+						c.must(p.ProduceSync(c.Context(), &kgo.Record{Topic: topic, Value: []byte("lost")}).FirstErr())
+					} else {
+						p.end(kgo.TryAbort)
+						p.begin("lost")
+					}
 					c.Stop(coordinator)
 				})
 				wait(5 * time.Minute)
