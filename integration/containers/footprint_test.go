@@ -63,7 +63,7 @@ func TestIdleMemory(t *testing.T) {
 	for command, kib := range anonymousKiB(t, c) {
 		t.Logf("%d KiB anonymous: %s", kib, command)
 		all += kib
-		if strings.HasPrefix(command, "moldau serve ") {
+		if strings.HasPrefix(command, "kafka.Kafka serve ") {
 			broker = kib
 		}
 	}
@@ -82,7 +82,7 @@ func anonymousKiB(t *testing.T, c testcontainers.Container) map[string]int {
 	for line := range strings.Lines(text) {
 		command, memory, ok := strings.Cut(line, "RssAnon:")
 		fields := strings.Fields(memory)
-		if !ok || !strings.HasPrefix(command, "moldau ") {
+		if !ok || !strings.HasPrefix(command, "moldau ") && !strings.HasPrefix(command, "kafka.Kafka ") {
 			continue
 		}
 		kib, err := strconv.Atoi(fields[0])

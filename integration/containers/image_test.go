@@ -79,7 +79,11 @@ func TestShell(t *testing.T) {
 		"printf 'a\\nb\\n' > /tmp/x && sed -i /a/d /tmp/x && cat /tmp/x":   "b\n",
 		"/usr/bin/env bash -c 'x=(1 2 3); [[ ${#x[@]} == 3 ]] && echo ok'": "ok\n",
 		"sleep 0.1 && pwd": "/opt/kafka\n",
-		"exec pgrep -f 'moldau.serve.*kafk[a]' >/dev/null":                "",
+		"bash /opt/kafka/bin/kafka-topics.sh --version":                   "4.4.0\n",
+		"sh /usr/bin/kafka-topics --version":                              "4.4.0\n",
+		"/__cacert_entrypoint.sh echo ok":                                 "ok\n",
+		"mkdir /kafka/logs /data/logs":                                    "",
+		"exec pgrep -f 'kafka[.]Kafka' >/dev/null":                        "",
 		"pgrep -x java; echo $?":                                          "1\n",
 		"id -u; id -g":                                                    "1000\n0\n",
 		"echo x >> /etc/confluent/docker/ensure":                          "",
@@ -96,6 +100,24 @@ func TestShell(t *testing.T) {
 		if out, code := execInContainer(t, c, "sh", "-c", command); code != 0 || out != want {
 			t.Errorf("%s: printed %q and exit code %d, want %q", command, out, code, want)
 		}
+	}
+}
+
+// TestQuickStart runs Kafka's quick start with the image's own settings file, and finds and stops the broker as scripts do.
+func TestQuickStart(t *testing.T) {
+	c := startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()), testcontainers.WithCmd("sh", "-c",
+		"bin/kafka-storage.sh format --standalone -t $(bin/kafka-storage.sh random-uuid) -c config/server.properties && "+
+			"bash bin/kafka-server-start.sh config/server.properties; sleep 600"))
+	if out, code := execInContainer(t, c, "sh", "-c", "pgrep -f 'kafka[.]Kafka' && kafka-server-stop"); code != 0 {
+		t.Errorf("exit code %d: %s", code, out)
+	}
+}
+
+// TestLaunchWithoutConfigure checks that the quick start's settings do not take the data off the image's volume.
+func TestLaunchWithoutConfigure(t *testing.T) {
+	c := startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()), testcontainers.WithCmd("/etc/confluent/docker/launch"))
+	if out, code := execInContainer(t, c, "ls", "/var/lib/kafka/data/meta.properties"); code != 0 {
+		t.Error(out)
 	}
 }
 
@@ -124,6 +146,13 @@ func TestDialects(t *testing.T) {
 				ContainerFilePath: "/mnt/shared/config/server.properties", FileMode: 0o644,
 			}},
 			nodes: 7, parts: 5,
+		},
+		"wurstmeister's commands": {
+			env: map[string]string{
+				"HOSTNAME_COMMAND": "hostname -i", "PORT_COMMAND": "echo 9092", "BROKER_ID_COMMAND": "expr 2 + 3",
+				"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://_{HOSTNAME_COMMAND}:_{PORT_COMMAND}",
+			},
+			nodes: 5, parts: 1,
 		},
 		"what is unknown, and what is for a JVM": {
 			env: map[string]string{
@@ -164,8 +193,10 @@ func TestRefusals(t *testing.T) {
 			map[string]string{"KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092", "KAFKA_OPTS": "-Djava.security.auth.login.config=/jaas.conf"},
 			"JAAS file: open /jaas.conf",
 		},
-		"TLS needs a certificate":        {map[string]string{"KAFKA_LISTENERS": "SASL_SSL://:9092"}, "there is no certificate"},
-		"a custom authorizer cannot run": {map[string]string{"KAFKA_AUTHORIZER_CLASS_NAME": "com.example.Authorizer"}, "authorizer.class.name"},
+		"a placeholder needs its command": {map[string]string{"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://_{HOSTNAME_COMMAND}:9092"}, "_{HOSTNAME_COMMAND} stays"},
+		"a command must print a value":    {map[string]string{"HOSTNAME_COMMAND": "docker info | cut -c1"}, "HOSTNAME_COMMAND has printed nothing"},
+		"TLS needs a certificate":         {map[string]string{"KAFKA_LISTENERS": "SASL_SSL://:9092"}, "there is no certificate"},
+		"a custom authorizer cannot run":  {map[string]string{"KAFKA_AUTHORIZER_CLASS_NAME": "com.example.Authorizer"}, "authorizer.class.name"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := startContainer(t, testcontainers.WithEnv(tc.env), testcontainers.WithWaitStrategy(wait.ForExit()))

@@ -31,6 +31,7 @@ func TestVolume(t *testing.T) {
 		"bitnami":                 "/bitnami/kafka",
 		"bitnami, above":          "/bitnami",
 		"apache's default":        "/tmp/kraft-combined-logs",
+		"wurstmeister":            "/kafka",
 		"Kafka's default":         "/tmp/kafka-logs",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -41,6 +42,7 @@ func TestVolume(t *testing.T) {
 			}
 			onVolume := func() testcontainers.Container {
 				return startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()),
+					testcontainers.WithConfigModifier(func(cfg *container.Config) { cfg.Hostname = "kafka" }),
 					testcontainers.WithEnv(map[string]string{"KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS": "0"}),
 					testcontainers.WithHostConfigModifier(func(cfg *container.HostConfig) {
 						cfg.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: volume.Volume.Name, Target: target}}

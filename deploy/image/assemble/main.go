@@ -25,7 +25,7 @@ import (
 // --user). So every user may change what is in these folders. A new volume gets the mode of the folder on which it is mounted.
 var openFolders = []string{
 	"bitnami", "etc/confluent", "etc/kafka", "etc/redpanda", "mnt/shared", "opt/kafka", "var/lib/kafka", "var/lib/redpanda",
-	"tmp/kafka-logs", "tmp/kraft-combined-logs",
+	"data", "kafka", "tmp/kafka-logs", "tmp/kraft-combined-logs",
 }
 
 // emptyFolders are not in deploy/image/rootfs, because git does not keep them.
@@ -56,6 +56,7 @@ func assemble(ctx context.Context, repository, contextDir, arch string) error {
 	if err := root.addFolder(filepath.Join(repository, "deploy/image/rootfs")); err != nil {
 		return err
 	}
+	root["etc/kafka/docker/server.properties"] = root["opt/kafka/config/server.properties"] // An unchanged copy, as in apache/kafka.
 	links, err := os.ReadFile(filepath.Join(repository, "deploy/image/links"))
 	if err != nil {
 		return err
@@ -136,7 +137,7 @@ func (t tree) addLinks(text string) {
 			}
 			t["usr/bin/"+name] = entry{link: target}
 			if strings.HasPrefix(name, "kafka-") || strings.HasPrefix(name, "zookeeper-") {
-				t["opt/kafka/bin/"+name+".sh"] = entry{link: "/usr/bin/" + target}
+				t["opt/kafka/bin/"+name+".sh"] = entry{link: target}
 			}
 		}
 	}

@@ -97,7 +97,8 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	start.Warnings = append(start.Warnings, warnings...)
 	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersEnvVarName(env), start.Settings)...)
 	if start.Settings["log.dirs"] == "" && start.Settings["log.dir"] == "" {
-		start.Settings["log.dirs"] = chooseDataDir(src.Mounts)
+		start.Settings["log.dirs"], warnings = chooseDataDir(src.Mounts, env["HOSTNAME"])
+		start.Warnings = append(start.Warnings, warnings...)
 	}
 	return start, nil
 }

@@ -267,7 +267,7 @@ func TestDataDir(t *testing.T) {
 		"a line that is short": {"37 35", "/var/lib/kafka/data"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := chooseDataDir(parseMountPoints(tc.mountinfo)); got != tc.want {
+			if got, _ := chooseDataDir(parseMountPoints(tc.mountinfo), "kafka"); got != tc.want {
 				t.Errorf("data directory %s, want %s", got, tc.want)
 			}
 		})

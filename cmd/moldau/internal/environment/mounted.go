@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -24,26 +25,48 @@ const (
 // WrittenMark is the first line of a settings file that only shows the settings of a node. Such a file is no input.
 const WrittenMark = "# The broker replaces this file with its settings when it starts.\n"
 
+// imageVolume is the data volume of Moldau's own image, and of those of Apache and Confluent.
+const imageVolume = "/var/lib/kafka/data"
+
 // volumes maps the usual data volume mount points of Kafka container images to the data
-// directory to use for each. The last entry is the volume of Moldau's own image.
+// directory to use for each.
 var volumes = []struct{ mount, dir string }{
 	{"/bitnami/kafka/data", "/bitnami/kafka/data"},
 	{"/bitnami/kafka", "/bitnami/kafka/data"},
 	{"/bitnami", "/bitnami/kafka/data"},
 	{"/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"},
 	{"/tmp/kafka-logs", "/tmp/kafka-logs"},
-	{"/var/lib/kafka/data", "/var/lib/kafka/data"},
+	{imageVolume, imageVolume},
 }
 
+var (
+	// containerID matches the host name of a container that was given none.
+	containerID = regexp.MustCompile(`^[0-9a-f]{12}$`)
+	// anonymousVolume matches the folder in which an engine keeps a volume that has no name.
+	anonymousVolume = regexp.MustCompile(`/volumes/[0-9a-f]{64}(/_data)?$`)
+)
+
 // chooseDataDir chooses the data directory for a container whose settings specify none. It prefers a
-// directory on a volume that the user has mounted.
-func chooseDataDir(mounts []string) string {
+// directory on a volume that the user has mounted, and warns if the next container would not find the data there.
+func chooseDataDir(mounts []string, hostname string) (dir string, warnings []string) {
 	for _, v := range volumes {
 		if slices.Contains(mounts, v.mount) {
-			return v.dir
+			return v.dir, nil
 		}
 	}
-	return volumes[len(volumes)-1].dir
+	// Scaled services of wurstmeister's image share one volume, so each host name has its own directory.
+	if own := "/kafka/kafka-logs-" + hostname; slices.Contains(mounts, "/kafka") || slices.Contains(mounts, own) {
+		if containerID.MatchString(hostname) {
+			warnings = []string{"the data directory " + own + " is named after this container, so a new container starts without the data; " +
+				"set a host name, or KAFKA_LOG_DIRS=/kafka/kafka-logs"}
+		}
+		return own, warnings
+	}
+	if parent := "/var/lib/kafka"; slices.Contains(mounts, parent) {
+		warnings = []string{"the volume at " + parent + " gets no data, because the image has its own volume at " + imageVolume +
+			"; mount yours there to keep the data when the container is removed"}
+	}
+	return imageVolume, warnings
 }
 
 // ReadContainerConfig reads the environment variables, mounts and settings file of the current
@@ -130,12 +153,13 @@ func ReadPropertiesFile(path string) (map[string]string, error) {
 }
 
 // parseMountPoints extracts the mount points from the text of /proc/self/mountinfo. The mount point is
-// the fifth field of each line. The file encodes white space in paths as octal escapes.
+// the fifth field of each line. The file encodes white space in paths as octal escapes. It leaves out the
+// anonymous volume at imageVolume, because the user has not mounted it.
 func parseMountPoints(text string) []string {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	var out []string
 	for line := range strings.Lines(text) {
-		if fields := strings.Fields(line); len(fields) > 4 {
+		if fields := strings.Fields(line); len(fields) > 4 && (fields[4] != imageVolume || !anonymousVolume.MatchString(fields[3])) {
 			out = append(out, unescape.Replace(fields[4]))
 		}
 	}

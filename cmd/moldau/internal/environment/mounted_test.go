@@ -43,3 +43,21 @@ func TestFileOfBitnamisChart(t *testing.T) {
 		}
 	}
 }
+
+func TestDataDirOnVolumesOfOtherImages(t *testing.T) {
+	anonymous := "1 2 8:1 /var/lib/docker/volumes/" + strings.Repeat("0a", 32) + "/_data /var/lib/kafka/data rw\n"
+	named := func(target string) string { return "1 2 8:1 /var/lib/docker/volumes/mine/_data " + target + " rw\n" }
+	for name, tc := range map[string]struct{ mountinfo, hostname, dir, warning string }{
+		"wurstmeister":            {anonymous + named("/kafka"), "k1", "/kafka/kafka-logs-k1", ""},
+		"its directory alone":     {anonymous + named("/kafka/kafka-logs-k1"), "k1", "/kafka/kafka-logs-k1", ""},
+		"without a host name":     {anonymous + named("/kafka"), "0123456789ab", "/kafka/kafka-logs-0123456789ab", "set a host name"},
+		"/kafka for other files":  {named(imageVolume) + named("/kafka"), "k1", imageVolume, ""},
+		"above the image's own":   {anonymous + named("/var/lib/kafka"), "k1", imageVolume, "gets no data"},
+		"only the image's volume": {anonymous, "k1", imageVolume, ""},
+	} {
+		dir, warnings := chooseDataDir(parseMountPoints(tc.mountinfo), tc.hostname)
+		if said := strings.Join(warnings, ""); dir != tc.dir || !strings.Contains(said, tc.warning) || tc.warning == "" && said != "" {
+			t.Errorf("%s: got %s and %q, want %s and %q", name, dir, said, tc.dir, tc.warning)
+		}
+	}
+}

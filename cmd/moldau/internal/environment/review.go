@@ -2,6 +2,7 @@ package environment
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -27,6 +28,9 @@ func isOwnVariable(name string) bool {
 	return slices.Contains(ownVariables, name) || own[name] != nil || secret != nil && secret.IsSensitive()
 }
 
+// commandPlaceholder matches what wurstmeister's image replaces with the output of a command.
+var commandPlaceholder = regexp.MustCompile(`_\{[A-Z_]+_COMMAND\}`)
+
 const noNodeIDCommand = "no command runs, and node.id is 1 unless it is set"
 
 // scriptVariables classifies the variables that change what the scripts of another image do. A variable
@@ -39,6 +43,7 @@ var scriptVariables = map[string]struct {
 	"JMX_PORT":                      {instead: noJMX},
 	"BROKER_ID_COMMAND":             {instead: noNodeIDCommand},
 	"HOSTNAME_COMMAND":              {instead: "no command runs, and only advertised.listeners gives the host name"},
+	"RACK_COMMAND":                  {instead: "no command runs, and only broker.rack gives the rack"},
 	"CUSTOM_INIT_SCRIPT":            {instead: "no script runs"},
 	"KAFKA_LOG4J_LOGGERS":           {instead: oneLogger},
 	"KAFKA_INITIAL_CONTROLLERS":     {instead: "the controllers in controller.quorum.bootstrap.servers form the quorum"},
@@ -85,6 +90,10 @@ func reviewVariable(name, value string, fromEnvironment bool, settings map[strin
 		if !isOwnVariable(name) && ownSettings()[strings.TrimPrefix(name, prefix)] == nil {
 			return config.Finding{Name: name, Severity: config.Unsafe, Instead: "there is no such variable; docs/reference/all-settings.md lists them"}
 		}
+	case fromEnvironment && strings.HasPrefix(name, prefix) && commandPlaceholder.MatchString(value):
+		// Clients would be told the placeholder as an address.
+		return config.Finding{Name: name, Severity: config.Unsafe, Instead: commandPlaceholder.FindString(value) +
+			" stays in its value; only the start scripts of the image with a shell replace it, if HOSTNAME_COMMAND or PORT_COMMAND is set"}
 	case isScript && value != "" && value != script.same && (fromEnvironment || script.severity != config.Unsafe):
 		return config.Finding{Name: name, Severity: script.severity, Instead: script.instead}
 	case !fromEnvironment && strings.HasPrefix(name, prefix):

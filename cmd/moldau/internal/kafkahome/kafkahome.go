@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
 )
 
 // configFiles has the files that Kafka's quick starts name, with the same ids, ports and directories.
@@ -44,7 +46,7 @@ func Write(dir, program string, tools []string) error {
 		if !strings.HasPrefix(tool, "kafka-") && !strings.HasPrefix(tool, "zookeeper-") {
 			continue // Only container images have programs such as nc.
 		}
-		if err := writeExecutable(filepath.Join(dir, "bin", tool+".sh"), fmt.Appendf(nil, script, tool)); err != nil {
+		if err := writeExecutable(filepath.Join(dir, "bin", tool+".sh"), fmt.Appendf(nil, script, strings.Join(kafkatools.CommandLine(tool), " "))); err != nil {
 			return err
 		}
 	}

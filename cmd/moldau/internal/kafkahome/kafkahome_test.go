@@ -41,3 +41,13 @@ func TestWriteRefusesAFolderWithOtherFiles(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestBrokersCommandLineHasKafkasClass(t *testing.T) {
+	dir := t.TempDir()
+	if err := Write(dir, mustWrite(t, filepath.Join(t.TempDir(), "moldau"), ""), []string{"kafka-server-start"}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile(filepath.Join(dir, "bin/kafka-server-start.sh")); !strings.Contains(string(got), " kafka.Kafka ") {
+		t.Errorf("the script is %q: %v", got, err)
+	}
+}

@@ -3,9 +3,21 @@ package kafkatools
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
+
+// brokerClass is Kafka's main class. Probes and stop scripts look for it in the command lines of processes.
+const brokerClass = "kafka.Kafka"
+
+// CommandLine returns the words after "moldau tool" that start a tool. As in Kafka, those of a broker have its class.
+func CommandLine(tool string) []string {
+	if tool == "kafka-server-start" {
+		return []string{"kafka-run-class", brokerClass}
+	}
+	return []string{tool}
+}
 
 // brokerProcess is a broker that runs on this machine.
 type brokerProcess struct {
@@ -14,7 +26,7 @@ type brokerProcess struct {
 }
 
 // findBrokerProcesses scans a Linux proc directory for broker processes, that is, processes started
-// as kafka-server-start or moldau serve.
+// as kafka-server-start, kafka-run-class kafka.Kafka or moldau serve. The image starts the last under the name kafka.Kafka.
 func findBrokerProcesses(proc string) ([]brokerProcess, error) {
 	entries, err := os.ReadDir(proc)
 	if err != nil {
@@ -51,12 +63,14 @@ func findBrokerProcesses(proc string) ([]brokerProcess, error) {
 // the command line names no file. ok is false if the command line does not run a broker.
 func brokerConfigPathFromArgs(args []string) (file string, ok bool) {
 	program := strings.TrimSuffix(filepath.Base(args[0]), ".sh")
-	switch {
+	switch class := slices.Index(args, brokerClass); {
+	case program == "moldau" && len(args) > 2 && args[1] == "tool":
+		return brokerConfigPathFromArgs(args[2:])
+	case program == "kafka-run-class" && class > 0 && class+1 < len(args):
+		return args[class+1], !slices.Contains(args, "-daemon")
 	case program == "kafka-server-start" && len(args) > 1:
 		return args[1], args[1] != "-daemon"
-	case program == "moldau" && len(args) > 3 && args[1] == "tool" && strings.TrimSuffix(args[2], ".sh") == "kafka-server-start":
-		return args[3], args[3] != "-daemon"
-	case program == "moldau" && len(args) > 1 && args[1] == "serve":
+	case (program == "moldau" || program == brokerClass) && len(args) > 1 && args[1] == "serve":
 		for i, arg := range args {
 			if value, ok := strings.CutPrefix(arg, "--config="); ok {
 				return value, true

@@ -26,6 +26,9 @@ func TestRunningServers(t *testing.T) {
 		"100007": "moldau topics list",
 		"100008": "kafka-server-start.sh -daemon " + config,
 		"100009": "moldau serve " + config,
+		"100010": "moldau tool kafka-run-class kafka.Kafka " + config,
+		"100011": "kafka.Kafka serve --config " + config,
+		"100012": "pgrep -f kafka.Kafka " + config,
 		"self":   "moldau serve",
 	} {
 		if err := os.MkdirAll(filepath.Join(proc, pid), 0o755); err != nil {
@@ -43,7 +46,7 @@ func TestRunningServers(t *testing.T) {
 	for _, s := range found {
 		got[s.pid] = s.settings["node.id"]
 	}
-	if want := map[int]string{100001: "7", 100002: "7", 100003: "7", 100004: "", 100009: "7"}; !maps.Equal(got, want) {
+	if want := map[int]string{100001: "7", 100002: "7", 100003: "7", 100004: "", 100009: "7", 100010: "7", 100011: "7"}; !maps.Equal(got, want) {
 		t.Errorf("found %v, want %v", got, want)
 	}
 }

@@ -89,7 +89,7 @@ func startDaemon(tool, output string, args []string) error {
 	// Ignore SIGHUP. The child process inherits this setting, so it keeps running when the
 	// terminal closes.
 	signal.Ignore(syscall.SIGHUP)
-	cmd := exec.Command(self, append([]string{"tool", tool}, args...)...)
+	cmd := exec.Command(self, slices.Concat([]string{"tool"}, CommandLine(tool), args)...)
 	cmd.Stdout, cmd.Stderr = out, out
 	return cmd.Start()
 }
