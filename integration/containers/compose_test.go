@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -118,7 +119,7 @@ func newComposeProject(t *testing.T, file string) *composeProject {
 	for _, node := range []string{"", "_2", "_3"} {
 		p.env = append(p.env, "CONSOLE_PORT"+node+"="+freePort(t), "REGISTRY_PORT"+node+"="+freePort(t))
 	}
-	p.command = append(compose, "-f", "../../deploy/compose/"+file, "-p", p.name)
+	p.command = slices.Concat(compose, []string{"-f", "../../deploy/compose/" + file, "-p", p.name})
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := p.run(context.Background(), "logs", "--no-color")
