@@ -32,14 +32,14 @@ func (s *shell) installScript(name, script string) {
 	s.must(os.WriteFile(filepath.Join(s.dir, "bin", name), []byte("#!/bin/sh\n"+script+"\n"), 0o700))
 }
 
-// enterRepository makes the working directory look like the repository after "make broker".
+// enterRepository makes the working directory look like the repository after "make build".
 func (s *shell) enterRepository() {
 	for _, name := range []string{"Makefile", ".ci", "scripts", "deploy"} {
 		s.must(os.Symlink(integration.RepoPath(name), filepath.Join(s.dir, name)))
 	}
 	program, err := exec.LookPath("make")
 	s.must(err)
-	s.installScript("make", "exec "+program+` --old-file=broker "$@"`)
+	s.installScript("make", "exec "+program+` --old-file=broker --old-file=build "$@"`)
 }
 
 // inBackground runs a command that does not end. Its output goes to the file "log".
