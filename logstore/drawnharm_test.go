@@ -116,6 +116,7 @@ func (h *harmedLog) harmOwnFiles() {
 	for _, dir := range []string{dataDir, h.log.Dir()} {
 		entries, err := h.disk.ReadDir(dir)
 		h.must(err)
+		slices.Reverse(entries) // damageFile replaces a file by way of NAME.tmp, so harm a leftover of that name first.
 		for _, e := range entries {
 			if !strings.Contains(e.Name(), "moldau") && e.Name() != lockName || h.random.IntN(3) == 0 {
 				continue
