@@ -3,9 +3,11 @@ package nodetest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"net"
 	"runtime"
@@ -27,6 +29,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // These flags configure TestHostileRequests. For a long run, use:
@@ -218,10 +221,30 @@ func (s *requestFuzzer) fail(f hostile.EncodedRequest, format string, args ...an
 }
 
 func (s *requestFuzzer) checkResponse(f hostile.EncodedRequest, resp kmsg.Response) {
-	if wiretest.UnknownServerErrors(resp) > countUninitializedSharePartitions(resp) {
+	if n := wiretest.UnknownServerErrors(resp); n > 0 && n > countUninitializedSharePartitions(resp)+countUnusableCompressedBatches(f) {
 		s.fail(f, "UNKNOWN_SERVER_ERROR in %+v", resp)
 	}
 	s.fill.RememberIDsFromResponse(resp)
+}
+
+// countUnusableCompressedBatches counts the batches of a Produce request that cannot be decompressed. Kafka answers
+// UNKNOWN_SERVER_ERROR for them too.
+func countUnusableCompressedBatches(f hostile.EncodedRequest) (n int) {
+	req := kmsg.ProduceRequest{Version: f.Version}
+	if kmsg.Key(f.Key) != kmsg.Produce {
+		return 0
+	}
+	_ = req.ReadFrom(bytes.Clone(f.Body)) // The broker also serves the partitions before a malformed one.
+	rules := batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: math.MaxInt32, AllowZstd: true}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			_, err := batch.ValidateForAppend(p.Records, rules)
+			if _, isUnusable := errors.AsType[*batch.CompressionError](err); isUnusable {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // countUninitializedSharePartitions counts the errors in a ShareFetch response that are about
