@@ -5,12 +5,13 @@ import (
 	"io/fs"
 
 	"github.com/moldau-broker/moldau/logstore/aside"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // Aside returns the records that truncations have kept in this data directory.
 func (s *Store) Aside() *aside.Shelf { return s.aside }
 
-// Quarantine truncates a log whose records may have been committed. It moves them to the store's aside.Shelf, as far as
+// Quarantine removes records that may have been committed from a log. It moves them to the store's aside.Shelf, as far as
 // they fit, so that an operator can recover them. Any goroutine may call the methods.
 type Quarantine struct{ log *Log }
 
@@ -25,6 +26,75 @@ func (q Quarantine) Truncate(to int64) error {
 // TruncateFully is like Log.TruncateFully.
 func (q Quarantine) TruncateFully(start int64) error {
 	return q.keepAndCut(0, func() error { return q.log.truncateFullyLocked(start) })
+}
+
+// Copy is for a log that is about to be replaced by one without the offsets [from, to). It copies the batches that the log can
+// read there, unless none of them has a producer's record, and leaves the log as it is.
+func (q Quarantine) Copy(from, to int64) error {
+	l := q.log
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkOpen(); err != nil {
+		return err
+	}
+	st := l.state.Load()
+	from, to = max(from, st.start, st.segments[0].BaseOffset()), min(to, st.end.Offset)
+	var sources []aside.Source
+	for _, hole := range append(l.Holes(), Hole{From: to, To: to}) {
+		for end := min(hole.From, to); from < end; {
+			i := st.segmentIndexOf(from)
+			next := min(st.endOfSegment(i), end)
+			s, hasRecords, err := q.sourceBetween(st, i, from, next)
+			if err != nil {
+				return err
+			}
+			if from = next; hasRecords {
+				sources = append(sources, s)
+			}
+		}
+		from = max(from, hole.To)
+	}
+	if len(sources) == 0 {
+		return nil
+	}
+	keeper, err := q.keep(st, sources)
+	if err == nil {
+		keeper.Finish(true)
+	}
+	return err
+}
+
+// sourceBetween returns the batches of the i-th segment that begin in the offsets [from, to), which have no known hole.
+func (q Quarantine) sourceBetween(st *logState, i int, from, to int64) (s aside.Source, hasRecords bool, err error) {
+	s.Segment = st.segments[i]
+	if s.Base, s.Position, err = q.locateCut(st, i, from); err != nil {
+		return s, false, err
+	}
+	s.Stop = s.Position
+	err = s.Segment.ForEachBatchHeaderInRange(s.Position, s.Segment.Size(), func(h batch.Batch) bool {
+		if h.BaseOffset() >= to {
+			return false
+		}
+		s.Stop, s.End, s.StoredEnd, s.LastEpoch = s.Stop+int64(h.Size()), h.NextOffset(), h.NextOffset(), h.LeaderEpoch()
+		hasRecords = hasRecords || !h.IsControl() && h.RecordCount() > 0
+		return s.End < to // The next header may be the first of a hole.
+	})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return s, false, q.log.wrapIOError("read", err)
+	}
+	return s, hasRecords, nil
+}
+
+func (q Quarantine) keep(st *logState, sources []aside.Source) (*aside.Keeper, error) {
+	l := q.log
+	keeper, err := l.Store().aside.Keep(aside.Tail{
+		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
+		From: max(sources[0].Base, st.start), HighWatermark: st.hw.Offset, Time: l.store.now(),
+	}, sources, l.probeDisk)
+	if err != nil {
+		return nil, l.wrapIOError("read", err)
+	}
+	return keeper, nil
 }
 
 // keepAndCut runs a truncation that removes all records from an offset on.
@@ -43,12 +113,8 @@ func (q Quarantine) keepAndCut(from int64, truncate func() error) error {
 	if len(sources) == 0 {
 		return truncate()
 	}
-	l.writer.keeper, err = l.Store().aside.Keep(aside.Tail{
-		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
-		From: max(sources[0].Base, st.start), HighWatermark: st.hw.Offset, Time: l.store.now(),
-	}, sources, l.probeDisk)
-	if err != nil {
-		return l.markFailed(l.wrapIOError("read", err))
+	if l.writer.keeper, err = q.keep(st, sources); err != nil {
+		return l.markFailed(err)
 	}
 	err = truncate()
 	l.writer.keeper.Finish(err == nil)

@@ -118,6 +118,9 @@ func (r *Rebuild) step(ctx context.Context) (progress bool, err error) {
 		return false, nil
 	case state.BeginCopy:
 		if isTiered || noRoom != nil {
+			if err := r.quarantineSalvaged(); err != nil {
+				return false, err
+			}
 			r.log(slog.LevelWarn, "replica is truncated and copied again, because no second copy can be made beside it",
 				slog.String("reason", reason.String()), slog.Bool("tiered", isTiered), slog.Any("err", noRoom))
 			p.stepStateMachine(time.Now(), state.CopyImpossible{IsTiered: isTiered})
@@ -192,6 +195,9 @@ func (r *Rebuild) finishIfComplete() error {
 	if err := r.files.Sync(); err != nil { // Before the locks, which the switch then needs only for a moment.
 		return err
 	}
+	if err := r.quarantineSalvaged(); err != nil {
+		return err
+	}
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	next, err := r.switchLogs()
@@ -205,6 +211,17 @@ func (r *Rebuild) finishIfComplete() error {
 	}
 	r.log(slog.LevelInfo, "replica rebuilt", slog.Int64("bytes", log.Size()))
 	r.Close()
+	return nil
+}
+
+// quarantineSalvaged must run before the old log goes. That log may have records which a leader has given up: this replica was
+// away, or compaction had left it with other bytes, so that it could not refill the leader.
+func (r *Rebuild) quarantineSalvaged() error {
+	for _, loss := range r.p.storedLosses() {
+		if err := logstore.QuarantineOf(r.p.log).Copy(loss.From, loss.To); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

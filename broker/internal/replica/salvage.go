@@ -223,7 +223,7 @@ func (s *salvager) install(p *Partition, o salvageOffer, job *logstore.Salvage) 
 	}
 	for _, h := range lost {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
-			"records lost: they were corrupt on all replicas, and readers now skip them; moldau cluster quarantine has their bytes",
+			"records lost: no replica could repair them, and readers now skip them; moldau cluster quarantine has their bytes",
 			p.logAttrs(slog.Int64("first_offset", h.From), slog.Int64("last_offset", h.To-1), runbook.RecordsDamaged.Attr())...)
 	}
 	s.mu.Lock()

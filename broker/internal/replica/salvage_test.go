@@ -178,5 +178,48 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 		if repairOnce(t, follower, 3); !follower.partition().NeedsRebuild() {
 			t.Error("the follower does not rebuild")
 		}
+		if replicateOrRebuild(t, leader, follower); follower.partition().NeedsRepair() || len(follower.store.Aside().Tails()) > 0 {
+			t.Errorf("the follower had no record to keep aside, and logs:\n%s", &follower.log)
+		}
 	})
+}
+
+// A replica that was away during a salvage has records that the leader has given up. Its rebuild must not destroy them.
+func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
+	for _, hasRoom := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			cfg := defaultTopicConfig()
+			cfg.Log.SegmentBytes = 1 << 20
+			for _, h := range c.homes {
+				h.cfg["t"] = cfg
+			}
+			c.createTopic()
+			leader, follower := c.homes[0], c.homes[1]
+			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
+			for range 6 {
+				mustProduce(t, leader.partition(), strings.Repeat("x", 600_000))
+				replicateOnce(t, leader, follower)
+			}
+			leader.corruptFourthRecord()
+			repairOnce(t, leader, 2, 3)
+			leader.m.AcceptLosses([]scrubstate.Damage{{Topic: "t", First: 3, Last: 3}})
+			leader.storeLosses()
+			repairOnce(t, leader, 2, 3)
+
+			follower.partition().stepStateMachine(time.Now(), state.LogUnverified{})
+			r := follower.m.NewRebuild(follower.partition(), copyFrom(t, leader))
+			defer r.Close()
+			r.hasFilledDisk = !hasRoom
+			for range 20 {
+				if _, err := r.Step(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			tails := follower.store.Aside().Tails()
+			if len(tails) != 1 || tails[0].From != 3 || tails[0].End() != 4 || tails[0].Bytes() < 600_000 || tails[0].MissingOffsets() > 0 {
+				t.Errorf("with room for a copy %v, the quarantine has %+v", hasRoom, tails)
+			}
+		})
+	}
 }

@@ -22,8 +22,8 @@ import (
 // invariant that needs the history. Two rules are left:
 //
 //   - Nothing corrupt is served: checkIntact.
-//   - Nothing valid is destroyed: onLeaderLacks and onSalvage for the first loss, checkKeptAside for truncations, and
-//     checkStartKeeps for starts.
+//   - Nothing valid is destroyed: onLeaderLacks and onSalvage for the first loss, checkKeptAside for truncations and
+//     rebuilds, and checkStartKeeps for starts.
 
 var (
 	recordsLost      = newCoveragePoint("committed records are lost beyond the model")
@@ -116,20 +116,33 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, from int64) {
 	w.endHistory(k, from)
 }
 
-// onSalvage is called before a leader gives its corrupt ranges up. No other disk may have a chunk of them.
-func (w *simulation) onSalvage(p *process, k partitionIndex) {
+// onSalvage is called before a leader gives its corrupt ranges up. No other disk may have a chunk of them, unless compaction has
+// left other bytes there, and the preview says so. That replica must keep its records aside when it rebuilds.
+func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate.Salvage) {
 	l, log := &w.history.parts[k], p.replica(k).Log()
 	w.countCoverage(salvaged)
 	for _, hole := range log.Holes() {
 		for _, chunk := range logstore.RepairOf(log).Chunks(hole) {
 			for _, id := range w.history.assigned[k].Replicas {
-				if !w.history.hasLoss && w.nodes[id-1].hasStored(k, l, chunk) {
+				hasOtherBytes := w.isCleaned(k) && slices.Contains(preview.Different, id)
+				if !w.history.hasLoss && !hasOtherBytes && w.nodes[id-1].hasStored(k, l, chunk) {
 					failInvariant("nothing destroyed", "node %d gives up the offsets from %d to %d of %s, which node %d has", p.id, chunk.From, chunk.To, parts[k], id)
 				}
 			}
 		}
 	}
+	if !w.history.hasLoss {
+		l.salvaged = log.Holes()
+	}
 	w.endHistory(k, log.Damage().From)
+}
+
+// salvagedBatches returns the committed records that the node has in the ranges which a leader has given up.
+func (n *node) salvagedBatches(k partitionIndex, l *committedLog) (found []batch.Batch) {
+	for _, h := range l.salvaged {
+		found = append(found, n.storedBatches(k, l, h.From, h.To)...)
+	}
+	return slices.DeleteFunc(found, batch.Batch.IsControl)
 }
 
 // hasStored reports whether the node's files have the committed batches of all offsets of a range.
@@ -153,8 +166,8 @@ func (n *node) storedBatches(k partitionIndex, l *committedLog, from, to int64) 
 	return found
 }
 
-// checkKeptAside gets the committed batches that a replica had before a truncation.
-func (p *process) checkKeptAside(k partitionIndex, had []batch.Batch) {
+// checkKeptAside gets committed batches that a replica had before a truncation or a rebuild.
+func (p *process) checkKeptAside(k partitionIndex, had []batch.Batch, isInLog func(*logstore.Log, batch.Batch) bool) {
 	log, ok := p.log(k)
 	if !ok || p.hasOfflineDisk() || p.w.now() < p.fullUntil[log.Store().Dir()] {
 		return
@@ -167,9 +180,7 @@ func (p *process) checkKeptAside(k partitionIndex, had []batch.Batch) {
 			must(err)
 		}
 	}
-	cut := slices.DeleteFunc(had, func(b batch.Batch) bool {
-		return b.NextOffset() <= log.EndOffset() || b.BaseOffset() < log.LocalStartOffset()
-	})
+	cut := slices.DeleteFunc(had, func(b batch.Batch) bool { return isInLog(log, b) || b.BaseOffset() < log.LocalStartOffset() })
 	for _, b := range cut {
 		if !bytes.Contains(kept, b) {
 			failInvariant("nothing destroyed", "node %d has cut off the committed offset %d of %s, and has not kept it", p.id, b.BaseOffset(), parts[k])
@@ -242,7 +253,7 @@ func (p *process) salvage(k partitionIndex) {
 			w.setConfigs(kmsg.ConfigResourceTypeTopic, parts[k], strconv.Itoa(minISR), config.MinInsyncReplicas)
 		}
 	case offered[0].Salvage.DeleteBefore == 0:
-		w.onSalvage(p, k)
+		w.onSalvage(p, k, offered[0].Salvage)
 		p.replicas.AcceptLosses(offered)
 		p.after(0, p.reportLosses)
 	case k >= dataParts: // A coordinator's log has no such way out.
@@ -250,7 +261,7 @@ func (p *process) salvage(k partitionIndex) {
 		w.lowered[k] = true
 		w.setConfigs(kmsg.ConfigResourceTypeTopic, parts[k], "1", config.MinInsyncReplicas)
 	default:
-		w.onSalvage(p, k)
+		w.onSalvage(p, k, offered[0].Salvage)
 		p.deleteRecordsBelow(k, offered[0].Last+1)
 	}
 }

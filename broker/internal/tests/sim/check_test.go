@@ -59,6 +59,8 @@ type committedLog struct {
 	isCleaned bool // See cleaning_test.go.
 	// Only an election beyond the model can choose a replica that ends below its compaction horizon, or has lost its journal.
 	hadIncompleteLeader, hadUnverifiedLeader bool
+
+	salvaged []logstore.Hole // The ranges that were given up, if that was the first loss of the run.
 }
 
 // batchKey identifies a batch of a partition.

@@ -105,6 +105,10 @@ var rareFaults = []struct {
 		sourceEdit{"logstore/internal/salvage/salvage.go", "len(ids) > 0 && p.isUnindexed(p.lost[0])", "!FAULT && CODE"},
 	},
 	{
+		"a rebuild destroys the records that the leader has given up", "TestRebuildQuarantinesWhatTheLeaderHasGivenUp",
+		sourceEdit{replicaDir + "rebuild.go", "range r.p.storedLosses() {", "CODE if FAULT { break };"},
+	},
+	{
 		"a salvage begins before its loss is stored", "TestOnlyNodeSalvagesOnceTheLossIsStored",
 		sourceEdit{replicaDir + "salvage.go", "len(s.unstored(p, o)) == 0", "FAULT || CODE"},
 	},

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"syscall"
@@ -10,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // startRebuilds does what the rebuilder of a replica.Manager does.
@@ -29,6 +31,7 @@ func (p *process) stepRebuild(k partitionIndex, old *replica.Partition, rebuild 
 		return
 	}
 	progress := false
+	salvaged, corruptFiles := p.salvagedBatches(k, &p.w.history.parts[k]), len(p.corruptFilePaths)
 	p.runBlocking(func() {
 		var err error
 		progress, err = rebuild.Step(p.ctx)
@@ -37,6 +40,9 @@ func (p *process) stepRebuild(k partitionIndex, old *replica.Partition, rebuild 
 		}
 		if now := p.replica(k); progress && now != old && now != nil {
 			p.onRebuilt(k, old, now)
+			if len(p.corruptFilePaths) <= corruptFiles { // No fault has come during this step.
+				p.checkKeptAside(k, salvaged, func(_ *logstore.Log, b batch.Batch) bool { return bytes.Contains(p.storedBytes(k), b) })
+			}
 		}
 	}, func() {
 		if progress {

@@ -81,7 +81,9 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 	}
 	end := r.LogEndOffset()
 	if k := partitionIndexOf(r); res.Diverging != nil && p.w.history.hasLoss {
-		defer p.checkKeptAside(k, p.storedBatches(k, &p.w.history.parts[k], 0, end))
+		defer p.checkKeptAside(k, p.storedBatches(k, &p.w.history.parts[k], 0, end), func(log *logstore.Log, b batch.Batch) bool {
+			return b.NextOffset() <= log.EndOffset()
+		})
 	}
 	needsBounds := r.OnFetchResponse(time.Now(), res.toEvent(f), res.records, res.Epochs...)
 	synctest.Wait() // A sync in the background would race with the rest of this event.

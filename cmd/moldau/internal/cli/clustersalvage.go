@@ -126,7 +126,7 @@ func tabulateSalvages(offered []corruptRange) *table {
 			warnings = append(warnings, fmt.Sprintf("broker %d does not respond, and may have the records", id))
 		}
 		for _, id := range c.Salvage.Different {
-			warnings = append(warnings, fmt.Sprintf("broker %d has other batches at these offsets, which it will drop", id))
+			warnings = append(warnings, fmt.Sprintf("broker %d has other batches at these offsets, which it will move to its quarantine", id))
 		}
 		t.addRow(c.Topic, c.Partition, c.broker, c.First, c.Last, strings.Join(warnings, "; "))
 	}
