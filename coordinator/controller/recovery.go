@@ -207,10 +207,8 @@ func (c *partitionChange) isWhole(l reportedLog) bool {
 // haveLogsVanished reports whether committed records may be only on disks that have gone from their nodes. Such a disk
 // may only be unmounted. At least minISR replicas got each record, but a power cut may have taken it from the others.
 func (c *partitionChange) haveLogsVanished(logs []reportedLog) bool {
-	hasVanished := func(l reportedLog) bool {
-		isUnverified := l.Damaged && l.End == 0 // Its disk is there, and nothing says that it ever had a record.
-		return l.Lacking && l.LastEpoch() < 0 && !l.Purged && !isUnverified
-	}
+	// The disk of an unverified log is there, and nothing says that the log ever had a record.
+	hasVanished := func(l reportedLog) bool { return l.Lacking && l.LastEpoch() < 0 && !l.Purged && !l.Unverified }
 	if !slices.ContainsFunc(logs, hasVanished) {
 		return false
 	}

@@ -392,8 +392,8 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	found := a.found(logstore.PartitionDir{Topic: t.Name, Partition: n})
 	p.keptAtStart = log.Store().HasKeptAllWrites()
-	p.isOnlyDistrusted.Store(found.distrusted && !found.lost)
-	if found.lost || found.distrusted {
+	p.isOnlyUnverified.Store(found.unverified && !found.lost)
+	if found.lost || found.unverified {
 		p.MarkRecordsLost(a.now)
 	}
 	if found.trusted {

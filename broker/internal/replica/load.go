@@ -34,7 +34,7 @@ type foundReplica struct {
 	trusted    bool // The directory in the metadata is gone, but the log was moved out of it by hand.
 	moveTo     *logdir.Dir
 	earlier    logstore.Future // Of the unfinished move to moveTo.
-	distrusted bool            // It is copied again if a leader exists, although nothing shows a loss. See loader.distrust.
+	unverified bool            // It is copied again if a leader exists, although nothing shows a loss. See loader.markIfUnverified.
 	shortLog   bool            // The log is missing or ends before its checkpoint, or its directory is an older copy.
 }
 
@@ -154,7 +154,7 @@ func (l *loader) locateReplicas() error {
 		}
 		_, l.awaited[i] = d.Store.Fact(logstore.AwaitsLogs)
 		if l.history.LostJournal[d] {
-			m.logger.Warn("the data directory has lost its journal, so its replicas are copied again from their leaders; check the disk", slog.String("dir", d.Path))
+			m.logger.Warn("the data directory has lost its journal, so its logs cannot be verified, and those that have another replica are copied again; check the disk", slog.String("dir", d.Path))
 		}
 		if l.history.RolledBack[d] {
 			m.logger.Error("the data directory is older than the last run of this broker, so its replicas do not lead until they have copied the newer records",
@@ -265,16 +265,16 @@ func (l *loader) locate(t *controller.Topic, p *controller.Partition, online []b
 	}
 	found.shortLog = l.isShort(logstore.PartitionDir{Topic: t.Name, Partition: p.ID}, v.Dir, e.Named)
 	found.lost = v.Lost || found.shortLog
-	found.distrusted = len(p.Replicas) > 1 && l.distrust(t.Name, p.ID, v.Dir, e.Named)
+	found.unverified = len(p.Replicas) > 1 && l.markIfUnverified(t.Name, p.ID, v.Dir, e.Named)
 	found.empty = found.lost && v.Action != policy.Open
-	found.trusted = e.CleanlyLeft && !found.lost && !found.distrusted && e.Named == policy.None
+	found.trusted = e.CleanlyLeft && !found.lost && !found.unverified && e.Named == policy.None
 	return found, err
 }
 
-// distrust reports whether a replica must be copied again, and then marks its log for a rebuild. The fault that has taken a
+// markIfUnverified reports whether a replica must be copied again, and then marks its log for a rebuild. The fault that has taken a
 // journal may also have taken a segment or changed an offset, and only the journal could have shown that. A tiered log without
 // producer snapshots would append a repeated batch twice.
-func (l *loader) distrust(topic string, partition int32, at, named int) (isDistrusted bool) {
+func (l *loader) markIfUnverified(topic string, partition int32, at, named int) (isUnverified bool) {
 	for i, d := range l.m.dirs.Dirs {
 		if d.Err() != nil || i != at && i != named && at != policy.None {
 			continue
@@ -286,9 +286,9 @@ func (l *loader) distrust(topic string, partition int32, at, named int) (isDistr
 		if ok && log.EndOffset() > 0 {
 			d.Store.MarkUnverified(log)
 		}
-		isDistrusted = true
+		isUnverified = true
 	}
-	return isDistrusted
+	return isUnverified
 }
 
 // isShort compares a log in the directory "at" with what the checkpoints and the metadata say about earlier

@@ -72,14 +72,14 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	}
 	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
 	// A missing file of ours is no evidence against a record, so it must not make the winner fence its producers.
-	r.Whole = !p.mayBeShort.Load() && !p.leadsAfterLoss.Load() && (!p.owner.state.LacksRecords() || p.isOnlyDistrusted.Load())
+	r.Whole = !p.mayBeShort.Load() && !p.leadsAfterLoss.Load() && (!p.owner.state.LacksRecords() || p.isOnlyUnverified.Load())
 	// Compaction sees only committed records, and its horizon is synced before the log has a gap. The high watermark is stored later.
 	compacted := min(logstore.CompactionOf(p.log).Horizon().Values, p.LogEndOffset())
-	isUnverified := p.view.Load().IsUnverified || p.isOnlyDistrusted.Load() && p.LogEndOffset() == 0 // An empty log has no mark.
+	isUnverified := p.view.Load().IsUnverified || p.isOnlyUnverified.Load() && p.LogEndOffset() == 0 // An empty log has no mark.
 	r.Log = logreport.Log{
 		End: p.LogEndOffset(), HighWatermark: max(p.HighWatermark(), compacted),
-		Damaged: p.owner.state.Damaged() || p.owner.state.IsIncomplete() || isUnverified, Lacking: p.owner.state.LacksRecords(),
-		Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
+		Damaged: p.owner.state.Damaged() || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
+		Lacking: p.owner.state.LacksRecords(), Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
 	}
 	holes := append(p.log.Holes(), p.opt.salvager.lostSinceStartup(p)...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.

@@ -72,10 +72,10 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 			p.leadsAfterLoss.Store(true)
 		}
 		p.mayBeShort.Store(false)
-		p.isOnlyDistrusted.Store(false)
+		p.isOnlyUnverified.Store(false)
 	case next.Leader >= 0 && slices.Contains(next.ISR, node):
 		p.mayBeShort.Store(false) // It has copied what it had lost.
-		p.isOnlyDistrusted.Store(false)
+		p.isOnlyUnverified.Store(false)
 	}
 }
 

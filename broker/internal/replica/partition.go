@@ -65,9 +65,9 @@ type Partition struct {
 	// offlineReplicas lists the replicas in assigned whose log directory is offline or lost.
 	offlineReplicas []int32
 
-	// isOnlyDistrusted is true if the replica counts as lacking records only because this startup has missed a file of ours. It
+	// isOnlyUnverified is true if the replica counts as lacking records only because this startup has found it unverified. It
 	// ends with mayBeShort.
-	isOnlyDistrusted atomic.Bool
+	isOnlyUnverified atomic.Bool
 
 	// mayBeShort is true after a startup that may have lost records, until the replica becomes the leader or
 	// joins the ISR. leadsAfterLoss carries that information into the next leader epoch.

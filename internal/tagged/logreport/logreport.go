@@ -31,8 +31,11 @@ type Log struct {
 	HighWatermark int64 `json:"high_watermark,omitempty"`
 	// Epochs lists the newest leader epochs that have records in the log, the newest first.
 	Epochs []Epoch `json:"epochs,omitempty"`
-	// Damaged says that the log has a hole that waits for a repair, or that it ends below the records that compaction has seen.
+	// Damaged says that the log has a hole that waits for a repair, ends below the records that compaction has seen, or is Unverified.
 	Damaged bool `json:"damaged,omitempty"`
+	// Unverified says that the disk has lost its journal, or a tiered log its producer snapshots. Nothing shows a loss of
+	// records, but the log counts as Damaged and Lacking.
+	Unverified bool `json:"unverified,omitempty"`
 	// Lacking says that the replica is known to have lost records, for example with its disk.
 	Lacking bool `json:"lacking,omitempty"`
 	// Purged says that the files have records, but only below the log start offset. So the log has not vanished with its disk.

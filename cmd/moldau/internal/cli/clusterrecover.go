@@ -179,6 +179,9 @@ func describeReplicaState(r logreport.Replica) string {
 	if r.Eligible {
 		words = append(words, "has all committed records")
 	}
+	if r.Log != nil && r.Log.Unverified {
+		return strings.Join(append(words, "cannot be verified"), ", ")
+	}
 	if r.Log != nil && r.Log.Lacking {
 		words = append(words, "has lost records")
 	}
