@@ -24,7 +24,7 @@ import (
 
 // TestGoldenDirectories starts nodes on the data directories that each release has written, and checks that
 // all their state is there. TestWriteGoldenDirectories in integration/cluster makes an archive. Never change that of a
-// published release. Write release-next.zip again if a format changes before the next one.
+// published release. Write the archive of the next release again if a format changes before it is published.
 func TestGoldenDirectories(t *testing.T) {
 	archives, err := filepath.Glob("testdata/release-*.zip")
 	if err != nil || len(archives) == 0 {
