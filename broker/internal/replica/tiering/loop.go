@@ -182,7 +182,11 @@ func (l *loop) report(now time.Time, stalled map[StallReason][]error) {
 			l.stalls[reason] = &stallReport{since: now}
 		case !r.logged && now.Sub(r.since) >= patience:
 			r.logged = true
-			l.opt.Logger.Error("uploads or deletions in the bucket are stalled; segments stay on disk until they are uploaded",
+			level := slog.LevelError
+			if reason == StallStore { // An outage of the bucket ends without an operator. The alert reports one that lasts.
+				level = slog.LevelWarn
+			}
+			l.opt.Logger.LogAttrs(context.Background(), level, "uploads or deletions in the bucket are stalled; segments stay on disk until they are uploaded",
 				slog.String("reason", string(reason)), slog.Int("partitions", len(errs)), slog.Any("err", errs[0]), runbook.UploadsStopped.Attr())
 		}
 		if len(errs) > 0 && r != nil && r.logged {

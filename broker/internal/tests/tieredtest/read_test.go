@@ -273,7 +273,7 @@ func TestBrokerStartsAndServesWhileTheStoreIsDown(t *testing.T) {
 			}
 		}
 		c.expectOffset(earliestLocal, 12)
-		c.expectLog("uploads or deletions in the bucket are stalled", 1)
+		c.expectLog(`WARN msg="uploads or deletions in the bucket are stalled`, 1)
 		c.store.SetFaults(nil)
 		c.awaitEmptyDisks("t", 1)
 		c.await("the error ends", func() bool { return c.fetch(1, fetchRequest("t", 0)).ErrorCode == 0 })
