@@ -82,7 +82,7 @@ expect("orders", "id", range(30, 100), "note = 'new' AND id < 100")
 table = catalog.load_table("kafka.orders")
 for s in table.snapshots():
     assert table.scan(snapshot_id=s.snapshot_id).count() == int(s.summary["total-records"]), s
-assert "108 equal" in moldau("tables", "verify", "orders")
+assert ": 108 matching," in moldau("tables", "verify", "orders")
 
 for topic, ages in {"aging": [3, 0], "expired": [3]}.items():
     moldau("topics", "create", topic, "--partitions", "1", "--set", "moldau.table=text")

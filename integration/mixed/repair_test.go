@@ -61,9 +61,9 @@ func TestRepairedMetadataLog(t *testing.T) {
 	progress()
 	c.expectRecords(c.newClient(kgo.ConsumeTopics("precious")), stop())
 	c.moveLeader("precious", 1)
-	run("agree", "cluster", "verify", "-b", other.addr)
+	run("are consistent", "cluster", "verify", "-b", other.addr)
 	hurt.kill()
-	run("intact", "verify", hurt.dataDir())
+	run("found no problems", "verify", hurt.dataDir())
 	// With this field, a later start of Moldau would trust a synced end that Apache Kafka has not raised.
 	if state, err := os.ReadFile(filepath.Join(log, "quorum-state")); err != nil || bytes.Contains(state, []byte("storesSyncedEnd")) {
 		t.Errorf("Apache Kafka has left %s: %v", state, err)
