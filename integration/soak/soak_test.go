@@ -44,7 +44,11 @@ var smallLimits = []string{
 }
 
 // level is what a node uses while no client does anything.
-type level struct{ files, kibibytes, descriptors, goroutines, heapKibibytes int }
+type level struct{ files, kibibytes, journalKibibytes, descriptors, goroutines, heapKibibytes int }
+
+// maxJournalKibibytes is the size at which a small journal is rewritten, with its reserve. The file has no level, because it grows
+// until then. Its entries are in memory, so the heap shows a leak of them.
+const maxJournalKibibytes = 256 + 256/4
 
 // slack is how much a level may rise in all waves together. A leak of one file, descriptor or goroutine in ten rounds exceeds it,
 // and so does one of 512 bytes of heap in each round.
@@ -52,7 +56,7 @@ var slack = level{files: 30, kibibytes: 150, descriptors: 15, goroutines: 15, he
 
 func (l level) exceeds(first level) bool {
 	return l.files > first.files+slack.files || l.kibibytes > first.kibibytes+slack.kibibytes || l.descriptors > first.descriptors+slack.descriptors ||
-		l.goroutines > first.goroutines+slack.goroutines || l.heapKibibytes > first.heapKibibytes+slack.heapKibibytes
+		l.goroutines > first.goroutines+slack.goroutines || l.heapKibibytes > first.heapKibibytes+slack.heapKibibytes || l.journalKibibytes > maxJournalKibibytes
 }
 
 // TestSoak sends waves of short-lived topics, groups, transactions and connections to a cluster. After each wave, every
@@ -111,7 +115,7 @@ func settle(t *testing.T, l level, n *integration.MoldauBroker, admin string) le
 		<-time.After(time.Second)
 		if now, err := measure(t.Context(), n, admin); err == nil {
 			l = level{
-				min(l.files, now.files), min(l.kibibytes, now.kibibytes), min(l.descriptors, now.descriptors),
+				min(l.files, now.files), min(l.kibibytes, now.kibibytes), now.journalKibibytes, min(l.descriptors, now.descriptors),
 				min(l.goroutines, now.goroutines), min(l.heapKibibytes, now.heapKibibytes),
 			}
 		}
@@ -139,7 +143,11 @@ func measure(ctx context.Context, n *integration.MoldauBroker, admin string) (l 
 	descriptors, listErr := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Process.Pid))
 	bytes := 0
 	walkErr := filepath.Walk(n.DataDir, func(_ string, info fs.FileInfo, err error) error {
-		if l.files++; err == nil && !info.IsDir() {
+		switch l.files++; {
+		case err != nil || info.IsDir():
+		case info.Name() == "moldau-journal":
+			l.journalKibibytes = int(info.Size() >> 10)
+		default:
 			bytes += int(info.Size())
 		}
 		return err
