@@ -57,6 +57,7 @@ var operations = []operation{
 	{"move and return", "mover", "", func(w *world) error { return errors.Join(w.move(w.stores[1]), w.move(w.stores[0])) }},
 	{"scrub", "scrubber", "", (*world).scrub},
 	{"repair", "repairer", holedLog, (*world).repair},
+	{"salvage", "repairer", holedLog, (*world).salvage},
 	{"fetch", "consumer", "", func(w *world) error { return w.fetch(w.log(), "a consumer", false) }},
 	{"iterate", "backup", "", (*world).iterate},
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -291,4 +292,28 @@ func (w *world) repair() error {
 		}
 	}
 	return RepairOf(l).RebuildIndexes()
+}
+
+func (w *world) salvage() error {
+	l := w.log()
+	job, err := RepairOf(l).PlanSalvage()
+	if job == nil {
+		return err
+	}
+	defer job.Close()
+	if err := job.Prepare(); err != nil {
+		return err
+	}
+	w.pause()
+	w.owner.Lock()
+	defer w.owner.Unlock()
+	if l == w.log() && slices.Equal(job.Ranges, l.Holes()) { // Before Install, because a consumer may see the gap at once.
+		w.mu.Lock()
+		for _, h := range job.Ranges {
+			maps.DeleteFunc(w.kept, func(offset int64, _ string) bool { return h.From <= offset && offset < h.To })
+		}
+		w.mu.Unlock()
+	}
+	_, err = job.Install()
+	return err
 }

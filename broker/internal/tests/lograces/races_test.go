@@ -45,7 +45,7 @@ var races = map[string][]edit{
 		{output, "sizes := ", "if FAULT { return nil }; CODE"},
 		{group, "err != nil && needed", "CODE && !FAULT"},
 	},
-	"a log moves and returns during a repair": {
+	"a log moves and returns during a salvage": {
 		{"logstore/move.go", "!l.jobs.isAlone(moveJob)", "CODE && !FAULT"},
 		{"logstore/internal/repair/salvage.go", "s.fresh.CheckFileSizes() != nil", "!FAULT && CODE"},
 		{group, "missing = err", "if !FAULT { CODE }"},
