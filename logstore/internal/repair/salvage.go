@@ -189,6 +189,9 @@ func (s *Salvage) Prepare() error {
 	if s.hasJob = l.BeginJob(); !s.hasJob {
 		return logerr.ErrStale // The cleaner stops at the corrupt range.
 	}
+	if s.snapshot.IsOvertaken(s.old) { // A move that began before this job has not waited for it.
+		return logerr.ErrStale
+	}
 	if total, usable, err := vfs.DiskUsage(l.FS(), l.SegmentDir().Path()); err == nil && usable < s.old.Size()+min(total/40, spareBytes) {
 		return storageError(l, "salvage", fmt.Errorf("%d bytes are needed for a copy of a segment: %w", s.old.Size(), syscall.ENOSPC))
 	}
