@@ -136,15 +136,20 @@ func TestRetryOfALostBatchIsNotAcknowledged(t *testing.T) {
 	})
 }
 
+// newClusterWithSmallSegments returns three brokers with a topic whose segments hold one record of 600,000 bytes.
+func newClusterWithSmallSegments(t *testing.T) *cluster {
+	c, cfg := newCluster(t, 3), defaultTopicConfig()
+	cfg.Log.SegmentBytes = 1 << 20
+	for _, h := range c.homes {
+		h.cfg["t"] = cfg
+	}
+	c.createTopic()
+	return c
+}
+
 func TestSalvageWaitsForTheOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		cfg := defaultTopicConfig()
-		cfg.Log.SegmentBytes = 1 << 20
-		for _, h := range c.homes {
-			h.cfg["t"] = cfg
-		}
-		c.createTopic()
+		c := newClusterWithSmallSegments(t)
 		leader, follower := c.homes[0], c.homes[1]
 		produce := func() {
 			mustProduce(t, leader.partition(), strings.Repeat("x", 600_000))
@@ -188,13 +193,7 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 	for _, hasRoom := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 3)
-			cfg := defaultTopicConfig()
-			cfg.Log.SegmentBytes = 1 << 20
-			for _, h := range c.homes {
-				h.cfg["t"] = cfg
-			}
-			c.createTopic()
+			c := newClusterWithSmallSegments(t)
 			leader, follower := c.homes[0], c.homes[1]
 			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 			for range 6 {
