@@ -179,14 +179,14 @@ func describeReplicaState(r logreport.Replica) string {
 	if r.Eligible {
 		words = append(words, "has all committed records")
 	}
-	if r.Log != nil && r.Log.Unverified {
-		return strings.Join(append(words, "cannot be verified"), ", ")
-	}
 	if r.Log != nil && r.Log.Lacking {
 		words = append(words, "has lost records")
 	}
 	if r.Log != nil && r.Log.Damaged {
 		words = append(words, "corrupt")
+	}
+	if r.Log != nil && r.Log.Unverified {
+		words = append(words, "cannot be verified")
 	}
 	return strings.Join(words, ", ")
 }
