@@ -58,7 +58,7 @@ func (l *Log) truncateToLocked(to int64) error {
 	}
 	cut, err := st.segments[i].PlanTruncation(to)
 	if err != nil {
-		return l.markFailed(l.wrapIOError("locate", err))
+		return l.wrapIOError("locate", err) // The log is unchanged, so the quorum can still repair its metadata log.
 	}
 	if err := (sealer{l}).beginTruncation(st.segments[i+1:], &segmentCut{st.segments[i], cut}); err != nil {
 		return l.failUnlessDiskFull("truncate", err)

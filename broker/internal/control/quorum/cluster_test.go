@@ -10,6 +10,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -359,6 +361,69 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 			t.Errorf("append by the old leader after another's epoch: %v", err)
 		}
 	})
+}
+
+// TestTruncationMeetsCorruption corrupts the log of an isolated leader, which must then truncate that log.
+// The node must keep running, and end with the committed records.
+func TestTruncationMeetsCorruption(t *testing.T) {
+	const logBytes = 258
+	step := 1
+	if testing.Short() {
+		step = 37
+	}
+	for at := 0; at < logBytes; at += step {
+		for _, fault := range []string{"flip", "flip and restart", "shorten"} {
+			t.Run(fmt.Sprintf("%s at %d", fault, at), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := newCluster(t)
+					id := c.isolateDivergingLeader()
+					path := filepath.Join(metaDir, "00000000000000000000.log")
+					content, _ := vfs.ReadFile(c.disks[id], path)
+					f, err := c.disks[id].OpenFile(path, os.O_WRONLY, 0)
+					if err != nil || len(content) != logBytes {
+						t.Fatalf("the log has %d bytes, want %d: %v", len(content), logBytes, err)
+					}
+					if fault == "shorten" {
+						err = f.Truncate(int64(at))
+					} else {
+						_, err = f.WriteAt([]byte{content[at] ^ 1<<(at%8)}, int64(at))
+					}
+					if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+						t.Fatal(err)
+					}
+
+					c.alone.Store(0)
+					time.Sleep(time.Minute)
+					// No checksum covers an offset, so the truncation can miss a wrong one. The next startup or read finds it.
+					if fault == "flip and restart" {
+						c.kill(id)
+						c.start(id)
+					} else {
+						c.nodes[id].committedLevels(t)
+					}
+					c.expectCommitted(1, 2)
+				})
+			})
+		}
+	}
+}
+
+// isolateDivergingLeader starts three nodes, and returns an isolated one whose log has the levels 1 and 99. The others have 1 and 2.
+func (c *cluster) isolateDivergingLeader() (id int32) {
+	c.start(1, 2, 3)
+	old := c.waitForLeader()
+	old.commitLevels(c.t, 1)
+	c.expectCommitted(1)
+	id = old.node.opts.Quorum.Replica.ID
+	c.isolate(id)
+	if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); err != nil {
+		c.t.Fatal(err)
+	}
+	isolated := c.nodes[id]
+	delete(c.nodes, id)
+	c.waitForLeader().commitLevels(c.t, 2)
+	c.nodes[id] = isolated
+	return id
 }
 
 // TestSnapshotIsFetched checks that a node fetches a snapshot if the leader has deleted the records

@@ -398,9 +398,7 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 		}
 	}
 	if eff.Truncate != nil {
-		to := kraft.EpochEndOffset{Epoch: n.epochBefore(*eff.Truncate), End: *eff.Truncate}
-		truncate := func() error { return n.log.Truncate(to.End) }
-		if err := n.writeWhenSpaceIsFree(func() error { return n.synced.cut(to, truncate) }); err != nil {
+		if err := n.truncateLog(*eff.Truncate); err != nil {
 			return err
 		}
 	}
@@ -443,6 +441,19 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 		return err
 	}
 	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), fetchResponsePayload{})
+}
+
+// truncateLog removes the records from an offset on. If corruption hides where they begin, it drops the whole log.
+func (n *Node) truncateLog(offset int64) error {
+	to := kraft.EpochEndOffset{Epoch: n.epochBefore(offset), End: offset}
+	truncate := func() error { return n.log.Truncate(offset) }
+	err := n.writeWhenSpaceIsFree(func() error { return n.synced.cut(to, truncate) })
+	if _, fromLog := errors.AsType[*logstore.StorageError](err); !fromLog || n.log.Err() != nil || n.isDiskFull(err) || !isDamage(err) {
+		return err
+	}
+	// The state machine's log already ends at the offset, so the node does not wait for the removed records to return.
+	n.dropLog(err)
+	return n.failed
 }
 
 func (n *Node) persistElectionState() error {
