@@ -136,7 +136,7 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo logPosition) (
 	// Only a reader at the end of the log is spared the look at the file. The cache knows nothing of holes, and
 	// nothing of a file that was changed after the append.
 	if last := len(st.segments) - 1; ok && st.segments[last].BaseOffset() == r.Segment && len(st.segments[last].Holes()) == 0 {
-		p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
+		p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes, IsConfirmed: true}
 		limit := st.maxReadPositionInSegment(last, upTo)
 		return st.segments[last], p, limit, p.Position < limit, nil
 	}
@@ -177,10 +177,9 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
 			}
-			var damage error
-			stopped := false
+			damage, stopped := l.check(st).FirstBatch(next, to), false
 			err := st.list().ForEachBatch(next, to, l.topic != metadataTopic, func(b batch.Batch) bool {
-				if damage = l.staleOr(st, nil); damage != nil {
+				if damage = l.staleOr(st, damage); damage != nil {
 					return false
 				}
 				// No checksum covers an offset, so only the batches around it tell a flipped bit from a gap of compaction.

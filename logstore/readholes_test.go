@@ -226,6 +226,58 @@ func TestBatchesPassNoFlippedOffset(t *testing.T) {
 	}
 }
 
+// A search for an offset first meets the earlier batch whose flipped bit gives it just that offset.
+func TestReadersGetNoBatchInPlaceOfAnother(t *testing.T) {
+	const count = 24
+	config := Config{IndexIntervalBytes: 20000}
+	value := func(offset int64) string { return fmt.Sprintf("<%02d>%s", offset, strings.Repeat("v", 6000)) } // Several chunks.
+	readers := map[string]func(l *Log, from int64) ([]byte, error){
+		"Read": func(l *Log, from int64) ([]byte, error) {
+			span, err := readSpan(l, from, 1, ToEnd)
+			defer span.Release()
+			if err != nil {
+				return nil, err
+			}
+			return spanBytes(t, span), nil
+		},
+		"Batches": func(l *Log, from int64) ([]byte, error) {
+			for b, err := range l.Batches(from, from+1) {
+				return slices.Clone(b), err
+			}
+			return nil, nil
+		},
+	}
+	for name, read := range readers {
+		for _, topic := range []string{"t", metadataTopic} {
+			for damaged := range int64(count) {
+				for bit := range 3 {
+					from := damaged ^ 1<<bit
+					if from < damaged || topic == metadataTopic && name == "Read" { // The quorum reads only with Batches.
+						continue
+					}
+					disk := vfs.NewMemFS()
+					s, l := openLog(t, disk, config)
+					if topic == metadataTopic {
+						var err error
+						if l, err = s.OpenMetadataLog(config); err != nil {
+							t.Fatal(err)
+						}
+					}
+					for i := range int64(count) {
+						mustAppend(t, l, plainBatch(1, t0, value(i)))
+					}
+					l.mu.recent.clear()
+					overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), damaged*int64(len(plainBatch(1, t0, value(0))))+7, []byte{byte(from)})
+					if b, err := read(l, from); err == nil && !strings.Contains(string(b), value(from)) {
+						t.Errorf("%s of %s: batch %d has the offset %d, and a reader of that offset gets neither the right batch nor an error", name, topic, damaged, from)
+					}
+					closeWithoutFlush(t, s)
+				}
+			}
+		}
+	}
+}
+
 // A check for an earlier gap must not pass for one of a batch whose offset was lowered into that range.
 func TestBatchesPassNoLoweredOffsetBehindAGap(t *testing.T) {
 	disk := vfs.NewMemFS()

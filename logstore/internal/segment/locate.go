@@ -15,6 +15,9 @@ type BatchPosition struct {
 	Base, Next int64 // First offset of the batch, and the offset after its last one.
 	Position   int64
 	SizeBytes  int64
+	// IsConfirmed says that the previous batch, the index or the segment's name agrees with the offsets, which the batch's
+	// checksum does not cover. Otherwise the batch follows a gap, or is an earlier batch with a corrupt offset.
+	IsConfirmed bool
 }
 
 // FindBatchByOffset finds the first batch whose last offset is >= offset, or returns false. The parameter
@@ -23,11 +26,11 @@ type BatchPosition struct {
 func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
-	pos, err := s.findScanStartPosition(w, offset)
+	start, indexed, err := s.findScanStartPosition(w, offset)
 	if err != nil {
 		return BatchPosition{}, false, err
 	}
-	from := s.BaseOffset()
+	pos, from := start, s.BaseOffset()
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
@@ -37,7 +40,11 @@ func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, e
 			continue
 		}
 		if h.LastOffset() >= offset {
-			return BatchPosition{h.BaseOffset(), h.NextOffset(), pos, int64(h.Size())}, true, nil
+			isConfirmed := h.BaseOffset() == from
+			if pos == start && start > 0 {
+				isConfirmed = h.LastOffset() == indexed
+			}
+			return BatchPosition{h.BaseOffset(), h.NextOffset(), pos, int64(h.Size()), isConfirmed}, true, nil
 		}
 		from = h.NextOffset()
 		pos += int64(h.Size())
@@ -50,32 +57,32 @@ func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, e
 const maxBadEntries = 4
 
 // findScanStartPosition returns the file position where a scan for the given offset should start. The
-// position comes from the offset index, or is 0 if the index has no usable entry.
+// position comes from the offset index, or is 0 if the index has no usable entry. indexed is the offset of that entry.
 //
 // The function checks each entry before using it: the entry must point to a batch that starts at or
 // below the entry's offset. So a damaged index can slow a search down, but cannot make it miss a
 // batch.
-func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int64, error) {
+func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (pos, indexed int64, _ error) {
 	rel := min(offset-s.BaseOffset(), math.MaxInt32)
 	if rel <= 0 {
-		return 0, nil
+		return 0, 0, nil
 	}
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).rel) > rel })
 	for tried := 0; err == nil && i > 0 && tried < maxBadEntries; tried++ {
 		i--
 		var b [offsetEntryBytes]byte
 		if err := s.offsets.readEntry(i, b[:]); err != nil {
-			return 0, ignoreEOF(err)
+			return 0, 0, ignoreEOF(err)
 		}
 		e := parseOffsetIndexEntry(b[:])
 		if e.pos < 0 || int64(e.pos) >= w.limit {
 			continue // The entry is past the reader's limit, or damaged.
 		}
 		if h, err := w.readHeaderAt(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.BaseOffset()+int64(e.rel) {
-			return int64(e.pos), nil
+			return int64(e.pos), s.BaseOffset() + int64(e.rel), nil
 		}
 	}
-	return 0, err
+	return 0, 0, err
 }
 
 // lookupPositionByOffset finds the last offset index entry at or below offset, and returns the data
@@ -83,7 +90,8 @@ func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int
 func (s *Segment) lookupPositionByOffset(offset int64) (int64, error) {
 	w := s.newBatchHeaderReader(s.Size())
 	defer w.close()
-	return s.findScanStartPosition(w, offset)
+	pos, _, err := s.findScanStartPosition(w, offset)
+	return pos, err
 }
 
 // ignoreEOF replaces an end-of-file error with nil. Such an error means that the index was
@@ -167,7 +175,7 @@ func (s *Segment) ScanForEndOffset() (int64, error) {
 	end, size := s.BaseOffset(), s.Size()
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
-	start, err := s.findScanStartPosition(w, math.MaxInt64)
+	start, _, err := s.findScanStartPosition(w, math.MaxInt64)
 	if err != nil {
 		return 0, err
 	}

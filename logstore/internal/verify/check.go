@@ -80,8 +80,11 @@ func (c Check) Read(from int64, depth Depth, seg *segment.Segment, p segment.Bat
 		return err
 	}
 	found := c.list.IndexOf(seg.BaseOffset())
-	if depth == NoBatches || depth == OldBatches && !seg.NeedsCheck(p.Position, p.Position+n) && (p.Base <= from || c.endsBeforeNext(found, p)) {
+	if depth == NoBatches {
 		return nil
+	}
+	if err := c.offsetOf(found, p); err != nil || depth == OldBatches && !seg.NeedsCheck(p.Position, p.Position+n) {
+		return err
 	}
 	for i := c.list.IndexOf(from); depth == AllBatches && i < found; i++ { // A corrupt offset may look like a gap of compaction.
 		if err := c.Segment(i, from, c.list.SizeOf(i)); err != nil {
@@ -91,8 +94,41 @@ func (c Check) Read(from int64, depth Depth, seg *segment.Segment, p segment.Bat
 	return c.orDamageIn(c.Located(found, from, p.Position, n), from, p.Base)
 }
 
-// endsBeforeNext is for a batch of the i-th segment that follows a gap. The disk may have changed its offset since it was checked, and a
-// reader who gets only this batch cannot tell.
+// FirstBatch checks the offset of the batch with which a walk over the offsets [from, to) begins. For the metadata log,
+// the error is a *segment.CorruptBatchError.
+func (c Check) FirstBatch(from, to int64) error {
+	if from >= min(to, c.list.End.Offset) {
+		return nil
+	}
+	i := c.list.IndexOf(from)
+	p, ok, err := c.list.Segments[i].FindBatchByOffset(from, c.list.SizeOf(i))
+	if _, isCorrupt := errors.AsType[*segment.CorruptBatchError](err); isCorrupt || err == nil && !ok {
+		return nil // The walk begins in a later segment, and checks the gap.
+	} else if err != nil {
+		return logerr.Storage("read", c.verifier.log.SegmentDir().Path(), err)
+	}
+	return c.offsetOf(i, p)
+}
+
+// offsetOf checks the offset of a batch that a search has found in the i-th segment. The disk may have changed the offset since
+// the batch was checked, even to the one that was searched for, and a reader who gets only this batch cannot tell.
+func (c Check) offsetOf(i int, p segment.BatchPosition) error {
+	if p.IsConfirmed || c.endsBeforeNext(i, p) {
+		return nil
+	}
+	seg := c.list.Segments[i]
+	if c.isOff() {
+		return &segment.CorruptBatchError{Path: seg.DataFilePath(), Position: p.Position, Reason: "its offsets overlap those of the next batch"}
+	}
+	// The offset cannot tell in which chunk the batch lies, and the next batch may be the corrupt one.
+	err := c.Segment(i, seg.BaseOffset(), min(p.Position+p.SizeBytes+1, c.list.SizeOf(i)))
+	if err == nil && seg.HasHoleIn(p.Position, p.Position+p.SizeBytes) { // Another reader has recorded it.
+		return ErrNewRange
+	}
+	return err
+}
+
+// endsBeforeNext reports whether the offsets of a batch of the i-th segment are below those of the next batch.
 func (c Check) endsBeforeNext(i int, p segment.BatchPosition) bool {
 	next := c.list.EndOffsetOf(i)
 	err := c.list.Segments[i].ForEachBatchHeaderInRange(p.Position+p.SizeBytes, c.list.SizeOf(i), func(b batch.Batch) bool {

@@ -253,7 +253,7 @@ var faults = []injectedBug{
 		{stateDir + "damage.go", "s.awaitsRepair() && (s.known.Substitute", "!FAULT && CODE"},
 	}},
 	{"old bytes are sent without a check", []sourceEdit{
-		{"logstore/internal/verify/check.go", "if depth == NoBatches ||", "if FAULT || depth == NoBatches ||"},
+		{"logstore/internal/verify/check.go", "if depth == NoBatches {", "if FAULT || depth == NoBatches {"},
 	}},
 	{"a start that is killed hides a power cut from the next one", []sourceEdit{
 		{"logstore/store.go", "s.sameBoot = s.hasRunBefore && string(was) == vfs.BootID(s.fs)", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
