@@ -161,9 +161,10 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	wantSame("a restart without ZooKeeper")
 	earlier := len(a.LogOutput())
 	s.start()
-	integration.WaitUntil(s.T, cluster.HealIn, "the roster", func() bool { // The kill may have come before a read that c has joined.
+	integration.WaitUntil(s.T, cluster.HealIn, "the roster", func() bool { // The kills may have come before a read that b or c has joined.
 		remembered, _ := os.ReadFile(filepath.Join(a.DataDir, ".moldau_zookeeper"))
-		return strings.Contains(a.LogOutput()[earlier:], "ZooKeeper is reachable again") && bytes.Contains(remembered, []byte(`"1003"`))
+		return strings.Contains(a.LogOutput()[earlier:], "ZooKeeper is reachable again") &&
+			bytes.Contains(remembered, []byte(`"1002"`)) && bytes.Contains(remembered, []byte(`"1003"`))
 	})
 
 	a.Stop(t) // If all crashed and the last leader lost its disk, the partition would wait for an operator.
