@@ -73,7 +73,10 @@ func TestUnauthenticatedConnectionsShareOneBudget(t *testing.T) {
 					r.dialFrom(tc.address(0)).wantOpen()
 				}
 				time.Sleep(2 * loginTimeout)
-				if b := r.preAuth; b.mu.bytes != 0 || len(b.mu.byAddress) != 0 || b.mu.entries.Len() != 0 {
+				b := r.preAuth
+				b.mu.Lock()
+				defer b.mu.Unlock()
+				if b.mu.bytes != 0 || len(b.mu.byAddress) != 0 || b.mu.entries.Len() != 0 {
 					t.Errorf("%d bytes are still charged", b.mu.bytes)
 				}
 			})
