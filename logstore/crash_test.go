@@ -324,6 +324,57 @@ func (c *crashTester) checkProducerState(where string, l *Log, got []batch.Batch
 	}
 }
 
+// A truncation does not sync the sums file. So a power cut can restore the mark behind a removed batch, and another batch
+// may now end before, at or behind that mark.
+func TestRestoredMarkIsNoCorruption(t *testing.T) {
+	for name, replacement := range map[string]batch.Batch{
+		"same size and offsets": plainBatch(2, t0, "new batch"), "shorter": plainBatch(2, t0, "new"), "longer": plainBatch(3, t0, "new batch"),
+		"same size, fewer offsets": batchOfSize(1, len(plainBatch(2, t0, "old batch"))), "same size, more offsets": batchOfSize(3, len(plainBatch(2, t0, "old batch"))),
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMemFS()
+			s, l := openLog(t, disk, Config{})
+			mustAppend(t, l, plainBatch(1, t0, "kept"))
+			mustAppend(t, l, plainBatch(2, t0, "old batch"))
+			closeStore(t, s)
+			s, l = openLog(t, disk, Config{})
+			mustAppend(t, l, plainBatch(1, t0, "begins a chunk"))
+			closeStore(t, s)
+
+			s, l = openLog(t, disk, Config{})
+			if err := l.Truncate(1); err != nil {
+				t.Fatal(err)
+			}
+			mustAppend(t, l, replacement)
+			mustAppend(t, l, plainBatch(1, t0, "removed"))
+			end := l.EndOffset() - 1
+			if err := errors.Join(l.Flush(), l.Truncate(end)); err != nil { // The journal now has the end of the new batch.
+				t.Fatal(err)
+			}
+			after, l := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
+			if l.Damage() != nil || l.EndOffset() != end {
+				t.Errorf("the log ends at %d, want %d; its corruption: %v", l.EndOffset(), end, l.Damage())
+			}
+			closeStore(t, after)
+			closeStore(t, s)
+		})
+	}
+}
+
+// batchOfSize makes a batch of n records that has the given size.
+func batchOfSize(n, sizeBytes int) batch.Batch {
+	for padding := 0; ; padding++ {
+		b := batch.NewBuilder(plainMeta)
+		b.Append(t0.UnixMilli(), nil, make([]byte, padding))
+		for range n - 1 {
+			b.Append(t0.UnixMilli(), nil, nil)
+		}
+		if built := b.Build(); len(built) >= sizeBytes {
+			return built
+		}
+	}
+}
+
 // TestFlushWhileNamesAreSynced calls Flush while a truncation syncs the directory. It checks that
 // Flush returns only when the directory entries of the segments are durable.
 func TestFlushWhileNamesAreSynced(t *testing.T) {

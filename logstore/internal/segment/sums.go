@@ -173,6 +173,7 @@ func (s *Segment) marksAround(offset, stop int64, end Mark) []Mark {
 		m, ok := end, true
 		if i++; i < n {
 			m, ok = s.sums.markAt(i)
+			ok = ok && m.isBefore(end) // A stored mark may be out of date, so it must not take the place of the last one.
 		}
 		if !ok {
 			continue
