@@ -45,14 +45,15 @@ func (c *readerCheck) deliver(b batch.Batch) {
 
 // finish is told that the reader has passed all offsets of l below end.
 func (c *readerCheck) finish(who string, l *Log, end int64) {
+	c.w.mu.Lock()
+	sameLife := c.lives == c.w.lives && c.lives%2 == 0
+	maps.DeleteFunc(c.due, func(offset int64, _ string) bool { return c.w.kept[offset] == "" }) // A salvage has removed it meanwhile.
+	c.w.mu.Unlock()
 	for _, offset := range slices.Sorted(maps.Keys(c.due)) {
 		if l.LocalStartOffset() <= offset && offset < end {
 			c.fail("misses the committed record %d", offset)
 		}
 	}
-	c.w.mu.Lock()
-	sameLife := c.lives == c.w.lives && c.lives%2 == 0
-	c.w.mu.Unlock()
 	if sameLife && len(c.faults) > 0 { // While the log begins anew, a reader may get the records of both lives.
 		c.w.report("%s %s", who, c.faults[0])
 	}
