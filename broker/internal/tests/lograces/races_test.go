@@ -46,6 +46,7 @@ var races = map[string][]edit{
 		{group, "err != nil && needed", "CODE && !FAULT"},
 	},
 	"a log moves and returns during a salvage": {
+		{"logstore/move.go", "l.jobs.has(compactionJob)", "CODE && !FAULT"},
 		{"logstore/move.go", "!l.jobs.isAlone(moveJob)", "CODE && !FAULT"},
 		{"logstore/internal/repair/salvage.go", "s.fresh.CheckFileSizes() != nil", "!FAULT && CODE"},
 		{group, "missing = err", "if !FAULT { CODE }"},
@@ -76,11 +77,7 @@ func TestPlantedRaces(t *testing.T) {
 	fails := regexp.MustCompile(`seed \d+ fails: .*`)
 	for name := range races {
 		t.Run(name, func(t *testing.T) {
-			// The rarest race was last found by this seed, after minutes. A change of the log store can move it.
-			out, _ := program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.first=14520", "-interleave.seeds=1")
-			if !fails.Match(out) {
-				out, _ = program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.seeds=20000")
-			}
+			out, _ := program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.seeds=20000")
 			if !fails.Match(out) {
 				t.Fatalf("not found:\n%s", out)
 			}
