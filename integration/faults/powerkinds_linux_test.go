@@ -171,7 +171,7 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 			continue
 		}
 		b := batches[r.random.IntN(len(batches))]
-		r.damage(i, o.disks[i].held[b])
+		r.damage(i, o.disks[i].held[b], 0)
 		if delete(o.disks[i].held, b); len(r.Nodes) == 1 {
 			r.counts.destroyed += len(b.records())
 			r.quiet.AddLoss(history.Loss{Destroyed: b.records()})
@@ -190,7 +190,9 @@ func (r *powerRun) cutLeaderAndDamageFollowers(nodes []int) {
 	if older := len(batches) / 2; older >= len(followers) { // A consumer of the newest batches would get them before the scrub.
 		for n, place := range r.random.Perm(older)[:len(followers)] {
 			i := followers[n]
-			r.damage(i, o.disks[i].written[batches[place]])
+			// These are three faults, and the leader may lose both batches. A corrupt header would make its whole chunk
+			// unreadable, so neither follower could repair the other, and the partition would rightly wait for a salvage.
+			r.damage(i, o.disks[i].written[batches[place]], sealedHeaderBytes)
 			cluster.Retry(r.t, "a scrub", func(ctx context.Context) error { return r.startScrub(ctx, int32(i+1), r.target.Topic) })
 		}
 	}
@@ -199,12 +201,15 @@ func (r *powerRun) cutLeaderAndDamageFollowers(nodes []int) {
 	r.restorePower(o)
 }
 
-// damage flips a bit of a batch of r.target, in place.
-func (r *powerRun) damage(i int, b storedBatch) {
+// sealedHeaderBytes is how much of a batch the checksum of its chunk covers.
+const sealedHeaderBytes = 21
+
+// damage flips a bit of a batch of r.target, in place. It spares the first skipBytes of the batch.
+func (r *powerRun) damage(i int, b storedBatch, skipBytes int) {
 	f, err := os.OpenFile(b.file, os.O_RDWR, 0)
 	r.must(err)
 	defer f.Close()
-	at, one := r.random.IntN(b.bytes), make([]byte, 1)
+	at, one := skipBytes+r.random.IntN(b.bytes-skipBytes), make([]byte, 1)
 	_, err = f.ReadAt(one, int64(b.at+at))
 	r.must(err)
 	one[0] ^= 1 << r.random.IntN(8)
