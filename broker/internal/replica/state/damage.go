@@ -71,7 +71,8 @@ func (s *ReplicaStateMachine) onRepairAttempted(ev RepairAttempted) Effects {
 		return eff
 	}
 	if s.role == Leader {
-		s.sharesDamage = len(ev.Different) == 0
+		// A replica outside the ISR cannot be elected. Stepping aside for it would pass the leadership between corrupt replicas forever.
+		s.sharesDamage = !slices.ContainsFunc(ev.Different, func(id int32) bool { return slices.Contains(s.known.ISR, id) })
 		if len(ev.OutOfRange) > 0 && len(ev.Silent) == 0 && s.mayAskForElection() {
 			s.sharesDamage, s.hasAskedForElection, s.askedInEpoch = false, true, s.known.LeaderEpoch
 		}

@@ -64,6 +64,19 @@ func TestLeaderHandsOverOnlyIfThatCanHelp(t *testing.T) {
 	}
 }
 
+// Replica 3 has compacted the range differently. It is corrupt elsewhere, so it stays outside the ISR, and cannot be elected.
+func TestLeaderStaysUntilAReplicaThatCanReadTheRangeIsInSync(t *testing.T) {
+	s, now, replicas := newDamagedReplica(1), time.Unix(1, 0), []int32{1, 2, 3}
+	for i, isr := range [][]int32{{1}, {1, 2}, {1, 2, 3}} {
+		s.Step(now, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: int32(i + 1), Replicas: replicas, ISR: isr, Substitute: len(isr) > 1})
+		eff := s.Step(now, RepairAttempted{repair.Result{Corrupt: []int32{2}, Different: []int32{3}}, 1, replicas, OffsetRange{4, 5}})
+		dir, _ := s.DirectoryToAssign()
+		if stays := len(isr) < 3; (dir == DirHere) != stays || eff.OfferSalvage != stays {
+			t.Errorf("with the ISR %v it assigns the directory %d, and offers a salvage: %t", isr, dir, eff.OfferSalvage)
+		}
+	}
+}
+
 func TestDamagedFollowerComparesItsLogButAppendsNothing(t *testing.T) {
 	s, now := newDamagedReplica(2), time.Unix(1, 0)
 	if _, ok := s.NextFetchRequest(now); ok {

@@ -112,7 +112,7 @@ type ReplicaStateMachine struct {
 	stale        RebuildReason
 	isUnverified bool // See LogUnverified.
 	// damaged is true if the log has a corrupt range. sharesDamage is true if the last repair has shown that neither the
-	// leader nor, for a leader, any running replica can read its ranges.
+	// leader nor, for a leader, any in-sync replica can read its ranges.
 	damaged, sharesDamage bool
 	// hasAskedForElection is true once the leader of the epoch askedInEpoch has stepped aside without a substitute.
 	hasAskedForElection bool
