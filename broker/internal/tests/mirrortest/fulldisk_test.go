@@ -78,19 +78,17 @@ func (n *node) hasRecords(p client.TopicPartition) bool {
 // them from those whose disk is not mounted. After the start, elect does what docs/guide/runbook.md asks of an operator then.
 func (s *sim) findVanishedLogs() (elect func()) {
 	var vanished kadm.TopicsSet
-	full, logged := s.recentlyFull(), len(s.logged())
-	find := func(isEmpty func(*node, client.TopicPartition) bool) {
+	full := s.recentlyFull()
+	find := func() {
 		for _, p := range s.partitions {
-			if slices.ContainsFunc(full, func(n *node) bool { return isEmpty(n, p) }) {
+			if slices.ContainsFunc(full, func(n *node) bool { return !n.hasRecords(p) }) {
 				vanished.Add(p.Topic, p.Partition)
 			}
 		}
 	}
-	find(func(n *node, p client.TopicPartition) bool { return !n.hasRecords(p) })
+	find()
 	return func() {
-		find(func(n *node, p client.TopicPartition) bool { // Its files had only records below the log start.
-			return strings.Contains(s.logged()[logged:], fmt.Sprintf(`starting with an empty log" at=%s dir=/data/%s `, n.host, p))
-		})
+		find() // The start has emptied each log that had only records below its start offset.
 		if len(vanished) > 0 {
 			sleep(5 * time.Second)
 			_, err := s.target.cl.ElectLeaders(s.ctx(), kadm.ElectLiveReplica, vanished) // It changes no partition that has a leader.
