@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -343,11 +344,23 @@ func TestQueuedMoveSurvivesRestart(t *testing.T) {
 	})
 }
 
+// powerCuts collects what a disk would hold after a power cut at several moments.
+type powerCuts struct {
+	mu    sync.Mutex // A hook runs on each goroutine of the broker that uses the disk.
+	disks []*vfs.MemFS
+}
+
+func (c *powerCuts) add(disk *vfs.MemFS) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.disks = append(c.disks, disk.SimulateCrash(nil, vfs.CrashLoseAll))
+}
+
 // TestPowerCutDuringMove cuts the power before each change that a move makes to a disk. The next start must serve
 // all synced records and no deleted one. If a disk is missing, it must not serve the partition as shorter.
 func TestPowerCutDuringMove(t *testing.T) {
 	slow.Test(t)
-	var cuts []*vfs.MemFS
+	var cuts powerCuts
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		faults := vfs.NewFaultFS(disk)
@@ -360,16 +373,16 @@ func TestPowerCutDuringMove(t *testing.T) {
 		w = startBroker(t, faults, withDirs("/one,/two"))
 		faults.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 			if (c.Op == vfs.OpRename || c.Op == vfs.OpSyncDir || c.Op == vfs.OpSync) && !strings.Contains(c.Path, "probe") {
-				cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll))
+				cuts.add(disk)
 			}
 		})
 		mustSucceed(t, w.askForMove("a", "/two"))
 		time.Sleep(900 * time.Millisecond)
 		faults.SetBeforeCallHook(nil)
-		cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll))
+		cuts.add(disk)
 		w.expectDirs(map[string]string{"/one": "", "/two": "a-0 b-0"})
 	})
-	expectWholeOrOffline(t, cuts, 5)
+	expectWholeOrOffline(t, cuts.disks, 5)
 }
 
 // expectWholeOrOffline starts a node on each of the disks, also without one of its directories. Topic a must have the
@@ -403,7 +416,7 @@ func expectWholeOrOffline(t *testing.T, cuts []*vfs.MemFS, first int64) {
 // power before each change of the next start, which has to correct the metadata.
 func TestStopDuringAnnouncedMove(t *testing.T) {
 	slow.Test(t)
-	var cuts []*vfs.MemFS
+	var cuts powerCuts
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		faults := vfs.NewFaultFS(disk)
@@ -422,8 +435,8 @@ func TestStopDuringAnnouncedMove(t *testing.T) {
 		if _, err := disk.Stat("/one/a-0"); err != nil {
 			t.Fatalf("the move has ended: %v", err)
 		}
-		cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll))
-		faults.SetBeforeSyncHook(func(vfs.FileSystemCall) { cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll)) })
+		cuts.add(disk)
+		faults.SetBeforeSyncHook(func(vfs.FileSystemCall) { cuts.add(disk) })
 		w = startBroker(t, faults, settings)
 		time.Sleep(time.Second)
 		faults.SetBeforeCallHook(nil)
@@ -438,7 +451,7 @@ func TestStopDuringAnnouncedMove(t *testing.T) {
 			t.Error("/two still awaits a log")
 		}
 	})
-	expectWholeOrOffline(t, cuts, 0)
+	expectWholeOrOffline(t, cuts.disks, 0)
 }
 
 // measuredDisk reports a volume of 100 MiB, and the free space that a test sets for /two.
