@@ -87,8 +87,8 @@ func TestPausedLogLosesItsJournalInAKill(t *testing.T) {
 		c.must(disk.Remove(dir + "/moldau-journal"))
 		c.must(c.Restart())
 		c.wait(time.Minute)
-		if c.expectRecords(1, 0); strings.Contains(c.log.String(), "the file was missing") {
-			t.Error("the startup reports a lost segment")
+		if c.expectRecords(1, 0); strings.Contains(c.log.String(), "level=ERROR") {
+			t.Errorf("the startup reports an error, although nothing is lost:\n%s", c.log.String())
 		}
 	})
 }
