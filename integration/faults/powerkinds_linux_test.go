@@ -161,9 +161,10 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 		}
 	}
 	for _, i := range brokers {
+		synced := r.recoveryPoint(i)
 		batches := o.disks[i].held.sorted(func(b wholeBatch) bool {
-			if len(r.Nodes) == 1 {
-				return b.partition == r.target.Name() && !b.has(controlAttribute)
+			if len(r.Nodes) == 1 { // A startup would take a later batch for a torn write, even if it was flushed.
+				return b.partition == r.target.Name() && !b.has(controlAttribute) && b.end() <= synced
 			}
 			return b.partition == r.target.Name() && slices.ContainsFunc(cluster.Without(r.brokers(), i), func(k int) bool { return o.disks[k].held.has(b) })
 		})
@@ -171,7 +172,11 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 			continue
 		}
 		b := batches[r.random.IntN(len(batches))]
-		r.damage(i, o.disks[i].held[b], 0)
+		skipBytes := 0
+		if len(r.Nodes) == 1 { // Only b may be lost, but a corrupt header would take the only copy of its whole chunk.
+			skipBytes = sealedHeaderBytes
+		}
+		r.damage(i, o.disks[i].held[b], skipBytes)
 		if delete(o.disks[i].held, b); len(r.Nodes) == 1 {
 			r.counts.destroyed += len(b.records())
 			r.quiet.AddLoss(history.Loss{Destroyed: b.records()})
@@ -179,6 +184,16 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 		}
 	}
 	r.restorePower(o)
+}
+
+// recoveryPoint returns the offset below which a broker has recorded r.target as synced, or 0.
+func (r *powerRun) recoveryPoint(i int) (offset int64) {
+	text, _ := os.ReadFile(filepath.Join(r.Nodes[i].DataDir, "recovery-point-offset-checkpoint")) // It may not exist yet.
+	if _, rest, ok := strings.Cut(string(text), fmt.Sprintf("\n%s %d ", r.target.Topic, r.target.Partition)); ok {
+		_, err := fmt.Sscan(rest, &offset)
+		r.must(err)
+	}
+	return offset
 }
 
 // cutLeaderAndDamageFollowers lets both followers find damage while their leader is without power, and not fenced yet.
