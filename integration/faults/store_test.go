@@ -64,7 +64,7 @@ func (r *faultRun) tierTopics() {
 // backupStatus is a part of the output of moldau cluster status.
 type backupStatus struct {
 	AgeSeconds       float64 `json:"age_seconds"`
-	Trouble, Summary string
+	Problem, Summary string
 }
 
 // awaitBackup waits until a broker reports a state of the backup that fits.
@@ -95,7 +95,7 @@ func (r *faultRun) takeStoreDown(nodes []int) {
 	r.awaitWholeCut()
 	mark, hidden := filepath.Join(r.store, "cluster"), r.store+".mark"
 	r.must(os.Rename(mark, hidden))
-	r.awaitBackup("the outage", func(s backupStatus) bool { return strings.Contains(s.Trouble, "the store has lost its object") })
+	r.awaitBackup("the outage", func(s backupStatus) bool { return strings.Contains(s.Problem, "the store has lost its object") })
 	r.killAndRestart(nodes[:1])
 	r.must(os.Rename(hidden, mark))
 }
