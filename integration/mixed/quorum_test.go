@@ -136,6 +136,9 @@ type createdTopic struct{ name, id string }
 // It omits topics whose creation or deletion has an unknown outcome.
 func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, changes int)) {
 	exists, changes := map[createdTopic]bool{}, 0
+	// A controller of Apache Kafka looks a name up even if it is not active or has not caught up (QuorumController.findTopicIds).
+	// So only Moldau's UNKNOWN_TOPIC_OR_PARTITION proves that an earlier attempt has deleted the topic.
+	isUnknownGone := !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.product == apache })
 	var stopped atomic.Bool
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -157,7 +160,7 @@ func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, chan
 			created := createdTopic{topic, base64URL(resp.ID[:])}
 			if changes++; i%2 == 0 {
 				exists[created] = true
-			} else if _, err := c.admin.DeleteTopic(c.Context(), topic); err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
+			} else if _, err := c.admin.DeleteTopic(c.Context(), topic); err == nil || isUnknownGone && errors.Is(err, kerr.UnknownTopicOrPartition) {
 				exists[created] = false
 				changes++
 			}
@@ -175,8 +178,39 @@ func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, chan
 // records in a snapshot.
 func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 	c.Helper()
-	const mark = "123456789"
 	var snapshots [][]string
+	mark := 123456789
+	// The controller that was started last may register between the snapshots of two nodes. New snapshots are equal then,
+	// but they never are if the nodes have diverged.
+	eventually(c.T, func() error {
+		mark++
+		snapshots = c.awaitSnapshots(fmt.Sprint(mark))
+		for i, other := range snapshots[1:] {
+			if diff := cmp.Diff(snapshots[0], other); diff != "" {
+				return fmt.Errorf("snapshots (-%v +%v):\n%.3000s", c.nodes[0], c.nodes[i+1], diff)
+			}
+		}
+		return nil
+	})
+	all := strings.Join(snapshots[0], "")
+	for topic, want := range exists {
+		named := `{"name":"` + topic.name + `","topicId":"`
+		switch got := strings.Contains(all, named+topic.id); {
+		case got != want:
+			c.Errorf("topic %v exists: %v, want %v", topic, got, want)
+		case !got && strings.Contains(all, named):
+			c.Logf("topic %v was deleted, and a late request created it again with another id", topic)
+		}
+	}
+	if len(exists) == 0 {
+		c.Error("no topic was created")
+	}
+	return len(snapshots[0])
+}
+
+// awaitSnapshots sets a config to the number mark. It returns the records of a snapshot of each node that has the mark.
+func (c *cluster) awaitSnapshots(mark string) (snapshots [][]string) {
+	c.Helper()
 	for _, n := range c.nodes {
 		var content []byte
 		var name string
@@ -197,25 +231,7 @@ func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 		})
 		snapshots = append(snapshots, c.decodeSnapshot(filepath.Base(name), content))
 	}
-	for i, other := range snapshots[1:] {
-		if diff := cmp.Diff(snapshots[0], other); diff != "" {
-			c.Errorf("snapshots (-%v +%v):\n%.3000s", c.nodes[0], c.nodes[i+1], diff)
-		}
-	}
-	all := strings.Join(snapshots[0], "")
-	for topic, want := range exists {
-		named := `{"name":"` + topic.name + `","topicId":"`
-		switch got := strings.Contains(all, named+topic.id); {
-		case got != want:
-			c.Errorf("topic %v exists: %v, want %v", topic, got, want)
-		case !got && strings.Contains(all, named):
-			c.Logf("topic %v was deleted, and a late request created it again with another id", topic)
-		}
-	}
-	if len(exists) == 0 {
-		c.Error("no topic was created")
-	}
-	return len(snapshots[0])
+	return snapshots
 }
 
 // decodeSnapshot returns the metadata records of a snapshot as kafka-dump-log prints them. It sorts
