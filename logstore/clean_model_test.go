@@ -313,8 +313,10 @@ func checkCompactedLogAfterCrash(t *testing.T, where string, disk *vfs.MemFS, cf
 		t.Fatalf("%s: producers (-want +got)\n%s", where, diff)
 	}
 	l.SetHighWatermark(math.MaxInt64)
+	before := l.cleaning.Compacted()
 	compactNow(s) // Repeat the interrupted compaction.
-	if compacts {
+	// Without a new round, an empty batch stays that its producer needed in the last one.
+	if l.cleaning.Compacted() != before {
 		checkEmptyBatches(t, l)
 	}
 	if got := readLatestValues(t, l); !maps.Equal(want, got) {
