@@ -114,8 +114,9 @@ func (c *cluster) startProducing(topic string) (progress func(), stop func() []s
 	}
 }
 
-// moveLeader makes broker 1 or 2 the preferred leader of partition 0 of a topic, and waits until that
-// broker is the leader.
+// moveLeader makes broker 1 or 2 the preferred leader of partition 0 of a topic, and waits until both
+// brokers report it as the leader. A raw request is not sent elsewhere after an error, so the test must
+// not look up a leader or a coordinator while a broker still names the old one.
 func (c *cluster) moveLeader(topic string, leader int32) {
 	c.Helper()
 	var req kadm.AlterPartitionAssignmentsReq
@@ -130,6 +131,18 @@ func (c *cluster) moveLeader(topic string, leader int32) {
 		}
 		return err
 	})
+	metadata := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
+	cl := c.newClient()
+	defer cl.Close()
+	for _, id := range []int{1, 2} {
+		eventually(c.T, func() error {
+			resp, err := metadata.RequestWith(c.timeoutContext(), cl.Broker(id))
+			if err != nil || len(resp.Topics[0].Partitions) == 0 || resp.Topics[0].Partitions[0].Leader != leader {
+				return fmt.Errorf("broker %d does not report the leader %d of %s: %+v, %w", id, leader, topic, resp, err)
+			}
+			return nil
+		})
+	}
 }
 
 // keys serve as group ids and as transactional ids. There is one key for each of the four partitions
