@@ -216,9 +216,6 @@ func (r *powerRun) cutLeaderAndDamageFollowers(nodes []int) {
 	r.restorePower(o)
 }
 
-// sealedHeaderBytes is how much of a batch the checksum of its chunk covers.
-const sealedHeaderBytes = 21
-
 // damage flips a bit of a batch of r.target, in place. It spares the first skipBytes of the batch.
 func (r *powerRun) damage(i int, b storedBatch, skipBytes int) {
 	f, err := os.OpenFile(b.file, os.O_RDWR, 0)
