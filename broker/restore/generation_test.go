@@ -409,9 +409,13 @@ func TestUndoGivesTheStoreBack(t *testing.T) {
 		mistake.stop(nil)
 		tier(old, "k=later")
 		waitForCut()
-		local, err := old.admin.ListLocalLogStartOffsets(t.Context(), "t")
-		if s := old.backupState(); err != nil || s.IsLate() || s.Trouble != "" || local["t"][0].Offset != 4 {
-			t.Errorf("the backup is %+v, and the disk begins at %d: %v", s, local["t"][0].Offset, err)
+		if s := old.backupState(); s.IsLate() || s.Trouble != "" {
+			t.Errorf("a minute after the undo, the backup is %+v", s)
+		}
+		// A fenced upload is retried at a random time within that minute. The segments leave the disk only afterwards.
+		letPass(10 * time.Second)
+		if local, err := old.admin.ListLocalLogStartOffsets(t.Context(), "t"); err != nil || local["t"][0].Offset != 4 {
+			t.Errorf("the disk begins at %d: %v", local["t"][0].Offset, err)
 		}
 		old.stop(nil)
 		next := newTieringNode(t, store)
