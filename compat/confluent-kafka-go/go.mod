@@ -1,5 +1,5 @@
 module github.com/moldau-broker/moldau/compat/confluent-kafka-go
 
-go 1.26.0
+go 1.27.0
 
-require github.com/confluentinc/confluent-kafka-go/v2 v2.14.1
+require github.com/confluentinc/confluent-kafka-go/v2 v2.16.1
