@@ -80,8 +80,7 @@ func runRandomEvents(rt *rapid.T) {
 		},
 	})
 	h.log.ResumeCommits()
-	time.Sleep(time.Minute)
-	synctest.Wait()
+	synctest.Sleep(time.Minute)
 	h.checkFinalState()
 }
 
@@ -121,8 +120,7 @@ func (h *propertyTester) rejectNextAppend(rt *rapid.T) {
 }
 
 func (h *propertyTester) failNextAppend(rt *rapid.T) {
-	time.Sleep(2 * time.Hour) // A second failure within an hour would take the shard offline.
-	synctest.Wait()
+	synctest.Sleep(2 * time.Hour) // A second failure within an hour would take the shard offline.
 	fail := h.log.FailNextAppend
 	if rapid.Bool().Draw(rt, "wrote") {
 		fail = h.log.FailNextAppendAfterWrite

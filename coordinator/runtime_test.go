@@ -345,8 +345,7 @@ func TestGivingUp(t *testing.T) {
 		if !errors.Is(res.err, context.Canceled) {
 			t.Errorf("%+v", *res)
 		}
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Minute)
 		r.mustSubmit(get{"a"})
 	})
 }
@@ -371,8 +370,7 @@ func TestTimers(t *testing.T) {
 		synctest.Wait()
 		r.mustSubmit(cancel{"never"})
 		moved := r.submitAsync(t.Context(), sleep{"moved", 4 * time.Second})
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		want := []firing{{"soon", time.Second}, {"moved", 4 * time.Second}, {"loaded", 5 * time.Second}, {"late", 9 * time.Second}}
 		if !slices.Equal(fired, want) {
 			t.Errorf("fired %v, want %v", fired, want)
@@ -400,8 +398,7 @@ func TestDueInOrder(t *testing.T) {
 			s.fired = func(key any, _ time.Time) { fired = append(fired, key) }
 		}
 		r.becomeLeader()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		for i, key := range fired {
 			if key != i {
 				t.Fatalf("fired %v", fired)
@@ -480,14 +477,12 @@ func TestCommitTimeout(t *testing.T) {
 		first := r.submitAsync(t.Context(), put{"a", "1"})
 		time.Sleep(2 * time.Second)
 		second := r.submitAsync(t.Context(), get{"a"})
-		time.Sleep(3*time.Second - 1)
-		synctest.Wait()
+		synctest.Sleep(3*time.Second - 1)
 		if first.done {
 			t.Errorf("answered before the limit: %+v", *first)
 		}
 		r.waitUntilLoaded() // Orders the read above before the shard's next step, for the race detector.
-		time.Sleep(time.Nanosecond)
-		synctest.Wait()
+		synctest.Sleep(time.Nanosecond)
 		if !first.done || !errors.Is(first.err, coordinator.ErrNotCommitted) || second.done {
 			t.Errorf("after 5 s, the first: %+v; the second, after 3 s: %+v", *first, *second)
 		}

@@ -488,13 +488,11 @@ func TestCompactLoop(t *testing.T) {
 		synctest.Wait()
 		appendCopies(t, l, 40, keyedBatch(t0, 0, "v", "k"))
 		commitAll(l)
-		time.Sleep(time.Minute - time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Minute - time.Second)
 		if l.cleaning.Compacted() != 0 {
 			t.Error("the cleaner did not wait")
 		}
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		if l.cleaning.Compacted() != l.ActiveBaseOffset() {
 			t.Error("the cleaner did not see the log")
 		}

@@ -63,7 +63,7 @@ func (l cleanedLog) Snapshot() cleaner.Snapshot  { return cleanedSnapshot{l.snap
 func (l cleanedLog) Settings() cleaner.Settings {
 	c := l.config.Load()
 	return cleaner.Settings{
-		Settings:           compact.Settings{MinRatio: max(c.MinCleanableRatio, 0), MinLag: c.MinCompactionLag, MaxLag: c.MaxCompactionLag},
+		MinRatio: max(c.MinCleanableRatio, 0), MinLag: c.MinCompactionLag, MaxLag: c.MaxCompactionLag,
 		DeleteRetention:    c.DeleteRetention,
 		SizeLimits:         compact.SegmentSizeLimits{SizeBytes: c.SegmentBytes, IndexBytes: c.SegmentIndexBytes},
 		IndexIntervalBytes: c.IndexIntervalBytes,

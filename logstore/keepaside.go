@@ -131,7 +131,7 @@ func (q Quarantine) syncSourcesLocked(st *logState, from int64) (sources []aside
 	first := st.segmentIndexOf(from)
 	for i := first; i < len(st.segments); i++ {
 		seg := st.segments[i]
-		s := aside.Source{Extent: aside.Extent{Base: seg.BaseOffset(), End: st.end.Offset}, Segment: seg, Leaves: i > first}
+		s := aside.Source{Base: seg.BaseOffset(), End: st.end.Offset, Segment: seg, Leaves: i > first}
 		if i+1 < len(st.segments) {
 			s.End = st.segments[i+1].BaseOffset()
 			_ = l.check(st).BatchAt(i, s.End-1) // It finds a missing end. A reader of the tail notices a file that cannot be read.

@@ -192,7 +192,7 @@ func (l salvagedLog) SealedAborts(seg *segment.Segment) (aborts []producer.Abort
 
 func (l salvagedLog) QuarantineLocked(seg *segment.Segment, h Hole) (*aside.Keeper, error) {
 	source := aside.Source{
-		Extent:  aside.Extent{Base: h.From, End: h.To, LastEpoch: l.EpochForOffset(h.To - 1)},
+		Base: h.From, End: h.To, LastEpoch: l.EpochForOffset(h.To - 1),
 		Segment: seg, Position: h.Position, Stop: h.Position + h.SizeBytes, StoredEnd: h.To,
 	}
 	return l.Store().aside.Keep(aside.Tail{

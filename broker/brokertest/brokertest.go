@@ -24,9 +24,9 @@ type Cluster struct {
 // test if a node does not start.
 func Start(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
-	o := &options{Config: testcluster.Config{
+	o := &options{
 		Nodes: 1, Settings: map[string]string{}, NodeSettings: map[int]map[string]string{}, ReportDefect: t.Errorf,
-	}}
+	}
 	for _, opt := range opts {
 		opt(o)
 	}

@@ -58,7 +58,7 @@ func TestRestoreGoesOnWithoutDamagedRecords(t *testing.T) {
 					expectText(t, restore.Verify(t.Context(), store, restore.Choice{}, io.Discard), "--skip-corrupt")
 
 					c := newCluster(t, store, 3, shortRetention[:2]...)
-					o := restore.Options{Choice: restore.Choice{Cut: c.preview(restore.Options{SkipDamaged: true})}, ReadOnly: drill, Apply: true}
+					o := restore.Options{Cut: c.preview(restore.Options{SkipDamaged: true}), ReadOnly: drill, Apply: true}
 					_, err := c.restoreNode(t.Context(), 1, o)
 					expectText(t, err, "--skip-corrupt")
 					o.SkipDamaged = true

@@ -125,7 +125,7 @@ func startWithCut(t *testing.T, store *objectstore.Mem, settings ...string) (*cl
 	c.createTopic("t", 1)
 	c.produce(c.kafka, "t", "a=1")
 	waitForCut()
-	return c, restore.Options{Choice: restore.Choice{Cut: newCluster(t, store, 3, settings...).preview(restore.Options{})}}
+	return c, restore.Options{Cut: newCluster(t, store, 3, settings...).preview(restore.Options{})}
 }
 
 func TestRestoredNodeDoesNotRollALivingClusterBack(t *testing.T) {

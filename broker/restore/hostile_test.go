@@ -68,7 +68,7 @@ func (f forgery) put(t *testing.T, store *objectstore.Mem) {
 		encode(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: forgedLevel}),
 		encode(&metadata.RegisterBrokerRecord{BrokerID: 1}), f.topic, f.partition, f.other,
 	})
-	name := catalog.Name{Stamp: catalog.Stamp{Ms: time.Now().Add(-time.Hour).UnixMilli()}, Node: 1, Whole: true, Full: true}
+	name := catalog.Name{Ms: time.Now().Add(-time.Hour).UnixMilli(), Node: 1, Whole: true, Full: true}
 	id, _ := catalog.ID{Topic: forgedID}.MarshalText()
 	var cut bytes.Buffer
 	zip := gzip.NewWriter(&cut)

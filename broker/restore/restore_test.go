@@ -140,7 +140,7 @@ func TestNodeThatWasNotRestoredDoesNotLead(t *testing.T) {
 		o.Cut = c.preview(restore.Options{})
 		_, err = c.restoreNode(t.Context(), 2, o)
 		must(t, err)
-		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, Choice: restore.Choice{Cut: strings.TrimPrefix(keysBelow(store, catalog.CutsFolder)[0], catalog.CutsFolder)}})
+		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, Cut: strings.TrimPrefix(keysBelow(store, catalog.CutsFolder)[0], catalog.CutsFolder)})
 		expectText(t, err, "all nodes must use the same restore point")
 		_, err = c.restoreNode(t.Context(), 3, o)
 		must(t, err)

@@ -53,7 +53,7 @@ const tries, parallel = 12, 16
 var errUnusedStore = fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)
 
 func openSource(ctx context.Context, store objectstore.Store) (s *source, err error) {
-	s = &source{Reader: backup.Reader{Store: store, Tries: 3, Parallel: parallel}} // A wrong address should fail at once.
+	s = &source{Store: store, Tries: 3, Parallel: parallel} // A wrong address should fail at once.
 	err = s.Retry(ctx, func() error {
 		s.clusterID, err = objectstore.Owner(ctx, store)
 		return err

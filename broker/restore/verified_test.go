@@ -269,7 +269,7 @@ func TestListShowsEachHourAndTheNewestCuts(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		must(t, objectstore.PutBytes(t.Context(), store, objectstore.ClusterKey, []byte("moldau store 1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")))
 		for range 4 * 60 { // The bubble begins at midnight.
-			name := catalog.Name{Stamp: catalog.Stamp{Ms: time.Now().UnixMilli()}, Whole: true, Full: true}
+			name := catalog.Name{Ms: time.Now().UnixMilli(), Whole: true, Full: true}
 			must(t, objectstore.PutBytes(t.Context(), store, name.Key(), nil))
 			letPass(time.Minute)
 		}

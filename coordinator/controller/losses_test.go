@@ -21,14 +21,14 @@ func TestLossesAreBoundedAndGoWithTheirTopic(t *testing.T) {
 	}
 	var all []logreport.PartitionLoss
 	for i := range int64(2 * maxLosses) {
-		all = append(all, logreport.PartitionLoss{PartitionID: id, Loss: logreport.Loss{From: 10 * i, To: 10*i + 5}})
+		all = append(all, logreport.PartitionLoss{PartitionID: id, From: 10 * i, To: 10*i + 5})
 	}
 	report(all...)
 	stored, offset := c.image().Losses()[id], c.image().Offset
 	if len(stored) != maxLosses || slices.ContainsFunc(all, func(l logreport.PartitionLoss) bool { return !l.IsCoveredBy(stored) }) {
 		t.Errorf("stored are %v", stored)
 	}
-	elsewhere := logreport.PartitionLoss{PartitionID: logreport.PartitionID{TopicID: topic.ID, Partition: 1}, Loss: logreport.Loss{To: 1}}
+	elsewhere := logreport.PartitionLoss{TopicID: topic.ID, Partition: 1, To: 1}
 	if report(append(all, elsewhere)...); c.image().Offset != offset {
 		t.Error("a repeated report, or one of an unknown partition, is stored")
 	}

@@ -36,7 +36,7 @@ func TestRestartIsStoredOnlyForTheLeaderOfTheSameMirror(t *testing.T) {
 		c.shard().configs.Set(configKey(ConfigResource{KindTopic, "t"}), map[string]string{config.Mirror: step.link.String()})
 		req := &kmsg.AssignReplicasToDirsRequest{BrokerID: step.broker, BrokerEpoch: c.epochs[step.broker]}
 		logreport.Restarts.Put(&req.UnknownTags, []logreport.RestartRequest{
-			{PartitionID: id, Restart: logreport.Restart{To: step.to, MirrorSinceMs: link.SinceMs, LeaderEpoch: step.epoch}},
+			{PartitionID: id, To: step.to, MirrorSinceMs: link.SinceMs, LeaderEpoch: step.epoch},
 		})
 		if mustSend[*kmsg.AssignReplicasToDirsResponse](c, req); c.image().Restart(id).To != step.want {
 			t.Errorf("%s: the restart is %+v", step.name, c.image().Restart(id))

@@ -122,7 +122,7 @@ type waitingJoinOrSync struct {
 func (w waitingJoinOrSync) isWaiting() bool { return w.ticket != 0 }
 
 func newGroup(id string, nowMs int64) *group {
-	return &group{id: id, classicGroup: classicGroup{sinceMs: nowMs}}
+	return &group{id: id, sinceMs: nowMs}
 }
 
 func (g *classicGroup) hasMember(id string) bool { return g.byID[id] != nil }

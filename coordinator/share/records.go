@@ -106,7 +106,7 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	}
 	stored := s.states[k]
 	if stored == nil { // In a pruned log, updates may come before the first snapshot of their state.
-		stored = &storedPartitionState{PartitionState: PartitionState{StartOffset: Unknown}, snapshotOffset: at.Offset}
+		stored = &storedPartitionState{StartOffset: Unknown, snapshotOffset: at.Offset}
 		s.states[k] = stored
 	}
 	read := stored.applyUpdate

@@ -61,7 +61,7 @@ type PartitionStateResult struct {
 
 // NewErrorResult returns the result of a failed request.
 func NewErrorResult(code int16, message string) PartitionStateResult {
-	return PartitionStateResult{ErrorCode: code, ErrorMessage: &message, PartitionState: PartitionState{DeliveryCompleteCount: Unknown}}
+	return PartitionStateResult{ErrorCode: code, ErrorMessage: &message, DeliveryCompleteCount: Unknown}
 }
 
 // storedPartitionState is the state of a share partition, plus details of the snapshot and update records

@@ -94,7 +94,7 @@ func (s *Shelf) describeFiles(name string, now time.Time) (Tail, error) {
 		if err != nil {
 			return Tail{}, err
 		}
-		p := Piece{Extent: Extent{Base: base, End: base}, KeptEnd: base, Bytes: info.Size()}
+		p := Piece{Base: base, End: base, KeptEnd: base, Bytes: info.Size()}
 		seg := s.openPiece(&t, &p)
 		err = seg.ForEachValidBatch(0, p.Bytes, true, func(b batch.Batch, _ int64) (bool, error) {
 			p.End, p.KeptEnd, p.LastEpoch = b.NextOffset(), b.NextOffset(), b.LeaderEpoch()

@@ -227,7 +227,7 @@ func TestStateAgainstHistory(t *testing.T) {
 			"replica": w.appendAsFollower,
 			"marker":  w.appendMarker,
 			"plain": func(t *rapid.T) {
-				w.apply(t, modelBatch{testHeader: testHeader{pid: -1, epoch: -1, seq: -1, count: 2}})
+				w.apply(t, modelBatch{pid: -1, epoch: -1, seq: -1, count: 2})
 			},
 			"restart": w.reloadFromSnapshot,
 			"high watermark": func(t *rapid.T) {
@@ -306,13 +306,13 @@ func (w *modelTester) drawBatch(t *rapid.T) modelBatch {
 		epoch = max(0, epoch-1)
 	case twist == 3 && len(window) > 0:
 		again := window[rapid.IntRange(0, len(window)-1).Draw(t, "which")]
-		return modelBatch{testHeader: testHeader{pid: pid, epoch: again.epoch, seq: again.seq, count: again.count, txn: again.txn}}
+		return modelBatch{pid: pid, epoch: again.epoch, seq: again.seq, count: again.count, txn: again.txn}
 	}
 	txn := w.h.openTxnFirstOffset(pid) >= 0
 	if rapid.IntRange(0, 3).Draw(t, "flip") == 0 {
 		txn = !txn
 	}
-	return modelBatch{testHeader: testHeader{pid: pid, epoch: epoch, seq: next, count: rapid.Int32Range(1, 3).Draw(t, "count"), txn: txn}}
+	return modelBatch{pid: pid, epoch: epoch, seq: next, count: rapid.Int32Range(1, 3).Draw(t, "count"), txn: txn}
 }
 
 func (w *modelTester) appendFromClient(t *rapid.T) {
@@ -338,7 +338,7 @@ func (w *modelTester) appendAsFollower(t *rapid.T) {
 func (w *modelTester) appendMarker(t *rapid.T) {
 	pid := rapid.Int64Range(0, 3).Draw(t, "pid")
 	e := modelBatch{
-		testHeader:  testHeader{pid: pid, epoch: max(0, w.h.producerEpoch(pid)+rapid.Int16Range(-1, 1).Draw(t, "epoch")), control: true},
+		pid: pid, epoch: max(0, w.h.producerEpoch(pid)+rapid.Int16Range(-1, 1).Draw(t, "epoch")), control: true,
 		abort:       rapid.Bool().Draw(t, "abort"),
 		coordinator: max(0, w.h.coordinatorEpoch(pid)+rapid.Int32Range(-1, 1).Draw(t, "coordinator")),
 	}

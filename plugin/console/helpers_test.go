@@ -115,8 +115,7 @@ func withSynctestCluster(t *testing.T, test func(*testing.T, *brokertest.Cluster
 func expireIdleClients() { advanceClock(clientLifetime) }
 
 func advanceClock(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func newKafkaClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {

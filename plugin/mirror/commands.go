@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -335,7 +334,7 @@ func (c *command) checkSourceGivesRecords(ctx context.Context, w plan.World, top
 	for _, name := range topics {
 		for i := range w.Source[name].Partitions {
 			partitions = append(partitions, compare.Mirrored{
-				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.NewLink(name, time.Now()),
+				Topic: name, Partition: i, Link: w.NewLink(name, time.Now()),
 				IsWhole: !plan.Compacts(c.settings[name]), IsPolicyUnknown: c.settings[name] == nil,
 			})
 		}

@@ -137,7 +137,7 @@ func (c *command) repeatEnds(w plan.World, topics []string) {
 				committed = end.Stable
 			}
 			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
-				Key: mirrorstate.Key{Topic: name, Index: end.Partition}, End: end.End, Committed: committed, Stable: end.Stable, IsComplete: end.IsComplete,
+				Topic: name, Index: end.Partition, End: end.End, Committed: committed, Stable: end.Stable, IsComplete: end.IsComplete,
 				SourceEnd: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown,
 			})
 		}

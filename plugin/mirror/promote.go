@@ -387,7 +387,7 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 	}
 	var lagging []mirrorstate.Partition
 	for p := range lowest {
-		lagging = append(lagging, mirrorstate.Partition{Key: mirrorstate.Key{Topic: p.Topic, Index: p.Partition}, Start: lowest[p].Offset, End: round.Mark(p)})
+		lagging = append(lagging, mirrorstate.Partition{Topic: p.Topic, Index: p.Partition, Start: lowest[p].Offset, End: round.Mark(p)})
 	}
 	var unread []string
 	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In the preview of a change of sides, the copy may lack the new records.

@@ -140,7 +140,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		copied, _ := plan.CopiedSettings(valuesOf(settings[name]))
 		for i := range w.Local[name].Partitions {
 			partitions = append(partitions, compare.Mirrored{
-				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link,
+				Topic: name, Partition: i, Link: w.Local[name].Link,
 				IsWhole: copied != nil && !plan.Compacts(copied), IsPolicyUnknown: copied == nil,
 			})
 		}

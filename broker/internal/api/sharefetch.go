@@ -92,7 +92,7 @@ func (c *shareFetchOperation) toInternalFetchRequest(req *kmsg.ShareFetchRequest
 	c.deadline = c.call.Conn.CapAtSASLExpiry(time.Now().Add(out.MaxWait))
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			a := share.PartitionAcks{PartitionID: share.PartitionID{TopicID: t.TopicID, Partition: p.Partition}}
+			a := share.PartitionAcks{TopicID: t.TopicID, Partition: p.Partition}
 			for _, b := range p.AcknowledgementBatches {
 				a.Acks = append(a.Acks, inflight.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Types: b.AcknowledgeTypes})
 			}
@@ -144,7 +144,7 @@ func serveShareAcknowledge(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			a := share.PartitionAcks{PartitionID: share.PartitionID{TopicID: t.TopicID, Partition: p.Partition}}
+			a := share.PartitionAcks{TopicID: t.TopicID, Partition: p.Partition}
 			for _, b := range p.AcknowledgementBatches {
 				a.Acks = append(a.Acks, inflight.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Types: b.AcknowledgeTypes})
 			}

@@ -29,7 +29,7 @@ func (c *shareFetchOperation) resultsByTopic() (topics [][]*sharePartitionResult
 			if !ok {
 				i, topics = len(topics), append(topics, nil)
 			}
-			r = &sharePartitionResult{FetchResult: share.FetchResult{PartitionID: id}}
+			r = &sharePartitionResult{PartitionID: id}
 			topicIndexes[id.TopicID], results[id], topics[i] = i, r, append(topics[i], r)
 		}
 		if errorCodeOf(err) == kerr.NotLeaderForPartition.Code {

@@ -75,7 +75,7 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 		}
 		garbage, err := l.cfg.findExpired(ctx, r, head, age)
 		if err == nil {
-			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Stored: stored}, term: t, young: young})
+			l.sweeper.found.Store(&sweptPacks{Sizes: garbage.PackSizes, Stored: stored, term: t, young: young})
 			err = r.Delete(ctx, garbage)
 		}
 		if err != nil && ctx.Err() == nil {

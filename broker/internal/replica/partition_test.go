@@ -122,8 +122,7 @@ func TestWaitCommitted(t *testing.T) {
 			defer cancel()
 			errs <- p.WaitUntilCommitted(ctx, a)
 		}()
-		time.Sleep(1001 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(1001 * time.Millisecond)
 		if err := <-errs; !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal("nobody has it yet:", err)
 		}

@@ -103,7 +103,7 @@ func (r *Repair) report(view *state.LeaderAndISR, holes []logstore.Hole, result 
 func (r *Repair) gapsOf(holes []logstore.Hole, areChunks bool) (gaps []repair.Gap) {
 	log := r.Replica.log
 	for _, h := range holes {
-		g := repair.Gap{Range: repair.Range{From: h.From, To: h.To}}
+		g := repair.Gap{From: h.From, To: h.To}
 		g.Fill = func(records iter.Seq2[[]byte, error]) (bool, error) {
 			switch err := logstore.RepairOf(log).Refill(h, records); {
 			case err == nil:

@@ -311,13 +311,11 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 			r := startServer(t, handler, nil)
 			c := r.dial()
 			c.send(requestFrame(kmsg.Fetch, 1, ""))
-			time.Sleep(10*time.Minute - 1)
-			synctest.Wait()
+			synctest.Sleep(10*time.Minute - 1)
 			if r.ConnectionCount() != 1 {
 				t.Fatal("closed too early")
 			}
-			time.Sleep(time.Nanosecond)
-			synctest.Wait()
+			synctest.Sleep(time.Nanosecond)
 			if r.ConnectionCount() != 0 {
 				t.Error("still open")
 			}

@@ -221,8 +221,7 @@ func TestBudgetIsSharedInOrder(t *testing.T) {
 		go take(10, time.Second) // Would fit, but must queue behind the waiting reservation.
 		synctest.Wait()
 		go take(1000, time.Second) // Exceeds the budget, so it runs when nothing else is reserved.
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		if got := [4]int64(order); got != [4]int64{60, 95, 10, 1000} {
 			t.Errorf("order %v", got)
 		}
@@ -384,8 +383,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 			c := r.dial()
 			go c.Write(frame)
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if most == 0 || most > 64<<20 {
 			t.Errorf("%d bytes of decoded requests at once", most)
 		}

@@ -114,7 +114,7 @@ func (f *activeFetch) selectPartitionsToFetch() {
 	f.sources = make([]partitionFetchState, len(s.order))
 	for i := range f.sources {
 		p := s.order[(s.cursor+i)%len(s.order)]
-		f.sources[i] = partitionFetchState{FetchResult: FetchResult{PartitionID: p.id}, inSession: p, partition: p.lastUsed}
+		f.sources[i] = partitionFetchState{PartitionID: p.id, inSession: p, partition: p.lastUsed}
 	}
 	g.mu.Unlock()
 

@@ -221,7 +221,7 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	}
 	batches := make([]inflight.LogBatch, len(headers))
 	for i, h := range headers {
-		batches[i] = inflight.LogBatch{OffsetRange: inflight.OffsetRange{First: h.Base, End: h.End}, Aborted: h.Aborted}
+		batches[i] = inflight.LogBatch{First: h.Base, End: h.End, Aborted: h.Aborted}
 	}
 
 	var deliveries []inflight.AcquiredRange

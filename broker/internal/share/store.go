@@ -276,7 +276,7 @@ func (p *sharePartition) restoreInFlightWindow(state kmsg.ReadShareGroupStateRes
 	stored := make([]inflight.StateBatch, len(state.StateBatches))
 	for i, b := range state.StateBatches {
 		stored[i] = inflight.StateBatch{
-			OffsetRange: inflight.OffsetRange{First: b.FirstOffset, End: b.LastOffset + 1}, State: inflight.RecordState(b.DeliveryState), Deliveries: b.DeliveryCount,
+			First: b.FirstOffset, End: b.LastOffset + 1, State: inflight.RecordState(b.DeliveryState), Deliveries: b.DeliveryCount,
 		}
 	}
 	return inflight.RestoreWindow(state.StartOffset, stored, settings.DeliveryPolicy)

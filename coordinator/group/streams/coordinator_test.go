@@ -67,9 +67,9 @@ type testClient struct {
 }
 
 func newTestClient(id, process string) *testClient {
-	c := &testClient{StreamsGroupHeartbeatRequest: kmsg.StreamsGroupHeartbeatRequest{
+	c := &testClient{
 		Version: 1, Group: "g", MemberID: id, ProcessID: &process, RebalanceTimeoutMillis: 20_000,
-	}}
+	}
 	c.dropTasks(epochJoin)
 	return c
 }

@@ -31,10 +31,10 @@ func serveLogins(l net.Listener) {
 		part := messages.EncKDCRepPart{
 			Key: sessionKey, Nonce: body.Nonce, Flags: types.NewKrbFlags(), AuthTime: now, EndTime: now.Add(time.Hour), SRealm: "A", SName: body.SName,
 		}
-		reply := messages.ASRep{KDCRepFields: messages.KDCRepFields{
+		reply := messages.ASRep{
 			PVNO: 5, MsgType: msgtype.KRB_AS_REP, CRealm: "A", CName: body.CName, Ticket: validRequest(now).encryptTicket(),
 			EncPart: must(crypto.GetEncryptedData(must(part.Marshal()), testKeys.Entries[0].Key, keyusage.AS_REP_ENCPART, 7)),
-		}}
+		}
 		answer := must(reply.Marshal())
 		conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...))
 		conn.Close()

@@ -281,9 +281,9 @@ func BenchmarkPlan(b *testing.B) {
 
 // A developer's disk is often more than nine tenths full, and still has room for a test cluster.
 func TestSmallMovesMayUseTheReserve(t *testing.T) {
-	b := &draftBroker{Broker: Broker{ID: 2, TotalBytes: 250 * gib, FreeBytes: 20 * gib}}
+	b := &draftBroker{ID: 2, TotalBytes: 250 * gib, FreeBytes: 20 * gib}
 	for bytes, want := range map[int64]bool{8 << 10: true, gib: false} {
-		if got := b.hasRoomFor(&draftPartition{Partition: Partition{Bytes: bytes}}); got != want {
+		if got := b.hasRoomFor(&draftPartition{Bytes: bytes}); got != want {
 			t.Errorf("room for %d bytes: %v", bytes, got)
 		}
 	}

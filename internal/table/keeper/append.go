@@ -90,7 +90,7 @@ type cursor struct {
 }
 
 func newCursor(h *plan.Head, l Leader) *cursor {
-	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Epoch: -1}}, target: -1}
+	c := &cursor{Leader: l, To: plan.End{Epoch: -1}, target: -1}
 	if h != nil {
 		if end, ok := h.Shared(l.Partition); ok {
 			c.From, c.To = &end, end

@@ -30,7 +30,7 @@ func TestFilesOfKilledUploadsAreDeleted(t *testing.T) {
 			Store: objectstore.NewDir(disk, "/"), Rules: plan.Rules{Grace: time.Minute.Milliseconds()},
 			Now: func() time.Time { return written.Add(c.age) }, MayDelete: func(context.Context) error { return nil },
 		}
-		h := &plan.Head{Identity: plan.Identity{ID: "00000000-0000-0000-0000-000000000000", Name: "t"}, Dropped: c.dropped}
+		h := &plan.Head{ID: "00000000-0000-0000-0000-000000000000", Name: "t", Dropped: c.dropped}
 		if err := objectstore.PutBytes(t.Context(), k.Store, h.Folder()+"/data/a", []byte("rows")); err == nil {
 			t.Fatal("the upload has not failed")
 		}

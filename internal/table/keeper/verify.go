@@ -387,7 +387,7 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 // scanBatches is scan for whole batches, also for markers and aborted ones. The records of a batch below first are
 // before from, or deleted.
 func (k *Keeper) scanBatches(ctx context.Context, s *Source, l Leader, from, end int64, use func(b client.FetchedBatch, first int64) error) (start int64, _ error) {
-	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Offset: from, Epoch: -1}}}
+	c := &cursor{Leader: l, To: plan.End{Offset: from, Epoch: -1}}
 	for c.To.Offset < end {
 		f, err := k.Log.Fetch(ctx, s, c.Leader, c.To, fetchBytes)
 		switch start = max(start, f.Start); {

@@ -125,7 +125,7 @@ func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
 	if !folderPattern.MatchString(folder) {
 		return nil, false
 	}
-	h := &Head{Identity: Identity{Name: id.Name, ID: folder[len(folder)-8:]}}
+	h := &Head{Name: id.Name, ID: folder[len(folder)-8:]}
 	return h, h.HintKey() == key
 }
 

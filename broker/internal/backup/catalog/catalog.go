@@ -163,7 +163,7 @@ func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*No
 	old := c.tracks
 	c.tracks, c.noted, c.trouble = make(map[ID]*track, len(expected)), noted, cmp.Or(trouble, Missing(expected, notes))
 	for _, e := range expected {
-		t := cmp.Or(old[e.ID], &track{Partition: Partition{LeaderEpoch: -1}})
+		t := cmp.Or(old[e.ID], &track{LeaderEpoch: -1})
 		c.tracks[e.ID], t.at, t.note = t, e, nil
 		if n := notes[e.ID]; n != nil && n.LeaderEpoch == e.LeaderEpoch {
 			t.observe(n)

@@ -21,7 +21,7 @@ func zipped(text string) []byte {
 	return out.Bytes()
 }
 
-var fullName = Name{Stamp: Stamp{Ms: noon.UnixMilli()}, Whole: true, Full: true}
+var fullName = Name{Ms: noon.UnixMilli(), Whole: true, Full: true}
 
 // cutWith returns the text of a full cut with one partition.
 func cutWith(partition string) string {

@@ -45,7 +45,7 @@ func TestTimesOfCuts(t *testing.T) {
 		l, stamp := Listing{Stored: map[Name]time.Time{}}, int64(0)
 		for i, noted := range tc.noted {
 			stamp = max(stamp+1, at(noted).UnixMilli())
-			n := Name{Stamp: Stamp{Ms: stamp}, AheadMs: stamp - at(noted).UnixMilli()}
+			n := Name{Ms: stamp, AheadMs: stamp - at(noted).UnixMilli()}
 			if tc.stored[i] != expired {
 				l.Cuts, l.Stored[n] = append(l.Cuts, n), at(tc.stored[i])
 			}

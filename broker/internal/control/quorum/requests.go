@@ -173,7 +173,7 @@ func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (
 	}
 	raw, err := c.DoWithMinVersion(ctx, req, oldest)
 	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); ok && oldest > 0 {
-		return &kraft.VoteResponse{ResponseHeader: kraft.ResponseHeader{Err: kerr.UnsupportedVersion, LeaderID: -1, Epoch: -1}}, in, err
+		return &kraft.VoteResponse{Err: kerr.UnsupportedVersion, LeaderID: -1, Epoch: -1}, in, err
 	}
 	if err != nil {
 		return nil, in, err

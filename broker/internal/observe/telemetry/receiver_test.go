@@ -198,7 +198,7 @@ func TestFullStoreKeepsExistingClients(t *testing.T) {
 		samples[i].key = seriesKey(strconv.Itoa(i))
 	}
 	push := func(second int64, client string, count int) int {
-		return s.replaceClientSeries(time.Unix(second, 0), clientLabels{seriesOwner: seriesOwner{address: client}}, samples[:count], time.Minute)
+		return s.replaceClientSeries(time.Unix(second, 0), clientLabels{address: client}, samples[:count], time.Minute)
 	}
 	got := []int{push(0, "a", maxSeries-1), push(1, "d", 4999), push(1, "b", 3), push(2, "c", 3), push(59, "b", 1), push(60, "c", 3)}
 	if want := []int{4999, 0, 2, 3, 0, 0}; !slices.Equal(got, want) {

@@ -68,7 +68,7 @@ func finishFetch(t *testing.T, p *FetchContext, result func(PartitionToRead) Par
 // keeps that name.
 func TestResolve(t *testing.T) {
 	c, id := NewCache(Config{}), [16]byte{7}
-	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{PartitionKey: PartitionKey{TopicID: id}}}})
+	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{TopicID: id}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,12 +238,12 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 	c := NewCache(Config{})
 	id1, id2 := [16]byte{1}, [16]byte{2}
 	p, _ := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{
-		{PartitionKey: PartitionKey{TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: id2}},
+		{TopicID: id1}, {Topic: "t", TopicID: id2},
 	}})
 	_, id := finishFetch(t, p, emptyReadResult)
 	// The name of the first topic is now known. The second topic was created again with a new id.
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, SessionID: id, Epoch: 1, Parts: []RequestedPartition{
-		{PartitionKey: PartitionKey{Topic: "s", TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: [16]byte{3}}},
+		{Topic: "s", TopicID: id1}, {Topic: "t", TopicID: [16]byte{3}},
 	}, Forgotten: []PartitionKey{{TopicID: id2}}})
 	if err != nil || p.Session.Len() != 2 || len(p.Removed) != 1 {
 		t.Fatal(err, p.Session.Len(), p.Removed)

@@ -441,7 +441,7 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 	for p := range l.paused {
 		// The lane's own member has no route before its first fetch.
 		if to, isBlocked := p.blockedRoute(l); isBlocked {
-			blocked = append(blocked, &member{partition: p, fetchPosition: fetchPosition{route: to}})
+			blocked = append(blocked, &member{partition: p, route: to})
 		}
 	}
 	if len(blocked) == 0 {

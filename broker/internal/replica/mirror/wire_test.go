@@ -16,7 +16,7 @@ func newAnswer(version int16) *kmsg.FetchResponse {
 
 func TestEachVersionOfFetchIsRead(t *testing.T) {
 	for version := int16(minFetchVersion); version <= maxFetchVersion; version++ {
-		r := fetchResponse{FetchResponse: kmsg.FetchResponse{Version: version}}
+		r := fetchResponse{Version: version}
 		if err := r.ReadFrom(newAnswer(version).AppendTo(nil)); err != nil {
 			t.Fatalf("version %d: %v", version, err)
 		}
@@ -38,7 +38,7 @@ func FuzzFetchResponse(f *testing.F) {
 		f.Add(uint8(version-minFetchVersion), newAnswer(version).AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, version uint8, body []byte) {
-		r := fetchResponse{FetchResponse: kmsg.FetchResponse{Version: minFetchVersion + int16(version)%(maxFetchVersion-minFetchVersion+1)}}
+		r := fetchResponse{Version: minFetchVersion + int16(version)%(maxFetchVersion-minFetchVersion+1)}
 		if r.ReadFrom(body) == nil && r.forEachPartition(func(fetchedPartition) {}) != nil {
 			t.Error("a response that was read cannot be read again")
 		}

@@ -96,7 +96,7 @@ func TestRebuildDoesNotWaitForNewRecordsAfterATruncation(t *testing.T) {
 	s.Step(now, RepairAttempted{repair.Result{Different: []int32{2}}, 1, []int32{1, 2}, OffsetRange{4, 5}})
 	diverging := &EpochEndOffset{Epoch: 1, End: 8}
 	req, _ := s.NextCopyRequest(nil)
-	s.Step(now, CopyResponseReceived{FetchResponseReceived: FetchResponseReceived{Request: req, Diverging: diverging}})
+	s.Step(now, CopyResponseReceived{Request: req, Diverging: diverging})
 	req, _ = s.NextFetchRequest(now)
 	if s.Step(now, FetchResponseReceived{Request: req, Diverging: diverging}).Truncate.Offset != 8 {
 		t.Fatal("the log is not truncated")

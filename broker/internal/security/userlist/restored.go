@@ -30,7 +30,7 @@ func MarkRestored(fsys vfs.FS, dir string) error {
 
 // ChangedByRestore returns the names of the listed users that the first start creates, or gives another password.
 func ChangedByRestore(backup Store, users []security.User) (names []string, err error) {
-	l := &List{Config: Config{Users: users, NodeUsers: func() []security.User { return nil }, Logger: slog.New(slog.DiscardHandler)}}
+	l := &List{Users: users, NodeUsers: func() []security.User { return nil }, Logger: slog.New(slog.DiscardHandler)}
 	l.restored.Store(true)
 	changes, _, _, err := l.plan(backup)
 	for _, c := range changes {

@@ -54,7 +54,7 @@ func TestEachOperationCrossesTheWire(t *testing.T) {
 		share.Delete:      {},
 		share.ReadSummary: {{}, {StateEpoch: 1, LeaderEpoch: 2, StartOffset: 3, DeliveryCompleteCount: 4}},
 	} {
-		sent := share.PartitionStateRequest{Operation: op, PartitionKey: share.PartitionKey{Group: "g", TopicID: [16]byte{8}, Partition: 9}, PartitionState: states[0]}
+		sent := share.PartitionStateRequest{Operation: op, Group: "g", TopicID: [16]byte{8}, Partition: 9, PartitionState: states[0]}
 		sent.IsConditional = op == share.Write
 		result := share.PartitionStateResult{PartitionState: states[1], ErrorCode: kerr.FencedStateEpoch.Code, ErrorMessage: new("fenced")}
 		var received share.PartitionStateRequest
@@ -70,7 +70,7 @@ func TestWaitingRequestsTravelTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sizes []int
 		c := newRemoteClient(func(r share.PartitionStateRequest) share.PartitionStateResult {
-			return share.PartitionStateResult{PartitionState: share.PartitionState{StateEpoch: r.LeaderEpoch}}
+			return share.PartitionStateResult{StateEpoch: r.LeaderEpoch}
 		},
 			func(req kmsg.Request) error {
 				sizes = append(sizes, len(splitRequestByPartition(req)))
@@ -80,7 +80,7 @@ func TestWaitingRequestsTravelTogether(t *testing.T) {
 		var callers sync.WaitGroup
 		for i, k := range []share.PartitionKey{{Group: "g"}, {Group: "g"}, {Group: "h"}, {Group: "g"}, {Group: "g", Partition: 1}, {Group: "g", TopicID: [16]byte{1}}} {
 			callers.Go(func() {
-				req := share.PartitionStateRequest{Operation: share.Read, PartitionKey: k, PartitionState: share.PartitionState{LeaderEpoch: int32(i)}}
+				req := share.PartitionStateRequest{Operation: share.Read, PartitionKey: k, LeaderEpoch: int32(i)}
 				if got := c.sendAllWithRetries(t.Context(), []share.PartitionStateRequest{req})[0]; got.StateEpoch != int32(i) {
 					t.Errorf("caller %d got %+v", i, got)
 				}
@@ -104,7 +104,7 @@ func TestRequestsAreRetriedForALimitedTime(t *testing.T) {
 				}
 				return nil
 			})
-			if got := c.sendAllWithRetries(t.Context(), []share.PartitionStateRequest{{PartitionKey: share.PartitionKey{Group: "g"}}})[0]; got.ErrorCode != want {
+			if got := c.sendAllWithRetries(t.Context(), []share.PartitionStateRequest{{Group: "g"}})[0]; got.ErrorCode != want {
 				t.Errorf("after an outage of %v, the result is %+v", outage, got)
 			}
 		})
@@ -113,7 +113,7 @@ func TestRequestsAreRetriedForALimitedTime(t *testing.T) {
 
 func TestRepeatedPartitionIsReadOnce(t *testing.T) {
 	c := NewClient(Options{Shares: shardOnNode2(func(share.PartitionStateRequest) share.PartitionStateResult { return share.PartitionStateResult{} })})
-	req := mergePartitionRequests(slices.Repeat([]share.PartitionStateRequest{{Operation: share.Read, PartitionKey: share.PartitionKey{Group: "g"}}}, 3))
+	req := mergePartitionRequests(slices.Repeat([]share.PartitionStateRequest{{Operation: share.Read, Group: "g"}}, 3))
 	if got := c.HandleStateRequest(t.Context(), req).(*kmsg.ReadShareGroupStateResponse).Topics[0].Partitions; len(got) != 1 {
 		t.Errorf("the response has %d partitions, want 1", len(got))
 	}
@@ -131,7 +131,7 @@ func TestStuckShardDoesNotDelayOtherShards(t *testing.T) {
 		}, func(kmsg.Request) error { return nil })
 		c.opts.ShardForKey = func(key string) int32 { k, _ := share.ParsePartitionKey(key); return k.Partition }
 		write := func(partition int32) share.PartitionStateResult {
-			return c.sendAllWithRetries(t.Context(), []share.PartitionStateRequest{{Operation: share.Write, PartitionKey: share.PartitionKey{Group: "g", Partition: partition}}})[0]
+			return c.sendAllWithRetries(t.Context(), []share.PartitionStateRequest{{Operation: share.Write, Group: "g", Partition: partition}})[0]
 		}
 		go write(0)
 		synctest.Wait()

@@ -74,7 +74,7 @@ func (c *Client) describeOffsetsOfKnownPartitions(ctx context.Context, im *contr
 			tp := topicPartition{rt.Topic, n}
 			if _, repeated := described[tp]; exists && !repeated && n >= 0 && int(n) < len(topic.Partitions) && groupID != "" {
 				described[tp], partitions = describedPartition{}, append(partitions, tp)
-				requests = append(requests, share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: share.PartitionKey{Group: groupID, TopicID: topic.ID, Partition: n}})
+				requests = append(requests, share.PartitionStateRequest{Operation: share.ReadSummary, Group: groupID, TopicID: topic.ID, Partition: n})
 			}
 		}
 	}

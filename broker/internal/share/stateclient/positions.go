@@ -21,7 +21,7 @@ func (c *Client) ReadGroupStartOffsets(ctx context.Context, groupIDs []string, m
 			topic, exists := im.Topic(t.Topic)
 			for _, n := range t.Partitions {
 				if exists && int(n) < len(topic.Partitions) {
-					extended = append(extended, share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: share.PartitionKey{Group: id, TopicID: topic.ID, Partition: n}})
+					extended = append(extended, share.PartitionStateRequest{Operation: share.ReadSummary, Group: id, TopicID: topic.ID, Partition: n})
 				}
 			}
 		}

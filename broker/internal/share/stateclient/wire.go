@@ -69,7 +69,7 @@ func appendPartitionToTopics[T ~topicWithPartitions[P], P any](topics []T, topic
 // splitRequestByPartition splits a Kafka request into one share.PartitionStateRequest per partition.
 func splitRequestByPartition(message kmsg.Request) (requests []share.PartitionStateRequest) {
 	add := func(op share.PartitionStateOperation, group string, topicID [16]byte, partition int32, state share.PartitionState) {
-		requests = append(requests, share.PartitionStateRequest{Operation: op, PartitionKey: share.PartitionKey{Group: group, TopicID: topicID, Partition: partition}, PartitionState: state})
+		requests = append(requests, share.PartitionStateRequest{Operation: op, Group: group, TopicID: topicID, Partition: partition, PartitionState: state})
 	}
 	switch m := message.(type) {
 	case *kmsg.InitializeShareGroupStateRequest:

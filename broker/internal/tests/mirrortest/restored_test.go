@@ -325,7 +325,7 @@ func TestRestoreWarnsOfAnUndoneChangeOfSides(t *testing.T) {
 		sleep(5 * time.Second)
 		for at, warns := range map[time.Time]bool{before: true, {}: false} {
 			var preview strings.Builder
-			o := restore.Options{Node: a.nodes[0].Config, Choice: restore.Choice{At: at}}
+			o := restore.Options{Node: a.nodes[0].Config, At: at}
 			o.Node.FS = vfs.NewMemFS()
 			if w.must(restore.Node(w.ctx(), o, &preview)); strings.Contains(preview.String(), "became mirrors of the source b") != warns {
 				t.Errorf("the preview for %v is %s", at, &preview)

@@ -49,7 +49,7 @@ func (c *cluster) restoreAt(at time.Time, isDrill bool) {
 	n := c.nodes[0]
 	n.disk = vfs.NewMemFS()
 	n.FS, c.cl = n.disk, nil
-	c.must(restore.Node(c.ctx(), restore.Options{Node: n.Config, Choice: restore.Choice{At: at}, TakeOver: !isDrill, ReadOnly: isDrill, Apply: true}, io.Discard))
+	c.must(restore.Node(c.ctx(), restore.Options{Node: n.Config, At: at, TakeOver: !isDrill, ReadOnly: isDrill, Apply: true}, io.Discard))
 	c.start()
 	sleep(5 * time.Second)
 }

@@ -22,8 +22,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 			"metadata.log.max.record.bytes.between.snapshots": "1",
 		})
 		wait := func(ticks time.Duration) {
-			time.Sleep(ticks * 10 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(ticks * 10 * time.Second)
 		}
 		wait(1)
 		cl := w.client()

@@ -139,8 +139,7 @@ func (w *simulation) runFor(period time.Duration) {
 		if w.serial > maxSerial {
 			failInvariant("progress", "events follow each other without end")
 		}
-		time.Sleep(e.at - w.now())
-		synctest.Wait()
+		synctest.Sleep(e.at - w.now())
 		w.digest.Write(binary.BigEndian.AppendUint64(nil, uint64(e.at)+uint64(e.serial)))
 		e.do()
 		synctest.Wait()

@@ -108,7 +108,7 @@ func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
 		old, then := startWithHistory(t, lake, backup, 4*time.Minute)
 		future := old.head("t")
 		restored := newBackedUp(t, lake, backup)
-		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		restored.restore(restore.Options{At: then, TakeOver: true})
 
 		// The old cluster is still alive, and would sweep the files that the restored table has again.
 		pass(2 * time.Minute)
@@ -141,7 +141,7 @@ func TestRestoredClusterTakesItsHintBack(t *testing.T) {
 		old.stop()
 		restored := newBackedUp(t, lake, backup)
 		restored.config.Settings["moldau.backup.retention.ms"] = "86400000"
-		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		restored.restore(restore.Options{At: then, TakeOver: true})
 		h := restored.head("t")
 		restored.wantRows("t", "0:0 0:1 0:2")
 		pass(time.Minute)
@@ -189,7 +189,7 @@ func TestTrap22RestoreAfterALongStop(t *testing.T) {
 		pass(30 * time.Second)
 		old.stop()
 		restored := newBackedUp(t, lake, backup)
-		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		restored.restore(restore.Options{At: then, TakeOver: true})
 		restored.wantRows("t", "0:0 0:1 0:2")
 	})
 }
@@ -202,7 +202,7 @@ func TestTrap22DrillWritesNothing(t *testing.T) {
 		old.stop()
 		keys, puts := lake.Keys(), lake.Count(objectstore.OpPut)
 		drill := newBackedUp(t, lake, backup)
-		drill.restore(restore.Options{Choice: restore.Choice{At: then}, ReadOnly: true})
+		drill.restore(restore.Options{At: then, ReadOnly: true})
 		drill.fill(3)
 		if trouble := drill.awaitTrouble("t", "restore"); !strings.Contains(trouble, "--read-only") {
 			t.Errorf("the trouble is %q", trouble)
@@ -228,7 +228,7 @@ func TestUndoGivesTheOldClusterItsTable(t *testing.T) {
 				old.stop()
 				restored := newBackedUp(t, lake, backup)
 				restored.config.Settings["moldau.backup.enable"] = "false"
-				restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+				restored.restore(restore.Options{At: then, TakeOver: true})
 				restored.fill(1)
 				if restored.wantRows("t", offsets(0, 0, 4)); drops {
 					restored.set("t", "moldau.table=off")
@@ -258,7 +258,7 @@ func TestRestoreFromACopyLeavesTheTablesAlone(t *testing.T) {
 				keys, puts := lake.Keys(), lake.Count(objectstore.OpPut)
 				clone := newBackedUp(t, lake, backup)
 				clone.config.Settings["moldau.remote.url"] = "s3://copy"
-				clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+				clone.restore(restore.Options{At: then, TakeOver: true})
 				clone.fill(1)
 				clone.awaitTrouble("t", "copy")
 				h := clone.head("t")
@@ -322,7 +322,7 @@ func TestRestoreFromAFormerStoreLeavesTheTablesAlone(t *testing.T) {
 				if isLakeLate {
 					clone.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
 				}
-				if clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true}); !isLakeLate {
+				if clone.restore(restore.Options{At: then, TakeOver: true}); !isLakeLate {
 					clone.awaitTrouble("t", "copy")
 				}
 				clone.set("t", "moldau.table=off")
@@ -350,7 +350,7 @@ func TestResumeInAnotherClusterStopsTheOldOne(t *testing.T) {
 				old.stop()
 				clone := newBackedUp(t, lake, backup.Clone())
 				clone.config.Settings["moldau.remote.url"] = "s3://copy"
-				clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+				clone.restore(restore.Options{At: then, TakeOver: true})
 				clone.ask(tablestate.Resume, clone.head("t"))
 
 				old.config.Settings["moldau.backup.enable"] = "false"
@@ -555,7 +555,7 @@ func TestOnlyAnAnswerOfTheBackupAllowsAHint(t *testing.T) {
 		old, then := startWithHistory(t, lake, backup, 0)
 		old.stop()
 		restored := newBackedUp(t, lake, backup)
-		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		restored.restore(restore.Options{At: then, TakeOver: true})
 		pass(30 * time.Minute)
 		testcluster.Harness(&old.config).Remote = backup.With(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
 		old.start()
@@ -650,7 +650,7 @@ func TestRepairedNodeKeepsItsGenerationAndItsJournal(t *testing.T) {
 			old, then := startWithHistory(t, lake, backup, time.Minute)
 			old.stop()
 			n := newBackedUp(t, lake, backup)
-			n.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: !isDrill, ReadOnly: isDrill})
+			n.restore(restore.Options{At: then, TakeOver: !isDrill, ReadOnly: isDrill})
 			pass(5 * time.Minute)
 			n.stop()
 			n.must(n.config.FS.RemoveAll("/data/__cluster_metadata-0"))
@@ -732,7 +732,7 @@ func TestTableIsNotTakenBackWithoutItsFiles(t *testing.T) {
 		old.stop()
 		clone := newBackedUp(t, lake, backup.Clone())
 		clone.config.Settings["moldau.remote.url"] = "s3://copy"
-		clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		clone.restore(restore.Options{At: then, TakeOver: true})
 		clone.ask(tablestate.Resume, clone.head("t"))
 		for _, key := range lake.Keys() { // As the sweep after a merge does.
 			if strings.HasSuffix(key, ".parquet") {

@@ -138,7 +138,7 @@ func (s *sim) replaceLostMarker(l *simLog) {
 	}
 	if s.sometimes(2, "another outcome of a transaction") {
 		if b.other == nil {
-			b.other = &simBatch{FetchedBatch: client.FetchedBatch{Batch: b.Batch, IsAborted: !b.IsAborted}, records: b.aborted, aborted: b.records, other: b}
+			b.other = &simBatch{Batch: b.Batch, IsAborted: !b.IsAborted, records: b.aborted, aborted: b.records, other: b}
 		}
 		b = b.other
 		l.lineage.batches[l.count-1] = b
@@ -151,7 +151,7 @@ func (l *simLog) add(b *simBatch) { l.lineage.batches, l.count = append(l.batche
 func (s *sim) addMarker(l *simLog, of *simBatch) {
 	fields := batch.DefaultHeaderFields(l.end(), l.epoch)
 	fields.ProducerID, fields.ProducerEpoch = of.ProducerID(), of.ProducerEpoch()
-	l.add(&simBatch{FetchedBatch: client.FetchedBatch{Batch: batch.NewEndTxnMarker(fields, !of.IsAborted, 0, s.now)}})
+	l.add(&simBatch{Batch: batch.NewEndTxnMarker(fields, !of.IsAborted, 0, s.now)})
 }
 
 // copyOf takes a cut.

@@ -193,8 +193,7 @@ func (c *cluster) expectOffset(timestamp, want int64) {
 // wait lets the time of the bubble pass. The timers of its last moment are done when it returns, so that the test does
 // not race with retention.
 func (*cluster) wait(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (c *cluster) await(what string, done func() bool) {

@@ -179,8 +179,7 @@ func TestBudget(t *testing.T) {
 		if b.reserveRecords(16) != 16 {
 			t.Error("ends before its time")
 		}
-		time.Sleep(time.Nanosecond)
-		synctest.Wait()
+		synctest.Sleep(time.Nanosecond)
 		if b.reserveRecords(16) != 0 {
 			t.Error("goes on after its time")
 		}

@@ -70,7 +70,7 @@ func TestNoTopicIsDeletedThatMayHaveATable(t *testing.T) {
 // The broker always answers with the same stopped table.
 func TestTableCommandsClaimNoFalseSuccess(t *testing.T) {
 	stoppedAt := func(fork plan.End) tablestate.Table {
-		h := plan.Head{Format: 1, Identity: plan.Identity{ID: strings.Repeat("0", 36), Name: "a", Topic: "a"}, Ends: map[int32]plan.End{}, Diverged: map[int32]plan.End{0: fork}}
+		h := plan.Head{Format: 1, ID: strings.Repeat("0", 36), Name: "a", Topic: "a", Ends: map[int32]plan.End{}, Diverged: map[int32]plan.End{0: fork}}
 		return tablestate.Table{ID: h.ID, Topic: "a", Cause: "diverged", Head: h.Encode()}
 	}
 	for _, tc := range []struct {

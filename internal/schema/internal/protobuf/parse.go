@@ -17,7 +17,7 @@ type parser struct {
 // parseText parses a .proto file, and takes its tokens from tokensLeft.
 func parseText(text string, tokensLeft *int) (*file, error) {
 	f := &file{edition: findEditionComment(text), editionForm: asComment}
-	p := parser{scanner: scanner{text: text, left: tokensLeft}, file: f}
+	p := parser{text: text, left: tokensLeft, file: f}
 	for p.next(); p.token != ""; {
 		switch {
 		case p.declaration(&f.declarations):

@@ -42,7 +42,7 @@ type shape struct {
 
 // NewReader returns a reader.
 func (s *Schema) NewReader() *Reader {
-	return &Reader{decoder: decoder{symbols: s.symbols}, schema: s, shapes: map[*message]shape{}}
+	return &Reader{symbols: s.symbols, schema: s, shapes: map[*message]shape{}}
 }
 
 // Size returns an estimate of the memory of the types that the reader has made, in bytes.

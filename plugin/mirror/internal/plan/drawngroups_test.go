@@ -120,7 +120,7 @@ func (s *story) workHere() {
 
 func (s *story) deleteHere() {
 	for i := range s.here {
-		s.setHere(i, ownOffset{Offset: Offset{At: NoOffset}})
+		s.setHere(i, ownOffset{At: NoOffset})
 	}
 	s.hasMembers = false
 	s.tell("the group is deleted here")
@@ -191,7 +191,7 @@ func (s *story) finish(round *Round, isQuiet bool) {
 	for _, c := range due {
 		if isRefused || isStale(c) {
 			s.OnRefused("g", c, newest)
-		} else if s.setHere(int(c.Partition), ownOffset{Offset: Offset{At: c.At, IsCopy: true}}); !isUnanswered {
+		} else if s.setHere(int(c.Partition), ownOffset{At: c.At, IsCopy: true}); !isUnanswered {
 			s.OnCommitted("g", c)
 		}
 	}

@@ -32,7 +32,7 @@ func TestRoundsOfAnotherHistoryDoNotEnd(t *testing.T) {
 				rounds.Add(&Round{Number: i + 1, Began: time.Unix(int64(60*i), 0), Topics: map[string]RoundTopic{"t": {Marks: []int64{l.mark}, Epochs: []int32{l.epoch}}}})
 			}
 			reports := Reports{AskedAt: time.Unix(1, 0), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
-			reports.Add(mirrorstate.Partition{Key: mirrorstate.Key{Topic: "t"}, End: 20, Committed: 20, Stable: 20, SourceEpoch: c.epoch})
+			reports.Add(mirrorstate.Partition{Topic: "t", End: 20, Committed: 20, Stable: 20, SourceEpoch: c.epoch})
 			if c.epoch < 0 && rounds.Waiting().Number == 1 {
 				t.Error("the round from before the loss still waits")
 			}

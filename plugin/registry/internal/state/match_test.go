@@ -65,11 +65,11 @@ func newTestRegistry(t *testing.T, typ schema.Type) testRegistry {
 // takeOver adds the next version of the subject s, as another registry has stored it.
 func (r testRegistry) takeOver(text string) {
 	n := r.im.VersionCount() + 1
-	r.im.Apply(record.New(record.SchemaKey("s", n), record.Schema{Subject: "s", Version: n, ID: int32(n), Content: record.Content{Type: r.typ, Text: text}}), 0)
+	r.im.Apply(record.New(record.SchemaKey("s", n), record.Schema{Subject: "s", Version: n, ID: int32(n), Type: r.typ, Text: text}), 0)
 }
 
 func (r testRegistry) candidate(subject, text string, normalize bool) *Candidate {
-	return &Candidate{Subject: subject, Content: record.Content{Type: r.typ, Text: text}, Normalize: normalize, Cache: r.cache}
+	return &Candidate{Subject: subject, Type: r.typ, Text: text, Normalize: normalize, Cache: r.cache}
 }
 
 func (r testRegistry) register(subject, text string, normalize bool) int32 {

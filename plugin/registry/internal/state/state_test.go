@@ -117,7 +117,7 @@ func FuzzApply(f *testing.F) {
 		for _, value := range [][]byte{otherValue, nil} {
 			im.Apply(record.Record{Key: otherKey, Value: value}, 0)
 			describe(t, im)
-			m, records, err := im.Register(&Candidate{Subject: "s", Content: record.Content{Text: `{"type":"int","new":1}`}, Cache: noCache})
+			m, records, err := im.Register(&Candidate{Subject: "s", Text: `{"type":"int","new":1}`, Cache: noCache})
 			if err == nil && len(records) > 0 && m.ID <= 1 {
 				t.Errorf("the id %d is given again", m.ID)
 			}

@@ -85,7 +85,7 @@ func TestRememberLoss(t *testing.T) {
 func TestLostVoterOutlivesItsLeader(t *testing.T) {
 	s := startAfterLoss(3, nil)
 	s.Step(epoch0, testRand(), OutboundRequestCompleted{ID: s.peers[0].request, Response: &FetchResponse{
-		ResponseHeader: ResponseHeader{LeaderID: 0, Epoch: 4}, HighWatermark: 5,
+		LeaderID: 0, Epoch: 4, HighWatermark: 5,
 	}})
 	later := s.NextDeadline()
 	s.Step(later, testRand(), Tick{})

@@ -130,7 +130,7 @@ func TestVoterTask(t *testing.T) {
 			for _, set := range sets {
 				entries = append(entries, entry{epoch: 1, voters: set})
 			}
-			resp := &FetchResponse{ResponseHeader: ResponseHeader{Epoch: 1}, Batches: batchSummariesOf(s.LogEndOffset(), entries)}
+			resp := &FetchResponse{Epoch: 1, Batches: batchSummariesOf(s.LogEndOffset(), entries)}
 			resp.Batches[0].KRaftVersion = &metadata.KRaftVersionRecord{KRaftVersion: 1}
 			if resp.HighWatermark = s.LogEndOffset() + int64(len(entries)); tc.behind {
 				resp.HighWatermark++

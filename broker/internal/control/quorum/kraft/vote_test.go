@@ -14,7 +14,7 @@ func TestVotes(t *testing.T) {
 	}
 	fetched := func(s *StateMachine) {
 		s.Step(epoch0, testRand(), OutboundRequestCompleted{ID: s.peers[0].request, Response: &FetchResponse{
-			ResponseHeader: ResponseHeader{LeaderID: 0, Epoch: 4, LeaderEndpoint: Endpoint{"node0", 9093}}, HighWatermark: 5,
+			LeaderID: 0, Epoch: 4, LeaderEndpoint: Endpoint{"node0", 9093}, HighWatermark: 5,
 		}})
 	}
 	timeout := func(s *StateMachine) { s.Step(epoch0.Add(10*time.Second), testRand(), Tick{}) }
