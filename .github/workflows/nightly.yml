@@ -21,7 +21,7 @@ jobs:
       - uses: ./.github/actions/setup
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: make nightly
       - uses: actions/upload-artifact@v4
         if: always()

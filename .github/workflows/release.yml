@@ -22,7 +22,7 @@ jobs:
       - uses: ./.github/actions/setup
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: sudo apt-get update -q && sudo apt-get install -qy qemu-user-static # For the images of arm64.
       # Only root can install the packages into an overlay.
       - run: |
@@ -74,7 +74,7 @@ jobs:
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: packages/build
       # Upload first, because the check runs the newest releases of other people's packages.
       - uses: actions/upload-artifact@v4
@@ -101,11 +101,11 @@ jobs:
           name: packages
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
           server-id: central
           server-username: CENTRAL_USERNAME
           server-password: CENTRAL_PASSWORD

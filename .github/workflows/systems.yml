@@ -32,14 +32,14 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
       - run: |
           go build -o bin/ ./cmd/moldau
           go build -C compat -o ../bin/ ./cmd/moldau-compat

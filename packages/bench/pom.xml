@@ -10,12 +10,12 @@
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka-test</artifactId>
-      <version>4.0.1</version>
+      <version>4.2.1</version>
     </dependency>
     <dependency>
       <groupId>com.grack</groupId>
       <artifactId>nanojson</artifactId>
-      <version>1.9</version>
+      <version>1.10</version>
     </dependency>
   </dependencies>
 </project>

@@ -1,5 +1,5 @@
 name: setup
-description: Install Go, Java and the programs that the checks start
+description: Install Go, Python, Java and the programs that the checks start
 runs:
   using: composite
   steps:
@@ -7,10 +7,13 @@ runs:
       with:
         go-version-file: go.mod
         cache-dependency-path: "**/go.sum"
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
     - uses: actions/setup-java@v5
       with:
         distribution: temurin
-        java-version: "17"
+        java-version: "25"
     - shell: bash
       run: |
         sudo apt-get update -q

@@ -20,7 +20,7 @@
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka-test</artifactId>
-      <version>3.3.10</version>
+      <version>4.2.1</version>
       <exclusions>
         <exclusion>
           <groupId>org.apache.kafka</groupId>
@@ -44,7 +44,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams-test-utils</artifactId>
-      <version>3.9.1</version>
+      <version>4.4.0</version>
       <exclusions>
         <exclusion>
           <groupId>*</groupId>
@@ -55,7 +55,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
-      <version>3.9.1</version>
+      <version>4.4.0</version>
       <scope>provided</scope>
     </dependency>
     <dependency>

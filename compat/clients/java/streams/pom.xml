@@ -11,7 +11,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.2.2</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 
@@ -28,8 +28,8 @@
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
-      <artifactId>connect-file</artifactId> <!-- 4.2.1 and 4.2.2 are not published. -->
-      <version>4.2.0</version>
+      <artifactId>connect-file</artifactId>
+      <version>${kafka.version}</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
@@ -48,7 +48,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.6.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

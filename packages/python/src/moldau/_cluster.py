@@ -1,18 +1,13 @@
 """One cluster of the test API. Each method is one HTTP call."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal, Self
 
 from ._records import Record, Topic, as_list, decode_records, encode_records, encode_topic, without_none
 from ._server import Server
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class Moldau:

@@ -1,7 +1,5 @@
 """The Moldau process, and the HTTP calls to its test API."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -10,11 +8,8 @@ import sys
 import threading
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 from urllib.parse import urlsplit
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class MoldauError(Exception):

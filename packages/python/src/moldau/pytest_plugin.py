@@ -1,7 +1,5 @@
 """The pytest plugin. pytest loads it through an entry point."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Any
 
