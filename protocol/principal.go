@@ -24,7 +24,7 @@ func AppendPrincipal(dst []byte, principal string, byToken bool) []byte {
 	kind, name, _ := strings.Cut(principal, ":")
 	dst = binary.BigEndian.AppendUint16(dst, 0) // The version.
 	dst = kbin.AppendCompactString(dst, kind)
-	dst = kbin.AppendCompactString(dst, name)
+	dst = kbin.AppendCompactBytes(dst, []byte(name)) // AppendCompactString would leave out a name of more than 32,767 bytes.
 	dst = kbin.AppendBool(dst, byToken)
 	return append(dst, 0) // No tagged fields.
 }

@@ -91,7 +91,7 @@ func (e *HandlerEnv) applyQuotasToForwardedResponse(call *rpc.Request, answer rp
 	if err != nil {
 		return rpc.Response{}, err
 	}
-	return e.serializeResponse(call, call.Version, resp), nil
+	return e.serializeResponse(call, call.Version, resp)
 }
 
 func clientIDBytes(call *rpc.Request) []byte {

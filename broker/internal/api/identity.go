@@ -56,7 +56,7 @@ func (id ControllerIdentity) Serve(ctx context.Context, call *rpc.Request) (rpc.
 		self.UnknownTags.Set(directoryTag, id.Node.Directory[:])
 		resp.Brokers = append(resp.Brokers, self)
 	}
-	return envWithoutMetadata.serializeResponse(call, call.Version, resp), nil
+	return envWithoutMetadata.serializeResponse(call, call.Version, resp)
 }
 
 // ParseControllerIdentity extracts the ControllerIdentity from the DescribeCluster response of a

@@ -3,6 +3,7 @@ package api
 import (
 	"math"
 	"reflect"
+	"strings"
 )
 
 // maxStringBytes is Kafka's limit for each string in a request. The compact encoding allows longer
@@ -34,4 +35,28 @@ func containsOverlongString(v reflect.Value) bool {
 		}
 	}
 	return false
+}
+
+// shortenErrorMessages cuts the error messages in the response v to maxStringBytes. A message can be longer
+// because it quotes a string of the request.
+func shortenErrorMessages(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		shortenErrorMessages(v.Elem())
+	case reflect.Slice:
+		if hasNoPointers(v.Type().Elem()) {
+			return
+		}
+		for i := range v.Len() {
+			shortenErrorMessages(v.Index(i))
+		}
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			if !strings.HasSuffix(field.Name, "Message") {
+				shortenErrorMessages(value)
+			} else if message, ok := reflect.TypeAssert[*string](value); ok && message != nil && len(*message) > maxStringBytes {
+				value.Set(reflect.ValueOf(new(strings.ToValidUTF8((*message)[:maxStringBytes], ""))))
+			}
+		}
+	}
 }

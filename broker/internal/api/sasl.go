@@ -34,14 +34,16 @@ const maxAnsweredBytesDuringLogin = 1 << 10
 
 // rejectRequestDuringLogin ends a connection that has sent another request where SaslAuthenticate was due. Clients do
 // that if they take the rejection of a bearer token for a success.
-func (e *HandlerEnv) rejectRequestDuringLogin(ctx context.Context, call *rpc.Request) rpc.Response {
+func (e *HandlerEnv) rejectRequestDuringLogin(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	answer := rpc.Response{None: true}
 	if call.Stream == nil && len(call.Body) <= maxAnsweredBytesDuringLogin {
 		if req, err := decodeRequest(call); err == nil {
-			answer = e.serializeResponse(call, call.Version, newErrorResponse(req, kerr.IllegalSaslState.Code))
+			if answer, err = e.serializeResponse(call, call.Version, newErrorResponse(req, kerr.IllegalSaslState.Code)); err != nil {
+				return rpc.Response{}, err
+			}
 		}
 	}
-	return call.Conn.FailLogin(ctx, answer, fmt.Errorf("the client sent %s before the end of its SASL authentication", kmsg.NameForKey(call.Key)))
+	return call.Conn.FailLogin(ctx, answer, fmt.Errorf("the client sent %s before the end of its SASL authentication", kmsg.NameForKey(call.Key))), nil
 }
 
 // serveSaslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the SASL mechanism. A
@@ -62,11 +64,13 @@ func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *rpc.Request)
 		resp.ErrorCode = refusal.Code
 	}
 	if refusal == nil || conn.Authenticated {
-		return env.serializeResponse(call, call.Version, resp), nil
+		return env.serializeResponse(call, call.Version, resp)
 	}
 	answer := rpc.Response{None: true}
 	if earlier, _ := conn.SASL.Identity(); earlier == nil { // Kafka does not answer a re-authentication with a wrong mechanism.
-		answer = env.serializeResponse(call, call.Version, resp)
+		if answer, err = env.serializeResponse(call, call.Version, resp); err != nil {
+			return rpc.Response{}, err
+		}
 	}
 	return conn.FailLogin(ctx, answer, fmt.Errorf("SASL handshake for %.32q: %w", mechanism, refusal)), nil
 }
@@ -82,7 +86,7 @@ func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 	switch {
 	case conn.Authenticated:
 		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new("SaslAuthenticate request received after successful authentication")
-		return env.serializeResponse(call, call.Version, resp), nil
+		return env.serializeResponse(call, call.Version, resp)
 	case !conn.SASL.ExpectsAuthMessage():
 		return rpc.Response{}, errors.New("the client sent SaslAuthenticate before SaslHandshake")
 	}
@@ -92,10 +96,14 @@ func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 			return conn.FailLogin(ctx, rpc.Response{None: true}, failure), nil
 		}
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &failure.Message
-		return conn.FailLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
+		answer, err := env.serializeResponse(call, call.Version, resp)
+		if err != nil {
+			return rpc.Response{}, err
+		}
+		return conn.FailLogin(ctx, answer, failure), nil
 	}
 	if expires := conn.SASL.ExpiryTime(); conn.Authenticated && !expires.IsZero() {
 		resp.SessionLifetimeMillis = max(1, time.Until(expires).Round(time.Millisecond).Milliseconds()) // 0 would mean no limit.
 	}
-	return env.serializeResponse(call, call.Version, resp), nil
+	return env.serializeResponse(call, call.Version, resp)
 }

@@ -71,12 +71,12 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response
 	}
 	if call.Version < r.min || call.Version > r.max {
 		if call.Key == int16(kmsg.ApiVersions) {
-			return e.serializeResponse(call, 0, newUnsupportedVersionResponse(call, r)), nil
+			return e.serializeResponse(call, 0, newUnsupportedVersionResponse(call, r))
 		}
 		return rpc.Response{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
 	if call.Conn.SASL.ExpectsAuthMessage() && call.Key != int16(kmsg.SASLAuthenticate) {
-		return e.rejectRequestDuringLogin(ctx, call), nil
+		return e.rejectRequestDuringLogin(ctx, call)
 	}
 	if !r.early {
 		if err := checkAuthenticated(call); err != nil {
@@ -130,16 +130,25 @@ func decodeRequest(call *rpc.Request) (req kmsg.Request, err error) {
 	return req, nil
 }
 
-// serializeResponse encodes a response in the given version.
-func (e *HandlerEnv) serializeResponse(call *rpc.Request, version int16, resp kmsg.Response) rpc.Response {
+// serializeResponse encodes a response in the given version. It shortens error messages that exceed
+// maxStringBytes, and fails if any other string does.
+func (e *HandlerEnv) serializeResponse(call *rpc.Request, version int16, resp kmsg.Response) (rpc.Response, error) {
 	resp.SetVersion(version)
 	throttle := call.Meter.Throttle(resp)
 	e.Requests.CountResponseErrors(resp)
 	buf := e.Buffers.Get(protocol.SmallBuffer)
-	out := beginResponseFrame(buf.B[:0], call, version)
-	out = resp.AppendTo(out)
+	header := beginResponseFrame(buf.B[:0], call, version)
+	out := resp.AppendTo(header)
+	if out == nil { // That is how kmsg reports a string that is too long.
+		shortenErrorMessages(reflect.ValueOf(resp))
+		out = resp.AppendTo(header)
+	}
+	if out == nil {
+		e.Buffers.Put(buf)
+		return rpc.Response{}, fmt.Errorf("the response to %s has a string of more than %d bytes", kmsg.NameForKey(call.Key), maxStringBytes)
+	}
 	endResponseFrame(out, 0)
-	return rpc.Response{Parts: []rpc.Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
+	return rpc.Response{Parts: []rpc.Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}, nil
 }
 
 // bufferReleaseFunc returns a function for rpc.Response.Release that returns a buffer to the pool.

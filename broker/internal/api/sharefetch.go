@@ -57,7 +57,7 @@ func serveShareFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (r
 		refusal = c.findFetchSession(req)
 	}
 	if refusal != nil {
-		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: errorCodeOf(refusal)}), nil
+		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: errorCodeOf(refusal)})
 	}
 	c.validateAcknowledgements(req.IsRenewAck)
 	fetchRequest.Acks = c.acks
@@ -75,7 +75,7 @@ func serveShareFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (r
 		return rpc.Response{}, err
 	}
 	if hasUnknownMode {
-		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: kerr.UnknownServerError.Code}), nil
+		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: kerr.UnknownServerError.Code})
 	}
 	return c.encodeFetchResponse(), nil
 }

@@ -194,7 +194,7 @@ func typed[Q kmsg.Request, R kmsg.Response](min, max int16, n permission, h func
 		if err != nil {
 			return rpc.Response{}, err
 		}
-		return env.serializeResponse(call, call.Version, resp), nil
+		return env.serializeResponse(call, call.Version, resp)
 	}, opts...)
 }
 

@@ -45,7 +45,11 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 		}
 	}()
 	c.correlation++
-	written, err := c.stream.Write(c.encodeRequestFrame(req, version))
+	frame, err := c.encodeRequestFrame(req, version)
+	if err != nil {
+		return nil, false, err
+	}
+	written, err := c.stream.Write(frame)
 	if err != nil {
 		return nil, false, err
 	}
@@ -69,16 +73,18 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 }
 
 // encodeRequestFrame encodes a request with its size prefix and header.
-func (c *conn) encodeRequestFrame(req kmsg.Request, version int16) []byte {
+func (c *conn) encodeRequestFrame(req kmsg.Request, version int16) ([]byte, error) {
 	asked := req.GetVersion()
 	defer req.SetVersion(asked)
 	req.SetVersion(version)
 	out := protocol.AppendRequestHeader(make([]byte, 4, 512), protocol.RequestHeader{
 		Key: req.Key(), Version: version, Correlation: c.correlation, ClientID: c.clientID,
 	})
-	out = req.AppendTo(out)
+	if out = req.AppendTo(out); out == nil {
+		return nil, fmt.Errorf("the %s request has a string that is too long to encode", kmsg.NameForKey(req.Key()))
+	}
 	binary.BigEndian.PutUint32(out, uint32(len(out)-4))
-	return out
+	return out, nil
 }
 
 // readResponseFrame reads one response frame. It allocates memory as the bytes arrive, instead of trusting
