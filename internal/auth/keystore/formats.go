@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -145,12 +146,22 @@ func encodeJKSPassword(password string) (latin1 []byte) {
 	return latin1
 }
 
+// withEmptyJKSPassword replaces the digest at the end of a JKS file with the digest for an empty password. Java does
+// not check the digest of a truststore that is opened without a password, but our library always does.
+func withEmptyJKSPassword(content string) string {
+	const salt = "Mighty Aphrodite" // A constant of the format.
+	content = content[:max(len(content)-sha1.Size, 0)]
+	digest := sha1.Sum([]byte(salt + content))
+	return content + string(digest[:])
+}
+
 func (s unparsedStore) decodeJKS(withKey bool, keyPassword string) (c storeContent, err error) {
 	ks := jks.New(jks.WithOrderedAliases(), jks.WithCaseExactAliases())
-	// If a truststore has no password, ignore an invalid digest (the file's integrity check), because
-	// Java does not check the digest in that case.
-	if err := ks.Load(strings.NewReader(s.content), encodeJKSPassword(s.password)); err != nil &&
-		(withKey || s.password != "" || !strings.Contains(err.Error(), "invalid digest")) {
+	content := s.content
+	if !withKey && s.password == "" {
+		content = withEmptyJKSPassword(content)
+	}
+	if err := ks.Load(strings.NewReader(content), encodeJKSPassword(s.password)); err != nil {
 		return c, fmt.Errorf("the password is wrong, or the JKS file is corrupt: %w", err)
 	}
 	var found []jks.Certificate
@@ -204,7 +215,7 @@ func (s unparsedStore) decodePKCS12(withKey bool) (c storeContent, err error) {
 func (s unparsedStore) decodeOddPKCS12(odd error) (c storeContent, err error) {
 	certs, err := readTrustedBags([]byte(s.content), s.password)
 	if err != nil {
-		return c, fmt.Errorf("%w, and this certificate cannot be skipped, because %w; write the file again with keytool -importkeystore of Java 17", odd, err)
+		return c, fmt.Errorf("%w, and this certificate cannot be skipped, because %w; write the file again with keytool -importkeystore of Java 17 or newer", odd, err)
 	}
 	for _, der := range certs {
 		c.addCertificate(der)
