@@ -91,7 +91,6 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	r := newTopicReader(topic, layout, f, cmd.OutOrStdout())
-	opts = append(opts, r.unparsed.Options()...)
 	defer r.out.Flush() //nolint:errcheck // An earlier write has already returned the error.
 	if r.decoding.filter, err = serde.ParseFieldFilter(f.where); err != nil {
 		return usageErrorf("--where: %w", err)
@@ -142,7 +141,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		// Commit the offsets of the printed records, even after an interrupt or a timeout.
 		err = errors.Join(err, cl.Raw.CommitRecords(context.WithoutCancel(cmd.Context()), slices.Collect(maps.Values(r.last))...))
 	}
-	return a.addErrorHint(cmp.Or(r.leftOut, err, r.decoding.finish()))
+	return a.addErrorHint(cmp.Or(err, r.decoding.finish()))
 }
 
 // parseGroupStartOffset converts the --from flag to the offset at which a consumer group starts reading

@@ -41,7 +41,7 @@ func TestConsumeLeavesNoRecordOutInSilence(t *testing.T) {
 		cmd.SetArgs([]string{"t"})
 		cmd.SetOut(&out)
 		cmd.SetErr(&warnings)
-		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.HasPrefix(out.String(), "last\n") || !strings.Contains(warnings.String(), "warning: a record") {
+		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), "unable to consume offset 0") {
 			t.Errorf("%q, %q, %v", out.String(), warnings.String(), err)
 		}
 	})

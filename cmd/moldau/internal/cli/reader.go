@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // topicReader prints the records of a topic. It stops at the given end offsets, or keeps reading if
@@ -26,8 +24,6 @@ type topicReader struct {
 	decoding  recordDecoding
 	out       *bufio.Writer
 	escapes   bool // The output is a terminal, which a record must not control.
-	unparsed  client.UnparsedCounter
-	leftOut   error // The result of unparsed.
 	max       int64
 	seen      int64
 	last      map[int32]*kgo.Record // The last record read of each partition.
@@ -165,10 +161,6 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 		}
 		if err := r.printRecords(ctx, fs); err != nil {
 			return err
-		}
-		if err := r.unparsed.Check(); err != nil {
-			r.leftOut = err
-			fmt.Fprintln(r.decoding.warnings, "warning:", err)
 		}
 		next, assigned := r.nextOffsetsToRead()
 		switch {

@@ -15,8 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
 
-// The export decodes batches as a table does. The decoder of franz-go ends a batch at a record that it cannot parse,
-// and reports nothing.
+// The export decodes batches as a table does. The decoder of franz-go stops at some records that Kafka accepts.
 
 // chunk has all batches of a partition from the end of its previous chunk up to next.
 type chunk struct {

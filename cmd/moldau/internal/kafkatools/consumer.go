@@ -275,17 +275,13 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	if err != nil {
 		return newClientCreationException(noConsumer)
 	}
-	var unparsed client.UnparsedCounter
-	if c.acknowledgement == 0 { // The share consumer of franz-go tells no hook what it has parsed.
-		opts = append(opts, unparsed.Options()...)
-	}
 	// As Java's retry.backoff.ms. With the default of 5 s, a short --timeout-ms would end before the client has found a new leader.
 	opts = append(opts, kgo.MetadataMinAge(100*time.Millisecond))
 	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
 	}
-	err = c.pollAndPrintRecords(ctx, cl, &unparsed)
+	err = c.pollAndPrintRecords(ctx, cl)
 	if c.acknowledgement != 0 {
 		cl.MarkAcks(kgo.AckRelease) // Release the records that were not printed.
 	} else if c.group != "" && !strings.EqualFold(c.settings["enable.auto.commit"], "false") {
@@ -302,7 +298,7 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	return err
 }
 
-func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, unparsed *client.UnparsedCounter) error {
+func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client) error {
 	last := time.Now()
 	for c.max < 0 || c.count < c.max {
 		wait, cancel := ctx, context.CancelFunc(func() {})
@@ -337,9 +333,6 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 		if err := c.out.Flush(); err != nil {
 			fmt.Fprintln(c.e.Err, "Unable to write to standard out, closing consumer.")
 			return nil
-		}
-		if err := unparsed.Check(); err != nil {
-			c.e.printLogLine("ERROR", c.logger, err.Error())
 		}
 		ending := firstFatalFetchError(fetches)
 		if ending == nil && fetches.NumRecords() == 0 && time.Since(last) >= c.timeout {
