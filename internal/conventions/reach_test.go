@@ -80,7 +80,7 @@ var brokertestModules = []string{
 	// Metrics.
 	"github.com/prometheus/client_golang", "github.com/prometheus/client_model", "github.com/prometheus/common",
 	"github.com/prometheus/procfs", "github.com/beorn7/perks", "github.com/cespare/xxhash/v2", "github.com/munnerz/goautoneg",
-	"google.golang.org/protobuf", "golang.org/x/sys",
+	"github.com/pandatix/go-abnf", "google.golang.org/protobuf", "golang.org/x/sys",
 }
 
 // brokertestTestModules lists what our own tests of the packages that brokertest links may use in addition. A user does

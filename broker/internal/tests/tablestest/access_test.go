@@ -332,6 +332,7 @@ func TestStalledClientsOfTheRegistryStopNoTable(t *testing.T) {
 
 func TestRefusedClientsDelayNoOthers(t *testing.T) {
 	runWithUsers(t, "admin", func(c *cluster) {
+		c.t.Cleanup(func() { pass(time.Second) }) // net/http lingers before it closes a connection with an unread body.
 		for _, user := range slices.Repeat([]string{"reader", "manager"}, 16) {
 			conn, err := c.web.Dial(c.ctx(), "tcp", "127.0.0.1:8181")
 			c.must(err)
