@@ -36,7 +36,9 @@ export default class MoldauEnvironment extends TestEnvironment {
   constructor(...args: ConstructorParameters<typeof TestEnvironment>) {
     super(...args);
     this.options = args[0].projectConfig.testEnvironmentOptions.moldau as MoldauOptions | undefined;
-    Object.defineProperty(this.global, "kafkaBroker", { configurable: true, get: () => this.use() });
+    // Node.js turns the error of a getter on the global itself into "kafkaBroker is not defined".
+    const prototype = Object.getPrototypeOf(this.global);
+    Object.defineProperty(prototype, "kafkaBroker", { configurable: true, get: () => this.use() });
   }
 
   async handleTestEvent({ name, test, hook, describeBlock }: TestEvent): Promise<void> {
