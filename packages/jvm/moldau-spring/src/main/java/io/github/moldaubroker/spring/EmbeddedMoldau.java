@@ -58,16 +58,4 @@ public @interface EmbeddedMoldau {
 
   /** Has no effect, because the brokers stop together and their data is dropped. */
   boolean controlledShutdown() default false;
-
-  /** Has no effect, because there is no ZooKeeper. Spring Kafka 3 has this attribute. */
-  boolean kraft() default true;
-
-  /** Has no effect; see {@link #kraft()}. */
-  int zookeeperPort() default 0;
-
-  /** Has no effect; see {@link #kraft()}. */
-  int zkConnectionTimeout() default 0;
-
-  /** Has no effect; see {@link #kraft()}. */
-  int zkSessionTimeout() default 0;
 }

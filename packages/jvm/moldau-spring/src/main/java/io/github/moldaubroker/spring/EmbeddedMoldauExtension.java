@@ -63,9 +63,9 @@ final class EmbeddedMoldauExtension
             context.getRequiredTestClass(), EmbeddedMoldau.class);
     return context
         .getStore(NAMESPACE)
-        .getOrComputeIfAbsent(
+        .computeIfAbsent(
             Resource.class,
-            key -> new Resource(EmbeddedMoldauBroker.start(annotation, UnaryOperator.identity())),
+            _ -> new Resource(EmbeddedMoldauBroker.start(annotation, UnaryOperator.identity())),
             Resource.class)
         .broker();
   }
@@ -78,12 +78,8 @@ final class EmbeddedMoldauExtension
         || context.getParent().filter(EmbeddedMoldauExtension::usesSpring).isPresent();
   }
 
-  /**
-   * JUnit closes this with its store: through the first interface before 5.13, then through the
-   * second.
-   */
-  private record Resource(EmbeddedMoldauBroker broker)
-      implements ExtensionContext.Store.CloseableResource, AutoCloseable {
+  /** JUnit closes this with its store. */
+  private record Resource(EmbeddedMoldauBroker broker) implements AutoCloseable {
     @Override
     public void close() {
       broker.destroy();

@@ -116,7 +116,7 @@ class EmbeddedMoldauTest {
   }
 
   private static KafkaConsumer<Integer, String> consumer(String group, EmbeddedKafkaBroker broker) {
-    return new KafkaConsumer<>(KafkaTestUtils.consumerProps(group, "false", broker));
+    return new KafkaConsumer<>(KafkaTestUtils.consumerProps(broker, group, false));
   }
 
   private static int partitions(Moldau kafka, String topic) {

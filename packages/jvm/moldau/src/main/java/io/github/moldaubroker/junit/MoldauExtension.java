@@ -9,7 +9,7 @@ import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
- * A JUnit 5 and 6 extension that resolves parameters of the type {@link Moldau}.
+ * A JUnit 6 extension that resolves parameters of the type {@link Moldau}.
  *
  * <p>Each test gets a new broker, which it shares with its {@code BeforeEach} and {@code AfterEach}
  * methods. If the constructor or a {@code BeforeAll} method asks for a broker, all tests of the
@@ -38,38 +38,18 @@ public final class MoldauExtension implements ParameterResolver, AfterEachCallba
 
   @Override
   public Object resolveParameter(ParameterContext parameter, ExtensionContext context) {
+    // JUnit closes what a store holds when the store's context ends.
+    var root = context.getRoot().getStore(NAMESPACE);
     var server =
-        (MoldauServer)
-            context
-                .getRoot()
-                .getStore(NAMESPACE)
-                .getOrComputeIfAbsent(
-                    MoldauServer.class, key -> new Resource(MoldauServer.start()), Resource.class)
-                .value();
-    return context
-        .getStore(NAMESPACE)
-        .getOrComputeIfAbsent(this, key -> new Resource(options.start(server)), Resource.class)
-        .value();
+        root.computeIfAbsent(MoldauServer.class, _ -> MoldauServer.start(), MoldauServer.class);
+    return context.getStore(NAMESPACE).computeIfAbsent(this, _ -> options.start(server));
   }
 
   @Override
   public void afterEach(ExtensionContext context) {
-    Resource broker = context.getStore(NAMESPACE).get(this, Resource.class);
+    Moldau broker = context.getStore(NAMESPACE).get(this, Moldau.class);
     if (broker != null && context.getExecutionException().isPresent()) {
-      System.err.println("Moldau's log:\n" + ((Moldau) broker.value()).log());
-    }
-  }
-
-  /**
-   * JUnit closes this with its store: through the first interface before 5.13, then through the
-   * second.
-   */
-  @SuppressWarnings("try")
-  private record Resource(AutoCloseable value)
-      implements ExtensionContext.Store.CloseableResource, AutoCloseable {
-    @Override
-    public void close() throws Exception {
-      value.close();
+      System.err.println("Moldau's log:\n" + broker.log());
     }
   }
 }
