@@ -3,9 +3,7 @@
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @dataclass(frozen=True)
@@ -41,7 +39,7 @@ def without_none(**fields: object) -> dict[str, object]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def as_list(name: str, items: Iterable[T]) -> list[T]:
+def as_list[T](name: str, items: Iterable[T]) -> list[T]:
     """Reject a single string, which type checkers accept and which would be split into its characters."""
     if isinstance(items, str | bytes | bytearray):
         raise TypeError(f"{name} must be a list: write {name}=[{items!r}]")

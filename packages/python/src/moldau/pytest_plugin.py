@@ -30,7 +30,7 @@ def kafka_broker(request: pytest.FixtureRequest, moldau_server: Server) -> Itera
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Add the log of each broker among the fixtures to the report of a failed test."""
     report = (yield).get_result()
     if not report.failed or report.when == "teardown":
