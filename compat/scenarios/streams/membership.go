@@ -1,9 +1,10 @@
 package streams
 
 import (
-	"strings"
+	"bytes"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -81,8 +82,14 @@ func testInvalidHeartbeat(t *scenario.T) {
 func testOverlongMemberID(t *scenario.T) {
 	m, conn := newApplicationFixture(t, 1).newMember("a"), t.Dial()
 	req := m.heartbeatRequest
-	req.MemberID = strings.Repeat("x", 1<<15)
-	t.SendRequest(conn, m.Version, &req)
+	req.Version, req.MemberID = m.Version, "overlong"
+	t.RequireAPIVersion(kmsg.StreamsGroupHeartbeat, m.Version)
+	// kmsg does not encode such a string, so it replaces a short one in the frame.
+	overlong := kbin.AppendCompactBytes(nil, bytes.Repeat([]byte("x"), 1<<15))
+	request := bytes.Replace(conn.EncodeFrame(&req, 1)[4:], kbin.AppendCompactString(nil, req.MemberID), overlong, 1)
+	if err := conn.SendRaw(kbin.AppendBytes(nil, request)); err != nil {
+		t.Fatalf("send the heartbeat: %v", err)
+	}
 	t.RequireConnClosed(conn)
 	m.waitForActiveTasks("0_0")
 }
