@@ -117,8 +117,6 @@ var intendedDifferences = map[string]struct{ reason, moldauSays string }{
 	"SCRAM with an unknown token": {"deviations.md#scram-unknown-user", secondMessageFails},
 	"an expired token logs in":    {"deviations.md#expired-token-login", "SASL_AUTHENTICATION_FAILED"},
 	"create for a group as owner": {"deviations.md#token-owner-is-user", "INVALID_PRINCIPAL_TYPE"},
-	"a subject with a BMPString":  {"deviations.md#subject-encodings", "CN=ař"},
-	"a subject with a T61String":  {"deviations.md#subject-encodings", "CN=café"},
 }
 
 // shareFetchOfUnknownTopic matches the names of the cases in which Apache Kafka fails a whole
