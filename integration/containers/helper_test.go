@@ -112,6 +112,7 @@ func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.RecordDeliveryTimeout(readyIn),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.AlwaysRetryEOF(), // Docker accepts and closes connections until the broker listens.
 	}, opts...)...)
 	if err != nil {
 		t.Fatal(err)
