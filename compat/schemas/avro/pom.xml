@@ -12,7 +12,8 @@
     <dependency>
       <groupId>org.apache.avro</groupId>
       <artifactId>avro</artifactId>
-      <version>1.12.2</version>
+      <!-- 1.12.2 rejects {"type": "Name"} as a reference, which registries have accepted and stored. -->
+      <version>1.12.1</version>
     </dependency>
   </dependencies>
 
