@@ -6,6 +6,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -17,6 +18,19 @@ import (
 // ErrRedirected stands for a Fetch response that names a preferred read replica (KIP-392). It has no records, so it looks like a gap.
 // A selector of Apache Kafka may also choose a follower for a client without a rack.
 var ErrRedirected = errors.New("the leader sends this client to a follower; let its replica.selector.class choose the leader for a client without a rack")
+
+// ExplainFetchError returns the error of a franz-go poll as a command should print it. If franz-go cannot decode a
+// record, its error recommends a Go method, so the result recommends commands instead. Other errors, and nil, are unchanged.
+func ExplainFetchError(err error) error {
+	if err == nil {
+		return nil
+	}
+	problem, _, isUndecodable := strings.Cut(err.Error(), "; use SetOffsets") // franz-go does not export the error's type.
+	if !isUndecodable {
+		return err
+	}
+	return errors.New(problem + "; start at a later offset, or read the topic with `moldau export`")
+}
 
 // FetchedBatch is a batch of a Fetch response.
 type FetchedBatch struct {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 func TestConsumeLeavesNoRecordOutInSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("t", 1))
+		mb.Produce("t", brokertest.Record{Value: []byte("first")})
 		builder := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
 		builder.Append(time.Now().UnixMilli(), nil, []byte("hidden"))
 		b := builder.Build()
@@ -36,13 +38,24 @@ func TestConsumeLeavesNoRecordOutInSilence(t *testing.T) {
 			t.Fatalf("%+v, %v", answer, err)
 		}
 		mb.Produce("t", brokertest.Record{Value: []byte("last")})
-		var out, warnings strings.Builder
-		cmd := consumeCommand(&app{bootstrap: mb.Addr(), timeout: 30 * time.Second, dial: mb.Dial})
-		cmd.SetArgs([]string{"t"})
-		cmd.SetOut(&out)
-		cmd.SetErr(&warnings)
-		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), "unable to consume offset 0") {
-			t.Errorf("%q, %q, %v", out.String(), warnings.String(), err)
+		consume := func(flags ...string) (string, error) {
+			var out strings.Builder
+			cmd := consumeCommand(&app{bootstrap: mb.Addr(), timeout: 30 * time.Second, dial: mb.Dial})
+			cmd.SilenceUsage, cmd.SilenceErrors = true, true
+			cmd.SetArgs(append(flags, "t"))
+			cmd.SetOut(&out)
+			err := cmd.ExecuteContext(t.Context())
+			return out.String(), err
+		}
+		out, err := consume()
+		if text := fmt.Sprint(err); out != "first\n" || !strings.Contains(text, "offset 1") || !strings.HasSuffix(text, "`moldau export`") {
+			t.Errorf("from the beginning: %q, %v", out, err)
+		}
+		if out, err := consume("--max-messages", "1"); out != "first\n" || err != nil {
+			t.Errorf("up to the record: %q, %v", out, err)
+		}
+		if out, err := consume("--from", "2"); out != "last\n" || err != nil {
+			t.Errorf("after the record: %q, %v", out, err)
 		}
 	})
 }

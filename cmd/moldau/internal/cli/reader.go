@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // topicReader prints the records of a topic. It stops at the given end offsets, or keeps reading if
@@ -134,10 +136,13 @@ func (r *topicReader) nextOffsetsToRead() (next map[int32]int64, assigned bool) 
 	return maps.Clone(r.mu.next), r.mu.assigned
 }
 
+// hasReachedLimit reports whether the reader has printed as many records as --max-messages allows.
+func (r *topicReader) hasReachedLimit() bool { return r.max > 0 && r.seen >= r.max }
+
 // isDone reports whether the reader has read the maximum number of records, or has reached the end
 // offset of every assigned partition.
 func (r *topicReader) isDone() bool {
-	if r.max > 0 && r.seen >= r.max {
+	if r.hasReachedLimit() {
 		return true
 	}
 	if r.ends == nil {
@@ -162,6 +167,10 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 		if err := r.printRecords(ctx, fs); err != nil {
 			return err
 		}
+		// The error comes after the records, because a poll returns it together with the records before it.
+		if err := r.firstFetchError(fs); err != nil && !r.hasReachedLimit() {
+			return err
+		}
 		next, assigned := r.nextOffsetsToRead()
 		switch {
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
@@ -177,16 +186,21 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 	return nil
 }
 
-// printRecords prints the records that one poll of the Kafka client returned.
-func (r *topicReader) printRecords(ctx context.Context, fs kgo.Fetches) error {
+// firstFetchError returns the first error of a poll, or nil. It is no error that the poll's time is up.
+func (r *topicReader) firstFetchError(fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
-			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, e.Err)
+			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, client.ExplainFetchError(e.Err))
 		}
 	}
+	return nil
+}
+
+// printRecords prints the records that one poll of the Kafka client returned.
+func (r *topicReader) printRecords(ctx context.Context, fs kgo.Fetches) error {
 	for it := fs.RecordIter(); !it.Done(); {
 		rec := it.Next()
-		if r.max > 0 && r.seen >= r.max {
+		if r.hasReachedLimit() {
 			break
 		}
 		if end, ok := r.ends[rec.Partition]; r.ends != nil && (!ok || rec.Offset >= end) {

@@ -354,7 +354,7 @@ func firstFatalFetchError(fetches kgo.Fetches) *javaException {
 		if errors.Is(e.Err, context.DeadlineExceeded) || kerr.IsRetriable(e.Err) {
 			continue // There were no records, or the client retries.
 		}
-		f := toJavaException(e.Err)
+		f := toJavaException(client.ExplainFetchError(e.Err))
 		place := e.Topic
 		if e.Partition >= 0 {
 			place = client.TopicPartition{Topic: e.Topic, Partition: e.Partition}.String()

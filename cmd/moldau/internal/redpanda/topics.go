@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // printStatus prints a row of the table TOPIC STATUS. It returns an error that names the topic if err is one.
@@ -249,7 +251,7 @@ func (r *rpk) consumeCommand() *cobra.Command {
 				if cmd.Context().Err() != nil {
 					return nil
 				}
-				err := fetches.Err()
+				err := client.ExplainFetchError(fetches.Err())
 				for record := range fetches.RecordsAll() {
 					err = cmp.Or(write(record), err)
 					left--
