@@ -2,6 +2,8 @@ package protocol
 
 import (
 	"encoding/hex"
+	"math"
+	"strings"
 	"testing"
 )
 
@@ -21,6 +23,10 @@ func TestPrincipal(t *testing.T) {
 	}
 	if got, _, err := ReadPrincipal(AppendPrincipal(nil, "User:", false)); err != nil || got != "User:" {
 		t.Errorf("without a name: %q, %v", got, err)
+	}
+	long := "User:" + strings.Repeat("x", math.MaxInt16+1) // kbin does not encode a string of this length.
+	if got, _, err := ReadPrincipal(AppendPrincipal(nil, long, false)); err != nil || got != long {
+		t.Errorf("with a long name: %.40q, %v", got, err)
 	}
 	for _, bad := range []string{"", "0001" + alice[4:], alice[:12], "0000" + "01" + "01" + "00" + "00"} {
 		b, _ := hex.DecodeString(bad)

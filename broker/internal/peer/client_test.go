@@ -5,8 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -217,6 +219,22 @@ func TestOneConnectionUntilItBreaks(t *testing.T) {
 		}
 		if _, err := c.Do(t.Context(), voteRequest(2)); err != nil || n.conns != 2 {
 			t.Errorf("%v with %d connections", err, n.conns)
+		}
+	})
+}
+
+func TestRequestWithOverlongStringIsNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		n := &fakeServer{t: t, answer: grantVote, highest: newestVersions()}
+		n.serve(network, "one:9093")
+		c := NewClient(Options{Dial: network.Dial, ClientID: "7"}, at)
+		defer c.Close()
+		req := voteRequest(2)
+		req.ClusterID = new(strings.Repeat("x", math.MaxInt16+1))
+		_, err := c.Do(t.Context(), req)
+		if e, ok := errors.AsType[*ConnectionError](err); !ok || !e.Unsent || !strings.Contains(err.Error(), "too long") {
+			t.Errorf("the error is %v", err)
 		}
 	})
 }
