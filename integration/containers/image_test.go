@@ -1,8 +1,7 @@
 package containers
 
 import (
-	"compress/gzip"
-	"io"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -13,16 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// byteCounter is an io.Writer that counts the bytes written to it.
-type byteCounter struct{ n int64 }
-
-func (c *byteCounter) Write(p []byte) (int, error) {
-	c.n += int64(len(p))
-	return len(p), nil
-}
-
-// TestSize checks that the compressed image is smaller than 20 MB.
+// TestSize checks the size of the compressed image, as "make image" prints it.
 func TestSize(t *testing.T) {
+	// A registry has about 20 MB for an image of this size, because container engines compress less than gzip does.
+	const maxBytes = 19_660_000
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -33,17 +26,15 @@ func TestSize(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tar.Close()
-	var size byteCounter
-	packed := gzip.NewWriter(&size)
-	if _, err := io.Copy(packed, tar); err != nil {
+	gzip := exec.CommandContext(t.Context(), "gzip") // The output of compress/gzip changes by 2 % between releases of Go.
+	gzip.Stdin = tar
+	compressed, err := gzip.Output()
+	if err != nil {
 		t.Fatal(err)
 	}
-	if err := packed.Close(); err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("%d bytes compressed", size.n)
-	if size.n < 1_000_000 || size.n >= 20_000_000 {
-		t.Errorf("the image has %d bytes compressed, want less than 20,000,000 and more than none", size.n)
+	t.Logf("%d bytes compressed", len(compressed))
+	if len(compressed) < 1_000_000 || len(compressed) > maxBytes {
+		t.Errorf("the image has %d bytes compressed, want at most %d and more than none", len(compressed), maxBytes)
 	}
 }
 
