@@ -19,9 +19,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 26
       - run: make nightly
       - uses: actions/upload-artifact@v4
         if: always()

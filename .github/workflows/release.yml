@@ -20,9 +20,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 26
       - run: sudo apt-get update -q && sudo apt-get install -qy qemu-user-static # For the images of arm64.
       # Only root can install the packages into an overlay.
       - run: |
@@ -75,6 +72,14 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: ./.github/actions/maven
       - run: packages/build
       # Upload first, because the check runs the newest releases of other people's packages.
       - uses: actions/upload-artifact@v4
@@ -94,8 +99,13 @@ jobs:
     timeout-minutes: 60
     environment: packages
     permissions:
+      contents: read
       id-token: write # PyPI and npm trust this workflow, and need no secret.
     steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          sparse-checkout: .github/actions
       - uses: actions/download-artifact@v5
         with:
           name: packages
@@ -109,6 +119,7 @@ jobs:
           server-id: central
           server-username: CENTRAL_USERNAME
           server-password: CENTRAL_PASSWORD
+      - uses: ./.github/actions/maven
       - uses: pypa/gh-action-pypi-publish@release/v1
         with:
           packages-dir: dist/python

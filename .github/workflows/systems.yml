@@ -40,6 +40,7 @@ jobs:
         with:
           distribution: temurin
           java-version: "25"
+      - uses: ./.github/actions/maven
       - run: |
           go build -o bin/ ./cmd/moldau
           go build -C compat -o ../bin/ ./cmd/moldau-compat
