@@ -107,18 +107,7 @@ func wantOutput(t *testing.T, cmd *exec.Cmd, lines string) {
 	t.Helper()
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	err := cmd.Run()
-	// On a busy machine, a module's loop can run the start script while the engine still writes it. That happens with
-	// any image (testcontainers-java, issue 11682), so it alone gets a second attempt.
-	if err != nil && strings.Contains(errs.String(), "Text file busy") {
-		t.Log("Testcontainers ran its start script too early; trying again")
-		again := newCommand(t, cmd.Path, cmd.Args[1:]...)
-		out.Reset()
-		errs.Reset()
-		again.Env, again.Dir, again.Stdout, again.Stderr = cmd.Env, cmd.Dir, &out, &errs
-		err = again.Run()
-	}
-	if err != nil || !strings.HasSuffix(out.String(), lines) {
+	if err := cmd.Run(); err != nil || !strings.HasSuffix(out.String(), lines) {
 		t.Fatalf("%v; it printed\n%s%s", err, out.String(), errs.String())
 	}
 	t.Log(out.String())
