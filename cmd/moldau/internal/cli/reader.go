@@ -186,7 +186,7 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 	return nil
 }
 
-// firstFetchError returns the first error of a poll, or nil. It is no error that the poll's time is up.
+// firstFetchError returns the first error of a poll, or nil. It ignores the timeout of an empty poll.
 func (r *topicReader) firstFetchError(fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
