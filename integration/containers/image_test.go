@@ -14,7 +14,7 @@ import (
 
 // TestSize checks the size of the compressed image, as "make image" prints it.
 func TestSize(t *testing.T) {
-	// A registry has about 20 MB for an image of this size, because container engines compress less than gzip does.
+	// The bound corresponds to 20 MB with compress/gzip of Go 1.26, which compresses less than the program gzip.
 	const maxBytes = 19_660_000
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
 	if err != nil {
