@@ -2,6 +2,7 @@ package containers
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ import (
 func TestReplays(t *testing.T) {
 	for name, r := range allTestcontainersSpecs() {
 		t.Run(name, func(t *testing.T) {
-			c, addr := replayStartup(t, r)
+			c, addr := replayStartup(t, r, copyScript)
 			produce(t, addr, "numbers", 0, 100)
 			consume(t, addr, "numbers", 100)
 			checkStartScriptLog(t, logOf(t, c), r.prints)
@@ -23,9 +24,48 @@ func TestReplays(t *testing.T) {
 	}
 }
 
+// TestSlowCopyOfStartScript checks that the broker starts although the module's loop finds the start
+// script while the engine is still writing it, as happens on a busy machine.
+func TestSlowCopyOfStartScript(t *testing.T) {
+	// Java's loop executes the script, Python's passes it to a shell, .NET's replaces the entry point,
+	// and Strimzi's waits for the permission to execute.
+	for _, name := range []string{"java apache/kafka", "python KRaft", ".NET apache/kafka", "strimzi"} {
+		t.Run(name, func(t *testing.T) {
+			_, addr := replayStartup(t, allTestcontainersSpecs()[name], copyScriptSlowly)
+			produce(t, addr, "numbers", 0, 100)
+		})
+	}
+}
+
+// scriptDelivery writes body to the path of the start script in a running container.
+type scriptDelivery func(t *testing.T, c testcontainers.Container, r containerStartupSpec, body string)
+
+// copyScript delivers the start script as the module does.
+func copyScript(t *testing.T, c testcontainers.Container, r containerStartupSpec, body string) {
+	t.Helper()
+	if r.byUser {
+		if out, code := execInContainer(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
+			t.Fatalf("the user of the image cannot write %s: %s", r.script, out)
+		}
+	} else if err := c.CopyToContainer(t.Context(), []byte(body), r.script, r.mode); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// copyScriptSlowly takes the steps of the engine's copy with pauses between them: it creates the file
+// with its mode, writes it, and closes it.
+func copyScriptSlowly(t *testing.T, c testcontainers.Container, r containerStartupSpec, body string) {
+	t.Helper()
+	const steps = `exec 3>"$1.new" && chmod "$2" "$1.new" && mv "$1.new" "$1" && sleep 0.5 && printf %s "$3" >&3 && sleep 0.5`
+	command := []string{"sh", "-c", steps, "copy", r.script, strconv.FormatInt(r.mode, 8), body}
+	if code, _, err := c.Exec(t.Context(), command, exec.WithUser("0")); err != nil || code != 0 {
+		t.Fatalf("the copy ended with the exit code %d and the error %v\n%s", code, err, logOf(t, c))
+	}
+}
+
 // replayStartup starts a container with the same steps as the Testcontainers module that r describes.
 // It returns the container and the address for clients.
-func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.ContainerCustomizer) (testcontainers.Container, string) {
+func replayStartup(t *testing.T, r containerStartupSpec, deliver scriptDelivery, opts ...testcontainers.ContainerCustomizer) (testcontainers.Container, string) {
 	t.Helper()
 	opts = append(opts, testcontainers.WithEnv(r.env), testcontainers.WithCmd(r.command...), testcontainers.WithExposedPorts(r.port))
 	if r.entrypoint != nil {
@@ -43,19 +83,7 @@ func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.
 		t.Fatal(err)
 	}
 	addr := publishedAddr(t, c, r.port)
-	body := r.body(addr, inspect.Config.Hostname, containerIP(t, c))
-	if r.byUser {
-		if out, code := execInContainer(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
-			t.Fatalf("the user of the image cannot write %s: %s", r.script, out)
-		}
-	} else {
-		// The modules copy the script to its name. If their loop runs it meanwhile, that fails with "Text file busy", with any image.
-		if err := c.CopyToContainer(ctx, []byte(body), r.script+".new", r.mode); err != nil {
-			t.Fatal(err)
-		}
-		// The script may end the container at once, so only the log tells the result.
-		_, _, _ = c.Exec(ctx, []string{"mv", r.script + ".new", r.script}, exec.WithUser("0"))
-	}
+	deliver(t, c, r, r.body(addr, inspect.Config.Hostname, containerIP(t, c)))
 	if err := wait.ForLog(r.waits).AsRegexp().WaitUntilReady(ctx, c); err != nil {
 		t.Fatalf("%v\n%s", err, logOf(t, c))
 	}

@@ -76,7 +76,7 @@ func TestExampleXUnitReplay(t *testing.T) {
 	sequence := testcontainersDotnetSpecs()[".NET apache/kafka"]
 	variable, port := find(`WithEnvironment\("(\w+)", "(\w+)"\)`)[0], find(`WithPortBinding\((\d+)`)[0][1]+"/tcp"
 	sequence.env[variable[1]] = variable[2]
-	c, bootstrap := replayStartup(t, sequence, testcontainers.WithExposedPorts(port))
+	c, bootstrap := replayStartup(t, sequence, copyScript, testcontainers.WithExposedPorts(port))
 	for _, step := range find(`(?:Assert.Contains\("(\w+)", )?await (Post|Produce)\("(.+?)", "+(.+?)"+\)`) {
 		want, method, target, text := step[1], step[2], step[3], step[4]
 		if method == "Produce" {
