@@ -28,8 +28,8 @@ func TestReplays(t *testing.T) {
 // script while the engine is still writing it, as happens on a busy machine.
 func TestSlowCopyOfStartScript(t *testing.T) {
 	// Java's loop executes the script, Python's passes it to a shell, .NET's replaces the entry point,
-	// and Strimzi's waits for the permission to execute.
-	for _, name := range []string{"java apache/kafka", "python KRaft", ".NET apache/kafka", "strimzi"} {
+	// Strimzi's waits for the permission to execute, and Node's follows another command.
+	for _, name := range []string{"java apache/kafka", "python KRaft", ".NET apache/kafka", "strimzi", "node confluentinc/cp-kafka, plaintext"} {
 		t.Run(name, func(t *testing.T) {
 			_, addr := replayStartup(t, allTestcontainersSpecs()[name], copyScriptSlowly)
 			produce(t, addr, "numbers", 0, 100)

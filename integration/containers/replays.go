@@ -128,12 +128,15 @@ func testcontainersJavaSpecs() map[string]containerStartupSpec {
 			},
 		}
 	}
+	// The module for Node.js prints a line before its loop, and copies the script when it has seen that line.
+	node := older(kraftEnv("9093", "9092"), kraftReady, "", "")
+	node.command = []string{"-c", "echo 'Waiting for script...'; " + wait[2]}
 	return map[string]containerStartupSpec{
 		"java apache/kafka":                     modern("/etc/kafka/docker/run"),
 		"java confluentinc/cp-kafka":            modern("/etc/confluent/docker/run"),
 		"java before 1.20, KRaft":               older(kraftEnv("9093", "9092"), kraftReady, formatInConfigure, formatted),
 		"java before 1.20, ZooKeeper":           older(zookeeperEnv("9093", "9092"), zkReady, startZooKeeper, noZooKeeper),
-		"node confluentinc/cp-kafka, plaintext": older(kraftEnv("9093", "9092"), kraftReady, "", ""),
+		"node confluentinc/cp-kafka, plaintext": node,
 	}
 }
 
