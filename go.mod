@@ -39,6 +39,7 @@ require (
 	golang.org/x/crypto v0.62.0
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261222204925-9fdfd382df7f
 	golang.org/x/sys v0.51.0
+	golang.org/x/text v0.45.0
 	google.golang.org/protobuf v1.36.12
 	maragu.dev/gomponents v1.4.0
 	pgregory.net/rapid v1.3.0

@@ -59,6 +59,7 @@ var allowedImports = map[string][]string{
 	"internal/table/keeper": {"internal/client", "internal/objectstore", "internal/schema", "internal/table", "logstore/vfs", "protocol"},
 	"internal/tagged":       {"protocol"},
 	"internal/testkit":      {"coordinator", "protocol"},
+	"internal/textfile":     {"internal/units"},
 	"internal/units":        {},
 	"internal/wire":         {},
 
@@ -88,7 +89,7 @@ var (
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
 	"internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
-	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/units", "internal/wire",
+	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire",
 }
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
@@ -169,6 +170,7 @@ type importRestriction struct {
 var restrictedImports = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
 	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "cmd/moldau-bench"}, false},
+	{[]string{"golang.org/x/text"}, []string{"internal/textfile"}, true},
 	{[]string{"unsafe"}, []string{"logstore/internal/mmap", "logstore/vfs"}, true},
 	{[]string{"github.com/testcontainers"}, []string{"integration"}, false},
 	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "compat/cmd"}, false},
