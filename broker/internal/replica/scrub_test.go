@@ -19,7 +19,8 @@ import (
 func (h *testBroker) runFor(d time.Duration, scrub ScrubOptions) {
 	h.m.opt.Scrub, h.m.dirs.FS = scrub, h.fault
 	h.m.opt.AskReplica = func(context.Context, *Partition, repair.Request) repair.Response { return repair.Response{} }
-	ctx, cancel := context.WithTimeout(context.Background(), d)
+	// Run ticks each second. A stop at the same instant would interrupt that tick's work at a random point.
+	ctx, cancel := context.WithTimeout(context.Background(), d+time.Millisecond)
 	defer cancel()
 	h.m.Run(ctx)
 }
