@@ -3,6 +3,7 @@ package logstore
 import (
 	"bytes"
 	"errors"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -137,6 +138,46 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 	})
 	if moved == 0 {
 		t.Error("no move was finished")
+	}
+}
+
+// firstListing answers each listing of one directory with the first one.
+type firstListing struct {
+	vfs.FS
+	dir     string
+	entries []fs.DirEntry
+}
+
+func (f *firstListing) ReadDir(name string) (_ []fs.DirEntry, err error) {
+	if name != f.dir {
+		return f.FS.ReadDir(name)
+	}
+	if f.entries == nil {
+		var infos []fs.FileInfo
+		infos, err = vfs.StatEntries(f.FS, name)
+		for _, info := range infos {
+			f.entries = append(f.entries, fs.FileInfoToDirEntry(info))
+		}
+	}
+	return f.entries, err
+}
+
+func TestMoveCopiesMoreThanIsListed(t *testing.T) {
+	disk := &firstListing{FS: vfs.NewMemFS()}
+	first, l := openLog(t, disk, Config{})
+	mustAppend(t, l, plainBatch(1, t0, "before"))
+	disk.dir = l.Dir()
+	m := NewMove(l, openSibling(t, disk, first, Config{}), nil)
+	if _, caughtUp, err := m.Copy(1 << 20); !caughtUp {
+		t.Fatalf("the copy has not caught up: %v", err)
+	}
+	mustAppend(t, l, plainBatch(1, t0, "during"))
+	want := readToEnd(t, l, 0, 1000)
+	if done, err := m.Finish(); !done {
+		t.Fatalf("the move has not finished: %v", err)
+	}
+	if got, err := vfs.ReadFile(disk, l.Dir()+"/00000000000000000000.log"); !bytes.Equal(got, want) {
+		t.Errorf("the new file has %d of %d bytes: %v", len(got), len(want), err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/windows"
@@ -12,12 +13,25 @@ import (
 
 var noSpaceErrors = []error{windows.ERROR_DISK_FULL, windows.ERROR_HANDLE_DISK_FULL, windows.ERROR_DISK_QUOTA_EXCEEDED}
 
+var diskErrors = map[syscall.Errno][]error{
+	syscall.EIO: {
+		windows.ERROR_CRC, windows.ERROR_IO_DEVICE, windows.ERROR_SECTOR_NOT_FOUND, windows.ERROR_READ_FAULT, windows.ERROR_WRITE_FAULT,
+		windows.ERROR_DEVICE_HARDWARE_ERROR, windows.ERROR_DISK_OPERATION_FAILED, windows.ERROR_FILE_CORRUPT, windows.ERROR_DISK_CORRUPT,
+	},
+	syscall.EROFS:  {windows.ERROR_WRITE_PROTECT},
+	syscall.ENODEV: {windows.ERROR_NOT_READY, windows.ERROR_DEV_NOT_EXIST, windows.ERROR_DEVICE_NOT_CONNECTED, windows.ERROR_NO_SUCH_DEVICE},
+	syscall.ESTALE: {windows.ERROR_NETNAME_DELETED, windows.ERROR_FILE_INVALID},
+	syscall.ENOMEM: {windows.ERROR_NOT_ENOUGH_MEMORY, windows.ERROR_NO_SYSTEM_RESOURCES},
+}
+
 func newOS() FS { return newUnixLikeFS(windowsDisk{}) }
 
 // windowsDisk is the machine's file system as a windowsFS.
 type windowsDisk struct{ osFS }
 
 func (windowsDisk) link(oldName, newName string) error { return os.Link(oldName, newName) }
+
+func (windowsDisk) unixErrors() map[syscall.Errno][]error { return diskErrors }
 
 func (windowsDisk) abs(name string) string {
 	// filepath.Abs would turn a reserved name into the path of a device, so it gets only the beginning of the path.

@@ -7,28 +7,32 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 )
 
 var (
 	errSharingViolation = errors.New("the file is open, so Windows does not rename or remove it or its directory")
 	errAccessDenied     = errors.New("access is denied on Windows")
 	errInvalidName      = errors.New("the name is not valid on Windows")
+	errBadSector        = errors.New("data error (cyclic redundancy check)")
 )
 
-// windowsMemDisk is a memDisk that refuses what Windows refuses. With the build tag "windowsrules", each MemFS is a
-// unixLikeFS on such a disk, as OS is on Windows. For names that differ only in case, see vfstest.IgnoreCase.
+// windowsMemDisk is a memDisk that refuses what Windows refuses, and lists sizes as late as NTFS does. With the build tag
+// "windowsrules", each MemFS is a unixLikeFS on such a disk, as OS is on Windows.
+// For names that differ only in case, see vfstest.IgnoreCase.
 type windowsMemDisk struct {
 	memDisk
 
 	handles struct {
 		sync.Mutex
-		count map[*inode]int
+		count  map[*inode]int
+		listed map[*inode]memFileInfo // Each open file as it was at its first open or its last close.
 	}
 }
 
 func newWindowsMemDisk(m *MemFS) *windowsMemDisk {
 	w := &windowsMemDisk{memDisk: memDisk{m}}
-	w.handles.count = map[*inode]int{}
+	w.handles.count, w.handles.listed = map[*inode]int{}, map[*inode]memFileInfo{}
 	return w
 }
 
@@ -84,8 +88,16 @@ func (w *windowsMemDisk) OpenFile(name string, flag int, perm fs.FileMode) (file
 		return nil, err
 	}
 	f := windowsMemFile{file.(*memFile), w}
-	w.handles.count[f.n]++
+	if w.handles.count[f.n]++; w.handles.count[f.n] == 1 {
+		w.updateListingLocked(f.n)
+	}
 	return f, nil
+}
+
+func (w *windowsMemDisk) updateListingLocked(n *inode) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	w.handles.listed[n] = newFileInfo(n, "")
 }
 
 func (w *windowsMemDisk) Remove(name string) error {
@@ -115,8 +127,19 @@ func (w *windowsMemDisk) SyncDir(name string) error {
 }
 
 func (w *windowsMemDisk) ReadDir(name string) (entries []fs.DirEntry, err error) {
+	w.handles.Lock()
+	defer w.handles.Unlock()
 	err = w.withNames("open", name, "", func(name, _ string) error {
 		entries, err = w.memDisk.ReadDir(name)
+		w.mu.RLock()
+		defer w.mu.RUnlock()
+		for i, e := range entries {
+			n, _ := w.findInodeLocked(filepath.Join(name, e.Name()))
+			if info, isOpen := w.handles.listed[n]; isOpen {
+				info.name = e.Name()
+				entries[i] = fs.FileInfoToDirEntry(info)
+			}
+		}
 		return err
 	})
 	return entries, err
@@ -148,6 +171,10 @@ func (w *windowsMemDisk) abs(name string) string {
 	return filepath.FromSlash("/" + strings.Join(splitPath(name), "/"))
 }
 
+func (*windowsMemDisk) unixErrors() map[syscall.Errno][]error {
+	return map[syscall.Errno][]error{syscall.EIO: {errBadSector}}
+}
+
 type windowsMemFile struct {
 	*memFile
 	disk *windowsMemDisk
@@ -167,8 +194,10 @@ func (f windowsMemFile) Close() error {
 	}
 	f.disk.handles.Lock()
 	defer f.disk.handles.Unlock()
+	f.disk.updateListingLocked(f.n)
 	if f.disk.handles.count[f.n]--; f.disk.handles.count[f.n] == 0 {
 		delete(f.disk.handles.count, f.n)
+		delete(f.disk.handles.listed, f.n)
 	}
 	return nil
 }

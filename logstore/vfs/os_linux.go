@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -28,3 +29,7 @@ func lockFile(f *os.File) error {
 	}
 	return err
 }
+
+// blockUnitBytes returns the unit in which statfs counts blocks. On Linux, Bsize is only the best size of a write, which is
+// 256 times larger in a folder that a Mac shares with a container.
+func blockUnitBytes(st *unix.Statfs_t) uint64 { return uint64(cmp.Or(st.Frsize, st.Bsize)) }

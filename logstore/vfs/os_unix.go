@@ -48,8 +48,8 @@ func diskUsage(name string) (total, usable int64, err error) {
 	if err := retryOnEINTR(func() error { return unix.Statfs(name, &st) }); err != nil {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: name, Err: err}
 	}
-	blockBytes := uint64(st.Bsize)
-	return clampToInt64(uint64(st.Blocks) * blockBytes), clampToInt64(uint64(st.Bavail) * blockBytes), nil
+	unit := blockUnitBytes(&st)
+	return clampToInt64(uint64(st.Blocks) * unit), clampToInt64(uint64(st.Bavail) * unit), nil
 }
 
 // Inodes is for InodesAt.

@@ -18,3 +18,6 @@ func lockFile(f *os.File) error {
 	}
 	return err
 }
+
+// blockUnitBytes returns the unit in which statfs counts blocks.
+func blockUnitBytes(st *unix.Statfs_t) uint64 { return uint64(st.Bsize) }

@@ -10,16 +10,20 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 )
 
 // windowsFS is a file system with the rules of Windows. It does not rename, replace or remove an open file, nor a
-// directory that has one. It takes a reserved name only in a path that begins with literalPrefix.
+// directory that has one. It takes a reserved name only in a path that begins with literalPrefix. A listing has the size and
+// the time that a file had when a handle was last closed.
 type windowsFS interface {
 	FS
 	// link gives a file a second name.
 	link(oldName, newName string) error
 	// abs returns the clean, absolute form of a path, and does not interpret reserved names.
 	abs(name string) string
+	// unixErrors lists the errors about a disk by the number that Unix has for them.
+	unixErrors() map[syscall.Errno][]error
 }
 
 // unlinkedPrefix begins the name of a file that was removed or replaced while it was open.
@@ -49,12 +53,34 @@ func newUnixLikeFS(inner windowsFS) *unixLikeFS {
 
 func (u *unixLikeFS) innerPath(name string) string { return literalIfReserved(u.inner, name) }
 
+// unixError is an error of Windows that also matches its number on Unix. Go invents those numbers on Windows, so without this
+// no caller would recognize a bad sector or a lost disk.
+type unixError struct {
+	error
+	errno syscall.Errno
+}
+
+// Unwrap begins with the number of Unix, so that errors.As finds that one.
+func (e unixError) Unwrap() []error { return []error{e.errno, e.error} }
+
+func (u *unixLikeFS) translate(err error) error {
+	if err == nil {
+		return nil
+	}
+	for errno, same := range u.inner.unixErrors() {
+		if slices.ContainsFunc(same, func(target error) bool { return errors.Is(err, target) }) {
+			return unixError{err, errno}
+		}
+	}
+	return err
+}
+
 func (u *unixLikeFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	u.names.RLock()
 	defer u.names.RUnlock()
 	file, err := u.inner.OpenFile(u.innerPath(name), flag, perm)
 	if err != nil {
-		return nil, err
+		return nil, u.translate(err)
 	}
 	f := &movableFile{fs: u, path: u.inner.abs(name), flag: flag &^ (os.O_CREATE | os.O_EXCL | os.O_TRUNC)}
 	f.mu.file = file
@@ -83,7 +109,7 @@ func isUnlinked(path string) bool { return strings.HasPrefix(filepath.Base(path)
 func (u *unixLikeFS) Rename(oldName, newName string) error {
 	u.names.Lock()
 	defer u.names.Unlock()
-	return u.renameLocked(oldName, newName)
+	return u.translate(u.renameLocked(oldName, newName))
 }
 
 func (u *unixLikeFS) renameLocked(oldName, newName string) error {
@@ -120,13 +146,13 @@ func (u *unixLikeFS) Remove(name string) error {
 	path := u.inner.abs(name)
 	files := u.findOpen(path)
 	if len(files) > 0 && files[0].path == path {
-		return u.renameLocked(name, newUnlinkedPath(filepath.Dir(path)))
+		return u.translate(u.renameLocked(name, newUnlinkedPath(filepath.Dir(path))))
 	}
 	files = slices.DeleteFunc(files, func(f *movableFile) bool { return !isUnlinked(f.path) })
 	if err := u.moveOutLocked(files, path); err != nil {
-		return err
+		return u.translate(err)
 	}
-	return u.inner.Remove(u.innerPath(name))
+	return u.translate(u.inner.Remove(u.innerPath(name)))
 }
 
 func (u *unixLikeFS) RemoveAll(name string) error {
@@ -134,9 +160,9 @@ func (u *unixLikeFS) RemoveAll(name string) error {
 	defer u.names.Unlock()
 	path := u.inner.abs(name)
 	if err := u.moveOutLocked(u.findOpen(path), path); err != nil {
-		return err
+		return u.translate(err)
 	}
-	return u.inner.RemoveAll(u.innerPath(name))
+	return u.translate(u.inner.RemoveAll(u.innerPath(name)))
 }
 
 // moveOutLocked gives open files hidden names beside a path that is about to be removed.
@@ -158,14 +184,30 @@ func (u *unixLikeFS) ReadDir(name string) ([]fs.DirEntry, error) {
 	u.names.RLock()
 	defer u.names.RUnlock()
 	entries, err := u.inner.ReadDir(u.innerPath(name))
-	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
 		if !isUnlinked(e.Name()) {
 			return false
 		}
 		u.removeIfClosed(filepath.Join(u.inner.abs(name), e.Name()))
 		return true
-	}), err
+	})
+	for i, e := range entries {
+		if e.Type().IsRegular() {
+			entries[i] = fileEntry{e, u, filepath.Join(name, e.Name())}
+		}
+	}
+	return entries, u.translate(err)
 }
+
+// fileEntry is a file in a listing of a unixLikeFS.
+type fileEntry struct {
+	fs.DirEntry
+	fs   *unixLikeFS
+	path string
+}
+
+// Info asks the file, as on Unix. The listed size is too old if the file is open, or was open at a power failure.
+func (e fileEntry) Info() (fs.FileInfo, error) { return e.fs.Stat(e.path) }
 
 // removeIfClosed removes a hidden file, unless it is still open. The caller holds u.names.
 func (u *unixLikeFS) removeIfClosed(path string) {
@@ -177,26 +219,31 @@ func (u *unixLikeFS) removeIfClosed(path string) {
 func (u *unixLikeFS) MkdirAll(name string, perm fs.FileMode) error {
 	u.names.RLock()
 	defer u.names.RUnlock()
-	return u.inner.MkdirAll(u.innerPath(name), perm)
+	return u.translate(u.inner.MkdirAll(u.innerPath(name), perm))
 }
 
 func (u *unixLikeFS) Stat(name string) (fs.FileInfo, error) {
 	u.names.RLock()
 	defer u.names.RUnlock()
-	return u.inner.Stat(u.innerPath(name))
+	info, err := u.inner.Stat(u.innerPath(name))
+	return info, u.translate(err)
 }
 
 func (u *unixLikeFS) SyncDir(name string) error {
 	u.names.RLock()
 	defer u.names.RUnlock()
-	return u.inner.SyncDir(u.innerPath(name))
+	return u.translate(u.inner.SyncDir(u.innerPath(name)))
 }
 
-func (u *unixLikeFS) Lock(name string) (io.Closer, error) { return u.inner.Lock(u.innerPath(name)) }
+func (u *unixLikeFS) Lock(name string) (io.Closer, error) {
+	lock, err := u.inner.Lock(u.innerPath(name))
+	return lock, u.translate(err)
+}
 
 // Usage is for DiskUsage.
 func (u *unixLikeFS) Usage(name string) (total, usable int64, err error) {
-	return DiskUsage(u.inner, u.innerPath(name))
+	total, usable, err = DiskUsage(u.inner, u.innerPath(name))
+	return total, usable, u.translate(err)
 }
 
 // BootID is for the function BootID.
@@ -233,9 +280,9 @@ func (f *movableFile) use(do func(File) error) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if f.mu.lost != nil {
-		return f.mu.lost
+		return f.fs.translate(f.mu.lost)
 	}
-	return do(f.mu.file)
+	return f.fs.translate(do(f.mu.file))
 }
 
 func (f *movableFile) ReadAt(p []byte, off int64) (n int, err error) {

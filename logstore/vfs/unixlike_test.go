@@ -6,8 +6,10 @@ import (
 	"io"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -44,6 +46,62 @@ func TestWindowsRules(t *testing.T) {
 				t.Errorf("through unixLikeFS: %v", err)
 			}
 		})
+	}
+}
+
+func TestListingHasThePresentSize(t *testing.T) {
+	sizeOfOpenFile := func(t *testing.T, fsys FS, dir string) int64 {
+		write(t, open(t, fsys, filepath.Join(dir, "open"), os.O_CREATE|os.O_RDWR), 0, "written")
+		infos, err := StatEntries(fsys, dir)
+		must(t, err)
+		return infos[0].Size()
+	}
+	if size := sizeOfOpenFile(t, newWindowsMemDisk(NewMemFS()), "/"); size != 0 {
+		t.Errorf("with the rules of Windows, the listing has %d bytes before a close", size)
+	}
+	check := func(t *testing.T, fsys FS, dir string) {
+		if size := sizeOfOpenFile(t, fsys, dir); size != 7 {
+			t.Errorf("the listing has %d of 7 bytes", size)
+		}
+	}
+	check(t, newUnixLikeFS(newWindowsMemDisk(NewMemFS())), "/")
+	forEachFS(t, check)
+}
+
+// failingWindowsDisk is a windowsFS that makes its calls through a FaultFS.
+type failingWindowsDisk struct {
+	FS
+	windowsCalls
+}
+
+// windowsCalls is one level deeper than FS in failingWindowsDisk, so it supplies only the methods that FS lacks.
+type windowsCalls struct{ windowsFS }
+
+func TestBadSectorOnWindowsIsEIO(t *testing.T) {
+	for op, call := range map[Op]func(FS, File) error{
+		OpRead:      func(fsys FS, _ File) error { _, err := ReadFile(fsys, "/f"); return err },
+		OpWrite:     func(_ FS, f File) error { _, err := f.WriteAt([]byte("x"), 0); return err },
+		OpSync:      func(_ FS, f File) error { return f.Sync() },
+		OpOpen:      func(fsys FS, _ File) error { _, err := ReadFile(fsys, "/f"); return err },
+		OpReadDir:   func(fsys FS, _ File) error { _, err := StatEntries(fsys, "/"); return err },
+		OpStat:      func(fsys FS, _ File) error { _, err := StatEntries(fsys, "/"); return err },
+		OpMkdir:     func(fsys FS, _ File) error { return fsys.MkdirAll("/d", 0o755) },
+		OpSyncDir:   func(fsys FS, _ File) error { return fsys.SyncDir("/") },
+		OpRename:    func(fsys FS, _ File) error { return fsys.Rename("/f", "/g") },
+		OpRemove:    func(fsys FS, _ File) error { return fsys.Remove("/g") },
+		OpRemoveAll: func(fsys FS, _ File) error { return fsys.RemoveAll("/g") },
+		OpLock:      func(fsys FS, _ File) error { _, err := fsys.Lock("/g"); return err },
+	} {
+		disk := newWindowsMemDisk(NewMemFS())
+		faults := NewFaultFS(disk)
+		fsys := newUnixLikeFS(failingWindowsDisk{faults, windowsCalls{disk}})
+		f := open(t, fsys, "/f", os.O_CREATE|os.O_RDWR)
+		write(t, f, 0, "written")
+		faults.AddRule(FaultRule{Op: op, Err: errBadSector})
+		err := call(fsys, f)
+		if errno, _ := errors.AsType[syscall.Errno](err); errno != syscall.EIO || !errors.Is(err, errBadSector) {
+			t.Errorf("%v: got %v, want the error of Windows that is also EIO", op, err)
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ type FS interface {
 	Rename(oldName, newName string) error
 	// MkdirAll creates a directory and its missing parents.
 	MkdirAll(name string, perm fs.FileMode) error
-	// ReadDir lists a directory, sorted by name.
+	// ReadDir lists a directory, sorted by name. An entry's Info has the present size, also of an open file.
 	ReadDir(name string) ([]fs.DirEntry, error)
 	// Stat describes a file or directory.
 	Stat(name string) (fs.FileInfo, error)

@@ -145,12 +145,15 @@ func (c *Copier) planPass() error {
 		return err
 	}
 	files := dir.Files
-	// The files of the newest segments may have bytes of an append that will fail.
 	segs := c.log.List().Segments
 	for _, seg := range segs {
 		name := logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix)
 		if f, ok := files[name]; ok {
-			files[name] = recovery.FileStat{SizeBytes: min(f.SizeBytes, seg.Size())}
+			size, err := c.dataBytes(name, f.SizeBytes, seg.Size())
+			if err != nil {
+				return err
+			}
+			files[name] = recovery.FileStat{SizeBytes: size}
 		}
 	}
 	newest := logfiles.FileName(segs[len(segs)-1].BaseOffset(), logfiles.LogSuffix)
@@ -197,6 +200,27 @@ func (c *Copier) planPass() error {
 		}
 	}
 	return nil
+}
+
+// dataBytes returns how much of a data file to copy. That is the size of its segment, because the file may also have bytes of an
+// append that will fail. It is less only if the file itself is shorter: a listing never decides that records are left out.
+func (c *Copier) dataBytes(name string, listedBytes, segmentBytes int64) (int64, error) {
+	if listedBytes >= segmentBytes {
+		return segmentBytes, nil
+	}
+	f, err := c.log.SegmentDir().Open(name, os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, errFileChanged
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	return min(info.Size(), segmentBytes), nil
 }
 
 // forget makes the next pass copy a file from its start.
