@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -23,15 +24,19 @@ const portAttempts = 10
 //
 // The listener's Addr is the first IPv4 address, if there is one. Its connections have the type [*net.TCPConn].
 func All(network, address string) (net.Listener, error) {
+	bind := binder(func(address string) (net.Listener, error) { return net.Listen(network, address) })
+	if runtime.GOOS != "linux" {
+		bind = bind.exclusively
+	}
 	host, port, err := net.SplitHostPort(address)
 	if _, notAnIP := netip.ParseAddr(host); err != nil || host == "" || notAnIP == nil {
-		return net.Listen(network, address)
+		return bind(address)
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(context.Background(), "ip", host)
 	if err != nil {
 		return nil, &net.OpError{Op: "listen", Net: network, Err: err}
 	}
-	return binder(func(address string) (net.Listener, error) { return net.Listen(network, address) }).bindAll(ips, port)
+	return bind.bindAll(ips, port)
 }
 
 // binder opens one socket.

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -136,5 +137,44 @@ func TestNamesAndLiteralAddresses(t *testing.T) {
 		}
 		wantServed(t, l, ipv4)
 		l.Close()
+	}
+}
+
+// TestPortOfAnotherProgram has the rules of the system on which it runs, and then those of macOS and Windows.
+func TestPortOfAnotherProgram(t *testing.T) {
+	permissive := binder(func(string) (net.Listener, error) { return tcp(ipv4 + ":0") })
+	for name, bind := range map[string]binder{
+		"this system":             func(address string) (net.Listener, error) { return All("tcp", address) },
+		"a bind that never fails": permissive.exclusively,
+	} {
+		for _, hosts := range [][2]string{{"", ipv4}, {ipv4, ""}, {ipv4, "0.0.0.0"}, {ipv4, ipv4}} {
+			other, err := tcp(hosts[0] + ":0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			address := hosts[1] + ":" + portOf(other)
+			if l, err := bind(address); !errors.Is(err, syscall.EADDRINUSE) {
+				t.Errorf("%s: %s beside %v: got %v, %v", name, address, other.Addr(), l, err)
+			}
+			other.Close()
+			l, err := bind(address)
+			if err != nil {
+				t.Fatalf("%s: the port is free: %v", name, err)
+			}
+			l.Close()
+		}
+	}
+}
+
+func TestPortOfAnotherMachineIsNotProbed(t *testing.T) {
+	other, err := tcp(ipv4 + ":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	errNoSuchAddress := errors.New("cannot assign requested address")
+	elsewhere := binder(func(string) (net.Listener, error) { return nil, errNoSuchAddress })
+	if _, err := elsewhere.exclusively(other.Addr().String()); !errors.Is(err, errNoSuchAddress) {
+		t.Errorf("got %v, want the error of the bind", err)
 	}
 }

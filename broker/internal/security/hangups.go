@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
@@ -29,7 +28,7 @@ type hangUpSeries struct{ first, last time.Time }
 
 // isWorthReporting records that a handshake failed with err, and reports whether an operator should hear of it.
 func (h *hangUps) isWorthReporting(now time.Time, at peer.Endpoint, err error) bool {
-	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
+	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !peer.IsReset(err) {
 		return true
 	}
 	h.mu.Lock()
