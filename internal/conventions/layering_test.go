@@ -35,12 +35,14 @@ var allowedImports = map[string][]string{
 	"plugin":           pluginImports,
 	"cmd/moldau":       slices.Concat(pluginImports, []string{"internal/apischema", "plugin"}),
 	"cmd/moldau-bench": {"broker/brokertest"},
+	"packages":         {},
 
 	// Shared code.
 	"internal/apischema":    {},
 	"internal/auth":         {"protocol"},
 	"internal/client":       {"internal/auth", "internal/grouprecord", "internal/schema", "protocol"},
 	"internal/conventions":  {},
+	"internal/fileurl":      {},
 	"internal/grouprecord":  {"internal/testkit/formattest"},
 	"internal/host":         {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
 	"internal/httpserver":   {"internal/slots", "protocol"},
@@ -88,7 +90,7 @@ var (
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
+	"internal/fileurl", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
 	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire",
 }
 

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/fileurl"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -74,9 +74,7 @@ func ParseURL(address string) (at Location, err error) {
 	case u.Host != "" || u.User != nil || u.Path == "" || !parseQuery(u, map[string]*string{"key-file": &at.KeyFile}):
 		return at, errors.New("a directory needs three slashes, and its only parameter is key-file: file:///PATH")
 	}
-	if at.Dir = filepath.FromSlash(u.Path); filepath.VolumeName(at.Dir[1:]) != "" { // file:///C:/backup
-		at.Dir = at.Dir[1:]
-	}
+	at.Dir = fileurl.Path(u.Path)
 	return at, nil
 }
 

@@ -3,12 +3,14 @@ package node
 import (
 	"fmt"
 	"log/slog"
-	"net/url"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/fileurl"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -24,7 +26,7 @@ func (o *Options) checkTablesDir(place string) error {
 		return nil
 	}
 	result := make(chan error, 1)
-	go func() { result <- o.findOverlap(filepath.Clean("/" + tables)) }()
+	go func() { result <- o.findOverlap(fileurl.Path(path.Clean("/" + tables))) }()
 	select {
 	case err := <-result:
 		return err
@@ -40,10 +42,10 @@ func (o *Options) findOverlap(tables string) error {
 			return fmt.Errorf("%s contains the data directory %s, so readers of the tables could read all records; choose a directory beside that one", tables, dir)
 		}
 	}
-	remote, err := url.Parse(o.Settings.Remote.URL)
-	if err == nil && remote.Scheme == "file" && (isWithin(o.FS, remote.Path, tables) || isWithin(o.FS, tables, remote.Path)) {
+	remote, err := objectstore.ParseURL(o.Settings.Remote.URL)
+	if err == nil && remote.Dir != "" && (isWithin(o.FS, remote.Dir, tables) || isWithin(o.FS, tables, remote.Dir)) {
 		return fmt.Errorf("through a link or a mount, %s overlaps %s of %s, so readers of the tables could read all "+
-			"records and the secrets of a backup; choose a directory beside that one", tables, remote.Path, config.RemoteURL)
+			"records and the secrets of a backup; choose a directory beside that one", tables, remote.Dir, config.RemoteURL)
 	}
 	return nil
 }

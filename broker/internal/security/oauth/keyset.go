@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/fileurl"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 )
@@ -146,7 +147,7 @@ func (s *KeySet) parseKeys(texts []json.RawMessage) (keys []signingKey) {
 
 func (s *KeySet) openURL(ctx context.Context) (io.ReadCloser, error) {
 	if s.url.Scheme == "file" {
-		return os.Open(cmp.Or(s.url.Path, s.url.Opaque))
+		return os.Open(fileurl.Path(cmp.Or(s.url.Path, s.url.Opaque)))
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url.String(), nil)
 	if err != nil {

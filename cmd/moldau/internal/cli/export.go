@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/export"
 	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/fileurl"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/units"
@@ -115,9 +115,7 @@ func openExportPlace(flag, to string) (objectstore.Store, error) {
 		if u.Scheme != "file" {
 			return s3.Open(to, vfs.OS)
 		}
-		if to = filepath.FromSlash(u.Path); filepath.VolumeName(to[1:]) != "" { // file:///C:/exports
-			to = to[1:]
-		}
+		to = fileurl.Path(u.Path)
 	}
 	if flag != "to" {
 		_, err := os.Stat(to)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/fileurl"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -60,7 +61,7 @@ func settingsFromJVMOptions(env map[string]string) (map[string]string, error) {
 		if o.name == jaasProperty { // Java also accepts "==" and a file URL.
 			o.value = strings.TrimPrefix(o.value, "=")
 			if path, ok := strings.CutPrefix(o.value, "file:"); ok {
-				o.value = strings.TrimPrefix(path, "//")
+				o.value = fileurl.Path(strings.TrimPrefix(path, "//"))
 			}
 		}
 		if strings.HasSuffix(o.name, jaasProperty) && o.value == "" {
