@@ -6,28 +6,30 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
-
-	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // parallelCopies is how many objects Copy moves at once. Each takes pieceBytes of memory.
 const parallelCopies = 8
+
+// A wrong address should fail at once. A store that has answered gets 13 seconds to recover.
+const firstTries, laterTries = 3, 8
 
 // Copy copies all objects of a cluster's store into another store. The two may have different keys, or none. No broker may
 // write meanwhile. Copy reports each object to copied, one at a time. After an error, call it again: it skips what is there.
 //
 // The object [ClusterKey] comes last, so that no restore takes an unfinished copy for a backup.
 func Copy(ctx context.Context, from, to Store, copied func(done, total int)) error {
-	owner, err := Owner(ctx, from)
+	owner, err := Owner(ctx, Patient(from, firstTries))
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}
-	if other, err := Owner(ctx, to); err == nil {
+	if other, err := Owner(ctx, Patient(to, firstTries)); err == nil {
 		return fmt.Errorf("the target belongs to the cluster %s already; copy the cluster %s to a new prefix", other, owner)
 	} else if !errors.Is(err, ErrNotFound) {
 		return fmt.Errorf("the target: %w", err)
 	}
+	bodies := from // A repeated Put repeats these reads.
+	from, to = Patient(from, laterTries), Patient(to, laterTries)
 	objects, err := from.List(ctx, "", "", 0)
 	if err != nil {
 		return err
@@ -36,7 +38,7 @@ func Copy(ctx context.Context, from, to Store, copied func(done, total int)) err
 	if err != nil {
 		return err
 	}
-	if err := copyObjects(ctx, from, to, missing, copied); err != nil {
+	if err := copyObjects(ctx, bodies, to, missing, copied); err != nil {
 		return err
 	}
 	now, err := from.List(ctx, "", "", 0)
@@ -76,7 +78,6 @@ func findMissing(ctx context.Context, objects []Object, to Store) ([]Object, err
 func copyObjects(ctx context.Context, from, to Store, objects []Object, copied func(done, total int)) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	tries := retry.Policy{Pause: retry.Doubling(100*time.Millisecond, 10*time.Second), Tries: 8, IsFinal: IsFinal}
 	var workers sync.WaitGroup
 	var reporting sync.Mutex
 	done := 0
@@ -85,7 +86,7 @@ func copyObjects(ctx context.Context, from, to Store, objects []Object, copied f
 			for i := first; i < len(objects) && ctx.Err() == nil; i += parallelCopies {
 				o := objects[i]
 				body := &objectReader{ctx: ctx, store: from, key: o.Key, size: o.Size}
-				if err := tries.Do(ctx, func() error { return to.Put(ctx, o.Key, body, o.Size) }); err != nil {
+				if err := to.Put(ctx, o.Key, body, o.Size); err != nil {
 					stop(err)
 					return
 				}

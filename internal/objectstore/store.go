@@ -20,6 +20,7 @@ import (
 	"unicode"
 
 	"github.com/moldau-broker/moldau/internal/objectstore/damage"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Store is a set of objects. Any goroutine may call it.
@@ -84,6 +85,11 @@ var ErrDamaged = damage.Err
 // IsFinal reports whether another try of a call cannot help.
 func IsFinal(err error) bool {
 	return slices.ContainsFunc([]error{ErrNotFound, ErrRange, ErrDenied, ErrForeign, ErrReadOnly, ErrUndone, ErrKey}, func(final error) bool { return errors.Is(err, final) })
+}
+
+// Retries returns the policy that makes a call to a store at most tries times.
+func Retries(tries int) retry.Policy {
+	return retry.Policy{Pause: retry.Doubling(100*time.Millisecond, 10*time.Second), Tries: tries, IsFinal: IsFinal}
 }
 
 // PutBytes stores data under key.

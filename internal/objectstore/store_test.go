@@ -5,7 +5,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -91,4 +93,28 @@ func TestGuard(t *testing.T) {
 	if get == nil || errors.Is(get, ErrNotFound) || list == nil || restarted == nil || len(m.Keys()) > 0 {
 		t.Errorf("an emptied store gave %v, %v and %v, and has %q", get, list, restarted, m.Keys())
 	}
+}
+
+// TestCopyOutlastsAnErrorInEachCall fails the first call of a copy, then the second one, and so on.
+func TestCopyOutlastsAnErrorInEachCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for failing, calls := int64(1), new(atomic.Int64); failing == 1 || calls.Load() >= failing; failing++ {
+			from, to := NewMem(), NewMem()
+			err := errors.Join(PutBytes(t.Context(), from, ClusterKey, clusterObject("id")), PutBytes(t.Context(), from, "a", []byte("a")),
+				PutBytes(t.Context(), from, "b", []byte("b")), PutBytes(t.Context(), to, "a", []byte("a")))
+			if err != nil {
+				t.Fatal(err)
+			}
+			calls.Store(0)
+			slowDown := func(Call) (f Fault) {
+				if calls.Add(1) == failing {
+					f.Err = errors.New("503 SlowDown")
+				}
+				return f
+			}
+			if err := Copy(t.Context(), from.With(slowDown), to.With(slowDown), func(int, int) {}); err != nil || !slices.Equal(to.Keys(), from.Keys()) {
+				t.Fatalf("call %d has failed: the target has %q: %v", failing, to.Keys(), err)
+			}
+		}
+	})
 }

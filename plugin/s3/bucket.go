@@ -215,7 +215,21 @@ func (b *bucket) list(ctx context.Context, prefix, after string, limit int, isWa
 	return nil, fmt.Errorf("list %s: the server sends page after page without an object", prefix)
 }
 
+// listPage repeats the request for each page but the first. The caller of List could only begin again, so a long listing would
+// never get through a server that throttles.
 func (b *bucket) listPage(ctx context.Context, request *awss3.ListObjectsV2Input) (page *awss3.ListObjectsV2Output, _ error) {
+	tries := 1
+	if request.ContinuationToken != nil {
+		tries = 5
+	}
+	err := objectstore.Retries(tries).Do(ctx, func() (err error) {
+		page, err = b.requestPage(ctx, request)
+		return err
+	})
+	return page, err
+}
+
+func (b *bucket) requestPage(ctx context.Context, request *awss3.ListObjectsV2Input) (page *awss3.ListObjectsV2Output, _ error) {
 	err := b.call(ctx, "list "+*request.Prefix, func(api *awss3.Client) (err error) {
 		page, err = api.ListObjectsV2(ctx, request)
 		if hasCode(err, "NoSuchKey") { // The caller must not take that for a missing object.

@@ -111,6 +111,25 @@ func TestEndlessListingEnds(t *testing.T) {
 	}
 }
 
+func TestListingGoesOnAfterAThrottledPage(t *testing.T) {
+	m, requests := objectstore.NewMem(), 0
+	for key := range 7 {
+		must(t, objectstore.PutBytes(t.Context(), m, fmt.Sprint("a/b/", key), nil))
+	}
+	s := newTestBucket(t, respond(func(w http.ResponseWriter, r *http.Request) {
+		if requests++; requests%2 == 0 {
+			http.Error(w, "<Error><Code>SlowDown</Code></Error>", http.StatusServiceUnavailable)
+			return
+		}
+		fakeS3(m)(w, r)
+	}))
+	synctest.Test(t, func(t *testing.T) {
+		if found, err := s.List(t.Context(), "", "", 0); len(found) != 7 || requests != 7 {
+			t.Errorf("got %d of 7 objects with %d requests: %v", len(found), requests, err)
+		}
+	})
+}
+
 func TestFindUnlistedInABucket(t *testing.T) {
 	s := newTestBucket(t, respond(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "<ListBucketResult><IsTruncated>false</IsTruncated>")

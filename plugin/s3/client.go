@@ -113,11 +113,17 @@ func omitAcceptEncoding(stack *middleware.Stack) error {
 // CloseIdleConnections is for [objectstore.CloseIdle].
 func (c *client) CloseIdleConnections() { c.http.CloseIdleConnections() }
 
-// call runs one operation, and translates its error. The text what names the operation and its key.
+// call runs one operation, and translates its error. The text what names the operation and its key. After a denial, call
+// repeats the operation if there are new credentials, because the old ones may have expired or been rotated on the way.
 func (c *client) call(ctx context.Context, what string, operation func(*awss3.Client) error) error {
-	api, err := c.authenticate(ctx)
+	api, keys, err := c.authenticate(ctx)
 	if err == nil {
-		err = c.translate(operation(api))
+		if err = c.translate(operation(api), keys); errors.Is(err, objectstore.ErrDenied) || errors.Is(err, errExpired) {
+			c.forget(api)
+			if api, next, failed := c.authenticate(ctx); failed == nil && !areSameKeys(keys, next) {
+				err = c.translate(operation(api), next)
+			}
+		}
 	}
 	if err == nil {
 		return nil
@@ -125,14 +131,14 @@ func (c *client) call(ctx context.Context, what string, operation func(*awss3.Cl
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	if errors.Is(err, objectstore.ErrDenied) {
-		c.forget(api)
-	}
 	return fmt.Errorf("%s in the bucket %s at %s: %w", what, c.at.Bucket, c.server, err)
 }
 
-// translate turns an error of the SDK into one of package objectstore, or into one short line.
-func (c *client) translate(err error) error {
+// errExpired is not final, because the source of the credentials renews them as soon as its own clock says so.
+var errExpired = errors.New("the credentials have expired before their renewal; check this machine's clock")
+
+// translate turns an error of the SDK into one of package objectstore, or into one short line. keys have signed the request.
+func (c *client) translate(err error, keys aws.Credentials) error {
 	if err == nil {
 		return nil
 	}
@@ -161,6 +167,8 @@ func (c *client) translate(err error) error {
 		return objectstore.ErrNotFound
 	case status == http.StatusRequestedRangeNotSatisfiable:
 		return objectstore.ErrRange
+	case keys.CanExpire && hasCode(err, "ExpiredToken"):
+		return fmt.Errorf("%w: %s", errExpired, text)
 	case status == http.StatusForbidden, status == http.StatusUnauthorized, hasCode(err, "ExpiredToken"):
 		return fmt.Errorf("%w: %s", objectstore.ErrDenied, text)
 	}

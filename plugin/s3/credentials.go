@@ -21,23 +21,28 @@ import (
 // credentialsTimeout is how long a call waits for credentials.
 const credentialsTimeout = 10 * time.Second
 
-// authenticate returns a client of the SDK that has valid credentials. The SDK caches them, and renews them before they
-// expire. Every error is an [objectstore.ErrDenied], and may come with the client whose credentials have failed.
-func (c *client) authenticate(ctx context.Context) (*awss3.Client, error) {
+// authenticate returns a client of the SDK and its credentials. The SDK caches them. It renews those of a credential_process
+// when they have expired, and the others earlier. Every error is an [objectstore.ErrDenied].
+func (c *client) authenticate(ctx context.Context) (_ *awss3.Client, keys aws.Credentials, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
 	api, err := c.currentAPI(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s", objectstore.ErrDenied, objectstore.Printable(err.Error()))
+		return nil, keys, fmt.Errorf("%w: %s", objectstore.ErrDenied, objectstore.Printable(err.Error()))
 	}
-	if _, err = api.Options().Credentials.Retrieve(ctx); err == nil {
-		return api, nil
+	if keys, err = api.Options().Credentials.Retrieve(ctx); err == nil {
+		return api, keys, nil
 	}
+	c.forget(api)
 	if _, ok := errors.AsType[*processcreds.ProviderError](err); ok { // Its text may quote the output of the process.
 		err = errors.New("the credential_process of the profile has failed, or its output is invalid; try it in a shell")
 	}
-	return api, fmt.Errorf("%w: no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role: %s",
+	return nil, keys, fmt.Errorf("%w: no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role: %s",
 		objectstore.ErrDenied, objectstore.Printable(err.Error()))
+}
+
+func areSameKeys(a, b aws.Credentials) bool {
+	return a.AccessKeyID == b.AccessKeyID && a.SecretAccessKey == b.SecretAccessKey && a.SessionToken == b.SessionToken
 }
 
 func (c *client) currentAPI(ctx context.Context) (*awss3.Client, error) {

@@ -172,12 +172,33 @@ func TestKeysInAFileAreRotated(t *testing.T) {
 	must(t, s.Delete(t.Context(), "k"))
 
 	valid = "new"
-	file := filepath.Join(os.Getenv("HOME"), ".aws", "credentials")
-	must(t, os.WriteFile(file, []byte("[default]\naws_access_key_id=new\naws_secret_access_key=s"), 0o600))
 	if err := s.Delete(t.Context(), "k"); !errors.Is(err, objectstore.ErrDenied) {
 		t.Fatalf("the revoked key got %v", err)
 	}
+	file := filepath.Join(os.Getenv("HOME"), ".aws", "credentials")
+	must(t, os.WriteFile(file, []byte("[default]\naws_access_key_id=new\naws_secret_access_key=s"), 0o600))
 	must(t, s.Delete(t.Context(), "k"))
+}
+
+// TestKeysOfAProcessExpireOnTheWay has a server for which the keys have expired, while they are valid by our clock.
+func TestKeysOfAProcessExpireOnTheWay(t *testing.T) {
+	setAWS(t, "", "[default];credential_process=cat DIR/token", "")
+	issue := func(token string) {
+		keys := `{"Version": 1, "AccessKeyId": "a", "SecretAccessKey": "s", "SessionToken": "` + token + `", "Expiration": "2200-01-01T00:00:00Z"}`
+		must(t, os.WriteFile(filepath.Join(os.Getenv("HOME"), "token"), []byte(keys), 0o600))
+	}
+	s, err := openWith("s3://bkt", respond(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Amz-Security-Token") == "old" {
+			http.Error(w, "<Error><Code>ExpiredToken</Code></Error>", http.StatusBadRequest)
+		}
+	}))
+	must(t, err)
+	issue("old")
+	if err := objectstore.PutBytes(t.Context(), s, "k", []byte("data")); err == nil || objectstore.IsFinal(err) {
+		t.Errorf("before the renewal: got %v, want an error that may pass", err)
+	}
+	issue("new")
+	must(t, objectstore.PutBytes(t.Context(), s, "k", []byte("data")))
 }
 
 func TestRoleIsRenewedWithTheNewToken(t *testing.T) {

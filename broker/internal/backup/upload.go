@@ -148,5 +148,7 @@ func (c *Config) put(ctx context.Context, key string, data []byte) error {
 
 // storeCalls repeats a call to the store, with the given number of tries in all.
 func storeCalls(tries int) retry.Policy {
-	return retry.Policy{Pause: retry.Doubling(100*time.Millisecond, 10*time.Second), Tries: tries, IsFinal: isFinal}
+	policy := objectstore.Retries(tries)
+	policy.IsFinal = isFinal
+	return policy
 }

@@ -88,7 +88,7 @@ func (r *remoteImport) run(ctx context.Context, store objectstore.Store, out io.
 	if m.ClusterID == nil {
 		return errors.New("the cluster has no id")
 	}
-	if r.bucket, err = migration.OpenBucket(ctx, store, *m.ClusterID); err != nil {
+	if r.bucket, err = migration.OpenBucket(ctx, objectstore.Patient(store, 4), *m.ClusterID); err != nil {
 		return err
 	}
 	if err := r.survey(ctx); err != nil {
