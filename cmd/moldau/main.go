@@ -2,6 +2,10 @@
 //
 // `moldau serve` runs the broker. This package reads flags, settings files and signals,
 // and sets the exit code. The broker itself is package broker.
+//
+// The line below repeats one of go.mod, which `go install` with a version ignores.
+//
+//go:debug x509negativeserial=1
 package main
 
 import (

@@ -34,6 +34,17 @@ var emptyFolders = []string{
 	"var/lib/kafka/data", "var/lib/redpanda/data",
 }
 
+// otherLinks are the symbolic links that are no programs, with their targets. They are not in deploy/image/rootfs, because a
+// clone on Windows makes a text file of a link.
+var otherLinks = map[string]string{
+	"bin": "usr/bin", "sbin": "usr/bin", "usr/sbin": "bin",
+	"entrypoint.sh":              "opt/bitnami/scripts/kafka/entrypoint.sh",
+	"run.sh":                     "opt/bitnami/scripts/kafka/run.sh",
+	"etc/kafka/kafka.properties": "/opt/kafka/config/server.properties",
+	"opt/bitnami/kafka/bin":      "/opt/kafka/bin",
+	"opt/bitnami/kafka/config":   "/opt/kafka/config",
+}
+
 const imageUser = 1000
 
 func main() {
@@ -62,6 +73,9 @@ func assemble(ctx context.Context, repository, contextDir, arch string) error {
 		return err
 	}
 	root.addLinks(string(links))
+	for name, target := range otherLinks {
+		root[name] = entry{link: target}
+	}
 	for _, p := range pins[arch] {
 		files, err := p.open(ctx, filepath.Join(repository, "bin/debian"))
 		if err != nil {
@@ -107,7 +121,7 @@ type entry struct {
 	data   []byte
 }
 
-// addFolder adds the files and links below dir. Scripts are executable, whatever the checkout's file system says.
+// addFolder adds the files below dir. Scripts are executable, whatever the checkout's file system says.
 func (t tree) addFolder(dir string) error {
 	fsys := os.DirFS(dir)
 	return fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
@@ -115,9 +129,7 @@ func (t tree) addFolder(dir string) error {
 			return err
 		}
 		e := entry{mode: 0o644}
-		if d.Type() == fs.ModeSymlink {
-			e.link, err = fs.ReadLink(fsys, name)
-		} else if e.data, err = fs.ReadFile(fsys, name); bytes.HasPrefix(e.data, []byte("#!")) {
+		if e.data, err = fs.ReadFile(fsys, name); bytes.HasPrefix(e.data, []byte("#!")) {
 			e.mode = 0o755
 		}
 		t[name] = e

@@ -30,6 +30,9 @@ spec:
 {{- end }}
 {{- /* Each expression gets the job of this release, so that two releases do not raise each alert twice. */}}
 {{- $alerts := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- if not $alerts.groups }}
+{{- fail "files/alerts.yml has no alerts, because this clone has no symbolic links; copy deploy/monitoring/alerts.yml over it" }}
+{{- end }}
 {{- range $alerts.groups }}
 {{- range .rules }}
 {{- $scoped := regexReplaceAll "\\bmoldau_\\w+" .expr (printf "${0}{job=%q}" $job) | replace "}{" "," }}

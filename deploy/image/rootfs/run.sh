@@ -1,1 +1,0 @@
-opt/bitnami/scripts/kafka/run.sh
