@@ -135,7 +135,7 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *rpc.Request, req 
 	if r, known := controllerRoutes[header.Key]; !known || !r.forwarded {
 		return refuse(kerr.InvalidRequest)
 	}
-	if !env.Controller.IsActive() {
+	if !env.Controller.IsActive() || env.Image() == nil { // Every handler needs the image, which follows the election.
 		return refuse(kerr.NotController)
 	}
 	conn := *call.Conn

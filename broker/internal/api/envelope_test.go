@@ -117,6 +117,23 @@ func TestEnvelopeRefusals(t *testing.T) {
 	}
 }
 
+// TestEnvelopeWaitsForTheFirstImage forwards every request to a controller that was elected before it had read the metadata.
+func TestEnvelopeWaitsForTheFirstImage(t *testing.T) {
+	for key, r := range controllerRoutes {
+		if !r.forwarded {
+			continue
+		}
+		inner := kmsg.RequestForKey(key)
+		inner.SetVersion(r.max)
+		req := kmsg.NewPtrEnvelopeRequest()
+		req.RequestData = inner.AppendTo(protocol.AppendRequestHeader(nil, protocol.RequestHeader{Key: key, Version: r.max}))
+		req.RequestPrincipal, req.ClientHostAddress = protocol.AppendPrincipal(nil, "User:alice", false), []byte{127, 0, 0, 1}
+		if got := askController(t, newEnv(), req).(*kmsg.EnvelopeResponse).ErrorCode; got != kerr.NotController.Code {
+			t.Errorf("%s: code %d, want NOT_CONTROLLER", kmsg.NameForKey(key), got)
+		}
+	}
+}
+
 // TestRequestsBetweenNodesNeedClusterAction checks that every inter-node API requires CLUSTER_ACTION.
 // Otherwise a client could vote, register as a broker, or forward requests as any user.
 func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
