@@ -150,7 +150,10 @@ func TestLimits(t *testing.T) {
 			}
 			size, ok := errors.AsType[*FrameSizeError](err)
 			if !ok || size.Max != tc.max || size.Size != tc.size {
-				t.Errorf("error %v, want a limit of %d", err, tc.max)
+				t.Fatalf("error %v, want a limit of %d", err, tc.max)
+			}
+			if strings.Contains(err.Error(), "before authentication (sasl.server.max.receive.size)") == (tc.auth || tc.size < MinRequestBytes) {
+				t.Errorf("the error names the wrong limit: %v", err)
 			}
 		})
 	}

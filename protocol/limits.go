@@ -51,6 +51,8 @@ type FrameSizeError struct {
 	Key  int16 // API key; -1 if the size is invalid for all APIs.
 	Size int64 // The size in the frame's size field.
 	Max  int64 // The largest allowed size.
+	// BeforeAuthentication is true if Max is the limit for clients that have not authenticated.
+	BeforeAuthentication bool
 }
 
 func (e *FrameSizeError) Error() string {
@@ -62,7 +64,10 @@ func (e *FrameSizeError) Error() string {
 		return fmt.Sprintf("%s of %d bytes, fewer than a request has%s", what, e.Size, e.wrongProtocolHint())
 	}
 	setting := " (socket.request.max.bytes)"
-	if e.Key >= 0 {
+	switch {
+	case e.BeforeAuthentication:
+		setting = " before authentication (sasl.server.max.receive.size)"
+	case e.Key >= 0:
 		setting = " (a share of queued.max.request.bytes)"
 	}
 	return fmt.Sprintf("%s of %d bytes, more than the %d allowed%s%s", what, e.Size, e.Max, setting, e.wrongProtocolHint())
@@ -89,7 +94,7 @@ func (l FrameSizeLimits) CheckOverallLimit(size int64, authenticated bool) error
 		most = int64(l.Unauthenticated)
 	}
 	if size < MinRequestBytes || size > most {
-		return &FrameSizeError{Key: -1, Size: size, Max: most}
+		return &FrameSizeError{Key: -1, Size: size, Max: most, BeforeAuthentication: !authenticated}
 	}
 	return nil
 }

@@ -46,6 +46,15 @@ func (p *BufferPool) Get(n int) *PooledBuffer {
 	return &PooledBuffer{B: make([]byte, n), class: -1}
 }
 
+// bufferSize returns the size of the buffer that Get returns for n bytes.
+func bufferSize(n int) int {
+	size := SmallBuffer
+	for size < min(n, LargeBuffer) {
+		size <<= classStep
+	}
+	return max(size, n)
+}
+
 // Put returns a buffer to the pool. A nil buffer is allowed.
 func (p *BufferPool) Put(b *PooledBuffer) {
 	if b == nil || b.class < 0 {

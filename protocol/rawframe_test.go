@@ -17,8 +17,8 @@ func TestReadRawFrame(t *testing.T) {
 	}{
 		"an empty frame":           {"\x00\x00\x00\x00", "", nil},
 		"a frame at the limit":     {"\x00\x00\x00\x03abcd", "abc", nil},
-		"a frame above the limit":  {"\x00\x00\x00\x04", "", &FrameSizeError{Key: -1, Size: 4, Max: 3}},
-		"a negative size":          {"\xff\xff\xff\xff", "", &FrameSizeError{Key: -1, Size: -1, Max: 3}},
+		"a frame above the limit":  {"\x00\x00\x00\x04", "", &FrameSizeError{Key: -1, Size: 4, Max: 3, BeforeAuthentication: true}},
+		"a negative size":          {"\xff\xff\xff\xff", "", &FrameSizeError{Key: -1, Size: -1, Max: 3, BeforeAuthentication: true}},
 		"the end before a frame":   {"", "", io.EOF},
 		"the end inside the size":  {"\x00\x00", "", io.ErrUnexpectedEOF},
 		"the end after the size":   {"\x00\x00\x00\x02", "", io.ErrUnexpectedEOF},

@@ -30,7 +30,8 @@ var ErrFrameEnd = errors.New("the request has fewer bytes than its fields need")
 // While the client sends nothing, the FrameReader holds no pooled buffer. It reads the first bytes of
 // a frame into its own array of at most 4 KiB, and only then takes a buffer from the pool. The buffer
 // may grow to 64 KiB at once. Beyond 64 KiB, it grows only when it is full, and then by a factor of
-// four. So a client cannot force a large allocation just by announcing a large frame.
+// four, unless the ReserveMemoryFunc grants more. So a client cannot force a large allocation just by
+// announcing a large frame.
 //
 // Only one goroutine at a time may use a FrameReader.
 type FrameReader struct {
@@ -47,15 +48,19 @@ type FrameReader struct {
 }
 
 // ReserveMemoryFunc is a callback that accounts for buffer memory beyond the first 64 KiB (freeBytes). A
-// FrameReader calls it with a positive n before it uses n more bytes, and with a negative n when it
-// releases them. ReserveMemoryFunc may block or return an error, which Peek then returns.
-type ReserveMemoryFunc func(n int) error
+// FrameReader calls it before its buffer grows. It needs step bytes to read on, and whole bytes to finish
+// the current Peek. The callback returns one of the two, which replaces the earlier reservation. It may
+// block or return an error, which Peek then returns. A call with two zeros releases the memory.
+//
+// After a grant of whole, the FrameReader releases the memory before it asks again, provided that its
+// caller has discarded the peeked bytes.
+type ReserveMemoryFunc func(step, whole int) (granted int, err error)
 
 // NewFrameReader returns a FrameReader of the frames in src, with buffers from pool. If reserve is nil,
 // buffer memory is not limited.
 func NewFrameReader(src io.Reader, pool *BufferPool, reserve ReserveMemoryFunc) *FrameReader {
 	if reserve == nil {
-		reserve = func(int) error { return nil }
+		reserve = func(step, _ int) (int, error) { return step, nil }
 	}
 	f := &FrameReader{src: src, pool: pool, reserve: reserve}
 	f.first = f.small[:]
@@ -100,7 +105,7 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 	return key, nil
 }
 
-// ReadHeaderlessFrame reads a size-prefixed frame of at most maxBytes, without expecting a request header.
+// ReadHeaderlessFrame reads a size-prefixed frame of at most maxBytes without a request header: a SASL message.
 // The previous frame must have been read completely. The result is valid until the next call on the
 // FrameReader.
 func (f *FrameReader) ReadHeaderlessFrame(maxBytes int) ([]byte, error) {
@@ -109,7 +114,7 @@ func (f *FrameReader) ReadHeaderlessFrame(maxBytes int) ([]byte, error) {
 	}
 	size := f.peekFrameSize()
 	if size < 0 || size > int64(maxBytes) {
-		return nil, &FrameSizeError{Key: -1, Size: size, Max: int64(maxBytes)}
+		return nil, &FrameSizeError{Key: -1, Size: size, Max: int64(maxBytes), BeforeAuthentication: true}
 	}
 	f.r, f.left = f.r+sizeBytes, int(size)
 	frame, err := f.Peek(f.left)
@@ -184,17 +189,30 @@ func (f *FrameReader) Close() {
 	if f.buf == nil {
 		return
 	}
-	n := bytesChargedToMemoryBudget(f.buf)
-	f.pool.Put(f.buf)
-	f.buf, f.r, f.w, f.left = nil, 0, 0, 0
-	if n > 0 {
-		f.reserve(-n) //nolint:errcheck // Returning memory cannot fail.
+	f.replaceBuffer(nil)
+	f.r, f.w, f.left = 0, 0, 0
+}
+
+// Shrink releases the reserved memory, and keeps the buffered bytes in a buffer that needs none. It does
+// nothing if they do not fit. Slices returned by Peek become invalid.
+func (f *FrameReader) Shrink() {
+	if f.buf != nil && len(f.buf.B) > freeBytes && f.Buffered() <= freeBytes {
+		f.replaceBuffer(f.pool.Get(freeBytes))
 	}
 }
 
-// bytesChargedToMemoryBudget returns how many bytes of the buffer count against the memory budget. The first 64
-// KiB (freeBytes) do not count.
-func bytesChargedToMemoryBudget(b *PooledBuffer) int { return max(0, len(b.B)-freeBytes) }
+// replaceBuffer moves the buffered bytes to b, which may be nil. If b needs no reservation, it releases the old one.
+func (f *FrameReader) replaceBuffer(b *PooledBuffer) {
+	releases := len(f.buf.B) > freeBytes
+	if b != nil {
+		f.r, f.w = 0, copy(b.B, f.buf.B[f.r:f.w])
+		releases = releases && len(b.B) <= freeBytes
+	}
+	f.pool.Put(f.buf)
+	if f.buf = b; releases {
+		_, _ = f.reserve(0, 0) // Releasing memory cannot fail.
+	}
+}
 
 // PushBackByte makes b the next byte that the FrameReader returns. Use it for a byte that the caller
 // read directly from the connection. The FrameReader's buffer must be empty.
@@ -214,6 +232,9 @@ func (f *FrameReader) peekFrameSize() int64 {
 
 // waitUntilBuffered waits until n bytes are buffered.
 func (f *FrameReader) waitUntilBuffered(n int) error {
+	if f.buf != nil && n > len(f.buf.B) {
+		f.Shrink() // The reader may have to wait for a larger buffer, and must not hold the old one meanwhile.
+	}
 	for f.Buffered() < n {
 		if err := f.fillBuffer(n); err != nil {
 			if errors.Is(err, io.EOF) && f.Buffered() > 0 {
@@ -245,12 +266,12 @@ func (f *FrameReader) fillBuffer(n int) error {
 		return err
 	}
 	// If the caller needs many bytes, read at most aheadBytes more than it needs, because the extra
-	// bytes must later be copied to the start of the buffer.
-	end := len(f.buf.B)
+	// bytes must later be copied to the start of the buffer. Otherwise read no more than Shrink can keep.
+	most := freeBytes
 	if n > SmallBuffer {
-		end = min(end, f.r+n+aheadBytes)
+		most = n + aheadBytes
 	}
-	got, err := f.src.Read(f.buf.B[f.w:end])
+	got, err := f.src.Read(f.buf.B[f.w:min(f.r+most, len(f.buf.B))])
 	f.w += got
 	return f.handleReadError(got, err)
 }
@@ -280,22 +301,20 @@ func (f *FrameReader) compactOrGrowBuffer(n int) error {
 		f.w = copy(f.buf.B, f.buf.B[f.r:f.w])
 		f.r = 0
 	case f.w == len(f.buf.B) || len(f.buf.B) < freeBytes:
-		return f.growBuffer(min(n, max(freeBytes, len(f.buf.B)<<classStep)))
+		return f.growBuffer(min(n, max(freeBytes, len(f.buf.B)<<classStep)), n)
 	}
 	return nil
 }
 
-func (f *FrameReader) growBuffer(n int) error {
-	bigger := f.pool.Get(n)
-	if more := bytesChargedToMemoryBudget(bigger) - bytesChargedToMemoryBudget(f.buf); more > 0 {
-		if err := f.reserve(more); err != nil {
-			f.pool.Put(bigger)
+// growBuffer replaces the buffer with one of at least step bytes, on the way to one of whole bytes.
+func (f *FrameReader) growBuffer(step, whole int) error {
+	if step > freeBytes {
+		granted, err := f.reserve(bufferSize(step)-freeBytes, bufferSize(whole)-freeBytes)
+		if err != nil {
 			return err
 		}
+		step = freeBytes + granted
 	}
-	f.w = copy(bigger.B, f.buf.B[f.r:f.w])
-	f.r = 0
-	f.pool.Put(f.buf)
-	f.buf = bigger
+	f.replaceBuffer(f.pool.Get(step))
 	return nil
 }

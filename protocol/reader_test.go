@@ -51,7 +51,7 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 		}
 		src := &chunkedReader{rest: stream, next: func() int { return rapid.SampledFrom([]int{1, 3, 511, 512, 513, 5000, 1 << 20}).Draw(t, "chunk") }}
 		reserved := 0
-		r := NewFrameReader(src, &pool, func(n int) error { reserved += n; return nil })
+		r := NewFrameReader(src, &pool, func(step, _ int) (int, error) { reserved = step; return step, nil })
 		for i, n := range sizes {
 			frame, err := readWholeFrame(r, limits)
 			if err != nil {
@@ -206,12 +206,12 @@ func TestReaderReserves(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			left := tc.budget
-			r := NewFrameReader(bytes.NewReader(frameOf(tc.size, 1)), new(BufferPool), func(n int) error {
-				if n > left {
-					return refused
+			r := NewFrameReader(bytes.NewReader(frameOf(tc.size, 1)), new(BufferPool), func(step, _ int) (int, error) {
+				if step > tc.budget {
+					return 0, refused
 				}
-				left -= n
-				return nil
+				left = tc.budget - step
+				return step, nil
 			})
 			if _, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults()); !errors.Is(err, tc.want) {
 				t.Fatalf("error %v, want %v", err, tc.want)

@@ -178,6 +178,9 @@ func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *rpc.Request, req
 		failed(resp, kerr.GroupAuthorizationFailed.Code)
 		return resp, nil
 	}
+	if call.HandOver != nil { // The response waits for the other members. The coordinator limits the memory of a group.
+		call.HandOver()
+	}
 	return callGroupCoordinator(ctx, env, call, req.Group, req, failed)
 }
 

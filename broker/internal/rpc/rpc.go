@@ -102,13 +102,16 @@ type Request struct {
 	// first byte of Stream.
 	Received time.Time
 	// Reserve, if not nil, reserves memory for large data that the handler creates. The
-	// reservation lasts until Serve returns. Reserve may block. If it fails, the handler must
-	// return the error.
+	// reservation lasts until Serve returns. Reserve may block, and invalidates the result of
+	// Stream.Peek. If it fails, the handler must return the error.
 	Reserve func(bytes int64) error
 	// Retain, if not nil, reports to the server how many bytes the decoded request occupies.
 	// The rest of the memory that was reserved for decoding is released for other requests.
 	// Call it at most once.
 	Retain func(bytes int64)
+	// HandOver, if not nil, releases Body and all memory of the decoded request. A handler calls it before it waits
+	// for the requests of other clients, which need that memory too. Another limit must cover what the handler keeps.
+	HandOver func()
 	// Wanted is closed if this request holds a lot of memory while other requests are waiting
 	// for memory. A handler that is waiting for records then responds immediately. Wanted may
 	// be nil.

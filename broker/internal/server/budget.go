@@ -15,7 +15,8 @@ import (
 var errNoBudget = errors.New("no memory for the request (queued.max.request.bytes)")
 
 // memoryBudget is a memory limit that requests share. Reservations that do not fit wait in a strict
-// FIFO queue, so that small requests cannot starve a large request. It is safe for concurrent use.
+// FIFO queue, so that small requests cannot starve a large request. A request must never wait for a
+// budget of which it holds a part (see reserve.go). It is safe for concurrent use.
 type memoryBudget struct {
 	total  int64
 	wait   time.Duration // Maximum time to wait for memory.
@@ -83,7 +84,9 @@ func (d *memoryWaiterCounter) memoryPressureSignal() <-chan struct{} {
 func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
-	if b.tryAcquireLocked(n) {
+	if len(b.mu.line) == 0 && b.mu.used+n <= b.total {
+		b.mu.used += n
+		b.gauge.Set(float64(b.mu.used))
 		b.mu.Unlock()
 		return n, nil
 	}
@@ -106,22 +109,6 @@ func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 		return 0, err
 	}
 	return n, nil // The reservation was granted just now.
-}
-
-// tryAcquire reserves n bytes if that needs no wait.
-func (b *memoryBudget) tryAcquire(n int64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.tryAcquireLocked(n)
-}
-
-func (b *memoryBudget) tryAcquireLocked(n int64) bool {
-	if len(b.mu.line) > 0 || b.mu.used+n > b.total {
-		return false
-	}
-	b.mu.used += n
-	b.gauge.Set(float64(b.mu.used))
-	return true
 }
 
 // cancelReservation removes a waiting reservation from the queue. It returns false if the
@@ -155,14 +142,12 @@ func (b *memoryBudget) release(n int64) {
 // this much memory, the collector runs before other requests may reserve that memory.
 const collectBytes = 16 << 20
 
-// releaseAfterGC returns n bytes to the budget. The memory must no longer be referenced. If n is
-// large, it runs the garbage collector first and waits for it. Without this collection, the garbage
-// and the next request's data could together use twice the budget.
-func (b *memoryBudget) releaseAfterGC(n int64) {
+// collectIfLarge runs the garbage collector and waits for it, if the n bytes that have just become garbage are many.
+// Without this collection, the garbage and the next request's data could together use twice the budget.
+func collectIfLarge(n int64) {
 	if n >= collectBytes {
 		debug.FreeOSMemory()
 	}
-	b.release(n)
 }
 
 func (b *memoryBudget) grantToWaitersLocked() {

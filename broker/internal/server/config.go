@@ -43,7 +43,9 @@ type Config struct {
 	// connection. The default is 256 MiB. The server derives these limits from it:
 	//   - Decoded requests may use QueuedBytes/2.
 	//   - Raw request bytes may use QueuedBytes/2, but at least 4 MiB and at least the maximum
-	//     request size.
+	//     request size. Requests that are still arriving may use an additional half of that.
+	//   - Responses that handlers are building may use an additional QueuedBytes/8. One at a time may
+	//     exceed that, and grow to QueuedBytes/2.
 	//   - Decoding small requests may use an additional QueuedBytes/16, but at least 1 MiB, so that
 	//     they need not wait for large requests.
 	//   - A request other than Produce may have at most QueuedBytes / 2 / protocol.DecodeFactor

@@ -39,18 +39,12 @@ type conn struct {
 	watch    disconnectWatcher
 	in       *protocol.FrameReader
 	out      responseBuffer
-	call     rpc.Request             // Reused: one request at a time.
-	clientID *string                 // From the last request; the next request usually has the same id.
-	forLogin int                     // Bytes of the read buffer charged to Server.preAuth instead of Server.frames.
-	reserved int                     // Bytes reserved in Server.frames for the read buffer.
-	made     memoryReservation       // Memory reserved for decoding the current request.
-	small    memoryReservation       // Memory reserved in the decoding budget for small requests.
+	call     rpc.Request // Reused: one request at a time.
+	clientID *string     // From the last request; the next request usually has the same id.
+	memory   requestMemory
 	room     func(bytes int64) error // Caches c.reserveResponseMemory to avoid one allocation per request.
 	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
 	counted  bool                    // True if Server.unread tracks the response being written.
-
-	spare      int64  // The part of reserved that is charged to Server.spare instead of Server.frames.
-	spareOwner string // The client whose share of Server.spare is charged.
 
 	preAuth       *preAuthEntry // Nil once the client has authenticated.
 	chargedBuffer int           // The largest read buffer for which Server.preAuth has been charged.
@@ -77,6 +71,7 @@ func (c *conn) serve() {
 	ctx := c.life
 	c.watch.c = c
 	c.room = c.reserveResponseMemory
+	c.memory.arriving.of, c.memory.building.of = c.server.arriving, c.server.building
 	c.ctx = handlerContext{Context: ctx, watch: &c.watch}
 	defer c.close()
 	defer c.recoverPanic()
@@ -132,7 +127,7 @@ func (c *conn) serveNextRequest() error {
 		err = c.writeOrBufferResponse(answer, c.in.HasCompleteFrame())
 		c.server.cfg.Metrics.observeRequestDuration(c.call.Key, c.call.Received, answer.Timing)
 	}
-	c.in.ReleaseBuffer()
+	c.releaseReadBuffer()
 	c.pushBackPeekedByte()
 	if err == nil && throttle > 0 {
 		err = c.muteForThrottle(throttle)
@@ -164,10 +159,7 @@ func (c *conn) handleRequest(size int) (rpc.Response, error) {
 // reserveMemoryAndCallHandler reserves memory for decoding the request and then calls the handler.
 // A Produce request needs no reservation, because it is decoded in place.
 func (c *conn) reserveMemoryAndCallHandler(size int) (rpc.Response, error) {
-	defer func() {
-		c.made.release()
-		c.small.release()
-	}()
+	defer c.memory.releaseHandlerMemory()
 	if err := c.awaitEarlierResponses(); err != nil {
 		return rpc.Response{}, err
 	}
@@ -179,7 +171,7 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (rpc.Response, error) {
 			return rpc.Response{}, err
 		}
 	}
-	if c.made.bytes > 0 || c.reserved > 0 {
+	if d := c.memory.decoded; d.bytes > 0 && d.of == c.server.decoding || c.holdsReadMemory() {
 		c.call.Wanted = c.server.demand.memoryPressureSignal()
 	}
 	defer c.updateClientSoftwareCounts(c.clientSoftware())
@@ -236,6 +228,7 @@ func (c *conn) muteForThrottle(d time.Duration) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
+	c.in.Shrink()
 	c.server.cfg.Metrics.Throttled.Add(d.Seconds())
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -432,7 +432,7 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 			c := r.dial()
 			c.Write(frame[:i*100])
 			synctest.Wait()
-			reserved = max(reserved, r.frames.usedBytes())
+			reserved = max(reserved, r.arriving.mu.used)
 			c.Close()
 		}
 		if reserved == 0 {
@@ -442,7 +442,7 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 		if n := r.ConnectionCount(); n != 0 {
 			t.Errorf("%d connections are left", n)
 		}
-		if n := r.frames.usedBytes() + r.decoding.usedBytes(); n != 0 {
+		if n := r.arriving.mu.used + r.frames.usedBytes() + r.decoding.usedBytes(); n != 0 {
 			t.Errorf("%d bytes of the budget are lost", n)
 		}
 	})
@@ -498,7 +498,7 @@ func TestIdleConnectionHoldsNoBuffer(t *testing.T) {
 				t.Errorf("holds %d bytes in, %v out", conn.in.Buffered(), conn.out.held)
 			}
 		}
-		if n := r.frames.usedBytes() + r.decoding.usedBytes(); n != 0 {
+		if n := r.arriving.mu.used + r.frames.usedBytes() + r.decoding.usedBytes(); n != 0 {
 			t.Errorf("%d bytes of the budget are held by a silent connection", n)
 		}
 	})

@@ -12,7 +12,7 @@
 //   - the number of connections (admit.go)
 //   - all that connections hold before they have authenticated (preauth.go)
 //   - the size of a request (protocol.FrameSizeLimits)
-//   - the memory of all requests (budget.go) and of all unread responses (unread.go)
+//   - the memory of all requests (reserve.go) and of all unread responses (unread.go)
 //   - the time that a connection may stall (request.go, write.go)
 //
 // Start reading at serve, serveNextRequest and handleRequest in conn.go. Then read request.go

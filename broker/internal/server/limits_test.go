@@ -269,7 +269,7 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 			c.QueuedBytes = 16 << 20
 			c.Limits.Produce = 8 << 20
 		})
-		frame := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 5<<20))
+		frame := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 3<<20))
 		for range 2 { // Each request takes a buffer of 4 MiB.
 			r.dial().send(frame[:2<<20])
 		}
@@ -279,7 +279,7 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 		}
 		c := r.dial()
 		began := time.Now()
-		body := strings.Repeat("y", 1<<20)
+		body := strings.Repeat("y", 2<<20)
 		c.sendAsync(requestFrame(kmsg.Produce, 2, body))
 		c.wantResponse(2, body)
 		if took := time.Since(began); took > 30*time.Second {
@@ -463,7 +463,7 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 }
 
 // TestRoomForTooMuch checks that Reserve fails at once if a handler's reservations together exceed
-// the whole memory budget. Otherwise the handler would wait for memory that it holds itself.
+// what one response may take.
 func TestRoomForTooMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
@@ -483,52 +483,6 @@ func TestRoomForTooMuch(t *testing.T) {
 			t.Errorf("it waited %v", took)
 		}
 	})
-}
-
-// TestRoomBesideTheDecodedRequest checks that Reserve also counts the memory of the decoded request.
-// If the sum exceeds the whole budget, Reserve must fail at once, because waiting could never
-// succeed.
-func TestRoomBesideTheDecodedRequest(t *testing.T) {
-	const budget = 8 << 20
-	decoding := int64(len(requestFrame(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))-4) * protocol.DecodeFactor
-	for name, tc := range map[string]struct {
-		retained, made int64
-		ok             bool
-	}{
-		"what is left":           {-1, budget - decoding, true},
-		"one byte more":          {-1, budget - decoding + 1, false},
-		"what was given back":    {5000, budget - 5000, true},
-		"one more of the latter": {5000, budget - 5000 + 1, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				var took time.Duration
-				r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
-					if tc.retained >= 0 {
-						call.Retain(tc.retained)
-					}
-					began := time.Now()
-					err := call.Reserve(tc.made)
-					took = time.Since(began)
-					return newResponse(call, nil), err
-				}, func(c *Config) { c.QueuedBytes = 2 * budget })
-				c := r.dial()
-				c.sendAsync(requestFrame(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))
-				if tc.ok {
-					c.wantResponse(1, "")
-				} else {
-					c.wantClosed()
-				}
-				if took > 0 {
-					t.Errorf("it waited %v", took)
-				}
-				synctest.Wait()
-				if n := r.decoding.usedBytes(); n != 0 {
-					t.Errorf("%d bytes are lost", n)
-				}
-			})
-		})
-	}
 }
 
 // TestLargeRequestsDoNotDelayOthers checks that other requests are not delayed by large requests that

@@ -113,7 +113,7 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		if c.reserved > 0 && c.server.frames.hasWaiters() {
+		if c.holdsReadMemory() && c.server.frames.hasWaiters() {
 			return 0, &clientCausedError{"budget", errStalled}
 		}
 		if idle := c.server.cfg.IdleTimeout; idle > 0 && time.Since(began) >= idle {
@@ -140,128 +140,8 @@ func (c *conn) readDeadline(began time.Time) time.Time {
 	if idle := c.server.cfg.IdleTimeout; idle > 0 {
 		deadline = began.Add(idle)
 	}
-	if look := time.Now().Add(c.server.cfg.QueuedWait); c.reserved > 0 && (deadline.IsZero() || look.Before(deadline)) {
+	if look := time.Now().Add(c.server.cfg.QueuedWait); c.holdsReadMemory() && (deadline.IsZero() || look.Before(deadline)) {
 		deadline = look
 	}
 	return deadline
-}
-
-// freeDecodeBytes is the largest request size that is decoded without reserving memory from a
-// budget. Such a request needs no more memory than the connection itself.
-const freeDecodeBytes = 64 << 10 / protocol.DecodeFactor
-
-// smallDecodeBytes is the most memory that one request may reserve from the budget for small
-// requests. It is enough to decode a request of 11 KiB. Apart from Produce requests, nearly all
-// requests are smaller than 11 KiB.
-const smallDecodeBytes = 1 << 20
-
-// memoryReservation records how many bytes a request has reserved, and from which memoryBudget.
-type memoryReservation struct {
-	of    *memoryBudget
-	bytes int64
-}
-
-// release returns the reserved memory to its budget after the request has been handled.
-func (h *memoryReservation) release() {
-	if h.bytes > 0 {
-		h.of.releaseAfterGC(h.bytes)
-		h.bytes = 0
-	}
-}
-
-// chooseMemoryReservation chooses the budget from which the current request will reserve n more bytes.
-// Small requests have their own budget; all other requests share the decoding budget. It returns the
-// record of what the request has already reserved from the chosen budget.
-func (c *conn) chooseMemoryReservation(n int64) *memoryReservation {
-	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
-		c.small.of = c.server.small
-		return &c.small
-	}
-	c.made.of = c.server.decoding
-	return &c.made
-}
-
-// reserveDecodingMemory reserves the memory that decoding a request of this size may need. The
-// handler releases the unused part by calling rpc.Request.Retain.
-func (c *conn) reserveDecodingMemory(size int) error {
-	h := c.chooseMemoryReservation(int64(size) * protocol.DecodeFactor)
-	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)
-	if err != nil {
-		return c.wrapMemoryBudgetError(err)
-	}
-	h.bytes += n
-	c.call.Retain = func(used int64) {
-		if used < n {
-			h.of.release(n - used)
-			h.bytes -= n - used
-			n = used
-		}
-	}
-	return nil
-}
-
-// reserveReadBuffer accounts for large read buffers in the memory budget. The request reader calls it
-// before allocating a buffer (n > 0) and after releasing a buffer (n < 0). It reserves either
-// all n bytes or none, so that the amount released later equals the amount reserved.
-func (c *conn) reserveReadBuffer(n int) error {
-	if n > 0 && !c.info.Authenticated && c.preAuth != nil { // See chargeReadBuffer.
-		c.forLogin += n
-		return nil
-	}
-	if n < 0 {
-		n, c.forLogin = n+c.forLogin, 0 // The reader releases its whole buffer, which may have grown since the login.
-		c.reserved += n
-		spare := min(int64(-n), c.spare)
-		if spare > 0 {
-			c.spare -= spare
-			c.server.spare.release(c.spareOwner, spare)
-		}
-		c.server.frames.releaseAfterGC(int64(-n) - spare)
-		return nil
-	}
-	if int64(c.reserved+n) > c.server.frames.total {
-		return c.wrapMemoryBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
-	}
-	if !c.server.frames.tryAcquire(int64(n)) && !c.tryAcquireSpare(int64(n)) {
-		if _, err := c.server.frames.acquire(c.ctx, int64(n)); err != nil {
-			return c.wrapMemoryBudgetError(err)
-		}
-	}
-	c.reserved += n
-	return nil
-}
-
-// tryAcquireSpare reserves n bytes of the client's share of the spare memory, if it can.
-func (c *conn) tryAcquireSpare(n int64) bool {
-	if c.spare == 0 { // A login changes the key, and the release needs the same one.
-		c.spareOwner = c.info.ClientKey()
-	}
-	if !c.server.spare.tryAcquire(c.spareOwner, n) {
-		return false
-	}
-	c.spare += n
-	return true
-}
-
-// reserveResponseMemory implements rpc.Request.Reserve. It reserves memory for a large response.
-func (c *conn) reserveResponseMemory(bytes int64) error {
-	h := c.chooseMemoryReservation(bytes)
-	if h.bytes+bytes > h.of.total {
-		return c.wrapMemoryBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
-	}
-	n, err := h.of.acquire(c.ctx, bytes)
-	if err != nil {
-		return c.wrapMemoryBudgetError(err)
-	}
-	h.bytes += n
-	return nil
-}
-
-// wrapMemoryBudgetError wraps the error of a failed memory reservation (errNoBudget), so that the server
-// closes the connection and logs a warning. It returns other errors unchanged.
-func (c *conn) wrapMemoryBudgetError(err error) error {
-	if errors.Is(err, errNoBudget) {
-		return &clientCausedError{"budget", err}
-	}
-	return err
 }

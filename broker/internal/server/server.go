@@ -24,8 +24,8 @@ import (
 type Server struct {
 	cfg       Config
 	preAuth   *preAuthBudget         // All that connections hold before they have authenticated.
-	frames    *memoryBudget          // Memory for the bytes of large requests.
-	spare     spareMemory            // More of that memory, with a share for each client.
+	arriving  *spareMemory           // Memory for the bytes of large requests, as they arrive.
+	frames    *memoryBudget          // Memory for the bytes of those that have outgrown it.
 	decoding  *memoryBudget          // Memory for decoded requests.
 	small     *memoryBudget          // Memory for decoding small requests, so they do not wait behind large ones.
 	demand    *memoryWaiterCounter   // Counts requests waiting for the frames or decoding budget.
@@ -33,6 +33,9 @@ type Server struct {
 	admission *connLimiter
 	warner    *ratelog.Logger
 	ids       atomic.Uint64
+
+	building      *spareMemory  // Memory for the responses that handlers build.
+	largeResponse *memoryBudget // The turn of the one response that has outgrown it. It takes the whole budget.
 
 	handshakes tlsHandshakeLimiter
 	loginTurns chan struct{} // A semaphore; see yieldCPUIfUnauthenticated.
@@ -71,7 +74,9 @@ func New(cfg Config) (*Server, error) {
 	frames := max(s.cfg.QueuedBytes/2, int64(s.cfg.Limits.Produce), protocol.LargeBuffer)
 	s.frames = newMemoryBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
 	s.preAuth = newPreAuthBudget(s.cfg.Metrics.QueuedBytes.WithLabelValues("authentication"))
-	s.spare.total = frames / 4
+	s.arriving = newSpareMemory(frames/2, s.cfg.Metrics.QueuedBytes.WithLabelValues("arriving"))
+	s.building = newSpareMemory(s.cfg.QueuedBytes/8, s.cfg.Metrics.QueuedBytes.WithLabelValues("building"))
+	s.largeResponse = newMemoryBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("large_response"))
 	s.decoding = newMemoryBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
 	s.small = newMemoryBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
 	s.demand = s.frames.demand

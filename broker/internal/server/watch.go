@@ -116,7 +116,7 @@ func (w *disconnectWatcher) flushAndWatchSocket() {
 		w.cancelConnContext(err)
 		return
 	}
-	if w.c.in.Buffered() > 0 || !w.clearReadDeadline() {
+	if !w.prepareRead() {
 		return
 	}
 	var b [1]byte
@@ -132,15 +132,16 @@ func (w *disconnectWatcher) flushAndWatchSocket() {
 	}
 }
 
-// clearReadDeadline removes the connection's read deadline, because the watcher must keep reading for
-// as long as the request handler runs. It returns false if the handler has already returned.
-func (w *disconnectWatcher) clearReadDeadline() bool {
+// prepareRead removes the connection's read deadline, because the watcher must keep reading for as long as the request
+// handler runs. It returns false if the handler has already returned, or if the client has sent more data.
+func (w *disconnectWatcher) prepareRead() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.serving {
-		w.c.nc.SetReadDeadline(time.Time{}) //nolint:errcheck // A closed connection fails in the read itself.
+	if !w.mu.serving || w.c.in.Buffered() > 0 {
+		return false
 	}
-	return w.mu.serving
+	_ = w.c.nc.SetReadDeadline(time.Time{}) // A closed connection fails in the read itself.
+	return true
 }
 
 // cancelConnContext ends the connection's context.

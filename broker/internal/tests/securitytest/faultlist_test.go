@@ -29,12 +29,12 @@ var faults = []fault{
 	},
 	{
 		"allocation from a length field", "the buffer grows to the announced size",
-		"protocol/reader.go", "return f.growBuffer(min(", "if FAULT { return f.growBuffer(n) }; CODE",
+		"protocol/reader.go", "return f.growBuffer(min(", "if FAULT { return f.growBuffer(n, n) }; CODE",
 		"protocol", "TestReaderMemoryFollowsArrivedBytes",
 	},
 	{
 		"huge arrays", "decoding takes no memory from the budget",
-		serverDir + "/request.go", "h := c.chooseMemoryReservation(int64(size)", "if FAULT { return nil }; CODE",
+		serverDir + "/reserve.go", "h, budget, n := &c.memory.decoded", "if FAULT { return nil }; CODE",
 		serverDir, "TestWorstArraysStayInTheBudget",
 	},
 	{
@@ -229,7 +229,7 @@ var faults = []fault{
 	},
 	{
 		"buffer reuse", "a buffer returns to the pool while it is in use",
-		"protocol/reader.go", "f.buf = bigger", "CODE; if FAULT { f.pool.Put(bigger) }",
+		"protocol/reader.go", "f.replaceBuffer(f.pool.Get(step))", "CODE; if FAULT { f.pool.Put(f.buf) }",
 		"protocol", "TestReadersDoNotShareBuffers",
 	},
 }
