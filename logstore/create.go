@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // HasFiles reports whether the log has a directory. If not, the next append must create it, which takes much longer
@@ -160,7 +161,7 @@ func (s *Store) makeLogDir(path string) error {
 	if err := s.checkMounted(); err != nil {
 		return err
 	}
-	if err := s.fs.MkdirAll(path, 0o755); err != nil {
+	if err := s.fs.MkdirAll(path, vfs.DirMode); err != nil {
 		return err
 	}
 	return s.checkMounted() // The disk may have gone in between.

@@ -261,7 +261,7 @@ func makeDir(fsys vfs.FS, path string) error {
 			return err
 		}
 	}
-	if err := fsys.MkdirAll(path, 0o755); err != nil {
+	if err := fsys.MkdirAll(path, vfs.DirMode); err != nil {
 		return err
 	}
 	return fsys.SyncDir(parent)
@@ -281,6 +281,10 @@ func (s *Store) readDataDirMetadata(hadNoLockFile bool) error {
 		if err := s.opt.Accept(s.meta, s.formatted); err != nil {
 			return err
 		}
+	}
+	if err := vfs.Restrict(s.fs, s.dir); err != nil {
+		s.logger.Warn("other accounts can read the data directory; make this user its owner, or remove their access with chmod",
+			slog.String("dir", s.dir), slog.Any("err", err))
 	}
 	if err := s.readBootID(); err != nil {
 		return err
@@ -372,7 +376,7 @@ func (s *Store) saveBootID() {
 	if !s.clean && len(s.highWatermarks.most) > 0 && s.writeHighWatermarks() != nil {
 		return
 	}
-	f, err := s.fs.OpenFile(path, os.O_RDWR, 0o644)
+	f, err := s.fs.OpenFile(path, os.O_RDWR, vfs.FileMode)
 	if err == nil {
 		_, err = f.WriteAt([]byte(id), 0)
 		err = errors.Join(err, f.Truncate(int64(len(id))), f.Close())

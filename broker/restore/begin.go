@@ -121,7 +121,7 @@ func (p *plan) checkNamesDifferInMoreThanCase(d *directory) error {
 // makeWritable durably creates a directory with its missing parents, and tries to write a file there. That file also
 // shows whether the file system ignores case.
 func (r *nodeRestore) makeWritable(dir string, missing []string) (ignoresCase bool, err error) {
-	if err := r.fs.MkdirAll(dir, 0o755); err != nil {
+	if err := r.fs.MkdirAll(dir, vfs.DirMode); err != nil {
 		return false, err
 	}
 	for _, path := range missing {

@@ -346,5 +346,5 @@ func writePortFile(path, addr string) error {
 	if err != nil {
 		return err
 	}
-	return vfs.WriteFileAtomic(vfs.OS, path, []byte(port+"\n"))
+	return vfs.WritePublicFile(vfs.OS, path, []byte(port+"\n"))
 }

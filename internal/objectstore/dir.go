@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -29,6 +30,8 @@ type Dir struct {
 	// volume is the directory that counts as the root, or nil before the first call. isOther means that another was seen.
 	volume  atomic.Pointer[fs.FileInfo]
 	isOther atomic.Bool
+
+	restricted sync.Map // Has the names at the top of the directory that restrictTop has seen.
 }
 
 // NewDir returns the store in the directory root.
@@ -66,9 +69,10 @@ func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64)
 		return err
 	}
 	name := d.path(key)
-	if err := d.fs.MkdirAll(filepath.Dir(name), 0o750); err != nil {
+	if err := d.fs.MkdirAll(filepath.Dir(name), vfs.DirMode); err != nil {
 		return err
 	}
+	d.restrictTop(key)
 	tmp := filepath.Join(filepath.Dir(name), newUnfinishedName())
 	err := d.write(tmp, body, size)
 	if err == nil {
@@ -92,8 +96,20 @@ func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64)
 	return d.checkRoot()
 }
 
+// restrictTop closes the topmost folder of a key to other accounts, because it may be older than this process. The root
+// stays as it is, because it may have other files.
+func (d *Dir) restrictTop(key string) {
+	top, _, isFolder := strings.Cut(key, "/")
+	if !isFolder {
+		return
+	}
+	if _, seen := d.restricted.LoadOrStore(top, true); !seen {
+		_ = vfs.Restrict(d.fs, d.path(top)) // The new object is closed in any case.
+	}
+}
+
 func (d *Dir) write(name string, body io.ReaderAt, size int64) (err error) {
-	f, err := d.fs.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o640)
+	f, err := d.fs.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, vfs.FileMode)
 	if err != nil {
 		return err
 	}

@@ -221,7 +221,7 @@ func (s *Shelf) Expire(now time.Time) (err error) {
 // createFolder durably creates the folder of a tail.
 func (s *Shelf) createFolder(dir *logfiles.Dir) error {
 	s.folders.Lock()
-	err := s.opt.FS.MkdirAll(dir.Path(), 0o755)
+	err := s.opt.FS.MkdirAll(dir.Path(), vfs.DirMode)
 	s.folders.Unlock()
 	if err != nil {
 		return err

@@ -412,7 +412,7 @@ func treeSizeBytes(n *inode) int64 {
 // Lock implements FS. Locks do not survive a crash: no file is locked in the copy that SimulateCrash
 // returns.
 func (m memDisk) Lock(name string) (io.Closer, error) {
-	f, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
+	f, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR, FileMode)
 	if err != nil {
 		return nil, err
 	}

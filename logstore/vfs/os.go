@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 )
 
 // OS is the file system of the machine.
@@ -20,15 +21,24 @@ func (osFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if flag&os.O_CREATE != 0 {
+		shareWithGroup(name)
+	}
 	return osFile{f}, nil
 }
 
 // MkdirAll tries mkdir first, because os.MkdirAll looks up the name and its parent before that, and most callers create a new log.
-func (osFS) MkdirAll(name string, perm fs.FileMode) error {
-	if os.Mkdir(name, perm) == nil {
-		return nil
+func (o osFS) MkdirAll(name string, perm fs.FileMode) error {
+	name = filepath.Clean(name)
+	err := os.Mkdir(name, perm)
+	if parent := filepath.Dir(name); errors.Is(err, fs.ErrNotExist) && parent != name && o.MkdirAll(parent, perm) == nil {
+		err = os.Mkdir(name, perm)
 	}
-	return os.MkdirAll(name, perm)
+	if err != nil {
+		return os.MkdirAll(name, perm) // It accepts a directory that exists, and else reports the cause.
+	}
+	shareWithGroup(name)
+	return nil
 }
 
 func (osFS) Remove(name string) error                   { return os.Remove(name) }
@@ -55,10 +65,11 @@ func (osFS) Usage(name string) (total, usable int64, err error) { return diskUsa
 func (osFS) BootID() string { return bootID() }
 
 func (osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
+	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, FileMode)
 	if err != nil {
 		return nil, err
 	}
+	shareWithGroup(name)
 	if err := lockFile(f); err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: name, Err: err}, f.Close())
 	}

@@ -271,7 +271,7 @@ func (f *movableFile) suspend() (resume func()) {
 	return func() {
 		defer f.mu.Unlock()
 		if f.mu.lost == nil {
-			f.mu.file, f.mu.lost = f.fs.inner.OpenFile(f.fs.innerPath(f.path), f.flag, 0o644)
+			f.mu.file, f.mu.lost = f.fs.inner.OpenFile(f.fs.innerPath(f.path), f.flag, FileMode)
 		}
 	}
 }

@@ -89,17 +89,17 @@ const tmpSuffix = ".tmp"
 // WriteFileAtomic first writes the temporary file path + ".tmp". If a crash leaves that file behind,
 // the next call overwrites it. Calls for the same path must not run concurrently.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
-	return replaceFileAtomically(fsys, path, path+tmpSuffix, data, 0o644)
+	return replaceFileAtomically(fsys, path, path+tmpSuffix, data, FileMode)
 }
 
 // WriteFileAtomicVia is WriteFileAtomic with the given temporary file, which a crash can leave behind.
 func WriteFileAtomicVia(fsys FS, path, tmp string, data []byte) error {
-	return replaceFileAtomically(fsys, path, tmp, data, 0o644)
+	return replaceFileAtomically(fsys, path, tmp, data, FileMode)
 }
 
-// WriteSecretFile is like WriteFileAtomic, but only the file's owner may read the file.
-func WriteSecretFile(fsys FS, path string, data []byte) error {
-	return replaceFileAtomically(fsys, path, path+tmpSuffix, data, 0o600)
+// WritePublicFile is like WriteFileAtomic, but every account may read the file.
+func WritePublicFile(fsys FS, path string, data []byte) error {
+	return replaceFileAtomically(fsys, path, path+tmpSuffix, data, 0o644)
 }
 
 func replaceFileAtomically(fsys FS, path, tmp string, data []byte, perm fs.FileMode) error {
@@ -118,7 +118,7 @@ func replaceFileAtomically(fsys FS, path, tmp string, data []byte, perm fs.FileM
 // atomically and durably, the caller must then call VolumeSyncer.SyncAll, CommitTempFile, and
 // SyncAll again.
 func WriteTempFile(fsys FS, path string, data []byte) error {
-	return writeWholeFile(fsys, path+tmpSuffix, data, 0o644, false)
+	return writeWholeFile(fsys, path+tmpSuffix, data, FileMode, false)
 }
 
 // CommitTempFile replaces path by the file that WriteTempFile has written.

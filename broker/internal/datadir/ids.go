@@ -39,7 +39,7 @@ func (d *Dir) ReserveID() ([16]byte, error) {
 	if stored, err := vfs.ReadFile(d.FS, path); err == nil && len(stored) == 16 {
 		return [16]byte(stored), nil
 	}
-	if err := d.FS.MkdirAll(d.Path, 0o755); err != nil {
+	if err := d.FS.MkdirAll(d.Path, vfs.DirMode); err != nil {
 		return [16]byte{}, err
 	}
 	id := NewID()

@@ -130,6 +130,16 @@ func (g *guardedFS) SyncDir(name string) error {
 	return run(g.dirOf(name), func() error { return g.inner.SyncDir(name) })
 }
 
+// Restrict is for vfs.Restrict.
+func (g *guardedFS) Restrict(name string) error {
+	var open error // It is no fault of the disk.
+	err := run(g.dirOf(name), func() error { open = vfs.Restrict(g.inner, name); return nil })
+	if err != nil {
+		return err
+	}
+	return open
+}
+
 // Usage is for vfs.DiskUsage.
 func (g *guardedFS) Usage(name string) (total, usable int64, err error) {
 	sizes, err := get(g.dirOf(name), func() (sizes [2]int64, err error) {

@@ -125,7 +125,7 @@ func (d *Dir) probe() (err error) {
 	if _, err := d.set.FS.Stat(filepath.Join(d.Path, "meta.properties")); err != nil {
 		return err
 	}
-	f, err := d.set.FS.OpenFile(filepath.Join(d.Path, probeName), os.O_CREATE|os.O_WRONLY, 0o644)
+	f, err := d.set.FS.OpenFile(filepath.Join(d.Path, probeName), os.O_CREATE|os.O_WRONLY, vfs.FileMode)
 	if err != nil {
 		return err
 	}

@@ -98,7 +98,7 @@ func (h backupStore) NewestUndone(ctx context.Context) (newest int32, _ error) {
 func (h pluginHost) NewTemporaryFile() (host.TemporaryFile, error) {
 	name := ".moldau_table_" + strconv.FormatInt(h.node.services.files.Add(1), 10)
 	path := filepath.Join(h.node.dir.Path, name)
-	f, err := h.node.FS.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	f, err := h.node.FS.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, vfs.FileMode)
 	if err != nil {
 		return nil, err
 	}

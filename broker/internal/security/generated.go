@@ -64,5 +64,5 @@ func createCertAuthorityFile(fsys vfs.FS, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return text, vfs.WriteSecretFile(fsys, path, text)
+	return text, vfs.WriteFileAtomic(fsys, path, text)
 }

@@ -121,7 +121,7 @@ func (n *Manager) currentStoreSettings() map[string]string {
 		f.Offset, f.Settings = im.Offset, ofControllers
 		text, err := json.Marshal(f)
 		if err == nil {
-			err = vfs.WriteSecretFile(f.fs, f.path, text)
+			err = vfs.WriteFileAtomic(f.fs, f.path, text)
 		}
 		if err != nil && !f.failed {
 			n.cfg.Logger.Error("the dynamic keystore settings were not saved, so the next startup would first use the older ones; the node retries every second",

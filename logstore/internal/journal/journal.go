@@ -78,7 +78,7 @@ func Open(fsys vfs.FS, dir string, mayHaveLostWrites bool) (*Journal, Condition,
 	if condition == Corrupt {
 		return j, Corrupt, nil
 	}
-	if j.file, err = fsys.OpenFile(j.path, os.O_RDWR, 0o644); err != nil {
+	if j.file, err = fsys.OpenFile(j.path, os.O_RDWR, vfs.FileMode); err != nil {
 		return nil, condition, err
 	}
 	j.mu.entries, j.end, j.size = entries, int64(end), int64(len(data))
@@ -290,7 +290,7 @@ func (j *Journal) rewrite() (replaced bool, err error) {
 
 	data, tmp := encodeFile(snapshot), j.path+".tmp"
 	end, size := int64(len(data)), int64(0)
-	f, err := j.fs.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
+	f, err := j.fs.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_RDWR, vfs.FileMode)
 	if err == nil {
 		if _, err = f.WriteAt(data, 0); err == nil {
 			size = reserve(f, end, end)
@@ -310,7 +310,7 @@ func (j *Journal) rewrite() (replaced bool, err error) {
 		err = j.fs.Rename(tmp, j.path)
 	}
 	if err == nil {
-		if renamed, err := j.fs.OpenFile(j.path, os.O_RDWR, 0o644); err == nil { // Errors then have the right name.
+		if renamed, err := j.fs.OpenFile(j.path, os.O_RDWR, vfs.FileMode); err == nil { // Errors then have the right name.
 			_, f = f.Close(), renamed
 		}
 		j.file, f = f, j.file

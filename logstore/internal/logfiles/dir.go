@@ -102,7 +102,7 @@ func (d *Dir) Sync() error { return d.use("", d.pool.fs.SyncDir) }
 // Open opens a file as os.OpenFile does. A segment opens its own files with File.Pin.
 func (d *Dir) Open(name string, flag int) (f vfs.File, err error) {
 	err = d.use(name, func(path string) error {
-		f, err = d.pool.fs.OpenFile(path, flag, 0o644)
+		f, err = d.pool.fs.OpenFile(path, flag, vfs.FileMode)
 		return err
 	})
 	return f, err

@@ -109,7 +109,7 @@ func (f *File) openLocked(create bool) (file vfs.File, err error) {
 		flag |= os.O_CREATE
 	}
 	err = f.lookUpLocked(create, func(path string) error {
-		file, err = f.pool().fs.OpenFile(path, flag, 0o644)
+		file, err = f.pool().fs.OpenFile(path, flag, vfs.FileMode)
 		return err
 	})
 	return file, err

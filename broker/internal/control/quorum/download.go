@@ -31,7 +31,7 @@ func (n *Node) snapshotDownloadPath() string {
 func (n *Node) writeSnapshotChunk(position int64, bytes []byte) error {
 	if position == 0 {
 		n.abortSnapshotDownload()
-		f, err := n.opts.FS.OpenFile(n.snapshotDownloadPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+		f, err := n.opts.FS.OpenFile(n.snapshotDownloadPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, vfs.FileMode)
 		if err != nil {
 			return err
 		}

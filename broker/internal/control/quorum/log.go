@@ -140,7 +140,7 @@ func buildControlBatch(nowMs int64, base int64, epoch int32, records ...metadata
 // WriteBootstrapSnapshot writes the bootstrap snapshot of a new cluster. voters is nil if the voters are
 // configured statically in controller.quorum.voters.
 func WriteBootstrapSnapshot(fsys vfs.FS, dir string, voters *metadata.VotersRecord, records [][]byte, nowMs int64) error {
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, vfs.DirMode); err != nil {
 		return err
 	}
 	if err := fsys.SyncDir(filepath.Dir(dir)); err != nil {

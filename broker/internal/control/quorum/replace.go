@@ -38,7 +38,7 @@ func ReplaceLog(fsys vfs.FS, dir string, old LogScan, voters *metadata.VotersRec
 			return "", err
 		}
 	}
-	if err := errors.Join(fsys.MkdirAll(dir, 0o755), fsys.SyncDir(filepath.Dir(dir))); err != nil {
+	if err := errors.Join(fsys.MkdirAll(dir, vfs.DirMode), fsys.SyncDir(filepath.Dir(dir))); err != nil {
 		return "", err
 	}
 	snapshot := snapshotToWrite{id: id, kraftVersion: 1, voters: voters, lastTimestampMs: now, records: records}
@@ -62,7 +62,7 @@ func ReplaceLog(fsys vfs.FS, dir string, old LogScan, voters *metadata.VotersRec
 
 // copyFiles durably copies the given files of one directory to another, which it creates.
 func copyFiles(fsys vfs.FS, from, to string, files []fs.DirEntry) error {
-	if err := fsys.MkdirAll(to, 0o755); err != nil {
+	if err := fsys.MkdirAll(to, vfs.DirMode); err != nil {
 		return err
 	}
 	for _, f := range files {

@@ -216,7 +216,7 @@ func removeTempSnapshotFiles(fsys vfs.FS, dir string) error {
 func writeSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID, content []byte) error {
 	path := filepath.Join(dir, snapshotFileName(id))
 	part := path + partSuffix
-	f, err := fsys.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	f, err := fsys.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, vfs.FileMode)
 	if err != nil {
 		return err
 	}

@@ -68,10 +68,10 @@ func (s nodeStorage) copyCertAuthorityFrom(old nodeStorage) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := errors.Join(err, s.fs.MkdirAll(s.dir, 0o755)); err != nil {
+	if err := errors.Join(err, s.fs.MkdirAll(s.dir, vfs.DirMode)); err != nil {
 		return err
 	}
-	return vfs.WriteSecretFile(s.fs, filepath.Join(s.dir, security.AuthorityFile), authority)
+	return vfs.WriteFileAtomic(s.fs, filepath.Join(s.dir, security.AuthorityFile), authority)
 }
 
 func newMemoryStorage(m *vfs.MemFS) nodeStorage {

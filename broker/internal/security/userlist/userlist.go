@@ -244,7 +244,7 @@ func (l *List) remember(next map[string]entry) error {
 	if err != nil {
 		return err
 	}
-	return vfs.WriteSecretFile(l.FS, l.path(), text)
+	return vfs.WriteFileAtomic(l.FS, l.path(), text)
 }
 
 func userExists(store sasl.CredentialStore, name string) bool {

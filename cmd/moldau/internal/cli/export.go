@@ -121,7 +121,7 @@ func openExportPlace(flag, to string) (objectstore.Store, error) {
 		_, err := os.Stat(to)
 		return objectstore.NewDir(vfs.OS, to), err
 	}
-	if err := os.MkdirAll(to, 0o750); err != nil {
+	if err := vfs.OS.MkdirAll(to, vfs.DirMode); err != nil {
 		return nil, err
 	}
 	return objectstore.NewDir(vfs.OS, to), nil

@@ -44,7 +44,7 @@ type state struct {
 
 func (st state) save(dir string) error {
 	data, err := json.Marshal(st)
-	if err = cmp.Or(err, os.MkdirAll(dir, 0o755)); err == nil {
+	if err = cmp.Or(err, vfs.OS.MkdirAll(dir, vfs.DirMode)); err == nil {
 		err = vfs.WriteFileAtomic(vfs.OS, filepath.Join(dir, stateFile), data)
 	}
 	if err != nil {
@@ -179,7 +179,7 @@ func (m *Meeting) addQuorumSettings(s map[string]string, get config.SettingValue
 		"controller.quorum.bootstrap.servers": strings.Join(servers, ","),
 		"controller.quorum.auto.join.enable":  "true",
 		"inter.broker.listener.name":          m.peers.Name,
-		"listeners":                           cmp.Or(s["listeners"], "PLAINTEXT://localhost:9092") + "," + quorumListener + "://" + net.JoinHostPort(m.peers.Host, m.port),
+		"listeners":                           cmp.Or(s["listeners"], "PLAINTEXT://"+m.peers.Host+":9092") + "," + quorumListener + "://" + net.JoinHostPort(m.peers.Host, m.port),
 		"advertised.listeners":                get("advertised.listeners") + "," + quorumListener + "://" + m.state.Name,
 		"listener.security.protocol.map":      get("listener.security.protocol.map") + "," + quorumListener + ":" + m.peers.Protocol,
 	})
