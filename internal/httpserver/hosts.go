@@ -22,7 +22,8 @@ func AnyHost() Hosts { return Hosts{"*"} }
 func (hosts Hosts) Require(h http.Handler) http.Handler { return hosts.require(h, nil) }
 
 func (hosts Hosts) require(h http.Handler, refuse func(http.ResponseWriter, int, string)) http.Handler {
-	const message = "to prevent DNS rebinding, the server rejects this host name; use an IP address, or add the name to " + config.AdminHosts
+	const message = "to prevent DNS rebinding, the server rejects this host name; use an IP address, or add the name to " +
+		config.AdminHosts + " (the variable MOLDAU_ADMIN_HOSTS)"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case hosts.allow(r.Host):

@@ -40,9 +40,9 @@ func (s *server) usesSASL() bool   { return len(s.mechanisms) > 0 }
 func (s *server) needsLogin() bool { return s.usesSASL() || s.password != "" }
 
 // checkRemoteAccess refuses requests from other machines, unless remote access is configured.
-// Remote access always requires a login.
+// Remote access always requires a login. The admin listener has checked the host name.
 func (s *server) checkRemoteAccess(r *http.Request) error {
-	allowed, remedy := s.password != "", config.ConsolePassword
+	allowed, remedy := s.password != "", config.ConsolePassword+" (the variable MOLDAU_CONSOLE_PASSWORD)"
 	if s.usesSASL() {
 		allowed, remedy = s.node.Settings.Bool(config.ConsoleRemote), config.ConsoleRemote+"=true"
 	}

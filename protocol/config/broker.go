@@ -111,6 +111,8 @@ const (
 	UnsignedTokens      = "moldau.oauthbearer.unsafe"
 	AllowedOAuthURLs    = "moldau.oauthbearer.allowed.urls"
 	AdminHosts          = "moldau.admin.hosts"
+	AdminMetrics        = "moldau.admin.metrics"
+	BackupUnencrypted   = "moldau.backup.allow.unencrypted"
 	ConsoleMode         = "moldau.console"
 	ConsoleRecords      = "moldau.console.records"
 	ConsolePassword     = "moldau.console.password"
@@ -216,8 +218,18 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: AdminHosts, Type: List, Default: "", Class: Works,
-			Doc: "Extra host names that clients may use to reach the metrics, or a schema registry without TLS and authentication. " +
-				"*.example.com allows a whole domain, and * allows any name.",
+			Doc: "Extra host names that clients may use to reach the metrics, the web console, or a schema registry without TLS and " +
+				"authentication. *.example.com allows a whole domain, and * allows any name.",
+		},
+		{
+			Name: AdminMetrics, Type: Boolean, Default: "true", Class: Works,
+			Doc: "Whether the admin listener serves metrics, which need no authentication. The default is false if only MOLDAU_TLS " +
+				"opens that listener.",
+		},
+		{
+			Name: BackupUnencrypted, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether a backup may go to a bucket whose URL has neither key-file nor sse. The backup has all records, password " +
+				"hashes and secret settings.",
 		},
 		{
 			Name: BackupDailyRetention, Type: Long, Default: "0", Class: Works, check: minValidator(0),

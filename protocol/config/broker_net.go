@@ -33,8 +33,9 @@ func networkSettings() []*SettingDefinition {
 			Doc: "Which security protocol each listener speaks.",
 		},
 		{
-			Name: "listeners", Type: List, Default: "PLAINTEXT://:9092", Class: Works, FileOnly: true, Update: PerBroker,
-			Doc: "The addresses to bind, as NAME://HOST:PORT; an empty host binds every interface.",
+			Name: "listeners", Type: List, Default: "PLAINTEXT://localhost:9092", Class: Works, FileOnly: true, Update: PerBroker,
+			Doc: "The addresses to bind, as NAME://HOST:PORT; an empty host binds every interface. The default is PLAINTEXT://:9092 " +
+				"with --from-environment in a container, or if the settings advertise or name an address that is not loopback.",
 		},
 		{
 			Name: "max.connection.creation.rate", Type: Int, Default: "2147483647", Class: Works, Update: ClusterWide,

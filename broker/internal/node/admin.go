@@ -71,7 +71,8 @@ func localURL(scheme, address string, l net.Listener) string {
 func (a *adminServer) serveAll(caCertificate []byte, services []admin.Service) {
 	if a.router != nil {
 		a.router.SetHandlerAfterStartup(admin.Handler(admin.Options{
-			NewGatherer: a.newGatherer, KafkaMetrics: a.exporter, Hosts: a.settings.Hosts, CACertificate: caCertificate, Services: services,
+			NewGatherer: a.newGatherer, KafkaMetrics: a.exporter, RefuseMetrics: !a.settings.Metrics,
+			Hosts: a.settings.Hosts, CACertificate: caCertificate, Services: services,
 		}))
 	}
 	if a.url != "" {

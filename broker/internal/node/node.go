@@ -351,6 +351,9 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 func (n *Node) announce(context.Context) error {
 	n.set(admin.Running, "")
 	logListeners(n.Logger, n.clients.list(), n.ListenerAddr)
+	if n.Settings.LoopbackByDefault {
+		n.Logger.Info("only this machine can connect; to serve other machines, set listeners=PLAINTEXT://:9092 and see docs/guide/security.md")
+	}
 	id := n.Settings.NodeID
 	say := func(line, logger string) {
 		n.Logger.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.

@@ -35,7 +35,8 @@ type Network struct {
 // Admin holds the settings of the HTTP listener for metrics, health checks and services.
 type Admin struct {
 	Address string // HOST:PORT; empty for none.
-	// Hosts are the names under which metrics are served: those of moldau.admin.hosts, and those that
+	Metrics bool   // From moldau.admin.metrics.
+	// Hosts are the names under which metrics and services are served: those of moldau.admin.hosts, and those that
 	// the settings or the machine give to this node.
 	Hosts             []string
 	TelemetryMaxBytes int
@@ -164,7 +165,7 @@ func (s parser) parseComponents() {
 }
 
 func (s parser) parseAdmin() {
-	a := Admin{Address: s.Values(config.AdminListener), TelemetryMaxBytes: int(s.Values.Int("telemetry.max.bytes"))}
+	a := Admin{Address: s.Values(config.AdminListener), Metrics: s.Values.Bool(config.AdminMetrics), TelemetryMaxBytes: int(s.Values.Int("telemetry.max.bytes"))}
 	bound, _, _ := net.SplitHostPort(a.Address) // Listening reports an invalid address.
 	a.Hosts = append(config.SplitList(s.Values(config.AdminHosts)), bound, HostName())
 	for _, l := range slices.Concat(s.Listeners, s.ControllerListeners) {

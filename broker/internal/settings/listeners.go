@@ -39,7 +39,7 @@ func (l Listener) AdvertisedAddress() (address, serves string) {
 		// port, that is the container's own address. Only clients on the container's Linux host can
 		// reach it. A host that runs its containers in a virtual machine is told localhost instead.
 		return "", "whoever reaches that address itself, by a forwarded port or without"
-	case isLoopback(l.AdvertisedHost):
+	case config.IsLoopbackHost(l.AdvertisedHost):
 		serves = "clients on this machine"
 	case net.ParseIP(l.AdvertisedHost) != nil:
 		serves = "whoever reaches " + l.AdvertisedHost
@@ -285,11 +285,6 @@ func parseSecurityProtocolMap(text string) (map[string]security.Protocol, error)
 func IsWildcardHost(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsUnspecified()
-}
-
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
 // HostName returns this machine's name, the default for advertised addresses.

@@ -17,6 +17,22 @@ func TestParseListeners(t *testing.T) {
 		"nothing set": {
 			want: []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "localhost", Port: 9092, AdvertisedHost: "localhost"}},
 		},
+		"an advertised loopback address keeps the default closed": {
+			settings: map[string]string{"advertised.listeners": "PLAINTEXT://[::1]:19092"},
+			want:     []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "localhost", Port: 9092, AdvertisedHost: "::1", AdvertisedPort: 19092}},
+		},
+		"the name of the only voter keeps the default closed": {
+			settings: map[string]string{"controller.quorum.voters": "1@host-1:9093"},
+			want:     []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "localhost", Port: 9092, AdvertisedHost: "localhost"}},
+		},
+		"an address for other machines opens the default": {
+			settings: map[string]string{"advertised.listeners": "PLAINTEXT://host-1:9092"},
+			want:     []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092, AdvertisedHost: "host-1", AdvertisedPort: 9092}},
+		},
+		"a controller on another machine opens the default": {
+			settings: map[string]string{"process.roles": "broker", "controller.quorum.voters": "2@host-2:9093"},
+			want:     []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},
+		},
 		"a free port": {
 			listen: "127.0.0.1:0",
 			want:   []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "127.0.0.1", AdvertisedHost: "127.0.0.1"}},

@@ -239,7 +239,7 @@ func (s parser) isOwnControllerAddress(server string) bool {
 	}) {
 		return false
 	}
-	return isLoopback(host) || strings.EqualFold(host, HostName()) ||
+	return config.IsLoopbackHost(host) || strings.EqualFold(host, HostName()) ||
 		slices.ContainsFunc(slices.Concat(s.Listeners, s.ControllerListeners), func(l Listener) bool {
 			return strings.EqualFold(host, l.AdvertisedHost) || strings.EqualFold(host, l.Host)
 		})
@@ -250,7 +250,7 @@ func areOtherLoopbacks(a, b string) bool {
 	usual := func(host string) bool {
 		return strings.EqualFold(host, "localhost") || host == "127.0.0.1" || host == "::1"
 	}
-	return isLoopback(a) && isLoopback(b) && a != b && (!usual(a) || !usual(b))
+	return config.IsLoopbackHost(a) && config.IsLoopbackHost(b) && a != b && (!usual(a) || !usual(b))
 }
 
 // WarnIfAloneByMistake warns if this node is a cluster of its own although its settings suggest

@@ -35,6 +35,8 @@ type Settings struct {
 	Quorum  Quorum
 
 	Listeners []Listener // For clients and other brokers.
+	// LoopbackByDefault means that the settings have no listeners, and that only this machine can connect.
+	LoopbackByDefault bool
 	// ControllerListeners serve other nodes. A single-node cluster may have none.
 	ControllerListeners []Listener
 	InterBrokerListener string   // The name of the listener on which brokers reach each other.
@@ -103,7 +105,6 @@ func defaultSettings() map[string]string {
 		"process.roles":             "broker,controller",
 		"node.id":                   "1",
 		"controller.listener.names": "CONTROLLER",
-		"listeners":                 "PLAINTEXT://localhost:9092",
 	}
 }
 
@@ -139,6 +140,10 @@ func Parse(properties map[string]string, dir, listen string) (*Settings, error) 
 		if !cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT").UsesTLSOrSASL() { // The map can give TLS or SASL to this name.
 			delete(s.Static, "listener.security.protocol.map")
 		}
+	}
+	if _, set := s.Static["listeners"]; !set {
+		host := config.DefaultListenerHost(given)
+		s.Static["listeners"], s.LoopbackByDefault = "PLAINTEXT://"+host+":9092", host != ""
 	}
 	for name, value := range defaultSettings() {
 		if _, ok := s.Static[name]; !ok {

@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/moldau-broker/moldau/internal/httpserver"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Options configures the handler.
@@ -36,7 +37,9 @@ type Options struct {
 	NewGatherer func(context.Context) prometheus.Gatherer
 	// KafkaMetrics serves the paths below /metrics. It may be nil.
 	KafkaMetrics http.Handler
-	// Hosts lists the public host names under which metrics are served, as in moldau.admin.hosts.
+	// RefuseMetrics turns off all pages with metrics.
+	RefuseMetrics bool
+	// Hosts lists the public host names under which metrics and services are served, as in moldau.admin.hosts.
 	Hosts httpserver.Hosts
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
@@ -70,11 +73,19 @@ func CheckServiceNames(names []string) error {
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	scrapes := newScrapeLimiter()
-	mux.Handle("GET /metrics", o.Hosts.Require(scrapes.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handleMetrics := func(pattern string, h http.Handler) {
+		if o.RefuseMetrics {
+			h = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				writeTextResponse(w, http.StatusForbidden, "metrics are off; set "+config.AdminMetrics+"=true to serve them without authentication")
+			})
+		}
+		mux.Handle(pattern, o.Hosts.Require(scrapes.limit(h)))
+	}
+	handleMetrics("GET /metrics", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		promhttp.HandlerFor(o.NewGatherer(r.Context()), promhttp.HandlerOpts{}).ServeHTTP(w, r)
-	}))))
+	}))
 	if o.KafkaMetrics != nil {
-		mux.Handle("GET /metrics/{page}", o.Hosts.Require(scrapes.limit(o.KafkaMetrics)))
+		handleMetrics("GET /metrics/{page}", o.KafkaMetrics)
 	}
 	if o.CACertificate != nil {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
@@ -82,8 +93,8 @@ func Handler(o Options) http.Handler {
 		})
 	}
 	for _, s := range o.Services {
-		mux.Handle("/"+s.Name, s.Handler)
-		mux.Handle("/"+s.Name+"/", s.Handler)
+		mux.Handle("/"+s.Name, o.Hosts.Require(s.Handler))
+		mux.Handle("/"+s.Name+"/", o.Hosts.Require(s.Handler))
 	}
 	if len(o.Services) > 0 {
 		mux.Handle("GET /{$}", http.RedirectHandler("/"+o.Services[0].Name+"/", http.StatusFound))
@@ -117,7 +128,7 @@ func writeTextResponse(w http.ResponseWriter, status int, text string) {
 }
 
 // Serve serves the admin listener until ctx is done. It takes any host name, because probes come under many.
-// Handler checks the name for the metrics, and a service does that for its own paths.
+// Handler checks the name for the metrics and the services.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger) error {
 	return httpserver.Serve(ctx, l, h, httpserver.Options{Name: "admin", Logger: log, Hosts: httpserver.AnyHost()})
 }

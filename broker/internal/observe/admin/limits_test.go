@@ -101,21 +101,35 @@ func TestOneClientCannotTakeAllConnections(t *testing.T) {
 	})
 }
 
-func TestMetricsNeedAKnownHostName(t *testing.T) {
+func TestMetricsAndServicesNeedAKnownHostName(t *testing.T) {
 	handler := admin.Handler(admin.Options{
 		NewGatherer: gatherFrom(prometheus.NewRegistry()), KafkaMetrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
-		Hosts: []string{"", "Kafka.example.com", "*.example.org"},
+		Services: []admin.Service{{Name: "console", Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}},
+		Hosts:    []string{"", "Kafka.example.com", "*.example.org"},
 	})
 	for host, want := range map[string]int{
 		"10.1.2.3:9464": 200, "[::1]:9464": 200, "kafka:9464": 200, "kafka.shop.svc": 200, "kafka.shop.svc.cluster.local.:9464": 200,
 		"kafka.EXAMPLE.com:9464": 200, "a.b.example.org": 200,
 		"evil.example:9464": 403, "evil.example.": 403, "akafka.example.com": 403, "anexample.org": 403, "localhost.evil.example": 403,
 	} {
-		for _, path := range []string{"/metrics", "/metrics/jmx"} {
+		for _, path := range []string{"/metrics", "/metrics/jmx", "/console", "/console/topics/orders/export"} {
 			resp := httptest.NewRecorder()
 			if handler.ServeHTTP(resp, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+host+path, nil)); resp.Code != want {
 				t.Errorf("%s%s: status %d, want %d", host, path, resp.Code, want)
 			}
+		}
+	}
+}
+
+func TestMetricsCanBeOffWhileTheCAIsServed(t *testing.T) {
+	handler := admin.Handler(admin.Options{
+		NewGatherer: gatherFrom(prometheus.NewRegistry()), KafkaMetrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
+		RefuseMetrics: true, CACertificate: []byte("PEM"),
+	})
+	for path, want := range map[string]int{"/metrics": 403, "/metrics/jmx": 403, "/ca.pem": 200} {
+		resp := httptest.NewRecorder()
+		if handler.ServeHTTP(resp, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+path, nil)); resp.Code != want {
+			t.Errorf("%s: status %d, want %d", path, resp.Code, want)
 		}
 	}
 }

@@ -33,6 +33,8 @@ type ConfigSources struct {
 	// variables. Bitnami's images behave this way if the file is mounted at Bitnami's config
 	// path.
 	FileAlone bool
+	// OutsideContainer means that the process shows no sign of a container, so it shares the machine's network.
+	OutsideContainer bool
 	// Mounts are the mount points of the container.
 	Mounts []string
 	// ReadFile reads passwords, keystores and JAAS files, like os.ReadFile.
@@ -83,19 +85,24 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	case src.File != nil:
 		start.Settings = maps.Clone(src.File)
 	case len(named) == 0:
-		start.Settings = containerImageDefaults()
+		start.Settings = SingleNodeDefaults()
 	default:
 		start.Settings = map[string]string{}
 	}
 	maps.Copy(start.Settings, named)
-	addDefaultListeners(start.Settings)
+	if src.addDefaultListeners(start.Settings) {
+		start.Warnings = append(start.Warnings, "only this machine can connect, because this is no container; to serve other machines, set "+
+			prefix+"LISTENERS="+SetListenerHostsToWildcard(start.Settings["listeners"]))
+	}
 	normalizeListenerSettingNames(named, start.Settings)
 	warnings, err = src.addSecuritySettings(env, named, start.Settings)
 	if err != nil {
 		return StartupConfig{}, err
 	}
 	start.Warnings = append(start.Warnings, warnings...)
-	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersEnvVarName(env), start.Settings)...)
+	if !src.OutsideContainer {
+		start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersEnvVarName(env), start.Settings)...)
+	}
 	if start.Settings["log.dirs"] == "" && start.Settings["log.dir"] == "" {
 		start.Settings["log.dirs"], warnings = chooseDataDir(src.Mounts, env["HOSTNAME"])
 		start.Warnings = append(start.Warnings, warnings...)
@@ -131,15 +138,6 @@ func MultiNodeDefaults(controllers int) map[string]string {
 	if controllers >= 3 {
 		settings["min.insync.replicas"] = "2"
 	}
-	return settings
-}
-
-// containerImageDefaults returns the settings for a container that was given no settings.
-// advertised.listeners is not set, so the broker advertises to each client the address that
-// the client connected to.
-func containerImageDefaults() map[string]string {
-	settings := SingleNodeDefaults()
-	settings["listeners"] = "PLAINTEXT://:9092"
 	return settings
 }
 

@@ -2,7 +2,6 @@ package environment
 
 import (
 	"cmp"
-	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,18 +9,29 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// addDefaultListeners fills in the "listeners" setting if it is missing. The broker then listens on
-// all interfaces, on the ports of advertised.listeners or otherwise on port 9092.
-func addDefaultListeners(settings map[string]string) {
+// addDefaultListeners fills in the "listeners" setting if it is missing. The broker then listens on the ports of
+// advertised.listeners, or otherwise on port 9092. It reports whether only this machine can reach these listeners.
+func (src ConfigSources) addDefaultListeners(settings map[string]string) (onLoopback bool) {
+	hasListeners := settings["listeners"] != ""
 	convertLegacyAdvertisedAddress(settings)
-	if settings["listeners"] != "" {
-		return
+	if hasListeners {
+		return false
 	}
-	if told := settings["advertised.listeners"]; told != "" {
-		settings["listeners"] = SetListenerHostsToWildcard(told)
-		return
+	settings["listeners"] = cmp.Or(settings["listeners"], SetListenerHostsToWildcard(settings["advertised.listeners"]), "PLAINTEXT://:"+cmp.Or(settings["port"], "9092"))
+	host := src.defaultHost(settings)
+	if host != "" {
+		settings["listeners"] = hostPart.ReplaceAllString(settings["listeners"], "://"+host+":")
 	}
-	settings["listeners"] = "PLAINTEXT://:" + cmp.Or(settings["port"], "9092")
+	return host != ""
+}
+
+// defaultHost returns the host of a listener for which the user has given no address. In a container it is empty,
+// for all interfaces, because a published port forwards to the container's own address.
+func (src ConfigSources) defaultHost(settings map[string]string) string {
+	if src.OutsideContainer {
+		return config.DefaultListenerHost(settings)
+	}
+	return ""
 }
 
 // hostPart matches the host in NAME://HOST:PORT. An IPv6 address keeps its brackets.
@@ -65,7 +75,7 @@ func loopbackClientListeners(listeners []string, settings map[string]string) []s
 			continue
 		}
 		clients++
-		if host := hostPart.FindStringSubmatch(l); host != nil && isLoopback(host[1]) {
+		if host := hostPart.FindStringSubmatch(l); host != nil && config.IsLoopbackHost(host[1]) {
 			unreached = append(unreached, l)
 		}
 	}
@@ -91,11 +101,6 @@ func (src ConfigSources) listenersEnvVarName(env map[string]string) string {
 		}
 	}
 	return "listeners"
-}
-
-func isLoopback(host string) bool {
-	ip := net.ParseIP(strings.Trim(host, "[]"))
-	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
 // convertLegacyAdvertisedAddress converts the legacy settings advertised.host.name and

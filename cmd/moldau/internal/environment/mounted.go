@@ -74,6 +74,7 @@ func chooseDataDir(mounts []string, hostname string) (dir string, warnings []str
 // mounted file.
 func ReadContainerConfig(base string) (ConfigSources, error) {
 	src := ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}
+	src.OutsideContainer = !src.showsContainer()
 	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
 	// default data directory is used.
 	if text, err := os.ReadFile("/proc/self/mountinfo"); err == nil {
@@ -86,6 +87,16 @@ func ReadContainerConfig(base string) (ConfigSources, error) {
 	}
 	err := src.readMountedFile()
 	return src, err
+}
+
+// showsContainer looks for the marks of Moldau's image, Kubernetes, systemd's convention, ECS, Docker and Podman.
+func (src ConfigSources) showsContainer() bool {
+	env := parseEnviron(src.Environ)
+	return env["MOLDAU_IN_CONTAINER"] == "true" || env["KUBERNETES_SERVICE_HOST"]+env["container"]+env["ECS_CONTAINER_METADATA_URI_V4"] != "" ||
+		slices.ContainsFunc([]string{"/.dockerenv", "/run/.containerenv"}, func(path string) bool {
+			_, err := src.ReadFile(path)
+			return !errors.Is(err, fs.ErrNotExist)
+		})
 }
 
 // readMountedFile reads the first settings file that it finds.

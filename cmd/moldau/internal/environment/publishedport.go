@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"os"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const engineSocket = "/var/run/docker.sock"
@@ -22,7 +24,7 @@ const engineSocket = "/var/run/docker.sock"
 func AdvertisePublishedPort(ctx context.Context, environ []string, settings map[string]string) (warning string) {
 	env := parseEnviron(environ)
 	host, port := env["KAFKA_ADVERTISED_HOST_NAME"], cmp.Or(settings["port"], "9092")
-	if _, err := os.Stat(engineSocket); err != nil || host == "" || isLoopback(host) ||
+	if _, err := os.Stat(engineSocket); err != nil || host == "" || config.IsLoopbackHost(host) ||
 		env["KAFKA_ADVERTISED_PORT"]+env["KAFKA_LISTENERS"]+env["KAFKA_ADVERTISED_LISTENERS"] != "" {
 		return ""
 	}

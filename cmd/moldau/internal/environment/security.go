@@ -1,6 +1,7 @@
 package environment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,9 +15,9 @@ import (
 const (
 	// secretsDir is where the Apache and Confluent images expect keystores and their passwords.
 	secretsDir = "/etc/kafka/secrets/"
-	// defaultAdminListener is the default address of the HTTP admin server. If the broker generates
+	// defaultAdminPort is the default port of the HTTP admin server. If the broker generates
 	// its own TLS certificate, clients can download the CA certificate there as /ca.pem.
-	defaultAdminListener = ":9464"
+	defaultAdminPort = "9464"
 )
 
 // secretFileVariables maps environment variables to broker settings. Each variable names a file in
@@ -51,7 +52,8 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 	maps.Copy(settings, own)
 	maps.Copy(named, own)
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
-		settings[config.AdminListener] = defaultAdminListener
+		settings[config.AdminListener] = src.defaultHost(settings) + ":" + defaultAdminPort
+		settings[config.AdminMetrics] = cmp.Or(settings[config.AdminMetrics], "false") // They have the names of topics and users.
 	}
 	for _, step := range []func() error{c.convertJVMOptions, c.convertSecretFileVariables, c.convertBitnamiVariables} {
 		if err := step(); err != nil {
