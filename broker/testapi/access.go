@@ -1,6 +1,7 @@
 package testapi
 
 import (
+	"crypto/subtle"
 	"fmt"
 	"net"
 	"net/http"
@@ -24,10 +25,27 @@ func (cfg Config) requireLoopbackListeners(adminAddress string, listeners []brok
 		return nil
 	}
 	for _, l := range append([]broker.ClientListener{{Name: config.AdminListener, Host: adminHost}}, listeners...) {
-		if !strings.EqualFold(l.Host, "localhost") && !net.ParseIP(l.Host).IsLoopback() {
+		if !config.IsLoopbackHost(l.Host) {
 			return fmt.Errorf("the test API can delete all data without authentication, and the listener %s is not on "+
 				"loopback; bind it to 127.0.0.1, or confirm with --test-api-allow-remote", l.Name)
 		}
+	}
+	return nil
+}
+
+// TokenVariable is the environment variable from which the command moldau takes Config.Token.
+const TokenVariable = "MOLDAU_TEST_API_TOKEN"
+
+// authenticate returns an error for a request that lacks the token. A container without a token serves only itself,
+// because a container engine publishes a port on all interfaces of its machine by default.
+func (cfg Config) authenticate(r *http.Request) error {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	switch {
+	case cfg.Token != "" && (!strings.EqualFold(scheme, "Bearer") || subtle.ConstantTimeCompare([]byte(token), []byte(cfg.Token)) == 0):
+		return &statusError{http.StatusForbidden, "the token is missing or wrong; send the value of " + TokenVariable + " as Authorization: Bearer TOKEN"}
+	case cfg.Token == "" && cfg.InContainer && !cfg.AllowRemote && !httpserver.IsLocalRequest(r):
+		return &statusError{http.StatusForbidden, "requests from outside the container need a token; start the container with a random " +
+			TokenVariable + ", and send it as Authorization: Bearer TOKEN"}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package testapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,7 +58,7 @@ func (s *Server) newHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, BasePath) {
 			s.main.AdminHandler().ServeHTTP(w, r)
-		} else if err := s.cfg.rejectBrowserRequest(r); err != nil {
+		} else if err := cmp.Or(s.cfg.rejectBrowserRequest(r), s.cfg.authenticate(r)); err != nil {
 			writeError(w, err)
 		} else if !hasRouteForPath(routes, r) {
 			writeError(w, testcluster.NotFoundError("no operation has this path; "+BasePath+"/openapi.json lists them"))

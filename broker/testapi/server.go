@@ -55,10 +55,12 @@ type Config struct {
 	// Seed, if not 0, makes the cluster id, topic ids and member ids predictable.
 	Seed uint64
 	// InContainer allows listeners that are not on loopback, and makes the admin listener bind all
-	// interfaces by default.
+	// interfaces by default. Requests from outside the container then need Token or AllowRemote.
 	InContainer bool
 	// AllowRemote allows listeners that are not on loopback, and any host name in requests.
 	AllowRemote bool
+	// Token, if not empty, is what each request must send as "Authorization: Bearer TOKEN".
+	Token string
 }
 
 // Server is a test cluster with its HTTP API. It is safe for concurrent use.
@@ -89,8 +91,10 @@ func Start(cfg Config) (*Server, error) {
 	}
 	address := cluster.Settings[config.AdminListener]
 	exposed := cluster.Listeners
-	if host, _, err := net.SplitHostPort(cluster.Settings[config.RegistryListener]); err == nil {
-		exposed = append(slices.Clip(exposed), broker.ClientListener{Name: config.RegistryListener, Host: host})
+	for _, name := range []string{config.RegistryListener, config.TablesListener} {
+		if host, _, err := net.SplitHostPort(cluster.Settings[name]); err == nil {
+			exposed = append(slices.Clip(exposed), broker.ClientListener{Name: name, Host: host})
+		}
 	}
 	if err := cfg.requireLoopbackListeners(address, exposed); err != nil {
 		return nil, err
@@ -109,7 +113,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	s.main = &namedCluster{Cluster: started, name: mainCluster, log: tail}
 	s.mu.clusters, s.mu.snapshots = map[string]*namedCluster{mainCluster: s.main}, map[string]*testcluster.Snapshot{}
-	cfg.Broker.Logger.Warn("the test API is enabled; anyone who can reach it can read and delete all data",
+	cfg.Broker.Logger.Warn("the test API is enabled; its clients can read and delete all data",
 		slog.String("url", "http://"+s.Addr().String()+BasePath),
 		slog.String("data", cmp.Or(cluster.Dir, "only in memory; the data directory is not used")))
 	return s, nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -193,6 +194,33 @@ func TestReachableListenersNeedConfirmation(t *testing.T) {
 		if err := cfg.requireLoopbackListeners(":0", nil); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestContainerNeedsATokenFromOutside(t *testing.T) {
+	const local, outside = "127.0.0.1:1", "172.17.0.1:1"
+	for name, tc := range map[string]struct {
+		cfg                 Config
+		from, header, wants string
+	}{
+		"the container itself":  {Config{InContainer: true}, local, "", ""},
+		"its host":              {Config{InContainer: true}, outside, "", "start the container with"},
+		"an empty token":        {Config{InContainer: true}, outside, "Bearer ", "start the container with"},
+		"a confirmed start":     {Config{InContainer: true, AllowRemote: true}, outside, "", ""},
+		"the token":             {Config{InContainer: true, Token: "abc"}, outside, "bearer abc", ""},
+		"another token":         {Config{InContainer: true, Token: "abc"}, outside, "Bearer abd", "missing or wrong"},
+		"a token always counts": {Config{AllowRemote: true, Token: "abc"}, local, "", "missing or wrong"},
+	} {
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+BasePath+"/topics", nil)
+		r.RemoteAddr = tc.from
+		r.Header.Set("Authorization", tc.header)
+		if err := tc.cfg.authenticate(r); (err == nil) != (tc.wants == "") || err != nil && !strings.Contains(err.Error(), tc.wants) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+	s := startServer(t, Config{Token: "abc"})
+	if without, with := s.send("GET topics"), s.send("GET topics", "Authorization", "Bearer abc"); !strings.HasPrefix(without, "403") || !strings.HasPrefix(with, "200") {
+		t.Errorf("without the token: %s; with it: %s", without, with)
 	}
 }
 

@@ -39,6 +39,7 @@ func (t *testAPIFlags) defineFlags() *flag.FlagSet {
 		}
 	})
 	t.InContainer = os.Getenv("MOLDAU_IN_CONTAINER") == "true" // The image sets it.
+	t.Token = os.Getenv(testapi.TokenVariable)                 // It has no flag, because other accounts can read a command line.
 	return flags
 }
 

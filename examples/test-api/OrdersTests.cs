@@ -5,10 +5,13 @@ using Xunit;
 
 public sealed class Moldau : IAsyncLifetime
 {
+    public static readonly string Token = Guid.NewGuid().ToString();
+
     public KafkaContainer Container { get; } = new KafkaBuilder()
         .WithImage("moldau:dev")
         .WithVendor(KafkaVendor.ApacheSoftwareFoundation)
         .WithEnvironment("MOLDAU_TEST_API", "true")
+        .WithEnvironment("MOLDAU_TEST_API_TOKEN", Token)
         .WithPortBinding(9464, true)
         .Build();
 
@@ -19,7 +22,7 @@ public sealed class Moldau : IAsyncLifetime
 
 public sealed class OrdersTests(Moldau moldau) : IClassFixture<Moldau>
 {
-    private static readonly HttpClient Http = new();
+    private static readonly HttpClient Http = new() { DefaultRequestHeaders = { Authorization = new("Bearer", Moldau.Token) } };
 
     [Fact]
     public async Task OrderSurvivesLeaderChanges()

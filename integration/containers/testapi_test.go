@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"crypto/rand"
 	"flag"
 	"io"
 	"net/http"
@@ -75,7 +76,8 @@ func TestExampleXUnitReplay(t *testing.T) {
 	}
 	sequence := testcontainersDotnetSpecs()[".NET apache/kafka"]
 	variable, port := find(`WithEnvironment\("(\w+)", "(\w+)"\)`)[0], find(`WithPortBinding\((\d+)`)[0][1]+"/tcp"
-	sequence.env[variable[1]] = variable[2]
+	token := rand.Text()
+	sequence.env[variable[1]], sequence.env[find(`WithEnvironment\("(\w+)", Token\)`)[0][1]] = variable[2], token
 	c, bootstrap := replayStartup(t, sequence, copyScript, testcontainers.WithExposedPorts(port))
 	for _, step := range find(`(?:Assert.Contains\("(\w+)", )?await (Post|Produce)\("(.+?)", "+(.+?)"+\)`) {
 		want, method, target, text := step[1], step[2], step[3], step[4]
@@ -86,7 +88,12 @@ func TestExampleXUnitReplay(t *testing.T) {
 			}
 			continue
 		}
-		resp, err := http.Post("http://"+publishedAddr(t, c, port)+"/test/v1/"+target, "text/plain; charset=utf-8", strings.NewReader(text))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+publishedAddr(t, c, port)+"/test/v1/"+target, strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header = http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Authorization": {"Bearer " + token}}
+		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

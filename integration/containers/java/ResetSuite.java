@@ -6,6 +6,7 @@ import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.util.Map;
+import java.util.UUID;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringSerializer;
@@ -22,16 +23,19 @@ import org.testcontainers.utility.DockerImageName;
  */
 class ResetSuite {
     static final String IMAGE = System.getenv().getOrDefault("MOLDAU_IMAGE", "moldau:dev");
+    static final String TOKEN = UUID.randomUUID().toString();
     static final HttpClient http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
     static final KafkaContainer kafka = new KafkaContainer(DockerImageName.parse(IMAGE).asCompatibleSubstituteFor("apache/kafka"))
             .withEnv("MOLDAU_TEST_API", "true")
+            .withEnv("MOLDAU_TEST_API_TOKEN", TOKEN)
             .withExposedPorts(9092, 9464);
     static long beganNanos;
 
     /** Calls the test API. Single quotes in the body stand for double quotes. */
     static String post(String path, String json) throws Exception {
         var url = URI.create("http://" + kafka.getHost() + ":" + kafka.getMappedPort(9464) + "/test/v1/" + path);
-        var request = HttpRequest.newBuilder(url).POST(HttpRequest.BodyPublishers.ofString(json.replace('\'', '"')));
+        var request = HttpRequest.newBuilder(url).header("Authorization", "Bearer " + TOKEN)
+                .POST(HttpRequest.BodyPublishers.ofString(json.replace('\'', '"')));
         var response = http.send(request.build(), HttpResponse.BodyHandlers.ofString());
         assertEquals(200, response.statusCode(), response.body());
         return response.body();

@@ -202,6 +202,9 @@ func buildTestAPIRequest(ctx context.Context, address string, op *testapi.Operat
 func sendTestAPIRequest(req *http.Request, out io.Writer) error {
 	const hint = "start the broker with `moldau serve --test-api`, or name its admin listener by --admin"
 	req.Close = true
+	if token := os.Getenv(testapi.TokenVariable); token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, hint)
