@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -106,7 +107,7 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 		return o, errors.New("a plug-in in Config.Plugins is nil")
 	}
 	o.Plugins, o.Harness = node.SplitPlugins(c.Plugins)
-	return o, o.CheckPlugins()
+	return o, cmp.Or(o.CheckPlugins(), o.CheckBackupEncryption())
 }
 
 // toCreateTopicsEntry converts t to an entry of a CreateTopics request.

@@ -57,3 +57,24 @@ func TestEmptyPathsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupToABucketNeedsEncryptionOrConsent(t *testing.T) {
+	const refusal = "moldau.backup.allow.unencrypted=true"
+	for name, tc := range map[string]struct {
+		url, consent string
+		refused      bool
+	}{
+		"a bucket":               {"s3://b", "false", true},
+		"a bucket with consent":  {"s3://b", "true", false},
+		"a key":                  {"s3://b?key-file=backup.key", "false", false},
+		"the server's own means": {"s3://b?sse=aws:kms", "false", false},
+		"a directory":            {"file:///backup", "false", false},
+	} {
+		_, err := broker.New(broker.Config{Dir: t.TempDir(), Plugins: plugins(), Settings: map[string]string{
+			"moldau.backup.enable": "true", "moldau.remote.url": tc.url, "moldau.backup.allow.unencrypted": tc.consent,
+		}})
+		if (err != nil) != tc.refused || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}

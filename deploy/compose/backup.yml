@@ -1,10 +1,15 @@
-# One node with a backup in an S3 server. To try a disaster, write some records, and then:
+# One node with a backup in an S3 server. Start it with a secret for that server:
+#
+#   export S3_SECRET=$(openssl rand -hex 16)
+#   docker compose -f backup.yml up -d
+#
+# To try a disaster, write some records, and then:
 #
 #   docker compose -f backup.yml rm -sf kafka && docker volume rm moldau-backup_data
 #   docker compose -f backup.yml run --rm kafka moldau restore --from-environment --apply
 #   docker compose -f backup.yml up -d
 #
-# A real backup belongs on another machine, with keys of your own. See docs/guide/backup.md.
+# A real backup belongs on another machine, and needs key-file in its URL. See docs/guide/backup.md.
 services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev}
@@ -18,8 +23,10 @@ services:
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:${PORT:-9092}
       MOLDAU_REMOTE_URL: s3://backups/kafka?endpoint=http://s3:8333
       MOLDAU_BACKUP_ENABLE: "true"
+      # The server has no published port, and its volume is beside that of the node.
+      MOLDAU_BACKUP_ALLOW_UNENCRYPTED: "true"
       AWS_ACCESS_KEY_ID: &key example
-      AWS_SECRET_ACCESS_KEY: &secret example-secret
+      AWS_SECRET_ACCESS_KEY: &secret ${S3_SECRET:?export a random S3_SECRET}
     volumes:
       - data:/var/lib/kafka/data
 

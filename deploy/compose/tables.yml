@@ -1,11 +1,13 @@
 # One node with the schema registry, and with Iceberg tables in an S3 server. To try it:
 #
+#   export S3_SECRET=$(openssl rand -hex 16)
+#   docker compose -f tables.yml up -d
 #   echo tea | docker compose -f tables.yml exec -T kafka moldau produce notes
 #   docker compose -f tables.yml exec kafka moldau tables enable notes --mode text --apply
-#   duckdb -c "CREATE SECRET (TYPE s3, KEY_ID 'example', SECRET 'example-secret', ENDPOINT 'localhost:8333', URL_STYLE 'path', USE_SSL false);
-#     ATTACH '' AS m (TYPE iceberg, ENDPOINT 'http://localhost:8181', AUTHORIZATION_TYPE 'none'); SELECT value FROM m.kafka.notes"
+#   echo "CREATE SECRET (TYPE s3, KEY_ID 'example', SECRET '$S3_SECRET', ENDPOINT 'localhost:8333', URL_STYLE 'path', USE_SSL false);
+#     ATTACH '' AS m (TYPE iceberg, ENDPOINT 'http://localhost:8181', AUTHORIZATION_TYPE 'none'); SELECT value FROM m.kafka.notes" | duckdb
 #
-# Real tables need keys of your own, and readers need keys that only read. See docs/guide/tables.md.
+# Readers of real tables need keys that only read. See docs/guide/tables.md.
 services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev}
@@ -23,7 +25,7 @@ services:
       MOLDAU_TABLES_LISTENER: :8181
       MOLDAU_TABLES_URL: s3://lake/kafka?endpoint=http://s3:8333
       AWS_ACCESS_KEY_ID: &key example
-      AWS_SECRET_ACCESS_KEY: &secret example-secret
+      AWS_SECRET_ACCESS_KEY: &secret ${S3_SECRET:?export a random S3_SECRET}
     volumes:
       - data:/var/lib/kafka/data
 

@@ -51,7 +51,7 @@ func TestTablesComposeFile(t *testing.T) {
 	_, wait := p.serve(p.dirs[0], "moldau serve --from-environment")
 	wait()
 	p.run(0, find(`# +(echo tea \|) `)+find(`-T kafka (.*)`)+"; "+find(`exec kafka (.*)`)+"; moldau tables flush notes", "")
-	p.env = append(p.env, "PYTHONPATH="+integration.RepoPath("compat/tables"), "QUERY="+strings.ReplaceAll(find(`(?s)duckdb -c "(.*?)"`), "#", ""),
+	p.env = append(p.env, "PYTHONPATH="+integration.RepoPath("compat/tables"), "QUERY="+strings.ReplaceAll(find(`(?s)echo "(.*?)" \| duckdb`), "#", ""),
 		"MOLDAU=moldau", "BOOTSTRAP=localhost:9092", "REGISTRY=http://localhost:8081", "CATALOG=http://localhost:8181", "S3=localhost:8333")
 	p.run(0, *tablesPython+` -c 'import judges, os; print(judges.connect_duckdb().execute(os.environ["QUERY"]).fetchall())'`, `\('tea',\)`)
 	p.run(0, *tablesPython+" -m catalog", "the readers agree")
@@ -79,7 +79,8 @@ func startComposeStore(t *testing.T, name string) (_ *player, find func(pattern 
 	if !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
 		return nil, nil
 	}
-	file := strings.NewReplacer("${PORT:-9092}", "9092", "=s3 ", "=127.0.0.1 ", "=s3:", "=127.0.0.1:", "//s3:", "//127.0.0.1:", "-dir=/data", "-dir="+t.TempDir()).
+	file := strings.NewReplacer("${S3_SECRET:?export a random S3_SECRET}", secretKey, "$S3_SECRET", secretKey,
+		"${PORT:-9092}", "9092", "=s3 ", "=127.0.0.1 ", "=s3:", "=127.0.0.1:", "//s3:", "//127.0.0.1:", "-dir=/data", "-dir="+t.TempDir()).
 		Replace(string(integration.ReadFile(t, integration.RepoPath("deploy/compose/"+name))))
 	find = func(pattern string) string {
 		match := regexp.MustCompile(pattern).FindStringSubmatch(file)

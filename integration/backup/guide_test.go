@@ -110,7 +110,7 @@ func newPlayer(t *testing.T, url string, nodes int) *player {
 	for range nodes {
 		p.dirs, p.addrs = append(p.dirs, t.TempDir()), append(p.addrs, integration.FindFreeAddr(t))
 	}
-	p.replace = []string{exampleURL, url, "localhost:9092", p.addrs[0]}
+	p.replace = []string{exampleURL + "&key-file=/etc/moldau/backup.key", url, "localhost:9092", p.addrs[0]}
 	return p
 }
 
@@ -186,7 +186,12 @@ func (p *player) startCluster() {
 }
 
 func playGuide(t *testing.T, url string, interval time.Duration) {
+	key := filepath.Join(t.TempDir(), "backup.key")
+	if strings.HasPrefix(url, "s3:") {
+		url += "&key-file=" + key
+	}
 	p := newPlayer(t, url, 3)
+	p.run(0, "moldau remote new-key "+key, "Wrote")
 	p.writeSettings(p.next("moldau.backup.enable"), interval)
 	p.startCluster()
 	p.run(0, fmt.Sprintf("for t in orders invoices; do moldau topics create $t -p %d -b %s; done", partitions, p.addrs[0]), "")
@@ -247,7 +252,11 @@ func (p *player) playRest(orders int) {
 	p.replace = append(p.replace, "localhost:19092", drillAddr)
 	restore, serve, _ := strings.Cut(p.next("--read-only"), "\n")
 	p.run(0, restore, "(?s)This is a test restore.*The node has been restored")
-	drill, wait := p.serve(p.dirs[0], serve)
+	drill, wait := p.serve(p.dirs[0], "sh -c 'MOLDAU_PASSWORD=drill; "+strings.Replace(serve, " moldau ", " exec moldau ", 1)+"'")
+	wait()
+	p.run(0, "! moldau topics list --timeout 2s -b "+drillAddr+" && MOLDAU_PASSWORD=drill moldau topics list --user tester -b "+drillAddr, "orders")
+	drill.Stop(t)
+	drill, wait = p.serve(p.dirs[0], serve[strings.Index(serve, "moldau serve"):]) // The clients of this test have no login.
 	wait()
 	checkOrders(t, []string{drillAddr}, orders)
 	drill.Stop(t)

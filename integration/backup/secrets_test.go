@@ -29,7 +29,7 @@ func TestNoSecretIsShown(t *testing.T) {
 	t.Setenv("AWS_SESSION_TOKEN", secret+"-token")
 	url := s3URL(server.Listener.Addr().String())
 	m := integration.NewMoldauBroker(t, "--log-level", "debug", "--set", "moldau.remote.url="+url, "--set", "moldau.backup.enable=true",
-		"--set", "moldau.backup.interval.ms=1000")
+		"--set", "moldau.backup.interval.ms=1000", "--set", "moldau.backup.allow.unencrypted=true")
 	m.Start(t)
 	integration.WaitUntil(t, patience, "the log has the refusal", func() bool {
 		return strings.Contains(m.LogOutput(), "InvalidToken")

@@ -96,7 +96,7 @@ func startSite(t *testing.T) *site {
 			fmt.Sprint("moldau.admin.listener=:", adminPort), fmt.Sprint("moldau.registry.listener=:", registryPort),
 			fmt.Sprint("moldau.tables.listener=:", catalogPort), "moldau.tables.url="+s.bucketURL("lake"),
 			"moldau.remote.url="+s.bucketURL("store"), "moldau.backup.enable=true", "moldau.backup.interval.ms=5000",
-			"moldau.mirror.sources=source:"+sourceFile, "moldau.balancer=auto")
+			"moldau.backup.allow.unencrypted=true", "moldau.mirror.sources=source:"+sourceFile, "moldau.balancer=auto")
 	}
 	s.Start(t)
 	s.AwaitFullISR(t)

@@ -11,8 +11,11 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -26,6 +29,24 @@ type backupRole struct {
 	leader *backup.Leader
 	peers  *peer.Brokers
 	rounds loopGroup
+}
+
+// CheckBackupEncryption returns an error if the backup would reach a bucket unencrypted, and the user has not chosen that.
+// A directory is closed to other accounts, as the data directory is. Package settings does not check this, because a restore
+// must work with any settings file.
+func (o *Options) CheckBackupEncryption() error {
+	s := o.Settings
+	if !s.Remote.Backup || o.Harness.Remote != nil || s.Values.Bool(config.BackupUnencrypted) {
+		return nil
+	}
+	if at, err := objectstore.ParseURL(s.Remote.URL); err != nil || at.Dir != "" || at.KeyFile != "" || at.S3.Encryption != "" {
+		return err
+	}
+	return &settings.Error{
+		Name: config.RemoteURL, Value: s.Remote.URL,
+		Mend: "the backup would put all records, password hashes and secret settings into the bucket unencrypted; for a new bucket, run " +
+			"`moldau remote new-key FILE` and add key-file=FILE to the URL; to go on without a key, set " + config.BackupUnencrypted + "=true",
+	}
 }
 
 // create lets a broker take part in the rounds of a backup, if its settings ask for one.
