@@ -13,7 +13,7 @@ import (
 )
 
 // TestKafkaHome follows the quick starts of Kafka 4 and Kafka 3 in a folder of "moldau kafka-home". It changes only
-// the ports and the data directory. It moves the folder first, as a fixture does that unpacks an archive.
+// the ports. It moves the folder first, as a fixture does that unpacks an archive.
 func TestKafkaHome(t *testing.T) {
 	for file, formatFlags := range map[string][]string{"config/server.properties": {"--standalone"}, "config/kraft/server.properties": nil} {
 		t.Run(file, func(t *testing.T) {
@@ -34,8 +34,7 @@ func TestKafkaHome(t *testing.T) {
 				return strings.TrimSpace(string(out))
 			}
 			addr, controller, path := integration.FindFreeAddr(t), integration.FindFreeAddr(t), filepath.Join(home, file)
-			settings := strings.NewReplacer("localhost:9092", addr, ":9092", addr, "localhost:9093", controller, ":9093", controller,
-				"/tmp/kraft-combined-logs", t.TempDir()).Replace(string(integration.ReadFile(t, path)))
+			settings := strings.NewReplacer("localhost:9092", addr, "localhost:9093", controller).Replace(string(integration.ReadFile(t, path)))
 			if err := os.WriteFile(path, []byte(settings), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -43,6 +42,9 @@ func TestKafkaHome(t *testing.T) {
 			clusterID := run("", "kafka-storage.sh", "random-uuid")
 			run("", "kafka-storage.sh", append([]string{"format", "-t", clusterID, "-c", file,
 				"--add-scram", "SCRAM-SHA-256=[name=alice,password=secret]"}, formatFlags...)...)
+			if info := run("", "kafka-storage.sh", "info", "-c", file); !strings.Contains(info, clusterID) {
+				t.Errorf("kafka-storage does not find what it has formatted:\n%s", info)
+			}
 			server := integration.StartProcess(t, exec.Command(filepath.Join(home, "bin/kafka-server-start.sh"), path))
 			server.AwaitStartup(t, func() bool { return strings.Contains(server.Log.String(), "Kafka Server started") })
 			if line := "Replayed UserScramCredentialRecord creating new entry for alice"; !strings.Contains(server.Log.String(), line) {
@@ -52,6 +54,9 @@ func TestKafkaHome(t *testing.T) {
 			got := run("", "kafka-console-consumer.sh", "--bootstrap-server", addr, "--topic", "events", "--from-beginning", "--max-messages", "1")
 			if got != "hello" {
 				t.Errorf("the consumer printed %q", got)
+			}
+			if _, err := os.Stat(filepath.Join(home, "data", "events-0")); err != nil {
+				t.Errorf("the records are not in the folder: %v", err)
 			}
 			if err := server.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)

@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
 )
 
-// configFiles has the files that Kafka's quick starts name, with the same ids, ports and directories.
+// configFiles has the files that Kafka's quick starts name, with the same ids and ports. They listen on loopback,
+// and keep the data in the folder, because the system empties its temporary directory.
 //
 //go:embed config
 var configFiles embed.FS
@@ -25,7 +26,9 @@ const programPath = "libs/moldau"
 // script is a shell script and not a link, because some fixtures run it with "bash PATH". It uses exec, so that a
 // signal to the fixture's child process reaches the broker.
 const script = `#!/bin/sh
-exec "$(dirname "$0")/../` + programPath + `" tool %s "$@"
+KAFKA_HOME=$(CDPATH= cd -P "$(dirname "$0")/.." && pwd) || exit
+export KAFKA_HOME
+exec "$KAFKA_HOME/` + programPath + `" tool %s "$@"
 `
 
 // Write fills dir with a copy of the binary at program, a script for each of the tools that Kafka's distribution has,

@@ -58,6 +58,15 @@ func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
+	resolved, err := config.ResolveProviderReferences(settings)
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{"log.dirs", "log.dir", "metadata.log.dir"} { // The broker resolves the other settings.
+		if settings[name] != "" {
+			settings[name] = resolved[name]
+		}
+	}
 	dirs := configuredDataDirs(settings)
 	// A node that has formatted its first directory by itself may lack the settings and options that Kafka requires.
 	addsDisk := p.has("--ignore-formatted") && slices.ContainsFunc(dirs, isFormatted) && slices.ContainsFunc(dirs, func(dir string) bool { return !isFormatted(dir) })
