@@ -14,8 +14,7 @@ import (
 
 // TestSize checks the size of the compressed image, as "make image" prints it.
 func TestSize(t *testing.T) {
-	// The bound corresponds to 20 MB with compress/gzip of Go 1.26, which compresses less than the program gzip.
-	const maxBytes = 19_660_000
+	const maxBytes = 25_000_000 // docs/reference/image.md promises this.
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
 	if err != nil {
 		t.Fatal(err)
