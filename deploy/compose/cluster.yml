@@ -1,7 +1,7 @@
 # Three nodes, each a broker and a controller. Any one of them may fail. Clients on this
 # machine connect to localhost:9092, 9093 and 9094. The variables are those of apache/kafka
 # and confluentinc/cp-kafka. Each node has the console, the first one at
-# http://localhost:9464/console. Its password is "moldau", or the value of CONSOLE_PASSWORD.
+# http://localhost:9464/console. To open it, export MOLDAU_CONSOLE_PASSWORD before you start them.
 # Each node has the schema registry, too: at http://localhost:8081, 8082 and 8083.
 x-node: &node
   image: ${MOLDAU_IMAGE:-moldau:dev}
@@ -19,7 +19,7 @@ x-settings: &settings
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_LOG_DIRS: /var/lib/kafka/data
   MOLDAU_REGISTRY_LISTENER: ":8081"
-  MOLDAU_CONSOLE_PASSWORD: ${CONSOLE_PASSWORD:-moldau}
+  MOLDAU_CONSOLE_PASSWORD: # From your shell. Without it, the console is closed.
 
 services:
   kafka-1:

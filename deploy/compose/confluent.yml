@@ -8,7 +8,7 @@ services:
     hostname: broker
     ports:
       - "127.0.0.1:${PORT:-9092}:9092"
-      - "9101"
+      - "127.0.0.1::9101"
     environment:
       CLUSTER_ID: MkU3OEVBNTcwNTJENDM2Qk
       KAFKA_NODE_ID: 1

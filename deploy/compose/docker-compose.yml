@@ -1,7 +1,7 @@
 # A broker as a project keeps it beside its services: healthy before they start, its
 # data on a volume, its topics made at the start. The console is at
 # http://localhost:9464/console. It needs a password, because the browser is outside of the
-# container: "moldau", or the value of CONSOLE_PASSWORD. The schema registry is at
+# container: export MOLDAU_CONSOLE_PASSWORD before you start it. The schema registry is at
 # http://localhost:8081, and for other containers at http://kafka:8081.
 services:
   kafka:
@@ -18,7 +18,7 @@ services:
       KAFKA_CREATE_TOPICS: numbers:1:1,latest:3:1:compact
       MOLDAU_ADMIN_LISTENER: ":${CONSOLE_PORT:-9464}"
       MOLDAU_REGISTRY_LISTENER: ":8081"
-      MOLDAU_CONSOLE_PASSWORD: ${CONSOLE_PASSWORD:-moldau}
+      MOLDAU_CONSOLE_PASSWORD: # From your shell. Without it, the console is closed.
     volumes:
       - data:/var/lib/kafka/data
     healthcheck:

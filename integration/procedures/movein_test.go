@@ -144,7 +144,7 @@ func (p *player) startApacheSource(release string) *apacheSource {
 		"listeners=" + listeners + a.pick("", ",CONTROLLER://"+a.broker.ControllerAddr()), "advertised.listeners=" + listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
 		"ssl.keystore.type=PKCS12", "ssl.keystore.location=" + a.dir + "/node.p12", "ssl.keystore.password=secret", "sasl.enabled.mechanisms=PLAIN",
-		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_mirror="secret" user_consumer="secret";`,
+		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_mirror="PASSWORD" user_consumer="PASSWORD";`,
 		"authorizer.class.name=" + authorizer, "super.users=User:ANONYMOUS",
 		"auto.create.topics.enable=false", "log.cleaner.backoff.ms=500", "log.cleaner.dedupe.buffer.size=4194304",
 	}, "\n")

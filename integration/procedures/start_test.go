@@ -87,8 +87,10 @@ func playSystemd(p *player) {
 
 func (p *player) startSecuredNode() {
 	integration.KcatPath(p.t)
-	p.wantOutput(p.follow("security.md: Secure a single node").runStep("moldau serve"), "1 brokers:")
-	p.attach(cluster.LoginOptions(integration.ReadFile(p.t, filepath.Join(p.dir, "ca.pem")), "alice", "secret"), "localhost:9092")
+	out := p.run(p.follow("security.md: Secure a single node").step("moldau serve") + "\necho password $MOLDAU_PASSWORD")
+	password := p.wantOutput(out, `(?s)1 brokers:.*password (\w+)`)[1]
+	p.env = append(p.env, "MOLDAU_PASSWORD="+password) // The page goes on in the same shell.
+	p.attach(cluster.LoginOptions(integration.ReadFile(p.t, filepath.Join(p.dir, "ca.pem")), "alice", password), "localhost:9092")
 }
 
 func playSecuredNode(p *player) {

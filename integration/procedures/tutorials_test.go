@@ -58,10 +58,10 @@ func playComposeTutorial(p *player) {
 	p.env = append(p.env, "COMPOSE_PROJECT_NAME=moldau-tutorial")
 	defer p.run("docker compose down -v")
 
-	p.runStep("compose up")
+	password := p.wantOutput(p.runStep("compose up"), `The password is (\w+)`)[1]
 	p.wantShownOutput(p.runStep("kafka-topics"), "Created topic")
-	console := p.wantOutput(p.text, "<(http://\\S+)> and enter the password `(.+?)`")
-	p.wantOutput(p.run("curl -fsSL --user :"+console[2]+" "+console[1]+"/topics"), "orders")
+	console := p.wantOutput(p.text, "<(http://\\S+)> and enter the password")
+	p.wantOutput(p.run("curl -fsSL --user :"+password+" "+console[1]+"/topics"), "orders")
 	p.runStep("compose down")
 	p.runStep("compose up")
 	p.awaitOutput(func() (string, error) { return p.try("moldau consume orders") }, "tea")
