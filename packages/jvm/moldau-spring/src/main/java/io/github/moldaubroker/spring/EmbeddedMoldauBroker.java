@@ -6,6 +6,8 @@ import io.github.moldaubroker.Topic;
 import java.io.IOException;
 import java.io.StringReader;
 import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -92,12 +94,11 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
     if (moldau != null) {
       return;
     }
-    var flags = new ArrayList<String>();
-    flags.add("--test-nodes=" + count);
-    flags.add("--set=num.partitions=" + partitions);
-    flags.add("--set=listeners=PLAINTEXT://127.0.0.1:" + firstPort);
-    settings.forEach((name, value) -> flags.add("--set=" + name + "=" + value));
-    moldau = MoldauServer.start(flags.toArray(String[]::new)).mainCluster();
+    try {
+      moldau = startServer().mainCluster();
+    } catch (IOException e) {
+      throw new UncheckedIOException("cannot write the broker properties to a temporary file", e);
+    }
     try {
       topics.forEach(
           name -> moldau.createTopic(Topic.named(name).partitions(partitions).replicas(count)));
@@ -107,6 +108,30 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
     }
     System.setProperty(brokerListProperty, getBrokersAsString());
     System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, getBrokersAsString());
+  }
+
+  /** Passes the settings in a private file, because other accounts can read a command line. */
+  private MoldauServer startServer() throws IOException {
+    var properties = new Properties();
+    properties.put("num.partitions", String.valueOf(partitions));
+    properties.put("listeners", "PLAINTEXT://127.0.0.1:" + firstPort);
+    properties.putAll(settings);
+    Path file = Files.createTempFile("moldau", ".properties");
+    try {
+      try (var out = Files.newOutputStream(file)) {
+        properties.store(out, null);
+      }
+      var flags = new ArrayList<>(List.of("--test-nodes=" + count, "--config=" + file));
+      // MoldauServer sets these two addresses by flags, which override the file.
+      for (String name : List.of("listeners", "moldau.admin.listener")) {
+        if (properties.containsKey(name)) {
+          flags.add("--set=" + name + "=" + properties.get(name));
+        }
+      }
+      return MoldauServer.start(flags.toArray(String[]::new));
+    } finally {
+      Files.delete(file);
+    }
   }
 
   @Override

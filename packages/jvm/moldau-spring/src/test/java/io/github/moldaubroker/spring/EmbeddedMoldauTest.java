@@ -111,6 +111,20 @@ class EmbeddedMoldauTest {
   }
 
   @Test
+  void settingsAreNoArguments() {
+    var broker =
+        new EmbeddedMoldauBroker(1, 1).brokerProperties(Map.of("ssl.key.password", "made-up"));
+    broker.afterPropertiesSet();
+    try {
+      List<String> commands =
+          ProcessHandle.current().children().map(p -> p.info().commandLine().orElse("")).toList();
+      assertEquals(List.of(), commands.stream().filter(c -> c.contains("made-up")).toList());
+    } finally {
+      broker.destroy();
+    }
+  }
+
+  @Test
   void topologyTestDriverStaysOnTheClassPath() {
     assertNotNull(getClass().getResource("/org/apache/kafka/streams/TopologyTestDriver.class"));
   }
