@@ -108,7 +108,7 @@ func assemble(ctx context.Context, repository, contextDir, arch string) error {
 	if err := root.write(filepath.Join(contextDir, "rootfs-"+arch+".tar")); err != nil {
 		return err
 	}
-	return tree{"tmp": temporary, "var/lib/kafka/data": temporary}.write(filepath.Join(contextDir, "bare.tar"))
+	return tree{"tmp": temporary, "var/lib/kafka/data": root["var/lib/kafka/data"]}.write(filepath.Join(contextDir, "bare.tar"))
 }
 
 // tree is a file system. Its keys are paths without the first slash. It need not list the parents of an entry.
