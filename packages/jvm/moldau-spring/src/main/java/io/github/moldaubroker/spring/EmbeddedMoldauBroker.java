@@ -6,6 +6,9 @@ import io.github.moldaubroker.Topic;
 import java.io.IOException;
 import java.io.StringReader;
 import java.io.UncheckedIOException;
+import java.nio.ByteBuffer;
+import java.nio.charset.CharacterCodingException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -15,6 +18,7 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Properties;
 import java.util.Set;
@@ -28,7 +32,6 @@ import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.common.KafkaException;
 import org.springframework.core.io.DefaultResourceLoader;
-import org.springframework.core.io.support.PropertiesLoaderUtils;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.util.Assert;
 
@@ -38,6 +41,7 @@ import org.springframework.util.Assert;
  */
 public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
   private static final Duration ASSIGNMENT_TIMEOUT = Duration.ofMinutes(1);
+  private static final int MAX_FILE_BYTES = 4 << 20;
 
   private final int count;
   private final int partitions;
@@ -61,11 +65,12 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
     var properties = new Properties();
     try {
       String location = resolve.apply(annotation.brokerPropertiesLocation());
-      if (!location.isBlank()) {
-        PropertiesLoaderUtils.fillProperties(
-            properties, new DefaultResourceLoader().getResource(location));
-        properties.replaceAll((name, value) -> resolve.apply((String) value));
+      if (location.toLowerCase(Locale.ROOT).endsWith(".xml")) {
+        properties.loadFromXML(new DefaultResourceLoader().getResource(location).getInputStream());
+      } else if (!location.isBlank()) {
+        properties.load(new StringReader(readText(location)));
       }
+      properties.replaceAll((name, value) -> resolve.apply((String) value));
       for (String line : annotation.brokerProperties()) {
         properties.load(new StringReader(resolve.apply(line)));
       }
@@ -81,6 +86,31 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
         .adminTimeout(annotation.adminTimeout())
         .afterPropertiesSet();
     return broker;
+  }
+
+  /** Reads a resource as the broker reads a file: as UTF-8, unless a byte order mark decides. */
+  static String readText(String location) throws IOException {
+    byte[] bytes;
+    try (var in = new DefaultResourceLoader().getResource(location).getInputStream()) {
+      bytes = in.readNBytes(MAX_FILE_BYTES + 1);
+    }
+    if (bytes.length > MAX_FILE_BYTES) {
+      throw new IOException(location + " is larger than 4 MiB; check that it is the right file");
+    }
+    char first = bytes.length < 2 ? 0 : ByteBuffer.wrap(bytes).getChar();
+    boolean hasUtf16Mark = first == 0xFEFF || first == 0xFFFE;
+    var decoder = (hasUtf16Mark ? StandardCharsets.UTF_16 : StandardCharsets.UTF_8).newDecoder();
+    String advice =
+        location + " is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
+    try {
+      String text = decoder.decode(ByteBuffer.wrap(bytes)).toString();
+      if (text.indexOf(0) >= 0) {
+        throw new IOException(advice);
+      }
+      return text.startsWith("\uFEFF") ? text.substring(1) : text;
+    } catch (CharacterCodingException e) {
+      throw new IOException(advice, e);
+    }
   }
 
   /** Returns the running cluster, for waits, faults and the rest of the test API. */
