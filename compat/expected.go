@@ -3,10 +3,10 @@ package compat
 import (
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/compat/internal/textfile"
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
@@ -40,7 +40,7 @@ func (e ExpectedFailure) misses(d scenario.Difference) bool {
 // OUTCOME is differs, failed or crashed. The function returns an error for a line that has another form, or that
 // names a scenario twice or an unknown one.
 func ReadExpectedFailures(name string) (ExpectedFailures, error) {
-	text, err := os.ReadFile(name)
+	text, err := textfile.Read(name)
 	if err != nil {
 		return nil, err
 	}

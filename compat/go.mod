@@ -9,6 +9,7 @@ require (
 	github.com/twmb/franz-go v1.22.6
 	github.com/twmb/franz-go/pkg/kadm v1.20.1
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
+	golang.org/x/text v0.45.0
 	pgregory.net/rapid v1.3.0
 )
 

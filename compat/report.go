@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"reflect"
 	"runtime/debug"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/compat/internal/textfile"
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
@@ -193,7 +193,7 @@ func (r *Report) WriteJSON(w io.Writer) error {
 
 // ReadReport reads a file that Report.WriteJSON has written.
 func ReadReport(name string) (*Report, error) {
-	text, err := os.ReadFile(name)
+	text, err := textfile.Read(name)
 	if err != nil {
 		return nil, err
 	}

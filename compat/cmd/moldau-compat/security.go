@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/moldau-broker/moldau/compat/internal/textfile"
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
@@ -23,7 +24,7 @@ func loadPasswordAndCACerts(s *scenario.SecurityConfig, caFile string) error {
 	if caFile == "" {
 		return nil
 	}
-	certificates, err := os.ReadFile(caFile)
+	certificates, err := textfile.Read(caFile)
 	if err != nil {
 		return fmt.Errorf("--ca-file: %w", err)
 	}
