@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -145,7 +146,7 @@ func (r *Report) checkKeystoresForKafka(s *settings.Settings) {
 			}
 			if info.IsDir() {
 				r.Add(Stops, KindCertificate, path, "Apache Kafka cannot read a folder as "+store+".location", "put key and certificates into one PEM file, and set "+store+".type=PEM")
-			} else if content, _ := os.ReadFile(path); bytes.Contains(content, []byte("-----BEGIN ")) && get(store+".type") != "PEM" {
+			} else if content, _ := textfile.ReadFile(path); bytes.Contains(content, []byte("-----BEGIN ")) && get(store+".type") != "PEM" {
 				r.Add(Stops, KindCertificate, path, "it is PEM, and Apache Kafka does not detect that", "set "+store+".type=PEM")
 			}
 		}

@@ -56,7 +56,7 @@ func writeStores(t *testing.T, signature x509.SignatureAlgorithm) *strings.Repla
 
 func parse(t *testing.T, text string) map[string]string {
 	t.Helper()
-	settings, err := config.ParseProperties("the test's file", []byte(text))
+	settings, _, err := config.ParseProperties("the test's file", []byte(text))
 	mustSucceed(t, err)
 	return settings
 }

@@ -1,6 +1,7 @@
 package testapi
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -18,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/apischema"
 	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // BasePath is the prefix of all paths of the API.
@@ -25,6 +27,8 @@ const BasePath = "/test/v1"
 
 const (
 	maxBodyBytes = 16 << 20
+	// maxBodyValues limits the memory of a body with small values. A record takes about 800 bytes.
+	maxBodyValues = 250_000
 	// The server reads only a few bodies above smallBodyBytes at the same time, to limit their memory.
 	smallBodyBytes, maxConcurrentUploads = 64 << 10, 8
 	// maxRequestTime is the deadline for one HTTP request. It must be longer than the largest
@@ -109,7 +113,13 @@ func (op *Operation) readInput(w http.ResponseWriter, r *http.Request) (map[stri
 	if err != nil {
 		return nil, fmt.Errorf("the body cannot be read (the limit is %d bytes): %w", maxBodyBytes, err)
 	}
-	if len(body) > 0 {
+	if body, err = textfile.Decode(body, "the body"); err != nil {
+		return nil, err
+	}
+	if textfile.CountJSONSigns(body, ",[{") > maxBodyValues {
+		return nil, fmt.Errorf("the body has more than %d JSON values; send the records in several requests", maxBodyValues)
+	}
+	if len(bytes.TrimSpace(body)) > 0 {
 		parsed, err := apischema.ParseJSON(body)
 		if err != nil {
 			return nil, fmt.Errorf("the body is not JSON: %w", err)

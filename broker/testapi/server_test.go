@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/testkit/saved"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -124,6 +125,34 @@ func TestScripts(t *testing.T) {
 			}
 			startServer(t, Config{}).runScript(string(script))
 		})
+	}
+}
+
+func TestBodiesInEveryForm(t *testing.T) {
+	s := startServer(t, Config{})
+	post := func(body string) string {
+		resp, err := http.Post("http://"+s.Addr().String()+BasePath+"/topics/orders/records", "", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(resp.Body)
+		return resp.Status + string(text)
+	}
+	const text = "{\"records\":\n[{\"value\": \"é\"}]}\n"
+	s.runScript(`POST topics {"name":"orders"}`)
+	for _, body := range saved.Forms(text) {
+		post(body)
+	}
+	if got := s.send("GET topics/orders/records"); strings.Count(got, `"é"`) != len(saved.Forms(text)) {
+		t.Errorf("not every form was stored as é: %s", got)
+	}
+	bodies := saved.Refused(text)
+	bodies["more than 250000 JSON values"] = `{"records":[` + strings.Repeat("{},", maxBodyValues/2) + "{}]}"
+	for want, body := range bodies {
+		if got := post(body); !strings.HasPrefix(got, "400") || !strings.Contains(got, want) {
+			t.Errorf("got %.200s, want %q", got, want)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ func (f *serveFlags) newLogger(out io.Writer, level *slog.LevelVar) (*slog.Logge
 	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
 		return nil, &cli.UsageError{Err: fmt.Errorf("--log-level %s: use debug, info, warn or error", f.logLevel)}
 	}
-	switch f.logFormat {
+	switch strings.ToLower(f.logFormat) {
 	case "text":
 		return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})), nil
 	case "json":
@@ -31,7 +31,7 @@ func (f *serveFlags) newLogger(out io.Writer, level *slog.LevelVar) (*slog.Logge
 		}
 		return slog.New(newKafkaLogHandler(out, level)), nil
 	}
-	return nil, &cli.UsageError{Err: fmt.Errorf("--log-format %s: use text, json or kafka", f.logFormat)}
+	return nil, &cli.UsageError{Err: fmt.Errorf("--log-format %q: use text, json or kafka", f.logFormat)}
 }
 
 // stringifyAttr replaces a log value that implements fmt.Stringer with its string, so that JSON

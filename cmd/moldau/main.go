@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	_ "github.com/moldau-broker/moldau/internal/roots/mozilla" // The container images have no root certificates.
 )
 
@@ -26,6 +27,7 @@ func main() {
 // run runs a command line and returns the exit code. Package cli lists the exit codes. If the program
 // was started under the name of a Kafka tool, such as kafka-topics, run runs that tool.
 func run(argv []string) int {
+	environment.TrimVariables()
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	defer stop()
 	if name, args, ok := parseKafkaToolInvocation(argv); ok {

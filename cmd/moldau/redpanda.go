@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/redpanda"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // imageSettingsFile is where the image's health check and tools find the settings of the running broker.
@@ -40,7 +40,7 @@ func serveAsRedpanda(ctx context.Context, n *redpanda.Node) error {
 }
 
 func ownBrokerAddress() string {
-	settings, _ := environment.ReadPropertiesFile(imageSettingsFile) // Without the file there is no listener.
+	settings, _ := config.ReadProperties(imageSettingsFile) // Without the file there is no listener.
 	_, address, _ := findHealthCheckListener(settings)
 	return address
 }

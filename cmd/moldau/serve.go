@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -49,7 +50,7 @@ type serveFlags struct {
 
 	stderr      io.Writer // Gets the line of --ready-json.
 	mountedFile string    // The settings file that a container has read.
-	warnings    []string  // Warnings about the environment variables.
+	warnings    []string  // Warnings about the environment variables and the settings file.
 	rootLevel   bool      // logLevel comes from the environment and is for the root logger.
 
 	onReady func(context.Context, *slog.Logger) // Called when the broker is ready, unless it is nil.
@@ -93,7 +94,7 @@ func serveCommand() *cobra.Command {
 			}
 			f.stderr = cmd.ErrOrStderr()
 			err := serve(ctx, f)
-			if err != nil && f.logFormat == "json" {
+			if err != nil && strings.EqualFold(f.logFormat, "json") {
 				// Also log the error as JSON. main prints it as plain text, and log collectors often
 				// drop lines that are not JSON.
 				slog.New(slog.NewJSONHandler(os.Stdout, nil)).Error("the broker failed", slog.Any("err", err), runbook.NodeDown.Attr())
@@ -290,7 +291,9 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	case f.fromEnvironment:
 		err = f.loadContainerConfig(&cfg)
 	case f.configFile != "":
-		cfg.Settings, err = environment.ReadPropertiesFile(f.configFile)
+		var warnings []string
+		cfg.Settings, warnings, err = environment.ReadPropertiesFile(f.configFile)
+		f.warnings = append(f.warnings, warnings...)
 	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
 		cfg.Settings = environment.MultiNodeDefaults(len(config.SplitList(cmp.Or(set["controller.quorum.voters"], set["controller.quorum.bootstrap.servers"]))))
 	default:
@@ -300,7 +303,7 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 		return cfg, err
 	}
 	cfg.Dir, cfg.Listen = f.dataDir, f.listen
-	src := environment.ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}
+	src := environment.ConfigSources{Environ: os.Environ(), ReadFile: textfile.ReadFile}
 	if !f.fromEnvironment { // BuildStartupConfig has done this for a container.
 		if err := environment.ApplyVariables(src, cfg.Settings); err != nil {
 			return cfg, err

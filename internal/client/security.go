@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/auth/keystore"
 	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -197,7 +198,7 @@ func readJAASLoginModule(setting string) (jaas.LoginModule, error) {
 	if option == nil {
 		return jaas.LoginModule{}, errors.New("SASL needs a login module; set sasl.jaas.config")
 	}
-	text, err := os.ReadFile(option[1])
+	text, err := textfile.ReadFile(option[1])
 	if err != nil {
 		return jaas.LoginModule{}, fmt.Errorf("the JAAS file of KAFKA_OPTS: %w", err)
 	}

@@ -172,7 +172,7 @@ type importRestriction struct {
 var restrictedImports = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
 	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "cmd/moldau-bench"}, false},
-	{[]string{"golang.org/x/text"}, []string{"internal/textfile"}, true},
+	{[]string{"golang.org/x/text"}, []string{"internal/textfile", "compat/internal/textfile"}, true},
 	{[]string{"unsafe"}, []string{"logstore/internal/mmap", "logstore/vfs"}, true},
 	{[]string{"github.com/testcontainers"}, []string{"integration"}, false},
 	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "compat/cmd"}, false},
@@ -188,7 +188,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots/mozilla", "cmd/moldau"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"internal/auth/kerberos", "integration"}, false},
 	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
-	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "cmd/moldau/internal/redpanda", "integration"}, false},
+	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "cmd/moldau/internal/yamlfile", "integration"}, false},
 	{[]string{"maragu.dev/gomponents"}, []string{"plugin/console"}, false},
 	{[]string{"github.com/tidwall/btree"}, []string{"coordinator", "plugin/registry/internal/state"}, false},
 	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},

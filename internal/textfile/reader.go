@@ -3,9 +3,8 @@
 //
 // A byte order mark decides between UTF-8 and UTF-16, and text without one is UTF-8. The result is always valid UTF-8
 // without the mark. The package guesses no encoding and replaces no byte: anything else is an [*EncodingError].
-// Line ends stay as they are, because their meaning belongs to the format.
 //
-// [Read] is for a whole file, and [NewReader] for a stream.
+// [Read] is for a whole file, and also makes its line ends the same. [NewReader] is for a stream, and keeps them.
 package textfile
 
 import (

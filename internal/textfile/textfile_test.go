@@ -12,16 +12,9 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"unicode/utf16"
-)
 
-func inUTF16(order binary.AppendByteOrder, text string) string {
-	var b []byte
-	for _, unit := range utf16.Encode([]rune(text)) {
-		b = order.AppendUint16(b, unit)
-	}
-	return string(b)
-}
+	"github.com/moldau-broker/moldau/internal/testkit/saved"
+)
 
 // ways lists the ways in which bytes reach the decoder.
 var ways = map[string]func(data string) ([]byte, error){
@@ -46,8 +39,8 @@ func TestEveryEncodingGivesTheSameText(t *testing.T) {
 		for encoding, data := range map[string]string{
 			"UTF-8":             text,
 			"UTF-8 with a mark": "\ufeff" + text,
-			"UTF-16LE":          inUTF16(binary.LittleEndian, "\ufeff"+text),
-			"UTF-16BE":          inUTF16(binary.BigEndian, "\ufeff"+text),
+			"UTF-16LE":          saved.UTF16(binary.LittleEndian, "\ufeff"+text),
+			"UTF-16BE":          saved.UTF16(binary.BigEndian, "\ufeff"+text),
 		} {
 			for way, read := range ways {
 				if got, err := read(data); err != nil || string(got) != text {
@@ -59,7 +52,7 @@ func TestEveryEncodingGivesTheSameText(t *testing.T) {
 }
 
 func TestInvalidBytesAreRefusedWithLineAndCause(t *testing.T) {
-	le := func(text string) string { return inUTF16(binary.LittleEndian, text) }
+	le := func(text string) string { return saved.UTF16(binary.LittleEndian, text) }
 	long := strings.Repeat("žluťoučký\n", 2000)
 	for name, tc := range map[string]struct{ data, before, want string }{
 		"Latin-1":                          {"a\ncaf\xe9 b\n", "a\ncaf", "f, line 2: the byte 0xE9 is not valid UTF-8"},
@@ -73,7 +66,7 @@ func TestInvalidBytesAreRefusedWithLineAndCause(t *testing.T) {
 		"UTF-16 with a lone second half":   {le("\ufeff"+long) + "\x00\xde", long, "line 2001"},
 		"UTF-16 without a mark":            {le("a=b\n"), "a", "line 1: it has a NUL character"},
 		"UTF-16 without a mark, accented":  {le("a=é\n"), "a", "NUL"},
-		"big-endian UTF-16 without a mark": {inUTF16(binary.BigEndian, "a\n"), "", "NUL"},
+		"big-endian UTF-16 without a mark": {saved.UTF16(binary.BigEndian, "a\n"), "", "NUL"},
 		"UTF-32":                           {"\xff\xfe\x00\x00a\x00\x00\x00", "", "UTF-32"},
 	} {
 		for way, read := range ways {
@@ -94,6 +87,28 @@ func TestShortFirstLineArrivesAtOnce(t *testing.T) {
 		buf := make([]byte, 10)
 		if n, err := NewReader(terminal, "f").Read(buf); err != nil || string(buf[:n]) != line {
 			t.Errorf("got %q, %v, want %q", buf[:n], err, line)
+		}
+	}
+}
+
+func TestWholeFilesHaveOneLineEnd(t *testing.T) {
+	if got, err := ReadAll(strings.NewReader("a\r\nb\rc\n\r"), "f", 10); err != nil || string(got) != "a\nb\nc\n\n" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+func TestReadPassword(t *testing.T) {
+	for form, content := range saved.Forms(" crème brûlée\nsecond line\n") {
+		open := io.MultiReader(strings.NewReader(content), iotest.ErrReader(errors.New("waited for the end")))
+		if got, err := ReadPassword(open, "f"); err != nil || got != " crème brûlée" {
+			t.Errorf("%s: got %q, %v", form, got, err)
+		}
+	}
+	files := saved.Refused("secret\n")
+	files["larger than 64.0 KiB"] = strings.Repeat("x", 1<<16+1)
+	for want, content := range files {
+		if got, err := ReadPassword(strings.NewReader(content), "f"); got != "" || err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %.20q, %v, want %q", got, err, want)
 		}
 	}
 }

@@ -25,12 +25,15 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	g "maragu.dev/gomponents"
 
@@ -202,8 +205,8 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 	}
 	v := &userRequest{server: s, ctx: ctx, request: r, user: user}
 	err = runInSlot(ctx, limit, cmp.Or(user.name, slots.ClientOf(r.RemoteAddr)), func() error {
-		if err := r.ParseForm(); err != nil {
-			return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
+		if err := parseForm(r); err != nil {
+			return err
 		}
 		return v.runWithKafka(limit == s.pages, func() error { return work(v) })
 	})
@@ -342,4 +345,20 @@ func runInSlot(ctx context.Context, pool *slots.Pool, client string, work func()
 		return newHTTPError(http.StatusServiceUnavailable, "The console is busy. Try again later.")
 	}
 	return err
+}
+
+// parseForm fills r.Form. It refuses a body that is too large, and fields that are not UTF-8, which only a script can send.
+func parseForm(r *http.Request) error {
+	err := r.ParseForm()
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return newHTTPError(http.StatusRequestEntityTooLarge, "A form has at most %d MiB. Use the command line for more.", maxFormBytes>>20)
+	} else if err != nil {
+		return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
+	}
+	for name, values := range r.PostForm {
+		if slices.ContainsFunc(values, func(value string) bool { return !utf8.ValidString(value) }) {
+			return newHTTPError(http.StatusBadRequest, "The field %q is not valid UTF-8.", name)
+		}
+	}
+	return nil
 }

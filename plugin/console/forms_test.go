@@ -106,3 +106,11 @@ func TestLagsAreSortedAndMarked(t *testing.T) {
 		b.get("topics").expectText("Rate (5 min) empty").click("Size").expectText("Rate (5 min) orders")
 	}, ordersTopic, brokertest.Topic("empty", 1))
 }
+
+func TestFormsThatNoBrowserSends(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		b := openConsole(t, c, readWrite)
+		b.post("actions/set-user", "user=bob&password=caf%E9").expect(http.StatusBadRequest)
+		b.post("actions/produce", "topic=orders&value="+strings.Repeat("x", 4<<20)).expect(http.StatusRequestEntityTooLarge)
+	}, ordersTopic)
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -87,11 +86,7 @@ func (s *service) Source(name string) (_ host.Endpoint, err error) {
 			err = fmt.Errorf("the file %s of the source %s in %s: %w", file, name, config.MirrorSources, err)
 		}
 	}()
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return host.Endpoint{}, err
-	}
-	settings, err := config.ParseProperties(file, text)
+	settings, err := config.ReadProperties(file)
 	if err != nil {
 		return host.Endpoint{}, err
 	}

@@ -2,7 +2,6 @@ package registry
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
@@ -11,9 +10,8 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
 
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
 )
@@ -27,7 +25,7 @@ func (q *request) decode(into any) error {
 	if err != nil {
 		return state.Errorf(http.StatusBadRequest, "The body is not complete: %v.", err)
 	}
-	if !q.parsers.Run(q.ctx, q.client(), func() { err = decodeJSON(toUTF8(body), into) }) {
+	if !q.parsers.Run(q.ctx, q.client(), func() { err = decodeJSON(body, into) }) {
 		return errBusy
 	}
 	return err
@@ -36,13 +34,14 @@ func (q *request) decode(into any) error {
 // decodeJSON tolerates what Confluent's parser Jackson does: unknown fields, null, text after the value, and a
 // number, a boolean or a string in the place of one of the other two.
 func decodeJSON(body []byte, into any) error {
-	if record.CountSigns(body, ",[{") > maxBodyEntries {
+	body, err := textfile.Decode(body, "The body")
+	if err != nil {
+		return state.Errorf(http.StatusBadRequest, "%v.", err)
+	}
+	if textfile.CountJSONSigns(body, ",[{") > maxBodyEntries {
 		return state.Errorf(state.TooLarge, "A body has at most %d JSON values. Send fewer rules, tags, properties or references.", maxBodyEntries)
 	}
-	if !utf8.Valid(body) {
-		return state.Errorf(http.StatusBadRequest, "The body is not valid UTF-8.")
-	}
-	err := json.NewDecoder(bytes.NewReader(body)).Decode(into)
+	err = json.NewDecoder(bytes.NewReader(body)).Decode(into)
 	if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		var value any
 		d := json.NewDecoder(bytes.NewReader(body))
@@ -58,26 +57,6 @@ func decodeJSON(body []byte, into any) error {
 		return state.Errorf(http.StatusBadRequest, "The body is not valid JSON: %v.", err)
 	}
 	return nil
-}
-
-// toUTF8 removes a byte order mark, and converts UTF-16, in which PowerShell writes files.
-func toUTF8(body []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case len(body) < 2:
-	case body[0] == 0xff && body[1] == 0xfe, body[1] == 0:
-		order = binary.LittleEndian
-	case body[0] == 0xfe && body[1] == 0xff, body[0] == 0:
-		order = binary.BigEndian
-	}
-	if order != nil {
-		units := make([]uint16, len(body)/2)
-		for i := range units {
-			units[i] = order.Uint16(body[2*i:])
-		}
-		body = []byte(string(utf16.Decode(units)))
-	}
-	return bytes.TrimPrefix(body, []byte("\uFEFF"))
 }
 
 // coerce changes the scalars in a JSON value to the kinds that the type has at their places, if Jackson does that.

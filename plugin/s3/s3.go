@@ -10,11 +10,15 @@ package s3
 
 import (
 	"fmt"
+	"io"
+	"math"
+	"os"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/objectstore/encrypted"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -37,7 +41,7 @@ func Open(address string, fsys vfs.FS) (objectstore.Store, error) {
 	if at.KeyFile == "" {
 		return store, nil
 	}
-	text, err := vfs.ReadFile(fsys, at.KeyFile)
+	text, err := readKeyFile(fsys, at.KeyFile)
 	if err != nil {
 		return nil, fmt.Errorf("key-file: %w", err)
 	}
@@ -46,4 +50,13 @@ func Open(address string, fsys vfs.FS) (objectstore.Store, error) {
 		return nil, fmt.Errorf("key-file %s: %w", at.KeyFile, err)
 	}
 	return encrypted.New(store, keys), nil
+}
+
+func readKeyFile(fsys vfs.FS, path string) ([]byte, error) {
+	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return textfile.ReadAll(io.NewSectionReader(f, 0, math.MaxInt64), path, textfile.MaxBytes)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/objectstore/encrypted"
+	"github.com/moldau-broker/moldau/internal/testkit/saved"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -18,6 +19,12 @@ func TestKeyFile(t *testing.T) {
 	s, err := Open("file:///?key-file=/good", disk)
 	if _, ok := s.(*encrypted.Store); !ok {
 		t.Errorf("got %T, %v", s, err)
+	}
+	for form, content := range saved.Forms(string(text)) {
+		must(t, vfs.WriteFileAtomic(disk, "/saved", []byte(content)))
+		if _, err := Open("file:///?key-file=/saved", disk); err != nil {
+			t.Errorf("%s: %v", form, err)
+		}
 	}
 	for _, file := range []string{"/empty", "/cut", "/missing", "", secret} {
 		if _, err := Open("file:///?key-file="+file, disk); err == nil || strings.Contains(err.Error(), secret[20:40]) {

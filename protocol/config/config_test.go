@@ -146,7 +146,7 @@ func TestTopicValue(t *testing.T) {
 }
 
 func TestParseProperties(t *testing.T) {
-	got, err := config.ParseProperties("server.properties", []byte(
+	got, _, err := config.ParseProperties("server.properties", []byte(
 		"# comment\n! another\nlisteners=PLAINTEXT://:9092\nlog.dirs : /tmp/a\\\n   ,/tmp/b\nempty=\n"+
 			"a.b=${java.home}\nname=caf\\u00e9\nnum.partitions=1\nnum.partitions=3\n"))
 	if err != nil {
@@ -165,9 +165,9 @@ func TestFormatProperties(t *testing.T) {
 	settings := map[string]string{
 		"plain": "1@a:9092,b", "empty": "", "a key: odd=#!": " led by a space, and = : # ! inside ",
 		"lines": "a\nb\r\tc\fd", "back\\slash": `C:\data\u0041`, "expanded": "${plain}",
-		"beyond": "Moldau – Česká, é, \x7f\x01",
+		"space": " ", "beyond": "Moldau – Česká, é, 😀, \x7f\x01",
 	}
-	got, err := config.ParseProperties("x", config.FormatProperties(settings))
+	got, _, err := config.ParseProperties("x", config.FormatProperties(settings))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func FuzzParseProperties(f *testing.F) {
 	f.Add([]byte("a=b\\\n c\nd:e\n"))
 	f.Add([]byte("k\\u00"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if m, err := config.ParseProperties("x", text); err == nil && m == nil {
+		if m, _, err := config.ParseProperties("x", text); err == nil && m == nil {
 			t.Fatal("neither settings nor an error")
 		}
 	})

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // providerReference matches ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY}.
@@ -65,13 +67,13 @@ func readFromProvider(settings map[string]string, prefix, path, key string) (str
 		value, found = os.LookupEnv(key)
 	case "DirectoryConfigProvider":
 		text, err := readAllowedFile(settings, prefix+".param.allowed.paths", filepath.Join(path, key))
-		return string(text), err
+		return textfile.TrimBlankEdges(string(text)), err
 	case "FileConfigProvider":
 		text, err := readAllowedFile(settings, prefix+".param.allowed.paths", path)
 		if err != nil {
 			return "", err
 		}
-		values, err := ParseProperties(path, text)
+		values, _, err := ParseProperties(path, text)
 		if err != nil {
 			return "", err
 		}
@@ -105,7 +107,7 @@ func checkVariableAllowed(settings map[string]string, limit, variable string) er
 // them. It compares real paths, because ".." or a symbolic link could lead out of an allowed directory.
 func readAllowedFile(settings map[string]string, limit, path string) ([]byte, error) {
 	if settings[limit] == "" {
-		return os.ReadFile(path)
+		return textfile.ReadFile(path)
 	}
 	path, err := realPath(path)
 	if err != nil {
@@ -117,7 +119,7 @@ func readAllowedFile(settings map[string]string, limit, path string) ([]byte, er
 			return nil, fmt.Errorf("%s has %q, which is not an absolute path that exists", limit, item)
 		}
 		if below, err := filepath.Rel(allowed, path); err == nil && filepath.IsLocal(below) {
-			return os.ReadFile(path)
+			return textfile.ReadFile(path)
 		}
 	}
 	return nil, fmt.Errorf("%s does not allow the file %s", limit, path)

@@ -21,17 +21,17 @@ func TestResolveProviders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, tc := range map[string]struct{ value, want, wantErr string }{
-		"a variable":                    {"${env:TEST_PASSWORD}", "hunter2", ""},
-		"several references":            {"<${file:secrets:a}|${file:secrets:empty}>", "<hunter2|>", ""},
-		"a result is not expanded":      {"${file:secrets:b}", "$1${env:TEST_PASSWORD}", ""},
-		"a whole file is not trimmed":   {"${dir:.:secrets}", "a=hunter2\nempty=\nb=$1${env:TEST_PASSWORD}\n", ""},
-		"an undeclared provider":        {"${other:a}", "", "not in config.providers"},
-		"no reference":                  {"${env}", "${env}", ""},
-		"a missing variable":            {"hunter2${env:TEST_MISSING}${env:TEST_PASSWORD}", "", "TEST_MISSING is not set"},
-		"a missing key":                 {"${file:secrets:c}", "", "c is not set"},
-		"a missing file":                {"${file:none:a}", "", "setting ssl.key.password"},
-		"a missing file in a directory": {"${dir:.:none}", "", "setting ssl.key.password"},
-		"a custom class":                {"${vault:a}", "", "com.example.FileConfigProvider"},
+		"a variable":                           {"${env:TEST_PASSWORD}", "hunter2", ""},
+		"several references":                   {"<${file:secrets:a}|${file:secrets:empty}>", "<hunter2|>", ""},
+		"a result is not expanded":             {"${file:secrets:b}", "$1${env:TEST_PASSWORD}", ""},
+		"a whole file loses its last line end": {"${dir:.:secrets}", "a=hunter2\nempty=\nb=$1${env:TEST_PASSWORD}", ""},
+		"an undeclared provider":               {"${other:a}", "", "not in config.providers"},
+		"no reference":                         {"${env}", "${env}", ""},
+		"a missing variable":                   {"hunter2${env:TEST_MISSING}${env:TEST_PASSWORD}", "", "TEST_MISSING is not set"},
+		"a missing key":                        {"${file:secrets:c}", "", "c is not set"},
+		"a missing file":                       {"${file:none:a}", "", "setting ssl.key.password"},
+		"a missing file in a directory":        {"${dir:.:none}", "", "setting ssl.key.password"},
+		"a custom class":                       {"${vault:a}", "", "com.example.FileConfigProvider"},
 	} {
 		const kafka = "org.apache.kafka.common.config.provider."
 		settings := map[string]string{

@@ -14,12 +14,22 @@ import (
 type User struct{ Name, Password string }
 
 // ParseUsers parses the setting moldau.users: NAME:PASSWORD, separated by commas or line breaks.
+// It skips blank lines and comments.
 func ParseUsers(text string) ([]User, error) {
 	var users []User
-	for i, item := range config.SplitList(strings.ReplaceAll(text, "\n", ",")) {
+	var items []string
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
+			items = append(items, config.SplitList(line)...)
+		}
+	}
+	for i, item := range items {
 		name, password, _ := strings.Cut(item, ":")
 		if name == "" || password == "" {
 			return nil, fmt.Errorf("setting %s: entry %d is not NAME:PASSWORD; a password cannot contain a comma", config.FirstUsers, i+1)
+		}
+		if name[0] == '"' || name[0] == '\'' {
+			return nil, fmt.Errorf("setting %s: entry %d begins with a quote, which would be part of the name; remove the quotes", config.FirstUsers, i+1)
 		}
 		if strings.HasPrefix(item, "${") || strings.HasPrefix(password, "${") {
 			return nil, fmt.Errorf("setting %s: entry %d has a reference ${...} that was not replaced; check config.providers", config.FirstUsers, i+1)

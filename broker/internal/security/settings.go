@@ -2,11 +2,11 @@ package security
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/auth/jaas"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -105,7 +105,7 @@ func (s listenerSettings) jaasFileOptions(class string) (options map[string]stri
 	if path == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("JAAS file: %w", err)
 	}

@@ -22,6 +22,8 @@ import (
 
 	krbconfig "github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // DefaultConfigFile is where Java and MIT Kerberos look for krb5.conf.
@@ -75,7 +77,7 @@ func LoadConfig(path string) (*Config, error) {
 func (c *Config) libDefault(name string) string { return cmp.Or(c.values["libdefaults/"+name]...) }
 
 func (c *Config) read(path string, depth int) error {
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return err
 	}

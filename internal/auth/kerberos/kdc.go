@@ -17,6 +17,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
+
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // ticket is a ticket with what its holder must know. It is immutable.
@@ -137,8 +139,12 @@ func missingKeyVersion(err error) (uint32, bool) {
 }
 
 func (l *Login) cachedGrantingTicket() (*ticket, error) {
-	cache, err := credentials.LoadCCache(l.ticketCache)
+	content, err := textfile.ReadBinary(l.ticketCache, textfile.MaxBytes)
 	if err != nil {
+		return nil, err
+	}
+	var cache credentials.CCache
+	if err := cache.Unmarshal(content); err != nil {
 		return nil, err
 	}
 	t := &ticket{client: Principal{cache.GetClientPrincipalName().NameString, cache.GetClientRealm()}}

@@ -23,6 +23,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
+
+	"github.com/moldau-broker/moldau/internal/testkit/saved"
 )
 
 func must[T any](v T, err error) T {
@@ -236,6 +238,14 @@ func TestImpostorIsRefused(t *testing.T) {
 	} {
 		if _, _, err := (&session{auth: auth, key: sessionKey, accepted: func() {}}).Challenge(proof); err == nil {
 			t.Errorf("%s is accepted", name)
+		}
+	}
+}
+
+func TestConfigInEveryForm(t *testing.T) {
+	for form, content := range saved.Forms("[libdefaults]\n default_realm = A\n") {
+		if c, err := LoadConfig(writeFile(t, t.TempDir(), "krb5.conf", content)); err != nil || c.DefaultRealm != "A" {
+			t.Errorf("%s: got %+v, %v", form, c, err)
 		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/iana/nametype"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/types"
+
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // Mechanism is the name of the SASL mechanism.
@@ -64,7 +66,7 @@ func NewLogin(c *Config, options map[string]string) (*Login, error) {
 
 // readKeys returns the principal's keys of the permitted types. There is at least one.
 func (l *Login) readKeys() (*keytab.Keytab, error) {
-	content, err := os.ReadFile(l.keytab)
+	content, err := textfile.ReadBinary(l.keytab, textfile.MaxBytes)
 	if err != nil {
 		return nil, fmt.Errorf("keytab: %w", err)
 	}

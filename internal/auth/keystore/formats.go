@@ -81,6 +81,9 @@ func (c *storeContent) ownCertificate() (*tls.Certificate, error) {
 	return out, nil
 }
 
+// The first bytes of the binary formats, JKS and PKCS12.
+const jksMagic, asn1Sequence = "\xfe\xed\xfe\xed", "\x30"
+
 // decode returns the certificates of a store and, if withKey is set, its first private key.
 func (s unparsedStore) decode(withKey bool, keyPassword string) (c storeContent, err error) {
 	defer func() {
@@ -88,7 +91,6 @@ func (s unparsedStore) decode(withKey bool, keyPassword string) (c storeContent,
 			err = errors.New("the content is corrupt")
 		}
 	}()
-	const jksMagic, asn1Sequence = "\xfe\xed\xfe\xed", "\x30"
 	switch {
 	case strings.HasPrefix(s.content, jksMagic):
 		return s.decodeJKS(withKey, cmp.Or(keyPassword, s.password))

@@ -7,15 +7,16 @@
 package keystore
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // SettingLookup returns the value of a setting such as ssl.keystore.location, or "" if it is not set.
@@ -83,26 +84,28 @@ func readKubernetesTLSSecret(dir string) ([]byte, error) {
 	return slices.Concat(key, []byte("\n"), chain), cmp.Or(keyErr, chainErr)
 }
 
-// maxStoreBytes limits the size of a keystore or truststore file. Even the truststore of an
-// operating system is much smaller.
-const maxStoreBytes = 4 << 20
-
-// readSmallFile reads a regular file. It rejects devices, pipes and large files, because a remote
-// administrator can set the path.
+// readSmallFile returns a binary store as it is, and the text of any other. It rejects devices, pipes and large files,
+// because a remote administrator can set the path.
 func readSmallFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
-	if !info.Mode().IsRegular() || info.Size() > maxStoreBytes {
-		return nil, fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxStoreBytes>>20)
+	if !info.Mode().IsRegular() || info.Size() > textfile.MaxBytes {
+		return nil, fmt.Errorf("%s is not a regular file of at most %d MiB", path, textfile.MaxBytes>>20)
 	}
-	f, err := os.Open(path)
+	if info.Size() == 0 { // Some files of /proc look like this, and a read waits for ever.
+		return nil, nil
+	}
+	content, err := textfile.ReadBinary(path, textfile.MaxBytes)
+	if err != nil || bytes.HasPrefix(content, []byte(jksMagic)) || bytes.HasPrefix(content, []byte(asn1Sequence)) {
+		return content, err
+	}
+	text, err := textfile.Decode(content, path)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("the format is not JKS or PKCS12, and not PEM either: %w", err)
 	}
-	content, err := io.ReadAll(io.LimitReader(f, info.Size()))
-	return content, errors.Join(err, f.Close())
+	return text, nil
 }
 
 // Parse decrypts and parses the stores.

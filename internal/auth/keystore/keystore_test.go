@@ -19,6 +19,8 @@ import (
 	jks "github.com/pavlo-v-chernykh/keystore-go/v4"
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/moldau-broker/moldau/internal/testkit/saved"
 )
 
 func must[T any](v T, err error) T {
@@ -133,6 +135,19 @@ func TestKeystoreFormats(t *testing.T) {
 			t.Errorf("%s: the key is wrong, or there is a truststore", name)
 		case !cmp.Equal(got.Certificate.Certificate, [][]byte{server.cert.Raw, middleCA.cert.Raw}):
 			t.Errorf("%s: the chain of %d certificates is not server, middle", name, len(got.Certificate.Certificate))
+		}
+	}
+}
+
+func TestPEMInEveryForm(t *testing.T) {
+	for form, content := range saved.Forms(keyPEM + chainPEM) {
+		if got, err := Load(fileSettings(t, "keystore", content, "", "").get); err != nil || len(got.Certificate.Certificate) != 2 {
+			t.Errorf("%s: the chain is not whole, or %v", form, err)
+		}
+	}
+	for want, content := range saved.Refused(keyPEM + chainPEM) {
+		if _, err := Load(fileSettings(t, "keystore", content, "", "").get); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 
@@ -21,6 +20,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/auth/keystore"
 	"github.com/moldau-broker/moldau/internal/fileurl"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 const endpointSetting = "sasl.oauthbearer.token.endpoint.url"
@@ -62,7 +62,7 @@ func NewMechanism(get keystore.SettingLookup, jaasOptions map[string]string) (sa
 	}
 	if endpoint.Scheme == "file" {
 		m.token = func(context.Context) (string, error) {
-			text, err := os.ReadFile(fileurl.Path(cmp.Or(endpoint.Path, endpoint.Opaque)))
+			text, err := textfile.ReadFile(fileurl.Path(cmp.Or(endpoint.Path, endpoint.Opaque)))
 			return strings.TrimSpace(string(text)), err
 		}
 		return m, nil

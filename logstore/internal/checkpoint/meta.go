@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/magiconair/properties"
 
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -88,6 +90,11 @@ func escapeNonASCII(text string) []byte {
 
 // DecodeMetaProperties decodes meta.properties of version 0 or 1.
 func DecodeMetaProperties(data []byte) (MetaPropertiesContent, error) {
+	// People edit this file. Its values are still read as Latin-1, because Apache Kafka must find the same ids in it.
+	data, err := textfile.Decode(data, MetaProperties)
+	if wrong, ok := errors.AsType[*textfile.EncodingError](err); ok {
+		return MetaPropertiesContent{}, &CorruptFileError{Reason: fmt.Sprintf("not a properties file, because of line %d: %s", wrong.Line, wrong.Cause)}
+	}
 	loader := properties.Loader{Encoding: properties.ISO_8859_1, DisableExpansion: true}
 	p, err := loader.LoadBytes(data)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/saved"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -217,4 +218,16 @@ func FuzzDecodeSmall(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestMetaAfterAnEditor(t *testing.T) {
+	const text = "cluster.id=c\nnode.id=7\nversion=1\n"
+	for form, content := range saved.Forms(text) {
+		if form == "spaces at a line end" {
+			continue // Apache Kafka takes them as part of the id.
+		}
+		if got, err := DecodeMetaProperties([]byte(content)); err != nil || got != (MetaPropertiesContent{Version: 1, ClusterID: "c", NodeID: 7}) {
+			t.Errorf("%s: got %+v, %v", form, got, err)
+		}
+	}
 }

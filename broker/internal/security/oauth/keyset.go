@@ -1,6 +1,7 @@
 package oauth
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -18,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/fileurl"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 const (
@@ -113,8 +115,12 @@ func (s *KeySet) fetch(ctx context.Context) ([]signingKey, error) {
 		return nil, err
 	}
 	defer body.Close()
+	text, err := textfile.ReadAll(body, "the key set", maxKeySetBytes)
+	if err != nil {
+		return nil, err
+	}
 	var document struct{ Keys []json.RawMessage }
-	if err := json.NewDecoder(io.LimitReader(body, maxKeySetBytes)).Decode(&document); err != nil {
+	if err := json.NewDecoder(bytes.NewReader(text)).Decode(&document); err != nil {
 		return nil, err
 	}
 	if document.Keys == nil {

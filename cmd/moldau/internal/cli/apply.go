@@ -15,7 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/declared"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/yamlfile"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 func applyCommand(a *app) *cobra.Command {
@@ -68,9 +70,9 @@ func readDeclaredFile(path string, stdin io.Reader) (*declared.File, error) {
 	case "":
 		return nil, usageErrorf("specify the YAML file with -f; see moldau apply --help")
 	case "-":
-		text, err = io.ReadAll(stdin)
+		text, err = textfile.ReadAll(stdin, "standard input", yamlfile.MaxBytes)
 	default:
-		text, err = os.ReadFile(path)
+		text, err = textfile.Read(path, yamlfile.MaxBytes)
 	}
 	if err != nil {
 		return nil, &UsageError{err}
@@ -79,7 +81,7 @@ func readDeclaredFile(path string, stdin io.Reader) (*declared.File, error) {
 		if !filepath.IsAbs(name) {
 			name = filepath.Join(filepath.Dir(path), name)
 		}
-		return os.ReadFile(name)
+		return textfile.ReadFile(name)
 	}})
 	if err != nil {
 		return nil, usageErrorf("nothing was changed, because of errors in %s:\n  %s", path, strings.ReplaceAll(err.Error(), "\n", "\n  "))

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"math"
 	"path/filepath"
 	"strings"
 
@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -68,12 +69,12 @@ func (o dumpOutput) print(kind string, fields dumpFields, text string) {
 }
 
 func dumpLogOrIndexFile(w dumpOutput, name string, records bool) error {
-	in, err := os.ReadFile(name)
+	in, err := textfile.ReadBinary(name, math.MaxInt32) // The largest segment.
 	if err != nil {
 		return err
 	}
 	w.print("file", dumpFields{"name": name, "bytes": len(in)}, fmt.Sprintf("%s (%d bytes)", name, len(in)))
-	switch filepath.Ext(name) {
+	switch strings.ToLower(filepath.Ext(name)) {
 	case ".log", ".checkpoint":
 		return dumpBatches(w, in, decoderForLogFile(name), records)
 	case ".index":
@@ -125,7 +126,7 @@ func decoderForLogFile(name string) recordDecoder {
 		abs = name
 	}
 	switch dir := filepath.Base(filepath.Dir(abs)); {
-	case filepath.Ext(name) == ".checkpoint", strings.HasPrefix(dir, "__cluster_metadata-"):
+	case strings.EqualFold(filepath.Ext(name), ".checkpoint"), strings.HasPrefix(dir, "__cluster_metadata-"):
 		return decodeMetadataRecord
 	case strings.HasPrefix(dir, "__consumer_offsets-"):
 		return decodeConsumerOffsetsRecord

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -85,7 +86,7 @@ func (d profileDir) current() string {
 	if d == "" {
 		return ""
 	}
-	name, _ := os.ReadFile(d.currentFile())
+	name, _ := textfile.ReadFile(d.currentFile())
 	return strings.TrimSpace(string(name))
 }
 
@@ -94,19 +95,18 @@ func (d profileDir) read(name string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(path)
+	values, err := config.ReadProperties(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &NotFoundError{"there is no profile " + name + "; `moldau profiles list` shows them"}
 	} else if err != nil {
 		return nil, err
 	}
-	values, err := config.ParseProperties(path, text)
 	for key := range values {
 		if !slices.Contains(profileFlags, key) {
 			return nil, usageErrorf("%s: a profile has no key %s; it has %s", path, key, strings.Join(profileFlags, ", "))
 		}
 	}
-	return values, err
+	return values, nil
 }
 
 // addProfileFlag lets a profile and variables give the flags of c and its subcommands. address names the flag with the address.

@@ -8,9 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/roots"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // schemasApp is the app of the subcommands of `moldau schemas`, which talk to no broker.
@@ -46,7 +45,7 @@ func schemasCommand() *cobra.Command {
 // newRegistryClient adds the authorities of --ca-file to the options.
 func (a *app) newRegistryClient(o schemas.Options) (*schemas.Client, error) {
 	if a.security.caFile != "" {
-		pem, err := os.ReadFile(a.security.caFile)
+		pem, err := textfile.ReadFile(a.security.caFile)
 		if err != nil {
 			return nil, fmt.Errorf("--ca-file: %w", err)
 		}
@@ -231,7 +230,7 @@ func (f *schemaFileFlags) registerFlags(c *cobra.Command) {
 // read reads a file, or standard input for "-".
 func (f *schemaFileFlags) read(cmd *cobra.Command, path string) (v schemas.Version, err error) {
 	byEnding := map[string]schema.Type{".avsc": schema.Avro, ".proto": schema.Protobuf, ".json": schema.JSON}
-	v.Type = cmp.Or(schema.Type(strings.ToUpper(f.language)), byEnding[filepath.Ext(path)])
+	v.Type = cmp.Or(schema.Type(strings.ToUpper(f.language)), byEnding[strings.ToLower(filepath.Ext(path))])
 	if !slices.Contains([]schema.Type{schema.Avro, schema.Protobuf, schema.JSON}, v.Type) {
 		return v, usageErrorf("give --type avro, protobuf or json")
 	}
@@ -251,11 +250,11 @@ func (f *schemaFileFlags) read(cmd *cobra.Command, path string) (v schemas.Versi
 	}
 	var text []byte
 	if path == "-" {
-		text, err = io.ReadAll(cmd.InOrStdin())
+		text, err = textfile.ReadAll(cmd.InOrStdin(), "standard input", textfile.MaxBytes)
 	} else {
-		text, err = os.ReadFile(path)
+		text, err = textfile.ReadFile(path)
 	}
-	if v.Schema = string(text); err == nil && v.Schema == "" { // The registry would take the newest schema instead.
+	if v.Schema = string(text); err == nil && strings.TrimSpace(v.Schema) == "" { // The registry would take the newest schema instead.
 		err = fmt.Errorf("%s is empty", path)
 	}
 	return v, err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/auth/jaas"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -50,12 +52,9 @@ func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
 func (f *securityFlags) clientSettings() (map[string]string, error) {
 	settings := map[string]string{}
 	if f.configFile != "" {
-		text, err := os.ReadFile(f.configFile)
-		if err != nil {
+		var err error
+		if settings, err = config.ReadProperties(f.configFile); err != nil {
 			return nil, fmt.Errorf("--command-config: %w", err)
-		}
-		if settings, err = config.ParseProperties(f.configFile, text); err != nil {
-			return nil, err
 		}
 	}
 	usesTLS, usesSASL, err := client.ParseSecurityProtocol(settings["security.protocol"])
@@ -91,15 +90,17 @@ func (f *securityFlags) password() (string, error) {
 	return findPassword(f.user, "--password-file", f.passwordFile, passwordVariable)
 }
 
-// findPassword returns the first line of a file, or else the value of a variable. flag is the flag that names the file.
+// findPassword returns the password in a file, or else the value of a variable. flag is the flag that names the file.
 func findPassword(user, flag, file, variable string) (string, error) {
-	password := os.Getenv(variable)
+	password := textfile.TrimBlankEdges(os.Getenv(variable))
 	if file != "" {
-		text, err := os.ReadFile(file)
+		text, err := textfile.ReadFile(file)
+		if err == nil {
+			password, err = textfile.ReadPassword(bytes.NewReader(text), file)
+		}
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", flag, err)
 		}
-		password, _, _ = strings.Cut(strings.ReplaceAll(string(text), "\r\n", "\n"), "\n")
 	}
 	if password == "" {
 		return "", usageErrorf("the user %s needs a password in the environment variable %s, or in the first line of %s", user, variable, flag)

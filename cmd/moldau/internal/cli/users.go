@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 func usersCommand(a *app) *cobra.Command {
@@ -68,12 +68,11 @@ func readPassword(in io.Reader) (string, error) {
 	if f, ok := in.(*os.File); ok && isTerminal(f) {
 		return "", usageErrorf("a terminal would show the password; pass it to standard input from a pipe or a file")
 	}
-	lines := bufio.NewScanner(in)
-	lines.Scan()
-	if lines.Err() == nil && lines.Text() == "" {
-		return "", usageErrorf("the first line of standard input is empty; write the password there")
+	password, err := textfile.ReadPassword(in, "standard input")
+	if err == nil && password == "" {
+		return "", usageErrorf("standard input is empty; write the password there")
 	}
-	return lines.Text(), lines.Err()
+	return password, err
 }
 
 func usersDeleteCommand(a *app) *cobra.Command {

@@ -8,11 +8,9 @@
 package declared
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"path"
@@ -23,7 +21,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/yamlfile"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // File is what a user has declared. A section is nil if the file does not have it.
@@ -52,20 +52,14 @@ type Secrets struct {
 	Getenv   func(name string) string
 }
 
-// Parse reads a file. Its error lists all mistakes with their lines.
+// Parse reads a file. Its error lists the mistakes with their lines.
 func Parse(text []byte, secrets Secrets) (*File, error) {
-	var doc yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil, errors.New("the file is empty")
-	} else if err != nil {
-		return nil, err
-	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, cmp.Or(err, errors.New("the file has more than one YAML document; remove the line --- between them"))
+	root, err := yamlfile.Parse(text)
+	if root == nil || err != nil {
+		return nil, cmp.Or(err, errors.New("the file is empty"))
 	}
 	p := parser{secrets: secrets, seen: map[string]int{}}
-	top := p.mapping(doc.Content[0], "the file", "topics", "users", "acls", "quotas", "keep")
+	top := p.mapping(root, "the file", "topics", "users", "acls", "quotas", "keep")
 	keep := p.mapping(top["keep"], "keep", "topics", "users")
 	f := &File{
 		Topics: section(&p, top["topics"], p.topic), Users: section(&p, top["users"], p.user),
@@ -83,8 +77,16 @@ type parser struct {
 	mistakes []error
 }
 
+// maxMistakes limits the error for a file that is something else altogether.
+const maxMistakes = 100
+
 func (p *parser) fail(n *yaml.Node, format string, args ...any) {
-	p.mistakes = append(p.mistakes, fmt.Errorf("line %d: %s", n.Line, fmt.Sprintf(format, args...)))
+	switch {
+	case len(p.mistakes) < maxMistakes:
+		p.mistakes = append(p.mistakes, fmt.Errorf("line %d: %s", n.Line, fmt.Sprintf(format, args...)))
+	case len(p.mistakes) == maxMistakes:
+		p.mistakes = append(p.mistakes, errors.New("and more"))
+	}
 }
 
 func (p *parser) requireUnique(n *yaml.Node, what string) {
@@ -191,7 +193,7 @@ func (p *parser) count(n *yaml.Node, most int) int {
 }
 
 func (p *parser) flag(n *yaml.Node) bool {
-	text := p.text(n)
+	text := strings.ToLower(p.text(n))
 	if text != "" && text != "true" && text != "false" {
 		p.fail(n, "%q is neither true nor false", text)
 	}
@@ -244,7 +246,7 @@ func (p *parser) user(n *yaml.Node) []User {
 		p.fail(n, "the user %s needs either passwordFile or passwordEnv; the password itself must not appear in this file", u.Name)
 	case file != "":
 		text, err := p.secrets.ReadFile(file)
-		u.Password = strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r")
+		u.Password = textfile.TrimBlankEdges(string(text))
 		if err != nil {
 			p.fail(n, "the password of %s: %v", u.Name, err)
 		} else if u.Password == "" || strings.Contains(u.Password, "\n") {
@@ -252,7 +254,7 @@ func (p *parser) user(n *yaml.Node) []User {
 		}
 	default:
 		// The message leaves out the name, because a user may have written the password there.
-		if u.Password = p.secrets.Getenv(variable); u.Password == "" {
+		if u.Password = textfile.TrimBlankEdges(p.secrets.Getenv(variable)); u.Password == "" {
 			p.fail(n, "the variable that passwordEnv names for %s is not set, or empty", u.Name)
 		}
 	}

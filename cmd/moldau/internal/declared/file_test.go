@@ -13,7 +13,7 @@ import (
 var testSecrets = Secrets{
 	Getenv: func(name string) string { return map[string]string{"SET": "hunter2"}[name] },
 	ReadFile: func(name string) ([]byte, error) {
-		if text, ok := map[string]string{"one": " hunter2\r\n", "two": "hunter2\nhunter3\n", "empty": "\n"}[name]; ok {
+		if text, ok := map[string]string{"one": "\r\n hunter2 \r\n\r\n", "two": "hunter2\nhunter3\n", "empty": "\n"}[name]; ok {
 			return []byte(text), nil
 		}
 		return nil, fs.ErrNotExist
@@ -48,8 +48,9 @@ quotas: []
 func TestParseRefusesMistakes(t *testing.T) {
 	const acl = `acls: [{principal: "User:a", operations: [read], `
 	for text, want := range map[string]string{
-		"# nothing":                                            "is empty",
-		"topics: []\n---\nusers: []":                           "more than one",
+		"# nothing":                  "is empty",
+		"topics: []\n---\nusers: []": "more than one",
+		"users: [" + strings.Repeat("a,", 200) + "]": "\nand more",
 		"- orders":                                             "must have keys",
 		"topic: []":                                            `the file has no key "topic"`,
 		"topics: []\ntopics: []":                               "already defined",

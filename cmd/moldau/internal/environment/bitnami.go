@@ -186,7 +186,9 @@ func (c securityEnvConverter) readUsers(variable string, needed bool) ([]userCre
 	if !needed {
 		return nil, nil
 	}
-	isSeparator := func(r rune) bool { return strings.HasSuffix(variable, "_USERS") && strings.ContainsRune(",; ", r) }
+	isSeparator := func(r rune) bool {
+		return strings.HasSuffix(variable, "_USERS") && strings.ContainsRune(",; \t\r\n", r)
+	}
 	passwordVariable := strings.Replace(variable, "_USER", "_PASSWORD", 1)
 	names := strings.FieldsFunc(c.getEnvAndMarkUsed(variable), isSeparator)
 	passwords := strings.FieldsFunc(c.getEnvAndMarkUsed(passwordVariable), isSeparator)

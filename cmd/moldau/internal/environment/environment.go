@@ -27,6 +27,8 @@ type ConfigSources struct {
 	Environ []string
 	// File holds the settings of a mounted server.properties; nil if there is none.
 	File map[string]string
+	// FileWarnings are the warnings about the text of File.
+	FileWarnings []string
 	// FilePath is the path of File if it was found at one of the images' places.
 	FilePath string
 	// FileAlone means that broker settings come only from File, not from environment
@@ -37,7 +39,7 @@ type ConfigSources struct {
 	OutsideContainer bool
 	// Mounts are the mount points of the container.
 	Mounts []string
-	// ReadFile reads passwords, keystores and JAAS files, like os.ReadFile.
+	// ReadFile reads settings, passwords and certificates, like textfile.ReadFile.
 	ReadFile func(path string) ([]byte, error)
 }
 
@@ -80,7 +82,7 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 		warnings = []string{"the variables for " + strings.Join(slices.Sorted(maps.Keys(named)), ", ") + " have no effect, because " + src.FilePath + " disables them"}
 		named = map[string]string{}
 	}
-	start.Warnings = append(start.Warnings, warnings...)
+	start.Warnings = slices.Concat(start.Warnings, src.FileWarnings, warnings)
 	switch {
 	case src.File != nil:
 		start.Settings = maps.Clone(src.File)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -73,7 +74,7 @@ func chooseDataDir(mounts []string, hostname string) (dir string, warnings []str
 // container. If base is not empty, it is the path of a settings file to read instead of the
 // mounted file.
 func ReadContainerConfig(base string) (ConfigSources, error) {
-	src := ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}
+	src := ConfigSources{Environ: os.Environ(), ReadFile: textfile.ReadFile}
 	src.OutsideContainer = !src.showsContainer()
 	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
 	// default data directory is used.
@@ -82,7 +83,7 @@ func ReadContainerConfig(base string) (ConfigSources, error) {
 	}
 	if base != "" {
 		var err error
-		src.File, err = ReadPropertiesFile(base)
+		src.File, src.FileWarnings, err = ReadPropertiesFile(base)
 		return src, err
 	}
 	err := src.readMountedFile()
@@ -110,7 +111,7 @@ func (src *ConfigSources) readMountedFile() error {
 			return fmt.Errorf("cannot read the settings file: %w", err)
 		}
 		src.FilePath, src.FileAlone = path, path != apacheFile
-		src.File, err = config.ParseProperties(path, text)
+		src.File, src.FileWarnings, err = config.ParseProperties(path, text)
 		return err
 	}
 	return nil
@@ -154,11 +155,11 @@ func OwnPlaintextAddress() string {
 	return ""
 }
 
-// ReadPropertiesFile reads the settings of a server.properties.
-func ReadPropertiesFile(path string) (map[string]string, error) {
-	text, err := os.ReadFile(path)
+// ReadPropertiesFile reads the settings of a server.properties. A node that starts with them logs the warnings.
+func ReadPropertiesFile(path string) (settings map[string]string, warnings []string, err error) {
+	text, err := textfile.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the settings file: %w", err)
+		return nil, nil, fmt.Errorf("cannot read the settings file: %w", err)
 	}
 	return config.ParseProperties(path, text)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -128,7 +129,7 @@ func (src ConfigSources) readSecretVariable(variable, path string) (string, erro
 	return text, nil
 }
 
-// readSecret returns the text of a file without its final line breaks. The returned error omits the
+// readSecret returns the text of a file without blank lines around it. If the file cannot be opened, the error omits the
 // path, because the path may be a secret: users sometimes set a variable to the password instead of
 // to the name of the password file.
 func (src ConfigSources) readSecret(path string) (string, error) {
@@ -136,5 +137,5 @@ func (src ConfigSources) readSecret(path string) (string, error) {
 	if withPath, ok := errors.AsType[*fs.PathError](err); ok {
 		err = withPath.Err
 	}
-	return strings.TrimRight(string(text), "\r\n"), err
+	return textfile.TrimBlankEdges(string(text)), err
 }

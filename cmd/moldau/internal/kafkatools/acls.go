@@ -2,6 +2,7 @@ package kafkatools
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // aclTool holds the state of one run of kafka-acls.
@@ -27,7 +29,7 @@ func runKafkaACLs(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	err = (&aclTool{e: e, o: o, answers: bufio.NewScanner(e.In)}).run(ctx)
+	err = (&aclTool{e: e, o: o, answers: bufio.NewScanner(textfile.NewReader(e.In, "standard input"))}).run(ctx)
 	if isReported(err) {
 		return err
 	}
@@ -169,10 +171,10 @@ func (t *aclTool) remove(ctx context.Context, acls aclsByResourcePattern) error 
 		}
 		if !t.o.has("force") {
 			fmt.Fprintf(t.e.Out, "Are you sure you want to %s resource filter `%v`? (y/n)\n", change, p)
-			if !t.answers.Scan() {
-				return errors.New("standard input has no answer; use --force in scripts")
+			if !t.answers.Scan() || t.answers.Err() != nil {
+				return cmp.Or(t.answers.Err(), errors.New("standard input has no answer; use --force in scripts"))
 			}
-			if !strings.EqualFold(t.answers.Text(), "y") {
+			if !strings.EqualFold(strings.TrimSpace(t.answers.Text()), "y") {
 				continue
 			}
 		}

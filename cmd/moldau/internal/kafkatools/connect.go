@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -36,11 +35,7 @@ func loadProperties(file string) (properties, error) {
 	if file == "" {
 		return properties{}, nil
 	}
-	content, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	return config.ParseProperties(file, content)
+	return config.ReadProperties(file)
 }
 
 // withOverrides returns a copy of p with the given key=value pairs applied. A pair without "=" sets

@@ -21,6 +21,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/roots"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 // Exit codes of curl.
@@ -127,11 +128,10 @@ func (c *curlCall) readBody(stdin io.Reader, data, binary, raw []string) error {
 	var parts []string
 	for i, text := range append(data, binary...) {
 		if name, isFile := strings.CutPrefix(text, "@"); isFile {
-			read := os.ReadFile
-			if name == "-" {
-				read = func(string) ([]byte, error) { return io.ReadAll(stdin) }
+			content, err := readCurlFile(name, stdin)
+			if err == nil && i < len(data) {
+				content, err = textfile.Decode(content, name)
 			}
-			content, err := read(name)
 			if err != nil {
 				return err
 			}
@@ -145,6 +145,14 @@ func (c *curlCall) readBody(stdin io.Reader, data, binary, raw []string) error {
 		c.body = []byte(strings.Join(parts, "&"))
 	}
 	return nil
+}
+
+func readCurlFile(name string, stdin io.Reader) ([]byte, error) {
+	const maxBytes = 32 << 20 // More than any listener of a node accepts.
+	if name == "-" {
+		return textfile.ReadAllBinary(stdin, "standard input", maxBytes)
+	}
+	return textfile.ReadBinary(name, maxBytes)
 }
 
 func (c *curlCall) run(ctx context.Context, e *Env) *curlError {

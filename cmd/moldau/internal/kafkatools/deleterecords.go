@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
@@ -80,10 +78,7 @@ func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error
 // readOffsetJSONFile reads the file given with --offset-json-file. For each partition, it returns
 // the offset before which records should be deleted.
 func readOffsetJSONFile(file string) (kadm.Offsets, error) {
-	content, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &javaException{"java.io.IOException", "Unable to read file " + file}
-	}
+	content, err := readJSONPlan(file)
 	if err != nil {
 		return nil, err
 	}
@@ -92,6 +87,9 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	}
 	var plan offsetJSONFileContent
 	if err := json.Unmarshal(content, &plan); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			return nil, invalid(fmt.Sprintf("%s: the field %q cannot be a JSON %s", file, wrong.Field, wrong.Value))
+		}
 		return nil, invalid("The input string is not a valid JSON")
 	}
 	if plan.Version != nil && *plan.Version != 1 {

@@ -1,13 +1,11 @@
 package kafkatools
 
 import (
-	"bytes"
 	"context"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -286,34 +284,13 @@ func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions
 
 // readOffsetsFile reads one group's target offsets from the CSV file given with --from-file.
 func (t *consumerGroupTool) readOffsetsFile(group string) (map[client.TopicPartition]client.ResetTarget, error) {
-	content, err := os.ReadFile(t.o.stringValue("from-file"))
-	if err != nil {
-		return nil, err
-	}
-	r := csv.NewReader(bytes.NewReader(content))
-	r.FieldsPerRecord = -1
-	records, err := r.ReadAll()
+	plan, err := readOffsetsPlan(t.o.stringValue("from-file"))
 	if err != nil {
 		return nil, err
 	}
 	out := map[client.TopicPartition]client.ResetTarget{}
-	for _, rec := range records {
-		if len(rec) == 4 {
-			if rec[0] != group {
-				continue
-			}
-			rec = rec[1:]
-		}
-		if len(rec) != 3 {
-			return nil, errors.New("a line of the plan is not TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET: " + strings.Join(rec, ","))
-		}
-		p, err1 := strconv.ParseInt(strings.TrimSpace(rec[1]), 10, 32)
-		at, err2 := strconv.ParseInt(strings.TrimSpace(rec[2]), 10, 64)
-		if err := errors.Join(err1, err2); err != nil {
-			return nil, err
-		}
-		out[client.TopicPartition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = client.ResetTarget{Kind: client.ToOffset, Value: at}
-	}
+	maps.Copy(out, plan[""])
+	maps.Copy(out, plan[group])
 	if len(out) == 0 {
 		t.printError("No reset plan for group %s found.", group)
 	}

@@ -1,12 +1,12 @@
 package kafkatools
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -99,9 +99,11 @@ func parseElectionArgs(e *Env, args []string) (*parsedOptions, error) {
 // readElectionJSONFile reads the partitions that need a leader election from the file given with
 // --path-to-json-file.
 func readElectionJSONFile(e *Env, file string) (kadm.TopicsSet, error) {
-	content, err := os.ReadFile(file)
-	if err != nil {
-		return nil, exitWithMessage(e, "java.io.IOException: Unable to read file %s", file)
+	content, err := readJSONPlan(file)
+	if exception, ok := errors.AsType[*javaException](err); ok {
+		return nil, exitWithMessage(e, "%s", exception.String())
+	} else if err != nil {
+		return nil, exitWithMessage(e, "%v", err)
 	}
 	var plan struct {
 		Partitions []struct {
@@ -109,8 +111,11 @@ func readElectionJSONFile(e *Env, file string) (kadm.TopicsSet, error) {
 			Partition *int32 `json:"partition"`
 		} `json:"partitions"`
 	}
-	if err := json.Unmarshal(content, &plan); err != nil {
+	if len(bytes.TrimSpace(content)) == 0 {
 		return nil, exitWithMessage(e, "Replica election data is empty")
+	}
+	if err := json.Unmarshal(content, &plan); err != nil {
+		return nil, exitWithMessage(e, "%s is not a valid JSON: %v", file, err)
 	}
 	if plan.Partitions == nil {
 		return nil, exitWithMessage(e, `Replica election data is missing "partitions" field`)

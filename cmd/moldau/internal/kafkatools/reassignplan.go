@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,9 +63,9 @@ func newAdminOperationException(format string, args ...any) error {
 
 func readReassignFile(path string) (reassignFile, error) {
 	file := reassignFile{Version: 1}
-	content, err := os.ReadFile(path)
+	content, err := readJSONPlan(path)
 	if err != nil {
-		return file, &javaException{"java.io.IOException", "Unable to read file " + path}
+		return file, err
 	}
 	if err := json.Unmarshal(content, &file); err != nil {
 		return file, newAdminOperationException("The input string is not a valid JSON: %v", err)

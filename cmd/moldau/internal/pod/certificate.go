@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -12,21 +13,33 @@ import (
 	"io/fs"
 	"net"
 	"path/filepath"
+
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 var errNoAuthorityKey = errors.New("the key of the CA is not here")
 
+// readKeyPair reads the files NAME.crt and NAME.key.
+func readKeyPair(name string) (tls.Certificate, error) {
+	chain, chainErr := textfile.ReadFile(name + ".crt")
+	key, keyErr := textfile.ReadFile(name + ".key")
+	if err := cmp.Or(chainErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(chain, key)
+}
+
 // certificateFor returns a PEM keystore for host and for the names of dir's tls.crt, signed with dir's ca.key.
 // It returns nil if tls.crt is already valid for host.
 func certificateFor(host, dir string) ([]byte, error) {
-	shared, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"))
+	shared, err := readKeyPair(filepath.Join(dir, "tls"))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the certificate in %s: %w", dir, err)
 	}
 	if shared.Leaf.VerifyHostname(host) == nil {
 		return nil, nil
 	}
-	authority, err := tls.LoadX509KeyPair(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
+	authority, err := readKeyPair(filepath.Join(dir, "ca"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, errNoAuthorityKey
 	} else if err != nil {

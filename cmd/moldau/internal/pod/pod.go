@@ -19,7 +19,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -70,7 +69,7 @@ func Command() *cobra.Command {
 
 // prepare writes the settings of the pod, and says on out what it has found.
 func (o options) prepare(ctx context.Context, api *apiClient, out io.Writer) error {
-	settings, err := environment.ReadPropertiesFile(o.from)
+	settings, err := config.ReadProperties(o.from)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
@@ -73,7 +73,7 @@ func run(t *testing.T, o options, api fakeAPI) (map[string]string, string) {
 	if err := o.prepare(t.Context(), client, &out); err != nil {
 		return nil, err.Error()
 	}
-	return must(environment.ReadPropertiesFile(filepath.Join(o.to, "server.properties"))), out.String()
+	return must(config.ReadProperties(filepath.Join(o.to, "server.properties"))), out.String()
 }
 
 func TestOutsideAddress(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"path"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/yamlfile"
 )
 
 const nodeFile = "/etc/redpanda/redpanda.yaml"
@@ -30,7 +30,11 @@ func readConfigFiles(named string, readFile func(string) ([]byte, error)) (flagV
 		if errors.Is(err, fs.ErrNotExist) && file != named {
 			return nil
 		}
-		if err = cmp.Or(err, yaml.Unmarshal(text, into)); err != nil {
+		top, parseErr := yamlfile.Parse(text)
+		if err = cmp.Or(err, parseErr); err == nil && top != nil {
+			err = top.Decode(into)
+		}
+		if err != nil {
 			return fmt.Errorf("cannot read %s: %w", file, err)
 		}
 		return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -117,7 +118,7 @@ func (r *rpk) startCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "start", Short: "Run a broker with Redpanda's flags", DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := ParseStart(args, os.Getenv, os.ReadFile)
+			n, err := ParseStart(args, os.Getenv, textfile.ReadFile)
 			if err != nil {
 				return err
 			}

@@ -99,11 +99,8 @@ func dataDirs(cfg *broker.Config, get config.SettingValueGetter) []string {
 // readMeta returns the first meta.properties of the directories, or nil if none is formatted.
 func readMeta(dirs []string) (map[string]string, error) {
 	for _, dir := range dirs {
-		path := filepath.Join(dir, "meta.properties")
-		if text, err := os.ReadFile(path); err == nil {
-			return config.ParseProperties(path, text)
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
+		if meta, err := config.ReadProperties(filepath.Join(dir, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
+			return meta, err
 		}
 	}
 	return nil, nil

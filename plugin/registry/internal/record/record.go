@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/moldau-broker/moldau/internal/schema"
 )
@@ -147,19 +146,4 @@ func Marshal(v any) []byte {
 		panic(fmt.Sprintf("BUG: a %T cannot be written as JSON: %v", v, err))
 	}
 	return b.Bytes()[:b.Len()-1] // Without the line break.
-}
-
-// CountSigns counts the bytes outside the strings of a JSON text that are among the signs.
-func CountSigns(text []byte, signs string) (n int) {
-	for i, inString := 0, false; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			inString = !inString
-		case !inString && strings.IndexByte(signs, c) >= 0:
-			n++
-		}
-	}
-	return n
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -23,7 +24,7 @@ type charge struct {
 
 // costOf estimates the memory of a record with a value. An entry is a comma between the strings of its JSON.
 func costOf(r record.Record) int64 {
-	return int64(recordOverhead + 2*len(r.Key) + len(r.Value) + entryOverhead*record.CountSigns(r.Value, ","))
+	return int64(recordOverhead + 2*len(r.Key) + len(r.Value) + entryOverhead*textfile.CountJSONSigns(r.Value, ","))
 }
 
 // account lets a record replace the earlier one of its key.
