@@ -186,8 +186,18 @@ var SettingsToRead = append(slices.Clone(config.MirroredSettings), oldTimestampL
 // Kafka 3.6 has replaced this setting by one for each direction.
 const oldTimestampLimit = "message.timestamp.difference.max.ms"
 
+const forever = "9223372036854775807"
+
+// keepingValues has, for each copied setting that can delete records, the value with which it deletes none.
+var keepingValues = map[string]string{
+	config.CleanupPolicy: "", config.RetentionMs: "-1", config.RetentionBytes: "-1", config.DeleteRetentionMs: forever, config.MinCompactionLagMs: forever,
+}
+
+// redpandaKeepingValues has Redpanda's own spellings of keepingValues.
+var redpandaKeepingValues = map[string]string{config.CleanupPolicy: "none", config.DeleteRetentionMs: "-1"}
+
 // CopiedSettings returns the settings that a mirror takes from those in effect at the source. It returns nil if these
-// are unknown. dropped lists those whose values Moldau does not accept.
+// are unknown. dropped lists those whose values Moldau does not accept. These get the value that deletes nothing.
 func CopiedSettings(source map[string]string) (copied map[string]string, dropped []string) {
 	if _, known := source[config.CleanupPolicy]; !known {
 		return nil, nil
@@ -197,17 +207,22 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 		d, _ := config.LookupTopicSetting(name)
 		text, has := source[name]
 		if limit, hasOld := source[oldTimestampLimit]; hasOld && (name == config.MessageTimestampBeforeMs || name == config.MessageTimestampAfterMs) &&
-			(!has || text == "9223372036854775807") {
+			(!has || text == forever) {
 			text, has = limit, true
 		}
-		if !has { // The source is too old to have it. The defaults of this cluster may differ from Kafka's.
+		if !has && name == config.RetentionMs { // Every release of Kafka has it, so nothing tells what this source does.
+			text = keepingValues[name]
+		} else if !has { // The source is too old to have it. The defaults of this cluster may differ from Kafka's.
 			text = d.Default
 		}
 		if value, err := d.NormalizeValue(text); err == nil {
 			copied[name] = value
-		} else {
-			copied[name], dropped = SafeSettings("")[name], append(dropped, name+"="+text)
+		} else if copied[name] = keepingValues[name]; redpandaKeepingValues[name] != text {
+			dropped = append(dropped, name+"="+text)
 		}
+	}
+	if copied[config.MinCompactionLagMs] == forever { // The maximum must not be below the minimum.
+		copied[config.MaxCompactionLagMs] = forever
 	}
 	if config.IsTiered(source) { // It may show the brokers' default, but a tiered topic is never compacted.
 		copied[config.CleanupPolicy] = commonPolicy(copied[config.CleanupPolicy], "delete")
