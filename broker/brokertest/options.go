@@ -21,7 +21,7 @@ type options struct {
 
 // Nodes sets the number of nodes. The default is 1. Each node is both a broker and a controller, so
 // the cluster needs a majority of the nodes to elect leaders. The replication factor of topics is the
-// number of nodes, but at most three. Set default.replication.factor to override it.
+// number of nodes, but at most three. With three nodes or more, min.insync.replicas is 2. Config overrides both.
 func Nodes(n int) Option { return func(o *options) { o.Nodes = n } }
 
 // Topic creates a topic when the cluster starts. Each config is a Kafka topic config in the form

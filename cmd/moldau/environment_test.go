@@ -60,14 +60,12 @@ func TestSourcesOfSettings(t *testing.T) {
 	file := writeTempFile(t, "moldau.console=read-write\n")
 	t.Setenv("MOLDAU_CONSOLE", "off")
 	for name, tc := range map[string]struct{ file, set, setting, want string }{
-		"without a file, groups start at once":  {"", "num.partitions=2", delay, "0"},
-		"with a file, Kafka's defaults hold":    {file, "", delay, ""},
-		"one node has one replica":              {"", "", factor, "1"},
-		"voters keep three replicas":            {"", "controller.quorum.voters=1@a:9093,2@b:9093", factor, ""},
-		"bootstrap servers keep three replicas": {"", "controller.quorum.bootstrap.servers=a:9093", factor, ""},
-		"a flag overrides a default":            {"", delay + "=100", delay, "100"},
-		"a variable overrides the file":         {file, "", "moldau.console", "off"},
-		"a flag overrides the variable":         {file, "moldau.console=read-only", "moldau.console", "read-only"},
+		"without a file, groups start at once": {"", "num.partitions=2", delay, "0"},
+		"with a file, Kafka's defaults hold":   {file, "", delay, ""},
+		"the controller chooses the replicas":  {"", "", factor, ""},
+		"a flag overrides a default":           {"", delay + "=100", delay, "100"},
+		"a variable overrides the file":        {file, "", "moldau.console", "off"},
+		"a flag overrides the variable":        {file, "moldau.console=read-only", "moldau.console", "read-only"},
 	} {
 		cfg, err := (&serveFlags{configFile: tc.file, set: strings.Fields(tc.set)}).loadConfig()
 		if got := cfg.Settings[tc.setting]; err != nil || got != tc.want {

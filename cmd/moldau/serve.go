@@ -294,10 +294,8 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 		var warnings []string
 		cfg.Settings, warnings, err = environment.ReadPropertiesFile(f.configFile)
 		f.warnings = append(f.warnings, warnings...)
-	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
-		cfg.Settings = environment.MultiNodeDefaults(len(config.SplitList(cmp.Or(set["controller.quorum.voters"], set["controller.quorum.bootstrap.servers"]))))
 	default:
-		cfg.Settings = environment.SingleNodeDefaults()
+		cfg.Settings = environment.QuickStartDefaults()
 	}
 	if err != nil {
 		return cfg, err

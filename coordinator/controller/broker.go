@@ -217,6 +217,9 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	if len(recs) == 0 && !isAwaited {
 		recs, next = s.changeBrokerState(st, current, s.nextBrokerState(current, b, ses, req), b)
 	}
+	if next != controlShutdown {
+		recs = append(recs, s.raiseMinISR(s.brokers.Len())...)
+	}
 	ses.offset = req.CurrentMetadataOffset
 	s.noteHeartbeat(st, b, b.Fenced && next == controlUnfenced)
 	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
@@ -373,7 +376,7 @@ func (s *Shard) unregisterBroker(st *handlerContext, req *kmsg.UnregisterBrokerR
 }
 
 // registerController handles ControllerRegistration.
-func (s *Shard) registerController(_ *handlerContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
+func (s *Shard) registerController(st *handlerContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.ControllerRegistrationResponse)
 	if s.level < metadata.Level37IV0 {
 		refusal := newAPIError(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
@@ -389,6 +392,7 @@ func (s *Shard) registerController(_ *handlerContext, req *kmsg.ControllerRegist
 			Name: f.Name, MinSupportedVersion: f.MinSupportedVersion, MaxSupportedVersion: f.MaxSupportedVersion,
 		})
 	}
+	s.reviewYoungTopics(st)
 	return []metadata.Record{r}, resp
 }
 

@@ -37,12 +37,12 @@ type Config struct {
 	// SupportedFeatures().
 	Supported map[string]FeatureLevelRange
 	// NumPartitions and ReplicationFactor are used when a CreateTopics request passes -1 for these
-	// values. Both default to 1. They correspond to Kafka's num.partitions and
-	// default.replication.factor.
+	// values. They correspond to Kafka's num.partitions and default.replication.factor. The defaults
+	// are one partition, and a replica on each broker, up to three.
 	NumPartitions     int32
 	ReplicationFactor int16
 	// MinInsyncReplicas is the cluster-wide min.insync.replicas that is set when a new cluster
-	// is created. Default 1.
+	// is created. By default it is 1, and rises to 2 when the cluster has three brokers.
 	MinInsyncReplicas int
 	// NoTopicDeletion makes the controller reject DeleteTopics requests, like
 	// delete.topic.enable=false in Kafka.
@@ -94,8 +94,6 @@ func (c Config) withDefaults() Config {
 		c.Supported = SupportedFeatures()
 	}
 	c.NumPartitions = cmp.Or(c.NumPartitions, 1)
-	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, 1)
-	c.MinInsyncReplicas = cmp.Or(c.MinInsyncReplicas, 1)
 	c.SessionTimeout = cmp.Or(c.SessionTimeout, 9*time.Second)
 	c.ShortSessionTimeout = cmp.Or(c.ShortSessionTimeout, c.SessionTimeout)
 	c.BalanceInterval = cmp.Or(c.BalanceInterval, 5*time.Minute)

@@ -335,7 +335,7 @@ func (s *Shard) recordsForConfigChanges(changes []resourceConfigChange) ([]metad
 			recs = append(recs, r...)
 		}
 	}
-	recs = append(recs, s.clearELR(recs)...)
+	recs = slices.Concat(recs, s.clearELR(recs), s.noteChosenMinISR(recs))
 	if len(recs) > maxRecords {
 		recs = nil
 		for i := range refusals {

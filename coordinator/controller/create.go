@@ -4,10 +4,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -32,9 +34,15 @@ func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) 
 	if refusal := s.checkPartitionLimit(wanted); refusal != nil {
 		return nil, fillCreateTopicsErrorResponse(req, resp, refusal)
 	}
+	raised, cluster := s.raiseMinISR(len(s.expectedBrokers(s.cfg.Voters()))), s.defaultBrokerConfig()
+	if raised != nil {
+		cluster = map[string]string{}
+		maps.Copy(cluster, s.defaultBrokerConfig())
+		cluster[minInsyncReplicas] = strconv.Itoa(config.SafeMinISR)
+	}
 	var recs []metadata.Record
 	for _, t := range wanted {
-		r, rt, refusal := s.createTopic(st, t)
+		r, rt, refusal := s.createTopic(st, t, cluster)
 		if refusal != nil {
 			rt = newCreateTopicErrorResult(t.Topic, refusal)
 		}
@@ -54,10 +62,10 @@ func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) 
 				newAPIError(kerr.InvalidRequest, "Creation of internal topic %s is prohibited.", clusterMetadataTopic)))
 		}
 	}
-	if req.ValidateOnly {
+	if req.ValidateOnly || len(recs) == 0 {
 		return nil, resp
 	}
-	return recs, resp
+	return append(raised, recs...), resp
 }
 
 func (s *Shard) checkPartitionLimit(topics []*kmsg.CreateTopicsRequestTopic) *APIError {
@@ -95,8 +103,8 @@ func newCreateTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopics
 }
 
 // createTopic validates one new topic and returns the records that create it. The checks run in the
-// same order as in Kafka.
-func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
+// same order as in Kafka. cluster has the cluster-wide settings that the topic inherits.
+func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic, cluster map[string]string) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	removal, refusal := s.removeReplacedMirror(t)
 	if removal == nil && refusal == nil {
@@ -127,10 +135,13 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	}
 	st.newTopics = append(st.newTopics, t.Topic)
 	id := s.newTopicID(st.Rand)
+	if s.takesDefaultReplicas(t) {
+		s.noteYoungTopic(st, id)
+	}
 	rt.Topic, rt.TopicID = t.Topic, id
 	if st.describable == nil || st.describable(t.Topic) {
 		rt.NumPartitions, rt.ReplicationFactor = int32(len(parts)), int16(len(parts[0].Replicas))
-		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.dynamicConfigOfThisNode(), s.defaultBrokerConfig())
+		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.dynamicConfigOfThisNode(), cluster)
 	} else {
 		rt.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 	}
@@ -170,10 +181,14 @@ func (s *Shard) buildPartitionsForNewTopic(rnd *rand.Rand, t *kmsg.CreateTopicsR
 	if count == -1 {
 		count = s.cfg.NumPartitions
 	}
-	if factor == -1 {
+	brokers := s.usableBrokers()
+	if s.takesDefaultReplicas(t) {
+		brokers = s.expectedBrokers(s.cfg.Voters())
+		factor = int16(defaultReplicas(brokers))
+	} else if factor == -1 {
 		factor = s.cfg.ReplicationFactor
 	}
-	placed, why := s.placeReplicas(rnd, int(count), int(factor))
+	placed, why := placeReplicas(rnd, brokers, int(count), int(factor))
 	if why != "" {
 		return nil, newAPIError(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", factor, why)
 	}

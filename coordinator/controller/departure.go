@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // departure says when a replica was last known to have all committed records. No record stores this. It follows from the
@@ -71,7 +73,7 @@ func (s *clusterState) keepsReplicaComplete(topic string, id int32, was, next *P
 	// With ELR, brokers have no min.insync.replicas of their own, so the metadata has the value that leaders use.
 	ofTopic := s.resourceConfig(ConfigResource{KindTopic, topic})[minInsyncReplicas]
 	minISR, err := strconv.Atoi(cmp.Or(ofTopic, s.defaultBrokerConfig()[minInsyncReplicas]))
-	return err == nil && len(next.ISR) < min(minISR, len(next.Replicas))
+	return err == nil && len(next.ISR) < metadata.RequiredISR(minISR, len(next.Replicas), next.Adding, next.ISR, next.ELR)
 }
 
 // expireDepartures is for a change of min.insync.replicas, after which a leader may commit with a smaller ISR.

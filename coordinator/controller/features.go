@@ -116,7 +116,7 @@ func (s *Shard) controllerActivationRecords() []metadata.Record {
 	if elr {
 		// With eligible leader replicas (ELR), leader elections depend on min.insync.replicas. Set it
 		// cluster-wide, because all brokers must use the same value.
-		out = append(out, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
+		out = append(out, minISRConfigRecord(new(strconv.Itoa(max(s.cfg.MinInsyncReplicas, 1))), ""))
 	}
 	if level.SupportsMetadataTransactions() {
 		out = append(out, &metadata.EndTransactionRecord{})
@@ -184,7 +184,7 @@ func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesReques
 func (s *Shard) recordsToUnifyMinISR() []metadata.Record {
 	var recs []metadata.Record
 	if _, ok := s.defaultBrokerConfig()[minInsyncReplicas]; !ok {
-		recs = append(recs, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
+		recs = append(recs, minISRConfigRecord(new(strconv.Itoa(max(s.cfg.MinInsyncReplicas, 1))), ""))
 	}
 	for key, set := range s.configs.Scan {
 		if _, ok := set[minInsyncReplicas]; ok && ConfigResourceType(key[0]) == KindBroker && len(key) > 1 {

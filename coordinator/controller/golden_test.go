@@ -216,7 +216,9 @@ func TestSameRecordsAsKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(formatNormalizedLog(t, kafka), formatNormalizedLog(t, ours)); diff != "" {
+	// Kafka does not note that a user has chosen min.insync.replicas.
+	got := slices.DeleteFunc(formatNormalizedLog(t, ours), func(record string) bool { return strings.Contains(record, chosenKey) })
+	if diff := cmp.Diff(formatNormalizedLog(t, kafka), got); diff != "" {
 		t.Errorf("(-kafka +ours)\n%s", diff)
 	}
 }

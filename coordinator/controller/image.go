@@ -3,6 +3,7 @@ package controller
 import (
 	"iter"
 	"maps"
+	"slices"
 
 	"github.com/tidwall/btree"
 
@@ -94,12 +95,12 @@ func (im *Image) ResourceConfig(kind ConfigResourceType, name string) map[string
 }
 
 // ConfigResources lists the resources that have settings, sorted by kind and name. It leaves out the permit to stop,
-// the losses and the restarts, which are only stored like settings.
+// the losses, the restarts and the choice of min.insync.replicas, which are only stored like settings.
 func (im *Image) ConfigResources() iter.Seq[ConfigResource] {
 	return func(yield func(ConfigResource) bool) {
 		im.state.configs.Scan(func(key string, _ map[string]string) bool {
 			r := ConfigResource{ConfigResourceType(key[0]), key[1:]}
-			return r == ConfigResource{KindBroker, permitResource} || r == ConfigResource{KindBroker, lossesResource} || r.HasRestarts() || yield(r)
+			return r.Kind == KindBroker && slices.Contains([]string{permitResource, lossesResource, chosenResource}, r.Name) || r.HasRestarts() || yield(r)
 		})
 	}
 }

@@ -140,6 +140,7 @@ func (s *Shard) unfenceBroker(st *handlerContext, b *Broker) []metadata.Record {
 	if b.ShuttingDown {
 		return []metadata.Record{unfenced} // Elect no leaders: the broker is still in controlled shutdown.
 	}
+	s.reviewYoungTopics(st)
 	u := emptyBrokerStateChange()
 	u.add = b.ID
 	recs, done := s.updateLeadersAndISRs(u, isLeaderless)

@@ -76,7 +76,7 @@ func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequ
 	var placed [][]int32
 	if req.Assignment == nil {
 		var why string
-		if placed, why = s.placeReplicas(st.Rand, add, factor); why != "" {
+		if placed, why = placeReplicas(st.Rand, s.usableBrokers(), add, factor); why != "" {
 			return nil, newAPIError(kerr.InvalidReplicationFactor, "%s", why)
 		}
 	}

@@ -145,10 +145,8 @@ func (p *replicaPlacer) shuffleRacksAndBrokers() {
 	p.dealt = 0
 }
 
-// placeReplicas assigns replicas to new partitions. If that is impossible, it returns the same error
-// message as Kafka.
-func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
-	var usable []*Broker
+// usableBrokers returns the brokers on which Kafka places new replicas.
+func (s *Shard) usableBrokers() (usable []*Broker) {
 	for b := range btreeValues(s.brokers) {
 		// ShuttingDown stays set after a broker has stopped. A stopped broker is also fenced,
 		// and can be assigned replicas like any other fenced broker.
@@ -156,7 +154,13 @@ func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32
 			usable = append(usable, b)
 		}
 	}
-	p := newReplicaPlacer(rnd, usable)
+	return usable
+}
+
+// placeReplicas assigns replicas to new partitions. If that is impossible, it returns the same error
+// message as Kafka.
+func placeReplicas(rnd *rand.Rand, brokers []*Broker, partitions, factor int) ([][]int32, string) {
+	p := newReplicaPlacer(rnd, brokers)
 	switch {
 	case factor <= 0:
 		return nil, fmt.Sprintf("Invalid replication factor %d: the replication factor must be positive.", factor)

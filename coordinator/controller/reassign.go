@@ -66,6 +66,7 @@ func (s *Shard) reassignPartition(st *handlerContext, topic string, partition in
 	if refusal != nil {
 		return nil, refusal
 	}
+	delete(s.youngTopics, t.ID) // From now on, the operator chooses its replicas.
 	if r := c.toRecord(); r != nil {
 		return r, nil
 	}

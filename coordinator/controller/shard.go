@@ -31,6 +31,7 @@ type Shard struct {
 	sessions      map[int32]*brokerSession      // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
 	recoveries    map[partitionKey]*recovery
+	youngTopics   map[[16]byte]time.Time       // When each was created; see noteYoungTopic.
 	tokenIDs      map[[sha256.Size]byte]string // See tokenIDsByHMAC.
 	committed     int64                        // The offset after the last committed record.
 	permitWatch   permitWatch
@@ -64,6 +65,7 @@ func New(cfg Config) *Shard {
 		sessions:         map[int32]*brokerSession{},
 		registrations:    map[int32]pendingRegistration{},
 		recoveries:       map[partitionKey]*recovery{},
+		youngTopics:      map[[16]byte]time.Time{},
 		published:        -1,
 	}
 }
@@ -245,6 +247,8 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 		recs = s.controllerActivationRecords()
 	case electionTimerKey:
 		recs = s.electMissingLeaders(st)
+	case youngTopicsTimerKey:
+		recs = s.fitYoungTopics(st)
 	case registrationTimerKey:
 		if j, ok := s.registrations[key.id]; ok {
 			recs, replies = s.startOrResumeRegistration(st, j)

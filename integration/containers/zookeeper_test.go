@@ -37,10 +37,6 @@ func TestZooKeeperFiles(t *testing.T) {
 			p.mustExec(t, "seq 100 | moldau produce numbers"+b)
 			inGroup := "kafka-console-consumer --topic numbers --group readers --from-beginning --max-messages 100 --bootstrap-server " + tc.bootstrap
 			p.mustExec(t, inGroup)
-			// The files keep Kafka's default, and the status says what to do about it.
-			const advice = "moldau configs alter --topic __consumer_offsets --set min.insync.replicas=2"
-			p.waitForOutput(t, "moldau cluster status"+b+" || [ $? = 4 ]", advice)
-			p.mustExec(t, advice+b)
 			p.waitForOutput(t, "moldau cluster status"+b, "3 brokers") // It fails if the group's topic has one replica.
 			if told := strings.Contains(p.mustExec(t, "moldau cluster"+b), bridgeAddress(t)+":"); told != (tc.user == "0:0") {
 				t.Errorf("clients are told the host's address: %v", told)

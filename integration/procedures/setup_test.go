@@ -164,9 +164,6 @@ func playRacks(p *player) {
 
 func playTwoBrokers(p *player) {
 	f := p.pageFile()
-	for _, span := range codeSpan.FindAllStringSubmatch(p.text, -1) {
-		f = f.with(span[1] + "=2")
-	}
 	p.configure(f, f, p.controllerFile(f))
 	p.Start(p.t)
 	p.underLoad(func() {})

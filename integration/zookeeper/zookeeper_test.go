@@ -217,6 +217,12 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	wantSame("an anonymous write")
 }
 
+func TestThreeBrokersSurviveEachDiskByDefault(t *testing.T) {
+	s := startServer(t)
+	all := []*integration.MoldauBroker{s.newBroker("KAFKA_BROKER_ID=1"), s.newBroker("KAFKA_BROKER_ID=2"), s.newBroker("KAFKA_BROKER_ID=3")}
+	cluster.DestroyEachDisk(t, all, func(b *integration.MoldauBroker) { s.launch(b) })
+}
+
 // TestDataWithoutHiddenFiles starts all brokers on what `cp -r DIR/*` copies, with and without a ZooKeeper that knows them.
 func TestDataWithoutHiddenFiles(t *testing.T) {
 	s := startServer(t)

@@ -27,7 +27,7 @@ const AheadAdvice = "the partition may have been truncated, and the group would 
 // judgeAftermath adds its findings only to a cluster without problems, because it needs all leaders and coordinators.
 func (cl *Client) judgeAftermath(ctx context.Context, h *Health) {
 	has := func(name string) bool {
-		return slices.ContainsFunc(h.internal, func(t internalTopic) bool { return t.name == name })
+		return slices.ContainsFunc(h.topics, func(t topicSummary) bool { return t.name == name })
 	}
 	note := func(what string, err error) {
 		_, refused := errors.AsType[*kadm.AuthError](err)

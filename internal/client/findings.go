@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -140,18 +139,16 @@ func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.healthPatience())
 	defer cancel()
-	topics := map[Resource]bool{}
-	for _, t := range h.internal {
-		topics[TopicResource(t.name)] = true
-	}
-	for _, p := range h.filling {
-		topics[TopicResource(p.Topic)] = true
+	var topics []Resource
+	for _, t := range h.topics {
+		if t.replicas > 1 {
+			topics = append(topics, TopicResource(t.name))
+		}
 	}
 	var settings map[Resource]map[string]Setting
 	if via, ok := h.anyAnsweringBroker(); ok {
-		settings, _ = cl.ReadSettings(ctx, via, slices.Collect(maps.Keys(topics)), config.MinInsyncReplicas)
+		settings, _ = cl.ReadSettings(ctx, via, topics, config.MinInsyncReplicas)
 	}
-	h.judgeMoves(settings)
 	h.judgeRisks(settings)
 	cl.judgeAftermath(ctx, h)
 	cl.judgeMirrors(ctx, h)
@@ -274,45 +271,75 @@ func (n NodeStatus) whyUnfit(harmless ...nodestate.Kind) string {
 	return ""
 }
 
-// judgeMoves looks for moves that stop producers. Brokers ask for no more replicas than a partition has, but count the
-// new ones from the start of a move.
-func (h *Health) judgeMoves(settings map[Resource]map[string]Setting) {
-	var refusing []TopicPartition
-	for _, p := range h.filling {
-		if needed, _ := strconv.Atoi(settings[TopicResource(p.Topic)][config.MinInsyncReplicas].Value); p.inSync < needed {
-			refusing = append(refusing, p.TopicPartition)
-		}
+// weakness is a reason why a topic would not survive the loss of a node.
+type weakness int
+
+const (
+	noWeakness weakness = iota
+	hasOneReplica
+	acknowledgesAlone
+	needsAllReplicas
+)
+
+// weaknessOf takes 0 for a min.insync.replicas that is unknown.
+func weaknessOf(replicas, minISR int) weakness {
+	switch {
+	case replicas == 1:
+		return hasOneReplica
+	case minISR == 1:
+		return acknowledgesAlone
+	case minISR >= replicas:
+		return needsAllReplicas
 	}
-	if len(refusing) > 0 {
-		h.add(Problem, fmt.Sprintf("writes with acks=all are rejected in %s, such as %s, because a reassignment has fewer replicas in sync than min.insync.replicas",
-			units.Count(len(refusing), "partition"), slices.MinFunc(refusing, TopicPartition.Compare)), "wait for the reassignments, or lower that setting of the topic")
+	return noWeakness
+}
+
+// judgeTopics names each topic that would not survive the loss of a node. settings has those of the topics with several replicas.
+func (h *Health) judgeTopics(settings map[Resource]map[string]Setting) {
+	brokers := len(slices.DeleteFunc(slices.Clone(h.Nodes), func(n NodeStatus) bool { return n.Broker == "" }))
+	if brokers < 2 {
+		return
+	}
+	weak := map[weakness][]string{}
+	for _, t := range h.topics {
+		minISR, _ := strconv.Atoi(settings[TopicResource(t.name)][config.MinInsyncReplicas].Value)
+		w := weaknessOf(t.replicas, minISR)
+		weak[w] = append(weak[w], t.name)
+	}
+	for _, w := range []weakness{hasOneReplica, acknowledgesAlone, needsAllReplicas} {
+		if len(weak[w]) == 0 {
+			continue
+		}
+		level, what, topic := Risk, strings.Join(weak[w], ", ")+" have ", "TOPIC"
+		if len(weak[w]) == 1 {
+			what, topic = weak[w][0]+" has ", weak[w][0]
+		}
+		var advice string
+		switch w {
+		case hasOneReplica:
+			what += "one replica, so a single broker failure can lose all records"
+			advice = fmt.Sprintf("run `moldau cluster grow --replicas %d --topic %s`", min(brokers, config.SafeReplicas), topic)
+		case acknowledgesAlone:
+			what += "min.insync.replicas=1, so a single broker failure can lose acknowledged records"
+			advice = "run `moldau cluster grow --topic " + topic + "`"
+		default:
+			what += "no more replicas than min.insync.replicas, so a single broker failure stops writes with acks=all"
+			advice = "add a replica with `moldau cluster set-replication`, or lower that setting if it is above 2"
+		}
+		if brokers == 2 && w != hasOneReplica { // Two brokers must give up either durability or availability. Neither choice is wrong.
+			level, advice = Note, "add a third broker to be both durable and available"
+		}
+		h.add(level, what, advice)
 	}
 }
 
-// judgeRisks looks for what a cluster keeps from its time as a single node, or from Kafka's defaults. settings has
-// those of the internal topics.
+// judgeRisks looks for what would not survive the loss of a node.
 func (h *Health) judgeRisks(settings map[Resource]map[string]Setting) {
-	const grow = "run `moldau cluster grow` to fix this"
 	if q := h.Quorum; q != nil && len(h.Nodes) >= 3 && len(q.CurrentVoters) < 3 {
-		h.add(Risk, fmt.Sprintf("the quorum has only %s among %d nodes, so losing a voter stops all elections", units.Count(len(q.CurrentVoters), "voter"), len(h.Nodes)), grow)
+		h.add(Risk, fmt.Sprintf("the quorum has only %s among %d nodes, so losing a voter stops all elections", units.Count(len(q.CurrentVoters), "voter"), len(h.Nodes)),
+			"run `moldau cluster grow` to fix this")
 	}
-	for _, t := range h.internal {
-		alone := settings[TopicResource(t.name)][config.MinInsyncReplicas].Value == "1"
-		what := t.name + " has min.insync.replicas=1, so a single broker failure can lose acknowledged records"
-		switch {
-		case h.Brokers < 2:
-		case t.replicas == 1 && h.Brokers == 2:
-			h.add(Risk, t.name+" has one replica, so it becomes unavailable if one broker fails", "run `moldau cluster grow --replicas 2` to fix this")
-		case t.replicas == 1:
-			h.add(Risk, t.name+" has one replica, so it becomes unavailable if one broker fails", grow)
-		case alone && t.replicas > 2:
-			h.add(Risk, what, "run `moldau configs alter --topic "+t.name+" --set min.insync.replicas=2`")
-		case alone && h.Brokers > 2:
-			h.add(Risk, what, grow)
-		case alone: // With 2, the restart of either broker would stop the topic. Neither choice is wrong.
-			h.add(Note, what, "add a third broker to make it both durable and available")
-		}
-	}
+	h.judgeTopics(settings)
 	if b := h.Backup; b != nil && b.Late {
 		h.addWithSteps(Risk, runbook.BackupLate, "the backup is late: "+cmp.Or(b.Trouble, "its uploads are slow"), "run `moldau remote check` to test the bucket")
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -42,22 +43,15 @@ type Health struct {
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 
-	internal []internalTopic // Sorted by name.
-	filling  []fillingPartition
-	hidden   hiddentopics.Counts
+	topics []topicSummary // Sorted by name.
+	hidden hiddentopics.Counts
 }
 
-// fillingPartition is a partition whose move has a new replica that is not yet in sync.
-type fillingPartition struct {
-	TopicPartition
-
-	inSync int
-}
-
-// internalTopic is a topic that has the state of coordinators, or of the schema registry.
-type internalTopic struct {
-	name     string
-	replicas int // Of the partition with the fewest.
+// topicSummary has what the findings need of a topic.
+type topicSummary struct {
+	name       string
+	replicas   int  // Of the partition with the fewest.
+	isInternal bool // It has the state of coordinators, or of a service.
 }
 
 // NodeStatus is the status of one broker or controller in the health report. A broker that is down is
@@ -167,7 +161,9 @@ func (cl *Client) readHealth(ctx context.Context, m *kmsg.MetadataResponse) *Hea
 }
 
 // CountInternalTopics returns how many of Topics are those of the coordinators and of the schema registry.
-func (h *Health) CountInternalTopics() int { return len(h.internal) }
+func (h *Health) CountInternalTopics() int {
+	return len(slices.DeleteFunc(slices.Clone(h.topics), func(t topicSummary) bool { return !t.isInternal }))
+}
 
 // addPartitions counts the replicas of the nodes, and lists the partitions with problems.
 func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeStatusByID) {
@@ -176,27 +172,26 @@ func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeSt
 		adding[m.TopicPartition()] = m.Adding
 	}
 	for _, t := range topics {
-		if name := stringOrEmpty(t.Topic); len(t.Partitions) > 0 && (t.IsInternal || name == DefaultRegistryTopic || config.IsJournalTopic(name)) {
-			fewest := slices.MinFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return len(a.Replicas) - len(b.Replicas) })
-			h.internal = append(h.internal, internalTopic{name, len(fewest.Replicas)})
-		}
+		name, fewest := stringOrEmpty(t.Topic), math.MaxInt
 		for _, p := range t.Partitions {
 			nodes.incrementReplicaCounts(p)
 			// A replica that a move still fills is not missing.
-			all := len(p.Replicas)
 			p.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
-				return slices.Contains(adding[TopicPartition{stringOrEmpty(t.Topic), p.Partition}], id) && !slices.Contains(p.ISR, id)
+				return slices.Contains(adding[TopicPartition{name, p.Partition}], id) && !slices.Contains(p.ISR, id)
 			})
-			if len(p.Replicas) < all && p.Leader >= 0 {
-				h.filling = append(h.filling, fillingPartition{TopicPartition{stringOrEmpty(t.Topic), p.Partition}, len(p.ISR)})
-			}
-			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p, nodes)
+			fewest = min(fewest, len(p.Replicas))
+			h.addPartitionIfUnhealthy(name, p, nodes)
+		}
+		if len(t.Partitions) > 0 {
+			h.topics = append(h.topics, topicSummary{name, fewest, t.IsInternal || name == DefaultRegistryTopic || config.IsJournalTopic(name)})
 		}
 	}
-	slices.SortFunc(h.internal, func(a, b internalTopic) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(h.topics, func(a, b topicSummary) int { return cmp.Compare(a.name, b.name) })
 	isInternal := map[string]int{}
-	for _, t := range h.internal {
-		isInternal[t.name] = 1
+	for _, t := range h.topics {
+		if t.isInternal {
+			isInternal[t.name] = 1
+		}
 	}
 	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
 		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))

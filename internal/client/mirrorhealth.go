@@ -73,7 +73,7 @@ func summarizeMirror(s mirrorstate.Source) MirrorSummary {
 
 // judgeMirrors sends no request to a cluster that has never had a mirror.
 func (cl *Client) judgeMirrors(ctx context.Context, h *Health) {
-	if h.NoQuorum || !slices.ContainsFunc(h.internal, func(t internalTopic) bool { return t.name == config.MirrorsTopic }) {
+	if h.NoQuorum || !slices.ContainsFunc(h.topics, func(t topicSummary) bool { return t.name == config.MirrorsTopic }) {
 		return
 	}
 	const advice = "run `moldau mirror status`"

@@ -50,9 +50,9 @@ type Host interface {
 	ClientEndpoint() (Endpoint, error)
 	// SASLMechanisms lists the mechanisms of the listener for services. It is empty if that does not use SASL.
 	SASLMechanisms() []string
-	// InternalTopicReplicas returns the replication factor for a topic that a service creates. orFewer allows as many
-	// replicas as there are brokers.
-	InternalTopicReplicas() (replicas int16, orFewer bool)
+	// InternalTopicReplicas returns the replication factor for a topic that a service creates. isDefault means that
+	// the user has not set it, so the controller should choose.
+	InternalTopicReplicas() (replicas int16, isDefault bool)
 
 	// Dial opens a plain connection, to a system outside the cluster.
 	Dial(ctx context.Context, network, address string) (net.Conn, error)

@@ -31,7 +31,7 @@ type Growth struct {
 const defaultMaxVoters = 5
 
 // minISR lets producers go on while one replica is away.
-func (g Growth) minISR() int { return min(2, g.Replicas-1) }
+func (g Growth) minISR() int { return min(config.SafeMinISR, g.Replicas-1) }
 
 // Grow makes use of new nodes: it adds voters, raises replication factors, balances the replicas, and at
 // last raises min.insync.replicas.
@@ -40,21 +40,20 @@ func Grow(g Growth) Task {
 		if err := cmp.Or(s.checkTopicsExist(g.Topics...), s.checkReachable(g.Replicas)); err != nil {
 			return Plan{}, err
 		}
-		goal, fewest := placement.Goal{Balance: true, BalanceBytes: true, Factors: map[string]int{}}, map[string]int{}
+		goal := placement.Goal{Balance: true, BalanceBytes: true, Factors: map[string]int{}}
 		for _, p := range s.Partitions {
 			if len(g.Topics) == 0 || s.internal[p.Topic] || slices.Contains(g.Topics, p.Topic) {
 				goal.Factors[p.Topic] = max(goal.Factors[p.Topic], g.Replicas, len(p.Replicas))
-				fewest[p.Topic] = min(cmp.Or(fewest[p.Topic], len(p.Replicas)), len(p.Replicas))
 			}
 		}
 		plan := s.PlanMoves(goal)
 		if err := s.planMoreVoters(&plan, g.Voters); err != nil {
 			return plan, err
 		}
-		s.planMinISR(&plan, g, fewest)
+		s.planMinISR(&plan, g, slices.Sorted(maps.Keys(goal.Factors)))
 		for _, b := range s.Brokers {
-			for _, name := range factorSettings {
-				if n, err := strconv.Atoi(s.nodes[b.ID].settings[name].Value); err == nil && n < g.Replicas {
+			for _, name := range config.ReplicationFactors {
+				if n, err := strconv.Atoi(s.nodes[b.ID].settings[name].Value); err == nil && n < min(g.Replicas, config.SafeReplicas) {
 					plan.notef("broker %d has %s=%d, so it creates topics with too few replicas; raise it in the settings file", b.ID, name, n)
 				}
 			}
@@ -108,21 +107,12 @@ func (s *State) planMoreVoters(plan *Plan, wanted int) error {
 	return err
 }
 
-// planMinISR raises min.insync.replicas after the moves. fewest has the topics that grow, with the lowest
-// number of replicas that any of their partitions has now.
-func (s *State) planMinISR(plan *Plan, g Growth, fewest map[string]int) {
+// planMinISR raises min.insync.replicas of the topics after the moves.
+func (s *State) planMinISR(plan *Plan, g Growth, topics []string) {
 	wanted := g.minISR()
 	var raise []string
-	for _, topic := range slices.Sorted(maps.Keys(fewest)) {
+	for _, topic := range topics {
 		now, isNamed := s.minISR(topic), s.internal[topic] || len(g.Topics) > 0
-		if s.internal[topic] && now == wanted && fewest[topic] < now {
-			// Brokers ask for no more replicas than a partition has, so this promises no less than before.
-			// Without it, transactions would wait from the start of each move (see noteIfWritesWait).
-			plan.Before = append(plan.Before, minISRStep(fewest[topic], topic+" while it is copied", client.TopicResource(topic)))
-			now = fewest[topic]
-		} else {
-			s.noteIfWritesWait(plan, topic)
-		}
 		switch {
 		case now >= wanted:
 		case isNamed:

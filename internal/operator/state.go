@@ -42,13 +42,7 @@ type node struct {
 	disks    client.Disks              // With the replicas of topics that the user may not describe.
 }
 
-// factorSettings are the broker settings with the replication factors of new topics.
-var factorSettings = []string{
-	"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor",
-	"share.coordinator.state.topic.replication.factor",
-}
-
-var brokerSettings = slices.Concat(factorSettings, config.ThrottleRates, []string{
+var brokerSettings = slices.Concat(config.ReplicationFactors, config.ThrottleRates, []string{
 	"process.roles", "listeners", "advertised.listeners", "controller.listener.names", config.CordonedLogDirs, config.MinInsyncReplicas, config.RegistryTopic,
 })
 

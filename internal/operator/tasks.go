@@ -31,7 +31,6 @@ func (s *State) PlanMoves(goal placement.Goal) Plan {
 			plan.notef("broker %d is cordoned, so it gets no replicas, and its partitions are not balanced; deleting its %s undoes that", b.ID, config.CordonedLogDirs)
 		}
 	}
-	s.noteUnbalancedTopics(&plan, goal)
 	s.noteOtherThrottles(&plan)
 	return plan
 }
@@ -73,34 +72,7 @@ func SetReplication(topic string, factor int, ignoreRacks bool) Task {
 		if err := s.checkTopicsExist(topic); err != nil {
 			return Plan{}, err
 		}
-		plan := s.PlanMoves(placement.Goal{Factors: map[string]int{topic: factor}, IgnoreRacks: ignoreRacks})
-		s.noteIfWritesWait(&plan, topic)
-		return plan, nil
-	}
-}
-
-// noteIfWritesWait warns about the topics whose moves stop producers; see placement.Partition.RefusesWritesIfCopied.
-// Without topics, it looks at all.
-func (s *State) noteIfWritesWait(plan *Plan, topics ...string) {
-	var last string
-	for _, m := range plan.Moves {
-		if m.Topic != last && (len(topics) == 0 || slices.Contains(topics, m.Topic)) && len(m.Added()) > 0 && len(m.From) < s.minISR(m.Topic) {
-			last = m.Topic
-			plan.notef("topic %s has fewer replicas than its min.insync.replicas of %d, so writes with acks=all wait while a partition is copied; "+
-				"to avoid that, first run `moldau topics alter %[1]s --set min.insync.replicas=%[3]d`", m.Topic, s.minISR(m.Topic), len(m.From))
-		}
-	}
-}
-
-// noteUnbalancedTopics names the topics that a balance leaves alone, because their producers would wait.
-func (s *State) noteUnbalancedTopics(plan *Plan, goal placement.Goal) {
-	var last string
-	for _, p := range s.Partitions {
-		if goal.Balance && len(s.Brokers) > len(p.Replicas) && p.Topic != last && p.RefusesWritesIfCopied() && goal.Factors[p.Topic] <= len(p.Replicas) {
-			last = p.Topic
-			plan.notef("topic %s is not balanced, because it has fewer replicas than its min.insync.replicas of %d, and a "+
-				"reassignment would stop writes with acks=all; lower that setting, or give the topic more replicas", p.Topic, p.MinISR)
-		}
+		return s.PlanMoves(placement.Goal{Factors: map[string]int{topic: factor}, IgnoreRacks: ignoreRacks}), nil
 	}
 }
 
@@ -131,7 +103,6 @@ func (s *State) planDrain(d Departure) (Plan, error) {
 		}
 	}
 	plan := s.PlanMoves(placement.Goal{Leave: d.Nodes, Successors: d.Successors, IgnoreRacks: d.IgnoreRacks})
-	s.noteIfWritesWait(&plan)
 	for _, id := range d.Nodes {
 		b := s.broker(id)
 		if !b.Up {

@@ -18,6 +18,7 @@ const (
 	Scrub             = 0x4d53 // DescribeLogDirs; package scrubstate.
 	Aside             = 0x4d41 // DescribeLogDirs; package asidestate.
 	LogReport         = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
+	DefaultReplicas   = 0x4d44 // A topic in CreateTopics; without a value. The controller chooses the replication factor, as if none were set.
 	Capacity          = 0x4d43 // BrokerHeartbeat; package capacity.
 	StopPermit        = 0x4d50 // AlterPartitionReassignments and ListPartitionReassignments; package stoppermit.
 	NodeUsers         = 0x4d55 // DescribeUserScramCredentials and AlterUserScramCredentials; package nodeusers.

@@ -36,7 +36,7 @@ type Standalone struct {
 // Start starts the registry, and returns the REST API that it serves. The function stop closes the listener, and
 // returns when all goroutines have ended.
 func (s Standalone) Start() (api http.Handler, stop func(), err error) {
-	cluster := journal.Cluster{Request: s.Request, Replicas: s.Replicas, FewerReplicas: true, IsExternal: true, Logger: s.Logger}
+	cluster := journal.Cluster{Request: s.Request, Replicas: s.Replicas, DefaultReplicas: s.Replicas == config.SafeReplicas, IsExternal: true, Logger: s.Logger}
 	r := newRegistry(config.LayeredSettings{Static: s.Settings}.BrokerSettingGetter(), cluster, s.Metrics)
 	r.listen = func(address string) (*host.HTTPListener, error) {
 		l, err := s.Listen(address)

@@ -123,7 +123,7 @@ func clusterSettings() []*SettingDefinition {
 		},
 		{
 			Name: "default.replication.factor", Type: Int, Default: "1", Class: Works,
-			Doc: "The replication factor of topics made without one.",
+			Doc: "The replication factor of topics made without one." + safeReplicasDoc,
 		},
 		{
 			Name: "delete.topic.enable", Type: Boolean, Default: "true", Class: Works,

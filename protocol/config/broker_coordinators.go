@@ -143,7 +143,7 @@ func coordinatorSettings() []*SettingDefinition {
 		},
 		{
 			Name: "offsets.topic.replication.factor", Type: Short, Default: "3", Class: Works,
-			Doc: "The replication factor of the topic of committed offsets; as many as there are brokers, at most.", check: minValidator(1),
+			Doc: "The replication factor of the topic of committed offsets." + safeReplicasDoc, check: minValidator(1),
 		},
 		{
 			Name: "offsets.topic.segment.bytes", Type: Int, Default: "104857600", Class: Works,
@@ -187,7 +187,7 @@ func coordinatorSettings() []*SettingDefinition {
 		},
 		{
 			Name: "transaction.state.log.replication.factor", Type: Short, Default: "3", Class: Works,
-			Doc: "Replicas of the topic of transactions; as many as there are brokers, if those are fewer.", check: minValidator(1),
+			Doc: "The replication factor of the topic of transactions." + safeReplicasDoc, check: minValidator(1),
 		},
 		{
 			Name: "transaction.state.log.segment.bytes", Type: Int, Default: "104857600", Class: Works,

@@ -107,7 +107,10 @@ func logSettings() []*SettingDefinition {
 		{Name: "log.segment.delete.delay.ms", Type: Long, Default: "60000", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{Name: "max.decompressed.message.bytes", Type: Int, Default: "2147483639", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{Name: "message.max.bytes", Type: Int, Default: "1048588", Class: Works, Update: ClusterWide, check: minValidator(0)},
-		{Name: "min.insync.replicas", Type: Int, Default: "1", Class: Works, Update: ClusterWide, check: minValidator(1)},
+		{
+			Name: "min.insync.replicas", Type: Int, Default: "1", Class: Works, Update: ClusterWide, check: minValidator(1),
+			Doc: "Default of the topic setting min.insync.replicas. Unless it is set, it rises to 2 when the cluster has three brokers.",
+		},
 		{
 			Name: "num.recovery.threads.per.data.dir", Type: Int, Default: "2", Class: Works, Update: ClusterWide,
 			Doc: "How many logs are loaded, or recovered, at a time. Only the static value counts.", check: minValidator(1),

@@ -145,7 +145,7 @@ func shareGroupSettings() []*SettingDefinition {
 		},
 		{
 			Name: "share.coordinator.state.topic.replication.factor", Type: Short, Default: "3", Class: Works, check: minValidator(1),
-			Doc: "The replication factor of __share_group_state.",
+			Doc: "The replication factor of __share_group_state." + safeReplicasDoc,
 		},
 		{
 			Name: "share.coordinator.state.topic.segment.bytes", Type: Int, Default: "104857600", Class: Works, check: minValidator(1),

@@ -19,7 +19,7 @@ func JournalSettings(topic string, replicas int) [][2]string {
 	settings := [][2]string{
 		{CleanupPolicy, "compact"},
 		{FlushMessages, "1"},
-		{MinInsyncReplicas, strconv.Itoa(min(max(replicas-1, 1), 2))},
+		{MinInsyncReplicas, strconv.Itoa(min(max(replicas-1, 1), SafeMinISR))},
 		{UncleanLeaderElection, "false"},
 		{MaxMessageBytes, strconv.Itoa(JournalBatchBytes)},
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -30,6 +31,7 @@ type LayeredSettings struct {
 	Broker         map[string]string // Dynamic settings of this broker.
 	ClusterDefault map[string]string // Dynamic cluster-wide defaults.
 	Static         map[string]string // Settings from the broker's configuration file.
+	Defaults       map[string]string // Defaults of broker settings that depend on the cluster.
 }
 
 // ValueWithSource holds a setting's value and where that value was configured.
@@ -81,7 +83,7 @@ func (l LayeredSettings) lookupInBrokerLayers(names []string) []ValueWithSource 
 	add(l.Static, SourceStatic)
 	for _, name := range names {
 		if d, ok := LookupBrokerSetting(name); ok && !d.NoDefault && d.Name == name {
-			out = append(out, ValueWithSource{Name: name, Value: d.Default, Source: SourceDefault})
+			out = append(out, ValueWithSource{Name: name, Value: cmp.Or(l.Defaults[name], d.Default), Source: SourceDefault})
 		}
 	}
 	return out

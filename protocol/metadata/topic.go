@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"slices"
+
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/internal/wire"
 )
@@ -153,6 +155,18 @@ func (r *PartitionChangeRecord) fields(c *wire.Codec) {
 		wire.Tag(tagged.LossEpoch, r.LossEpoch != 0, func() { c.Int32(&r.LossEpoch) }),
 		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
 	)
+}
+
+// RequiredISR returns how many replicas of a partition must be in sync for a commit. As in Kafka, that is min.insync.replicas, but
+// no more than the partition has. Unlike in Kafka, a replica that a reassignment is adding counts only while it is in sync
+// or eligible. Otherwise a move would stop the producers of a partition with one replica.
+func RequiredISR(minISR, replicas int, adding, isr, elr []int32) int {
+	for _, id := range adding {
+		if !slices.Contains(isr, id) && !slices.Contains(elr, id) {
+			replicas--
+		}
+	}
+	return max(min(minISR, replicas), 1)
 }
 
 // ClearELRRecord clears the eligible leader replicas of a topic, or of all topics if TopicName is

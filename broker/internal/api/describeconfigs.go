@@ -144,6 +144,7 @@ func (d *configDescriber) describeTopicConfigs(name string) ([]kmsg.DescribeConf
 
 func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	layers := d.env.Settings.Layers(d.im)
+	layers.Defaults = d.im.ReplicationDefaults(d.env.Quorum.VoterIDs())
 	if name == "" {
 		// The empty name means the dynamic defaults of all brokers.
 		layers = config.LayeredSettings{ClusterDefault: layers.ClusterDefault}

@@ -143,6 +143,8 @@ type Controller interface {
 type Quorum interface {
 	// Describe returns the state of the quorum.
 	Describe(context.Context) (QuorumState, error)
+	// VoterIDs returns the node ids of the voters, as far as this node knows them.
+	VoterIDs() []int32
 	// HandleRequest serves the Raft requests of other nodes (Fetch, FetchSnapshot, Vote,
 	// BeginQuorumEpoch and EndQuorumEpoch), and the requests that change voters.
 	HandleRequest(context.Context, kmsg.Request) (kmsg.Response, error)

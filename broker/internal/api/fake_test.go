@@ -73,6 +73,7 @@ func (f *Fake) Image() *controller.Image                           { return f.On
 func (f *Fake) Features() Features                                 { return f.OnFeatures() }
 func (f *Fake) Layers(im *controller.Image) config.LayeredSettings { return f.OnLayers(im) }
 func (f *Fake) CheckDynamic(string, map[string]string) error       { return nil }
+func (f *Fake) VoterIDs() []int32                                  { return nil }
 func (f *Fake) RaiseKRaftVersion(context.Context, bool) error      { return nil }
 func (f *Fake) IsDirCordoned(string) bool                          { return false }
 func (f *Fake) IsActive() bool                                     { return f.OnIsActive() }

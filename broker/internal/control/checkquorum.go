@@ -89,10 +89,10 @@ func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
 	if static := p.settings.Quorum.Voters; len(static) > len(st.Voters) {
 		p.log.Warn("controller.quorum.voters has no effect, because the metadata log names the voters: "+
 			"set controller.quorum.bootstrap.servers instead, and add the others with kafka-metadata-quorum add-controller",
-			slog.Any("voters", p.voterIDs()))
+			slog.Any("voters", p.VoterIDs()))
 	} else if len(static) > 1 {
 		p.log.Warn("controller.quorum.voters has no effect, because the metadata log names the voters: set controller.quorum.bootstrap.servers instead",
-			slog.Any("voters", p.voterIDs()))
+			slog.Any("voters", p.VoterIDs()))
 	}
 	for _, v := range st.Voters {
 		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID && !p.settings.Quorum.AutoJoin {
@@ -116,7 +116,7 @@ func (p *Plane) checkStaticVoters(ctx context.Context) error {
 		cancel()
 		if err == nil {
 			// If the leader's voters are not static, this node has only not read the rise of kraft.version yet.
-			if leader, theirs, dynamic := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); dynamic || slices.Equal(theirs, p.voterIDs()) {
+			if leader, theirs, dynamic := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); dynamic || slices.Equal(theirs, p.VoterIDs()) {
 				return nil
 			} else if theirs != nil {
 				return &settings.Error{
@@ -151,7 +151,7 @@ const secondClusterInterval = 5 * time.Second
 
 // isOnlyVoterAmongOthers reports whether this node is the only voter, although its settings name other controllers.
 func (p *Plane) isOnlyVoterAmongOthers() bool {
-	return !p.settings.IsSingleNode() && slices.Equal(p.voterIDs(), []int32{p.dir.Meta.NodeID})
+	return !p.settings.IsSingleNode() && slices.Equal(p.VoterIDs(), []int32{p.dir.Meta.NodeID})
 }
 
 // watchForSecondCluster stops the node if a second cluster appears after the start. It returns

@@ -87,5 +87,9 @@ func (p *Plane) controllerRegistrationRequest() *kmsg.ControllerRegistrationRequ
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
 		req.Features = append(req.Features, f)
 	}
+	req.Features = append(req.Features, kmsg.ControllerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
+	if p.settings.Roles.Broker {
+		req.Features = append(req.Features, kmsg.ControllerRegistrationRequestFeature{Name: controller.FeatureBrokerRole, MaxSupportedVersion: 1})
+	}
 	return req
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -19,26 +18,6 @@ import (
 // topic exists.
 func (c *Controller) CreateTopic(ctx context.Context, t kmsg.CreateTopicsRequestTopic) error {
 	return c.createTopic(ctx, t, c.Send)
-}
-
-// CreateInternalTopic is like CreateTopic, for the topic of a coordinator.
-func (c *Controller) CreateInternalTopic(ctx context.Context, t settings.InternalTopic) error {
-	return c.CreateTopic(ctx, c.fitToCluster(t))
-}
-
-// fitToCluster limits the replication factor of an internal topic to the number of live brokers, if the
-// settings allow that.
-func (c *Controller) fitToCluster(t settings.InternalTopic) kmsg.CreateTopicsRequestTopic {
-	if t.FewerReplicas {
-		alive := int16(0)
-		for b := range c.images.Newest().Brokers() {
-			if !b.Fenced {
-				alive++
-			}
-		}
-		t.ReplicationFactor = min(t.ReplicationFactor, max(alive, 1))
-	}
-	return t.CreateTopicsRequestTopic
 }
 
 // AutoCreate creates a topic that a Metadata request asks for. An internal topic, such as
@@ -51,7 +30,7 @@ func (c *Controller) AutoCreate(ctx context.Context, topic string, send api.Cont
 	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, c.settings.Requests.Partitions, c.settings.Requests.Replicas
 	for _, internal := range c.settings.InternalTopics() {
 		if internal.Topic == topic {
-			t = c.fitToCluster(internal)
+			t = internal.CreateTopicsRequestTopic
 		}
 	}
 	return c.createTopic(ctx, t, send)

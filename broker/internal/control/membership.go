@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/capacity"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -91,6 +92,9 @@ func brokerRegistrationRequest(
 		req.Features = append(req.Features, f)
 	}
 	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
+	if own := s.Controller.MinInsyncReplicas; own == 0 || own == config.SafeMinISR {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureSafeMinISR, MaxSupportedVersion: 1})
+	}
 	if slices.ContainsFunc(dir.Set.Online(), func(d *logdir.Dir) bool { return d.Store.IgnoresCase() }) {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureIgnoresCase, MaxSupportedVersion: 1})
 	}

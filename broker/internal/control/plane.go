@@ -110,7 +110,7 @@ func New(ctx context.Context, o Options) (*Plane, error) {
 	}
 	cfg.ClusterID, cfg.FirstProducerID, cfg.Supported = o.Dir.Meta.ClusterID, o.FirstProducerID, controller.SupportedFeatures()
 	cfg.FirstUsersApplied, cfg.NodeUsers = o.Users.WasApplied, o.Users.NodeUserNames
-	cfg.Voters, cfg.KRaftVersion = p.voterIDs, func() int16 { return p.Quorum.Status().KRaftVersion }
+	cfg.Voters, cfg.KRaftVersion = p.VoterIDs, func() int16 { return p.Quorum.Status().KRaftVersion }
 
 	shardMetrics := coordinator.NewMetrics(o.Metrics, "controller")
 	shardMetrics.QueueTime, shardMetrics.ProcessingTime = &p.Stats.QueueTime, &p.Stats.ProcessingTime
@@ -221,8 +221,8 @@ func (p *Plane) Close(handOver bool) {
 	p.loops.Wait()
 }
 
-// voterIDs lists the node ids of the controllers that vote.
-func (p *Plane) voterIDs() []int32 {
+// VoterIDs lists the node ids of the controllers that vote.
+func (p *Plane) VoterIDs() []int32 {
 	var ids []int32
 	for _, v := range p.Quorum.Status().Voters {
 		ids = append(ids, v.ID)

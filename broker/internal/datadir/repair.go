@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
@@ -59,7 +58,7 @@ func (d *directory) repair(apply bool, out io.Writer) error {
 	}
 	fmt.Fprintf(out, "The metadata log %s is damaged: %s.\n\n", d.metadataPath(), reason)
 	d.describeSalvage(out, lost)
-	d.restoreClusterSettings(strconv.Itoa(d.Settings.Controller.MinInsyncReplicas))
+	d.restoreClusterSettings(d.Settings.Values(config.MinInsyncReplicas))
 	if len(lost) > 0 {
 		d.metadata.restoreGeneration(d.Meta.ClusterID)
 		d.restoreTopics(d.Settings.InternalTopics(), out)

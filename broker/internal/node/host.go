@@ -82,9 +82,9 @@ func (h pluginHost) Request(ctx context.Context, to int32, req kmsg.Request) (km
 	return r.peers.DoForShard(ctx, to, int32(req.Key()), req)
 }
 
-func (h pluginHost) InternalTopicReplicas() (replicas int16, orFewer bool) {
-	offsets := h.node.Settings.Groups.Topic
-	return offsets.ReplicationFactor, offsets.FewerReplicas
+func (h pluginHost) InternalTopicReplicas() (replicas int16, isDefault bool) {
+	s := h.node.Settings
+	return s.Groups.Topic.ReplicationFactor, s.Static["offsets.topic.replication.factor"] == ""
 }
 
 func (h pluginHost) Authorizer() func(host.Access) bool {

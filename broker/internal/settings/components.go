@@ -193,23 +193,27 @@ func (s parser) parseController() {
 		SnapshotAge:    v.DurationFromMillis("metadata.log.max.snapshot.interval.ms"),
 	}
 	s.Controller = controller.Config{
-		NodeID:            s.NodeID,
-		Schema:            controller.KafkaConfigSchema{Static: s.Static},
-		NumPartitions:     int32(v.Int("num.partitions")),
-		ReplicationFactor: int16(v.Int("default.replication.factor")),
-		MinInsyncReplicas: int(v.Int(config.MinInsyncReplicas)),
-		NoTopicDeletion:   !v.Bool("delete.topic.enable"),
-		SessionTimeout:    s.Membership.SessionTimeout,
-		EarlyFencing:      true,
-		ProbedListener:    s.InterBrokerListener,
-		BalanceInterval:   -1, // Leadership never moves back to the preferred replicas.
-		UncleanInterval:   v.DurationFromMillis("unclean.leader.election.interval.ms"),
+		NodeID:          s.NodeID,
+		Schema:          controller.KafkaConfigSchema{Static: s.Static},
+		NumPartitions:   int32(v.Int("num.partitions")),
+		NoTopicDeletion: !v.Bool("delete.topic.enable"),
+		SessionTimeout:  s.Membership.SessionTimeout,
+		EarlyFencing:    true,
+		ProbedListener:  s.InterBrokerListener,
+		BalanceInterval: -1, // Leadership never moves back to the preferred replicas.
+		UncleanInterval: v.DurationFromMillis("unclean.leader.election.interval.ms"),
 		Tokens: controller.DelegationTokenConfig{
 			Secret:        v("delegation.token.secret.key"),
 			MaxLifetime:   v.DurationFromMillis("delegation.token.max.lifetime.ms"),
 			RenewPeriod:   v.DurationFromMillis("delegation.token.expiry.time.ms"),
 			CheckInterval: v.DurationFromMillis("delegation.token.expiry.check.interval.ms"),
 		},
+	}
+	if s.Static["default.replication.factor"] != "" {
+		s.Controller.ReplicationFactor = int16(v.Int("default.replication.factor"))
+	}
+	if s.Static[config.MinInsyncReplicas] != "" {
+		s.Controller.MinInsyncReplicas = int(v.Int(config.MinInsyncReplicas))
 	}
 	if s.Static["broker.session.timeout.ms"] == "" {
 		s.Controller.ShortSessionTimeout = shortSessionTimeout

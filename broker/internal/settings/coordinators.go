@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -24,13 +25,6 @@ const (
 type InternalTopic struct {
 	kmsg.CreateTopicsRequestTopic
 
-	// FewerReplicas allows creating the topic with fewer replicas than configured. It is true only in a
-	// single-node cluster where the user has not set the replication factor. There, the default of three
-	// replicas would make consumer groups unusable.
-	//
-	// In all other cases, as in Kafka, the topic is not created until there are enough brokers. If the
-	// topic existed only on the first node that starts, it would be lost when that node is lost.
-	FewerReplicas bool
 	// CommitTimeout limits how long a write to the topic waits for the replicas.
 	CommitTimeout time.Duration
 }
@@ -125,10 +119,9 @@ func (s parser) parseCoordinators() {
 // internalTopic reads the settings of a coordinator's topic. Their names begin with prefix, except that
 // of the timeout.
 func (s parser) internalTopic(name, prefix, timeout string, configs ...[2]string) InternalTopic {
-	t := InternalTopic{
-		CreateTopicsRequestTopic: kmsg.NewCreateTopicsRequestTopic(),
-		FewerReplicas:            (s.IsSingleNode() || s.Values.Bool(config.ZooKeeperDiscovery)) && s.Static[prefix+"replication.factor"] == "",
-		CommitTimeout:            s.Values.DurationFromMillis(timeout),
+	t := InternalTopic{CreateTopicsRequestTopic: kmsg.NewCreateTopicsRequestTopic(), CommitTimeout: s.Values.DurationFromMillis(timeout)}
+	if s.Static[prefix+"replication.factor"] == "" { // A controller of Apache Kafka ignores the field, and takes Kafka's default.
+		t.UnknownTags.Set(tagged.DefaultReplicas, nil)
 	}
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(s.Values.Int(prefix+"num.partitions")), int16(s.Values.Int(prefix+"replication.factor"))
 	for _, pair := range append(configs, [2]string{"segment.bytes", s.Values(prefix + "segment.bytes")}) {

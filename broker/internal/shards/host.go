@@ -85,7 +85,7 @@ func (h *host) CallAllShards(ctx context.Context, newInput func() any) ([]any, e
 // the internal topic if that topic does not exist.
 func (h *host) FindCoordinator(ctx context.Context, key string) (int32, error) {
 	if _, ok := h.images.Newest().Topic(h.topic.Topic); !ok {
-		if err := h.controller.CreateInternalTopic(ctx, h.topic); err != nil {
+		if err := h.controller.CreateTopic(ctx, h.topic.CreateTopicsRequestTopic); err != nil {
 			return -1, err
 		}
 		// Kafka does not wait for the shards: it answers COORDINATOR_NOT_AVAILABLE, and clients retry.

@@ -56,10 +56,6 @@ type Partition struct {
 // Holders returns all brokers that have a replica now.
 func (p *Partition) Holders() []int32 { return slices.Concat(p.Replicas, p.Leaving) }
 
-// RefusesWritesIfCopied reports whether a new replica stops writes with acks=all until it is in sync. Brokers ask for
-// no more replicas than a partition has, but count the new ones from the start of a move.
-func (p *Partition) RefusesWritesIfCopied() bool { return len(p.Replicas) < p.MinISR }
-
 func (p *Partition) String() string { return p.Topic + "-" + strconv.Itoa(int(p.Number)) }
 
 // Goal says what a plan must achieve. The zero value asks for nothing.
@@ -176,7 +172,7 @@ func newDraft(c Cluster, goal Goal) *draft {
 		p := &draftPartition{Partition: partition, topic: t}
 		// Balance is not worth a move of a partition that lacks a replica, or whose producers would wait. The
 		// controller refuses a move that names a cordoned broker.
-		p.free = goal.Balance && !p.Moving && p.Leader >= 0 && !p.RefusesWritesIfCopied() && !slices.ContainsFunc(p.Replicas, func(id int32) bool {
+		p.free = goal.Balance && !p.Moving && p.Leader >= 0 && !slices.ContainsFunc(p.Replicas, func(id int32) bool {
 			return !d.brokers[id].isTarget || !slices.Contains(p.ISR, id)
 		})
 		d.assign(p, slices.Clone(p.Replicas))

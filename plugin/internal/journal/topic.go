@@ -31,9 +31,9 @@ const (
 type Cluster struct {
 	// Request sends a request once, like host.Host.Request.
 	Request func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
-	// Replicas is the replication factor for a new topic. FewerReplicas allows as many as there are brokers.
-	Replicas      int16
-	FewerReplicas bool
+	// Replicas is the replication factor for a new topic. With DefaultReplicas, a controller of Moldau chooses it instead.
+	Replicas        int16
+	DefaultReplicas bool
 	// IsExternal means that the journal's owner runs without a broker, so the cluster may be of any kind.
 	IsExternal bool
 	Logger     *slog.Logger
@@ -41,8 +41,8 @@ type Cluster struct {
 
 // ClusterOf returns the cluster of the broker that runs a service.
 func ClusterOf(node host.Node) Cluster {
-	replicas, orFewer := node.InternalTopicReplicas()
-	return Cluster{Request: node.Request, Replicas: replicas, FewerReplicas: orFewer, Logger: node.Logger}
+	replicas, isDefault := node.InternalTopicReplicas()
+	return Cluster{Request: node.Request, Replicas: replicas, DefaultReplicas: isDefault, Logger: node.Logger}
 }
 
 // Topic sends the Kafka requests about the topic of a journal. It tries each request once, and has no state. Any
@@ -245,7 +245,7 @@ func (t *Topic) appendAt(ctx context.Context, p Partition, offset int64, b batch
 // brokers do. The error is kerr.TopicAlreadyExists if there is one.
 func (t *Topic) create(ctx context.Context, validateOnly bool) error {
 	replicas := t.Cluster.Replicas
-	if t.Cluster.FewerReplicas {
+	if t.Cluster.IsExternal {
 		resp, err := t.Metadata(ctx, t.Name)
 		if err != nil {
 			return err
@@ -253,6 +253,9 @@ func (t *Topic) create(ctx context.Context, validateOnly bool) error {
 		replicas = int16(min(int(replicas), len(resp.Brokers)))
 	}
 	wanted := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: 1, ReplicationFactor: replicas}
+	if t.Cluster.DefaultReplicas {
+		wanted.UnknownTags.Set(tagged.DefaultReplicas, nil)
+	}
 	for _, c := range config.JournalSettings(t.Name, int(replicas)) {
 		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c[0], Value: &c[1]})
 	}

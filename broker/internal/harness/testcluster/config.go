@@ -10,7 +10,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -87,7 +86,7 @@ func (cfg Config) withDefaults() (Config, error) {
 	if cfg.Nodes < 1 || cfg.Nodes > maxNodes {
 		return cfg, fmt.Errorf("a cluster has 1 to %d nodes, not %d", maxNodes, cfg.Nodes)
 	}
-	settings := defaultTestSettings(cfg.Nodes)
+	settings := defaultTestSettings()
 	maps.Copy(settings, cfg.Settings)
 	cfg.Settings = settings
 	if cfg.Listeners = slices.Clone(cfg.Listeners); len(cfg.Listeners) == 0 {
@@ -193,10 +192,8 @@ func (cfg *Config) addTLSSettings() error {
 
 // defaultTestSettings returns the default broker settings of a test cluster. They replace Kafka
 // defaults that do not suit tests.
-func defaultTestSettings(nodes int) map[string]string {
-	replicas := min(nodes, 3)
-	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(max(1, replicas-1))
-	settings := map[string]string{
+func defaultTestSettings() map[string]string {
+	return map[string]string{
 		// Kafka's default of 3 s would delay the first member of each group.
 		"group.initial.rebalance.delay.ms":         "0",
 		"group.streams.initial.rebalance.delay.ms": "0",
@@ -210,15 +207,5 @@ func defaultTestSettings(nodes int) map[string]string {
 		"offsets.topic.num.partitions":                 "1",
 		"transaction.state.log.num.partitions":         "1",
 		"share.coordinator.state.topic.num.partitions": "1",
-		// Kafka's defaults for these settings assume three brokers, but a test cluster may have fewer.
-		"offsets.topic.replication.factor":                 factor,
-		"transaction.state.log.replication.factor":         factor,
-		"transaction.state.log.min.isr":                    minISR,
-		"share.coordinator.state.topic.replication.factor": factor,
-		"share.coordinator.state.topic.min.isr":            minISR,
 	}
-	if nodes > 1 {
-		settings["default.replication.factor"] = factor
-	}
-	return settings
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // These functions select the partitions for which this broker reports a metric.
@@ -47,9 +48,13 @@ func partitionCountMetric(selected func(scrapedPartition) bool) metricSource {
 func oneIfUnderReplicated(p scrapedPartition) int {
 	return boolToInt(len(p.ISR) < len(p.Replicas)-len(p.Adding))
 }
+
+func effectiveMinISR(p scrapedPartition) int {
+	return metadata.RequiredISR(p.replica.Config().MinISR, len(p.Replicas), p.Adding, p.ISR, nil)
+}
+
 func oneIfUnderMinISR(p scrapedPartition) int { return boolToInt(len(p.ISR) < effectiveMinISR(p)) }
 func oneIfAtMinISR(p scrapedPartition) int    { return boolToInt(len(p.ISR) == effectiveMinISR(p)) }
-func effectiveMinISR(p scrapedPartition) int  { return min(p.replica.Config().MinISR, len(p.Replicas)) }
 func logSizeBytes(p scrapedPartition) int64   { return p.replica.SizeBytes() }
 func logStartOffset(p scrapedPartition) int64 { return p.replica.LogStartOffset() }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // FollowerProgress is the replication progress of one follower, as tracked by the leader.
@@ -148,10 +150,9 @@ func (s *ReplicaStateMachine) CheckAppendAllowed(acksAll bool) error {
 	return nil
 }
 
-// minISR returns the smaller of min.insync.replicas and the number of replicas. As in Kafka, the
-// number of replicas includes those that a reassignment is adding.
+// minISR returns how many replicas must be in sync for a commit.
 func (s *ReplicaStateMachine) minISR() int {
-	return min(max(int(s.cfg.MinISR), 1), len(s.followers)+1)
+	return metadata.RequiredISR(int(s.cfg.MinISR), len(s.followers)+1, s.known.Adding, s.isr, s.known.ELR)
 }
 
 func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogAppended) Effects {

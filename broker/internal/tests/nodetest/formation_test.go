@@ -250,11 +250,12 @@ func TestDirectoryWithoutID(t *testing.T) {
 }
 
 // TestInternalTopicWaitsForItsReplicas checks that the first two nodes of a three-node cluster do not
-// create __consumer_offsets, because it would have too few replicas.
+// create __consumer_offsets, if it would have fewer replicas than the user has set.
 func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.cluster = givenClusterID
+		n.extra["offsets.topic.replication.factor"] = "3"
 		n.launch(1, "broker,controller")
 		n.launch(2, "broker,controller")
 		n.awaitReady(1, 2)

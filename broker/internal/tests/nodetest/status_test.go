@@ -242,7 +242,7 @@ func TestInternalTopicThatOneBrokerMayAcknowledge(t *testing.T) {
 		"two brokers, one replica":        {2, "1", "1", "risk: __consumer_offsets has one replica"},
 		"two brokers cannot do better":    {2, "2", "1", "note: __consumer_offsets has min.insync.replicas=1"},
 		"three brokers, two replicas":     {3, "2", "1", "risk: __consumer_offsets has min.insync.replicas=1"},
-		"three brokers, Kafka's defaults": {3, "3", "1", "--topic __consumer_offsets --set min.insync.replicas=2"},
+		"three brokers, Kafka's defaults": {3, "3", "1", "grow --topic __consumer_offsets"},
 		"three brokers, as in the guide":  {3, "3", "2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -163,7 +164,7 @@ func TestBalanceHasPreviewThrottleAndProgress(t *testing.T) {
 		c.wantReplicas(6, 0, 0)
 		began := time.Now()
 		wait := c.inBackground(func() { c.run("balance"+slowly, 0, `\[#+\.+\] +\d\d% `, `100%  4 of 4 partitions`, "done") })
-		c.run("status", 0, "0 partitions under-replicated", `orders +\d +\[1\] +\[2\] +[\d.]+ .*B of 1.3 MiB`)
+		c.run("status", ExitAtRisk, "0 partitions under-replicated", `orders +\d +\[1\] +\[2\] +[\d.]+ .*B of 1.3 MiB`)
 		wait()
 		if took := time.Since(began); took < 30*time.Second || took > 80*time.Second {
 			c.t.Errorf("5 MiB from one broker at 100 KiB/s took %v", took)
@@ -299,11 +300,11 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 	inCluster(t, 3, []int32{1}, func(c testCluster) {
 		c.cl.FindTxnCoordinators(c.t.Context(), "writer")
 		c.WaitForTopic("__transaction_state")
-		c.run("", 0, "risk: __transaction_state has one replica")
+		c.run("", 0, "risk: __transaction_state, orders have one replica")
 		c.run("status", ExitAtRisk, "would not survive")
 		c.run("may-stop 1", 1, `cannot be stopped safely: orders-0 \(and 5 more of orders\) would have no leader`) // The internal topic may be on any node.
 		c.run("grow --replicas 4", 1, "4 replicas need 4 brokers")
-		c.run("grow --apply", 0, "(?s)replicas=1 for __transaction_state while it is copied.*move 7 partitions.*replicas=2 for __transaction_state.*replicas=2 for the cluster",
+		c.run("grow --apply", 0, "(?s)move 7 partitions.*replicas=2 for the cluster",
 			"broker 2 has transaction.state.log.replication.factor=1")
 		c.wantReplicas(6, 6, 6)
 		c.run("grow", 0, "nothing to change")
@@ -321,7 +322,7 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Restart(3)
 		waiting.Wait()
-	}, brokertest.Config("transaction.state.log.replication.factor=1"))
+	}, brokertest.Config("transaction.state.log.replication.factor=1", "min.insync.replicas=1"))
 }
 
 func TestGrowTakesTheTopicOfTheRegistryAlong(t *testing.T) {
@@ -331,7 +332,7 @@ func TestGrowTakesTheTopicOfTheRegistryAlong(t *testing.T) {
 		}
 		c.WaitForTopic("shapes")
 		c.run("grow --topic orders", 0, "move 7 partitions", "min.insync.replicas=2 for orders, shapes")
-	}, brokertest.Config("moldau.registry.topic=shapes"))
+	}, brokertest.Config("moldau.registry.topic=shapes", "min.insync.replicas=1"))
 }
 
 // withFrozen returns a dialer for which a broker accepts connections, and never answers.
@@ -465,16 +466,32 @@ func TestRefusalsNameAWayOnIfTheOnlyReplicaIsGone(t *testing.T) {
 	})
 }
 
-// A broker counts the new replica of a move from the start, when it applies min.insync.replicas.
-func TestMovesThatStopProducers(t *testing.T) {
+func TestStatusNamesEachTopicAtRisk(t *testing.T) {
+	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
+		c.CreateTopic("defaults", 1)
+		c.run("status", 0)
+		c.CreateTopic("alone", 1, "min.insync.replicas=1")
+		c.CreateTopic("strict", 1, "min.insync.replicas=3")
+		_, err := c.cl.CreateTopics(c.t.Context(), 1, 1, nil, "a", "b")
+		mustNotFail(c.t, err)
+		c.WaitForTopic("b")
+		c.run("status", ExitAtRisk, "risk: a, b have one replica", "risk: alone has min.insync.replicas=1", "risk: strict has no more replicas")
+		c.run("grow --topic alone --topic a --topic b --apply", 0)
+		c.DeleteTopic("strict")
+		c.run("status", 0)
+	})
+}
+
+func TestOnlyReplicaTakesWritesWhileItMoves(t *testing.T) {
 	inCluster(t, 3, []int32{1}, func(c testCluster) {
-		c.run("balance", 0, "nothing to change", "topic orders is not balanced")
-		c.run("drain 1", 0, "writes with acks=all wait")
+		c.run("balance", 0, "move 4 partitions")
 		wait := c.inBackground(func() { c.run("drain 1"+slowly, 0) })
-		c.run("status", 1, "problem: writes with acks=all are rejected in 6 partitions, such as orders-0")
+		c.Within(time.Second).Produce("orders", brokertest.Record{Value: []byte("during the move")})
+		c.run("status", ExitAtRisk, "risk: orders has one replica")
 		c.run("drain 1", 0, `\d\. wait for the ongoing reassignment of 6 partitions`)
 		wait()
 		c.wait(time.Second)
-		c.run("status", 0)
-	}, brokertest.Config("min.insync.replicas=2"))
+		_, err := c.cl.DeleteRecords(c.t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 1}}}) // inCluster counts the records.
+		mustNotFail(c.t, err)
+	})
 }

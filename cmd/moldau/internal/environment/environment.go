@@ -87,7 +87,7 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	case src.File != nil:
 		start.Settings = maps.Clone(src.File)
 	case len(named) == 0:
-		start.Settings = SingleNodeDefaults()
+		start.Settings = QuickStartDefaults()
 	default:
 		start.Settings = map[string]string{}
 	}
@@ -112,35 +112,16 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	return start, nil
 }
 
-// SingleNodeDefaults returns the settings for a broker that was given no configuration. It copies
-// the non-default values from Kafka's sample server.properties, except for listeners and
-// directories. It also sets the initial rebalance delays and the assignment intervals to 0,
-// so that a new consumer can start reading immediately.
-func SingleNodeDefaults() map[string]string {
+// QuickStartDefaults returns the settings for a node that was given no settings file. It sets the initial rebalance
+// delays and the assignment intervals to 0, so that a new consumer can start reading immediately.
+func QuickStartDefaults() map[string]string {
 	return map[string]string{
-		"group.initial.rebalance.delay.ms":                 "0",
-		"group.streams.initial.rebalance.delay.ms":         "0",
-		"group.consumer.assignment.interval.ms":            "0",
-		"group.share.assignment.interval.ms":               "0",
-		"group.streams.assignment.interval.ms":             "0",
-		"offsets.topic.replication.factor":                 "1",
-		"transaction.state.log.replication.factor":         "1",
-		"transaction.state.log.min.isr":                    "1",
-		"share.coordinator.state.topic.replication.factor": "1",
-		"share.coordinator.state.topic.min.isr":            "1",
+		"group.initial.rebalance.delay.ms":         "0",
+		"group.streams.initial.rebalance.delay.ms": "0",
+		"group.consumer.assignment.interval.ms":    "0",
+		"group.share.assignment.interval.ms":       "0",
+		"group.streams.assignment.interval.ms":     "0",
 	}
-}
-
-// MultiNodeDefaults returns the default settings for a node whose configuration lists the
-// cluster's controllers. Unlike with SingleNodeDefaults, internal topics keep three replicas, so that
-// groups and transactions survive the loss of a node. With three controllers or more, a write also needs two
-// replicas if its partition has them.
-func MultiNodeDefaults(controllers int) map[string]string {
-	settings := map[string]string{"group.initial.rebalance.delay.ms": "0"}
-	if controllers >= 3 {
-		settings["min.insync.replicas"] = "2"
-	}
-	return settings
 }
 
 // parseEnviron parses NAME=VALUE pairs into a map.

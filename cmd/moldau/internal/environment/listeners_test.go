@@ -54,7 +54,7 @@ func TestGeneratedTLSServesNoMetricsByItself(t *testing.T) {
 
 // containerImageDefaults returns the settings of a container that was given none.
 func containerImageDefaults() map[string]string {
-	settings := SingleNodeDefaults()
+	settings := QuickStartDefaults()
 	settings["listeners"] = "PLAINTEXT://:9092"
 	return settings
 }

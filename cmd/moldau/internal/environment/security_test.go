@@ -37,7 +37,7 @@ func TestSecurityVariables(t *testing.T) {
 	}{
 		"Moldau's variables keep the defaults and open the admin listener": {
 			fakeContainer("MOLDAU_USERS=a:b MOLDAU_TLS=true"),
-			map[string]string{"moldau.users": "a:b", "moldau.tls": "true", "moldau.admin.listener": ":9464", "offsets.topic.replication.factor": "1"},
+			map[string]string{"moldau.users": "a:b", "moldau.tls": "true", "moldau.admin.listener": ":9464", "group.initial.rebalance.delay.ms": "0"},
 		},
 		"the admin listener can stay closed": {
 			fakeContainer("MOLDAU_TLS=true MOLDAU_ADMIN_LISTENER="), map[string]string{"moldau.admin.listener": ""},

@@ -96,7 +96,7 @@ func ParseStart(args []string, getenv func(name string) string, readFile func(pa
 	}
 	given["set"] = append(flags["set"], given["set"]...)
 	maps.Copy(flags, given)
-	n := &Node{Settings: environment.SingleNodeDefaults(), LogLevel: "info"}
+	n := &Node{Settings: environment.QuickStartDefaults(), LogLevel: "info"}
 	n.Settings["log.dirs"] = dataDir
 	if err := cmp.Or(n.setListeners(flags), n.setCluster(flags), n.setRegistry(flags), n.setLogLevel(flags)); err != nil {
 		return nil, err
@@ -277,14 +277,10 @@ func (n *Node) setCluster(flags flagValues) error {
 	n.addListener(address{"REPLICATION", "", nextPort(port)}, address{"REPLICATION", own.host, nextPort(own.port)})
 	n.addListener(address{"CONTROLLER", "", port}, address{"CONTROLLER", own.host, own.port})
 	n.seeds = len(servers)
-	maps.Copy(n.Settings, environment.MultiNodeDefaults(n.seeds))
 	maps.Copy(n.Settings, map[string]string{
 		"node.id": id, "process.roles": "broker,controller", "inter.broker.listener.name": "REPLICATION", "controller.listener.names": "CONTROLLER",
 		"controller.quorum.bootstrap.servers": strings.Join(servers, ","), "controller.quorum.auto.join.enable": "true",
 	})
-	for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
-		n.Settings[topic+".replication.factor"] = strconv.Itoa(min(n.seeds, 3))
-	}
 	return nil
 }
 

@@ -34,7 +34,7 @@ func TestParseStart(t *testing.T) {
 		"a seed has its place as id, in any order": {
 			args: []string{"--seeds c:33145,b:33145,a", "--rpc-addr 0.0.0.0:33145", "--advertise-rpc-addr a:33145"},
 			want: []string{
-				"node.id=0", "controller.quorum.bootstrap.servers=a:33145,b:33145,c:33145", "offsets.topic.replication.factor=3",
+				"node.id=0", "controller.quorum.bootstrap.servers=a:33145,b:33145,c:33145",
 				"advertised.listeners=REPLICATION://a:33146,CONTROLLER://a:33145",
 			},
 		},

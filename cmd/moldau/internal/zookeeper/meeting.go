@@ -60,7 +60,6 @@ type Meeting struct {
 
 	state   state
 	cluster string // That of the data, or the chosen one; empty before.
-	brokers int    // How many brokers are known.
 	// firstUsers are the credentials with which this broker founds the cluster.
 	firstUsers []*metadata.UserScramCredentialRecord
 
@@ -241,7 +240,6 @@ func (m *Meeting) step(ctx context.Context) (d decision, err error) {
 	if d.found && s.knownRoster().Cluster != "" {
 		m.log.Warn("all brokers have lost their data, so they form a new cluster", slog.String("old_cluster_id", s.knownRoster().Cluster))
 	}
-	m.brokers = max(len(d.roster.Brokers), 1+len(s.others))
 	m.current.Store(&d.roster)
 	if d.id != m.state.ID || !d.roster.equal(m.state.Roster) {
 		next := state{m.state.Token, d.id, m.state.Name, d.roster}

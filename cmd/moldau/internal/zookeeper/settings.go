@@ -163,11 +163,6 @@ func (m *Meeting) addQuorumSettings(s map[string]string, get config.SettingValue
 	if mechanism := s["sasl.mechanism.inter.broker.protocol"]; mechanism != "" {
 		s["sasl.mechanism.controller.protocol"] = mechanism
 	}
-	if m.brokers >= 3 { // Otherwise these topics get as many replicas as there are brokers when they are created.
-		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
-			s[topic+".replication.factor"] = get(topic + ".replication.factor")
-		}
-	}
 	delete(s, "broker.id")
 	maps.Copy(s, map[string]string{
 		config.ZooKeeperDiscovery:             "true",

@@ -41,19 +41,9 @@ moldau.admin.hosts={{ $name }}.{{ .Release.Namespace }},
   {{- range list $sets.controller.service $sets.broker.service | uniq }}{{ . }}.{{ $.Release.Namespace }},*.{{ . }}.{{ $.Release.Namespace }},{{ end -}}
   *.svc.{{ .Values.clusterDomain }}
 {{- if .Values.bitnami.enabled }}
-{{- /* The cluster keeps the defaults with which its topics were made. */}}
 log.dirs=/var/lib/kafka/data/data
 {{- else }}
-{{- $replicas := min (len $voters) 3 }}
-{{- $minInSync := max 1 (sub $replicas 1) }}
 log.dirs=/var/lib/kafka/data/moldau
-default.replication.factor={{ $replicas }}
-min.insync.replicas={{ $minInSync }}
-offsets.topic.replication.factor={{ $replicas }}
-transaction.state.log.replication.factor={{ $replicas }}
-transaction.state.log.min.isr={{ $minInSync }}
-share.coordinator.state.topic.replication.factor={{ $replicas }}
-share.coordinator.state.topic.min.isr={{ $minInSync }}
 {{- end }}
 {{- if include "moldau.tlsSecret" . }}
 ssl.keystore.location=/etc/kafka/secrets

@@ -1,0 +1,189 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// This file has the defaults of replication. If the user has set nothing, a topic gets one replica on each broker, up to three,
+// and a cluster of three brokers has min.insync.replicas=2. docs/internals/adr/0045-default-replication.md has the reasons.
+
+// Features in the registration of a node. No cluster finalizes them.
+const (
+	// FeatureBrokerRole means that a controller is also a broker.
+	FeatureBrokerRole = "moldau.broker.role"
+	// FeatureSafeMinISR means that a broker's own settings do not contradict config.SafeMinISR.
+	FeatureSafeMinISR = "moldau.safe.min.isr"
+)
+
+// chosenResource is a broker id that no node can have. It has chosenKey if a user has set min.insync.replicas=1 for the
+// cluster. The cluster's own setting cannot tell, because its first controller also stores the default there.
+const (
+	chosenResource = "-5"
+	chosenKey      = "moldau.chosen.min.insync.replicas"
+)
+
+// youngTopicAge is how long a topic with the default replication factor waits for the brokers that start after its creation.
+// An older topic may be large, so an operator decides when it is copied.
+const youngTopicAge = 10 * time.Minute
+
+// expectedBrokers returns the brokers that can take a replica now or later. Those that are shutting down, and the voters
+// that have not registered as brokers yet, count as fenced.
+func (s *clusterState) expectedBrokers(voters []int32) (all []*Broker) {
+	for b := range btreeValues(s.brokers) {
+		if b.acceptsNewReplicas() {
+			all = append(all, &Broker{ID: b.ID, Rack: b.Rack, Fenced: !b.IsActive()})
+		}
+	}
+	var someAreBrokers, someAreNot bool
+	var starting, unknown []*Broker
+	for _, id := range voters {
+		_, isBroker := s.brokers.Get(id)
+		switch c, isController := s.controllers.Get(id); {
+		case isBroker:
+			someAreBrokers = true
+		case !isController:
+			unknown = append(unknown, &Broker{ID: id, Fenced: true})
+		case c.Features[FeatureBrokerRole].Max >= 1:
+			starting = append(starting, &Broker{ID: id, Fenced: true})
+		default:
+			someAreNot = true
+		}
+	}
+	if someAreBrokers && !someAreNot && s.level >= metadata.Level37IV0 { // Before that level, no controller registers.
+		starting = append(starting, unknown...) // A voter that has never started is probably like the others.
+	}
+	return append(all, starting[:min(len(starting), max(config.SafeReplicas-len(all), 0))]...)
+}
+
+func defaultReplicas(expected []*Broker) int { return min(max(len(expected), 1), config.SafeReplicas) }
+
+// ReplicationDefaults returns the present defaults of the broker settings in config.ReplicationFactors.
+func (im *Image) ReplicationDefaults(voters []int32) map[string]string {
+	defaults, n := map[string]string{}, strconv.Itoa(defaultReplicas(im.state.expectedBrokers(voters)))
+	for _, name := range config.ReplicationFactors {
+		defaults[name] = n
+	}
+	return defaults
+}
+
+// takesDefaultReplicas reports whether neither the request nor a setting has chosen the replicas of a new topic.
+func (s *Shard) takesDefaultReplicas(t *kmsg.CreateTopicsRequestTopic) bool {
+	_, isAsked := tagged.Find(&t.UnknownTags, tagged.DefaultReplicas)
+	return len(t.ReplicaAssignment) == 0 && (isAsked || t.ReplicationFactor == -1 && s.cfg.ReplicationFactor == 0)
+}
+
+// raiseMinISR returns the record that gives a cluster with so many brokers the safe min.insync.replicas, if nobody has chosen
+// another. The eligible leader replicas stay, because a higher minimum lets no leader commit without them.
+func (s *Shard) raiseMinISR(brokers int) []metadata.Record {
+	stored := s.defaultBrokerConfig()[minInsyncReplicas]
+	if brokers < config.SafeReplicas || stored != "" && stored != "1" || s.hasChosenMinISR() ||
+		s.cfg.MinInsyncReplicas != 0 && s.cfg.MinInsyncReplicas != config.SafeMinISR {
+		return nil
+	}
+	for b := range btreeValues(s.brokers) {
+		if b.Features[FeatureSafeMinISR].Max < 1 {
+			return nil
+		}
+	}
+	return []metadata.Record{minISRConfigRecord(new(strconv.Itoa(config.SafeMinISR)), "")}
+}
+
+func (s *Shard) hasChosenMinISR() bool {
+	return s.resourceConfig(ConfigResource{KindBroker, chosenResource})[chosenKey] != ""
+}
+
+// noteChosenMinISR returns the records that keep chosenResource true after a user's changes of settings.
+func (s *Shard) noteChosenMinISR(changes []metadata.Record) []metadata.Record {
+	for _, r := range changes {
+		c, ok := r.(*metadata.ConfigRecord)
+		switch {
+		case !ok || c.Name != minInsyncReplicas || ConfigResourceType(c.ResourceType) != KindBroker || c.ResourceName != "":
+		case c.Value != nil && *c.Value == "1":
+			return []metadata.Record{&metadata.ConfigRecord{ResourceType: c.ResourceType, ResourceName: chosenResource, Name: chosenKey, Value: c.Value}}
+		case s.hasChosenMinISR():
+			return []metadata.Record{&metadata.ConfigRecord{ResourceType: c.ResourceType, ResourceName: chosenResource, Name: chosenKey}}
+		}
+	}
+	return nil
+}
+
+// youngTopicsTimerKey is the key of the timer that calls fitYoungTopics.
+type youngTopicsTimerKey struct{}
+
+// noteYoungTopic remembers a topic with the default replication factor, if the cluster may still be starting. Dedicated
+// controllers, and brokers that meet in ZooKeeper, cannot know how many brokers will come.
+func (s *Shard) noteYoungTopic(st *handlerContext, id [16]byte) {
+	if s.brokers.Len() >= config.SafeReplicas {
+		return
+	}
+	if len(s.youngTopics) == 0 {
+		st.setTimer(youngTopicsTimerKey{}, st.Now.Add(youngTopicAge))
+	}
+	s.youngTopics[id] = st.Now
+}
+
+// reviewYoungTopics is called when the expected brokers may change.
+func (s *Shard) reviewYoungTopics(st *handlerContext) {
+	if len(s.youngTopics) > 0 {
+		st.setTimer(youngTopicsTimerKey{}, st.Now)
+	}
+}
+
+// fitYoungTopics gives the young topics replicas on the brokers that have come since their creation. It takes away
+// those on a voter that has turned out to be no broker.
+func (s *Shard) fitYoungTopics(st *handlerContext) (recs []metadata.Record) {
+	maps.DeleteFunc(s.youngTopics, func(_ [16]byte, created time.Time) bool { return st.Now.Sub(created) >= youngTopicAge })
+	if len(s.youngTopics) == 0 {
+		return nil
+	}
+	next, expected := st.Now.Add(youngTopicAge), s.expectedBrokers(s.cfg.Voters())
+	for t := range btreeValues(s.topics) {
+		if _, isYoung := s.youngTopics[t.ID]; !isYoung {
+			continue
+		}
+		for _, p := range t.Partitions {
+			target := s.fittedReplicas(p, expected)
+			added, removed := sliceDifference(target, p.Replicas), sliceDifference(p.Replicas, target)
+			if len(added)+len(removed) == 0 || s.reserveReplicas(st, t.Name, added) != nil {
+				continue
+			}
+			if len(recs) == maxPartitionChanges {
+				next = st.Now
+				break
+			}
+			c := s.newPartitionChange(t, p, s.minISR(t))
+			c.replicas, c.adding = target, sliceDifference(slices.Concat(p.Adding, added), removed)
+			recs = append(recs, c.toRecord())
+		}
+	}
+	st.setTimer(youngTopicsTimerKey{}, next)
+	return recs
+}
+
+func (s *Shard) fittedReplicas(p *Partition, expected []*Broker) []int32 {
+	target := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
+		_, isBroker := s.brokers.Get(id)
+		c, isController := s.controllers.Get(id)
+		return !isBroker && isController && c.Features[FeatureBrokerRole].Max < 1 && !p.hasHadRecordsOn(id)
+	})
+	for _, b := range expected {
+		if len(target) < config.SafeReplicas && !b.Fenced && !slices.Contains(target, b.ID) {
+			target = append(target, b.ID)
+		}
+	}
+	return target
+}
+
+// hasHadRecordsOn reports whether a replica may have committed records that no other one has.
+func (p *Partition) hasHadRecordsOn(broker int32) bool {
+	return isLeaderless(p) || slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker)
+}
