@@ -183,6 +183,9 @@ func serve(ctx context.Context, f serveFlags) error {
 	if f.testAPI.enabled {
 		return serveWithTestAPI(ctx, f, cfg)
 	}
+	if err := environment.CheckEmptyStart(cfg); err != nil {
+		return err
+	}
 	discovery := cmp.Or(cfg.Settings[config.ZooKeeperDiscovery], strconv.FormatBool(f.fromEnvironment))
 	if cfg.Settings["zookeeper.connect"] != "" && strings.EqualFold(strings.TrimSpace(discovery), "true") {
 		return f.meetAndRun(ctx, cfg)

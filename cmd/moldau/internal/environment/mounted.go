@@ -165,15 +165,19 @@ func ReadPropertiesFile(path string) (settings map[string]string, warnings []str
 }
 
 // parseMountPoints extracts the mount points from the text of /proc/self/mountinfo. The mount point is
-// the fifth field of each line. The file encodes white space in paths as octal escapes. It leaves out the
+// the fifth field of each line. It leaves out the
 // anonymous volume at imageVolume, because the user has not mounted it.
 func parseMountPoints(text string) []string {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	var out []string
 	for line := range strings.Lines(text) {
 		if fields := strings.Fields(line); len(fields) > 4 && (fields[4] != imageVolume || !anonymousVolume.MatchString(fields[3])) {
-			out = append(out, unescape.Replace(fields[4]))
+			out = append(out, unescapeMountPoint(fields[4]))
 		}
 	}
 	return out
+}
+
+// unescapeMountPoint decodes the octal escapes with which the tables of mounts write white space.
+func unescapeMountPoint(text string) string {
+	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(text)
 }
