@@ -14,7 +14,7 @@ import (
 // the replicas, and logorder.go compares them. docs/internals/adr/0019-recovery-by-logs.md has the reasons.
 
 // FeatureLogReports is the name of a feature in a broker's registration. With it, the broker promises to report its logs
-// of partitions without a leader (package logreport). No cluster finalizes the feature.
+// of partitions without a leader (package logreport). A controller that has it reads them. No cluster finalizes the feature.
 const FeatureLogReports = "moldau.log.reports"
 
 func (s *Shard) reportsLogs(id int32) bool {

@@ -247,15 +247,17 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	n.loops.Go(b.proposals.Run)
 	n.loops.Go(b.directories.Run)
 	n.loops.Go(func(ctx context.Context) { b.logReports.Run(ctx, b.replicas) })
-	if !n.Settings.IsSingleNode() || len(n.dir.Set.All) > 1 {
-		// The controller must know which replicas have lost records before it unfences this broker, or
-		// it could elect them. A single node records its start only to compare its directories later.
-		for _, moved := n.images.Applied(); !b.replicas.ConfirmStart(); _, moved = n.images.Applied() {
-			select {
-			case <-moved:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+	// The controller must know which replicas have lost records before it unfences this broker, or
+	// it could elect them. A single node records its start only to compare its directories later.
+	isConfirmed := b.replicas.ConfirmStart
+	if n.Settings.IsSingleNode() && len(n.dir.Set.All) == 1 {
+		isConfirmed = func() bool { return !b.replicas.HasUnreportedLoss() }
+	}
+	for _, moved := n.images.Applied(); !isConfirmed(); _, moved = n.images.Applied() {
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 	if !n.Settings.IsSingleNode() {

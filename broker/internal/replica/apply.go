@@ -394,7 +394,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	p.keptAtStart = log.Store().HasKeptAllWrites()
 	p.isOnlyUnverified.Store(found.unverified && !found.lost)
 	if found.lost || found.unverified {
-		p.MarkRecordsLost(a.now)
+		p.stepStateMachine(a.now, state.RecordsLost{All: a.isGone(found, log, cfg)})
 	}
 	if found.trusted {
 		p.trustedDir = a.m.namedDirID(a.im, t.Partitions[n])

@@ -35,7 +35,9 @@ type foundReplica struct {
 	moveTo     *logdir.Dir
 	earlier    logstore.Future // Of the unfinished move to moveTo.
 	unverified bool            // It is copied again if a leader exists, although nothing shows a loss. See loader.markIfUnverified.
-	shortLog   bool            // The log is missing or ends before its checkpoint, or its directory is an older copy.
+	// isLossProven is like lost, but false if the metadata has never named a directory, and only a change of the disks raises a doubt.
+	isLossProven bool
+	shortLog     bool // The log is missing or ends before its checkpoint, or its directory is an older copy.
 }
 
 // LoadLogs opens the logs on disk that the metadata image assigns to this broker. It renames the
@@ -265,6 +267,7 @@ func (l *loader) locate(t *controller.Topic, p *controller.Partition, online []b
 	}
 	found.shortLog = l.isShort(logstore.PartitionDir{Topic: t.Name, Partition: p.ID}, v.Dir, e.Named)
 	found.lost = v.Lost || found.shortLog
+	found.isLossProven = found.shortLog || v.Lost && !e.Unassigned
 	found.unverified = len(p.Replicas) > 1 && l.markIfUnverified(t.Name, p.ID, v.Dir, e.Named)
 	found.empty = found.lost && v.Action != policy.Open
 	found.trusted = e.CleanlyLeft && !found.lost && !found.unverified && e.Named == policy.None

@@ -14,7 +14,7 @@ import (
 
 // This file describes the logs of partitions without a leader, so that the controller can elect the best one.
 
-// leaderlessReplicas lists this broker's replicas of the partitions that have other replicas and no leader.
+// leaderlessReplicas lists this broker's replicas of the partitions that have no leader. An only replica is listed only if its records are gone.
 type leaderlessReplicas struct {
 	sync.Mutex
 
@@ -25,9 +25,14 @@ type leaderlessReplicas struct {
 // noteLeader keeps Manager.leaderless up to date. Call it after the replica has adopted the metadata of p.
 func (a *metadataImageApplier) noteLeader(t *controller.Topic, p *controller.Partition) {
 	l, key := &a.m.leaderless, logstore.PartitionDir{Topic: t.Name, Partition: p.ID}
+	isListed := p.Leader < 0 && slices.Contains(p.Replicas, a.m.opt.NodeID)
+	if isListed && len(p.Replicas) == 1 {
+		replica, err := a.m.Partition(t.Name, p.ID)
+		isListed = err == nil && replica.LacksRecords()
+	}
 	l.Lock()
 	defer l.Unlock()
-	if p.Leader >= 0 || len(p.Replicas) == 1 || !slices.Contains(p.Replicas, a.m.opt.NodeID) {
+	if !isListed {
 		delete(l.byName, key)
 		return
 	}

@@ -21,6 +21,15 @@ import (
 // of a partition stays a candidate.
 func (p *Partition) MarkRecordsLost(now time.Time) { p.stepStateMachine(now, state.RecordsLost{}) }
 
+// isGone reports whether a log that the start has opened lacks all its records, so that an only replica must wait for an operator.
+// The source of a mirror has another copy. A controller of Apache Kafka could never elect the replica again.
+func (a *metadataImageApplier) isGone(found foundReplica, log *logstore.Log, cfg *TopicConfig) bool {
+	if c, ok := a.im.Controller(a.im.ControllerID()); ok && c.ID != a.m.opt.NodeID && c.Features[controller.FeatureLogReports].Max < 1 {
+		return false
+	}
+	return found.isLossProven && log.EndOffset() == 0 && !cfg.Mirror.IsSet()
+}
+
 // LacksRecords reports whether the replica has lost records and has not copied them again yet.
 func (p *Partition) LacksRecords() bool {
 	p.owner.Lock()
@@ -31,14 +40,15 @@ func (p *Partition) LacksRecords() bool {
 // ConfirmStart records this start in the directories. It returns false and does nothing while the
 // metadata does not show every loss of records yet. The broker must stay fenced until then.
 func (m *Manager) ConfirmStart() bool {
-	if m.hasUnreportedLoss() {
+	if m.HasUnreportedLoss() {
 		return false
 	}
 	m.dirs.RecordStart(m.start.registration.Epoch, m.start.registration.Incarnation)
 	return true
 }
 
-func (m *Manager) hasUnreportedLoss() bool {
+// HasUnreportedLoss reports whether the controller could elect a replica that has lost records.
+func (m *Manager) HasUnreportedLoss() bool {
 	return slices.ContainsFunc(m.assignments(true), func(a assignment) bool { return a.dir == controller.LostDirID() })
 }
 
@@ -53,7 +63,8 @@ func (m *Manager) wouldForgetLoss() bool {
 
 // lossReport lists the partitions that one metadata image makes worth a line in the broker's log.
 type lossReport struct {
-	gone    []string // The only replica has lost records.
+	short   []string // The only replica has lost records, and goes on.
+	gone    []string // The only replica has lost all records, and waits.
 	offline []string // The partition has no leader.
 }
 
@@ -61,8 +72,12 @@ type lossReport struct {
 func (a *metadataImageApplier) noteLostRecords(p *Partition, want *controller.Partition) {
 	switch {
 	case len(want.Replicas) == 1:
-		if found := a.found(logstore.PartitionDir{Topic: p.topic, Partition: p.number}); found.empty || found.shortLog {
-			a.losses.gone = append(a.losses.gone, fmt.Sprintf("%s-%d", p.topic, p.number))
+		if found := a.found(logstore.PartitionDir{Topic: p.topic, Partition: p.number}); found.empty || found.shortLog || found.lost && p.LacksRecords() {
+			list := &a.losses.short
+			if p.LacksRecords() {
+				list = &a.losses.gone
+			}
+			*list = append(*list, fmt.Sprintf("%s-%d", p.topic, p.number))
 		}
 	case want.Leader < 0 && p.directory == state.DirLost && p.LacksRecords():
 		a.losses.offline = append(a.losses.offline, fmt.Sprintf("%s-%d", p.topic, p.number))
@@ -72,6 +87,11 @@ func (a *metadataImageApplier) noteLostRecords(p *Partition, want *controller.Pa
 func (a *metadataImageApplier) logLostRecords() {
 	const listed = 20
 	if names := a.losses.gone; len(names) > 0 {
+		a.m.logger.Error("partitions stay offline, because the data directory lacks their only copy; stop this node, mount their disk or put their directories back, "+
+			"and start it again. To go on without their records, run: moldau cluster recover",
+			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]), runbook.NodeLostData.Attr())
+	}
+	if names := a.losses.short; len(names) > 0 {
 		a.m.logger.Error("records are lost: the data directory lacks them, and their partitions have no other replica; these partitions go on with what is left",
 			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]), runbook.NodeLostData.Attr())
 	}

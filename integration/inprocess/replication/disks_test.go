@@ -182,16 +182,19 @@ func TestOldDiskReturnsToAnIdlePartition(t *testing.T) {
 	})
 }
 
-func TestOnlyReplicaGoesOnWithANewDisk(t *testing.T) {
+func TestOnlyReplicaWaitsForItsDiskOrAnOperator(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1})
 		c.write("a")
 		c.Stop(1)
 		c.remove(c.dir(1))
 		c.Restart(1)
+		wait(time.Minute)
+		c.wantLeader(-1)
+		c.wantLogged("lacks their only copy")
+		c.must(c.electLeader(unclean))
 		c.write("b")
 		c.wantValues("b")
-		c.wantLogged("records are lost")
 	})
 }
 

@@ -39,7 +39,7 @@ func (s *ReplicaStateMachine) onDirectoryReceived(a PartitionMetadataReceived) {
 	case s.known.PartitionEpoch < 0 && a.Directory == DirLost:
 		s.loss = lacking // The disk is new, or an earlier process has reported a loss.
 	case s.known.Directory == DirLost && a.Leader == s.node && a.Unclean:
-		s.loss = intact // An operator has accepted the loss.
+		s.loss, s.isGone = intact, false // An operator has accepted the loss.
 	}
 }
 
@@ -54,8 +54,10 @@ func (s *ReplicaStateMachine) endLossIfRepaired() {
 	// So the controller must also have withdrawn what it knew of the replica before the loss. The
 	// replica can then be elected only after a leader has added it to the ISR.
 	withdrawn := a.Directory == DirLost && a.Leader >= 0 && !slices.Contains(a.ELR, s.node)
-	if len(a.Replicas) == 1 || s.loss == copied && (withdrawn || a.Directory == DirUnsupported) {
-		s.loss = intact
+	// An only replica goes on with what is left. If nothing is, its disk may only be unmounted, and new records would take the offsets of the old.
+	isBestLeft := len(a.Replicas) == 1 && (!s.isGone || a.Directory == DirUnsupported)
+	if isBestLeft || s.loss == copied && (withdrawn || a.Directory == DirUnsupported) {
+		s.loss, s.isGone = intact, false
 	}
 }
 

@@ -65,7 +65,10 @@ type ConfigChanged struct{ Config }
 
 // RecordsLost reports that the log may lack committed records that it once had. The replica is then no
 // candidate for leadership until it has copied them again. See directory.go.
-type RecordsLost struct{}
+type RecordsLost struct {
+	// All means that the log is gone. If the partition has no other replica, it then waits for the disk or for an operator.
+	All bool
+}
 
 // DamageChanged reports whether the log has a hole that is not skipped. See damage.go.
 type DamageChanged struct{ Damaged bool }

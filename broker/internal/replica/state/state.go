@@ -111,6 +111,7 @@ type ReplicaStateMachine struct {
 	// stale is the reason why compaction forces this follower to copy the whole log again, or NoRebuild.
 	stale        RebuildReason
 	isUnverified bool // See LogUnverified.
+	isGone       bool // See RecordsLost.All. It ends with the loss.
 	// damaged is true if the log has a corrupt range. sharesDamage is true if the last repair has shown that neither the
 	// leader nor, for a leader, any in-sync replica can read its ranges.
 	damaged, sharesDamage bool
@@ -184,7 +185,7 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	case LogUnverified:
 		return s.onLogUnverified()
 	case RecordsLost:
-		s.loss = lacking
+		s.loss, s.isGone = lacking, s.isGone || ev.All
 		return newEmptyEffects()
 	case LogStartAdvanced:
 		return s.onLogStartAdvanced(ev)

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -219,6 +221,8 @@ func TestDeletedRecordsThatReturnMustBeCompared(t *testing.T) {
 				}
 				a.setCut(true)
 				a.loseLog()
+				_, err := a.cl.ElectLeaders(a.ctx(), kadm.ElectLiveReplica, kadm.TopicsSet{"t": {0: {}}})
+				w.must(err)
 				if a.produce("t", "k=0 k=new k=2"); deleted != "old" {
 					w.must(a.tryDeleteRecords("t", 0, 2))
 				}

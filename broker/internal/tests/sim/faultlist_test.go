@@ -235,7 +235,7 @@ var faults = []injectedBug{
 		{replicaDir + "load.go", "rolledBack || end < expected", "rolledBack || !FAULT && end < expected"},
 	}},
 	{"a broker is unfenced before the controller knows of its lost records", []sourceEdit{
-		{replicaDir + "lostrecords.go", "if m.hasUnreportedLoss() {", "if !FAULT && m.hasUnreportedLoss() {"},
+		{replicaDir + "lostrecords.go", "if m.HasUnreportedLoss() {", "if !FAULT && m.HasUnreportedLoss() {"},
 	}},
 	{"a replica keeps its log when its topic is made again", []sourceEdit{
 		{replicaDir + "apply.go", "if p.id != id {", "if !FAULT && p.id != id {"},

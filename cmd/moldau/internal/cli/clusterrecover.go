@@ -76,7 +76,7 @@ func (r *recoverRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 	}
 	if !r.apply {
 		say("\nThis is a preview. A replica that has not reported its log may have more records, so start its broker if you can.\n" +
-			"To elect the replicas marked with *, add --apply.\n")
+			"If a replica has lost records, check that its disk is mounted. To elect the replicas marked with *, add --apply.\n")
 		return errors.Join(problems...)
 	}
 	elected := 0
@@ -151,7 +151,7 @@ func (r *recoverRun) choose(offline []logreport.OfflinePartition) (elect map[int
 		problems = append(problems, fmt.Errorf("broker %d has no replica that can lead for %s, such as %s", r.leader, units.Count(len(left), "partition"), left[0]))
 	case len(left) > 0:
 		problems = append(problems, fmt.Errorf("no replica can currently be elected for %s, such as %s; start the brokers that have the replicas; "+
-			"if all disks of a partition are lost, delete the topic, or start its brokers with an empty data directory", units.Count(len(left), "partition"), left[0]))
+			"if all disks of a partition are lost, delete the topic, or start its brokers with an empty data directory and run this command again", units.Count(len(left), "partition"), left[0]))
 	}
 	return elect, problems
 }
@@ -195,6 +195,9 @@ func describeReplicaState(r logreport.Replica) string {
 func describeLoss(p logreport.OfflinePartition, r logreport.Replica) string {
 	if r.Log == nil {
 		return ""
+	}
+	if len(p.Replicas) == 1 && r.Log.Lacking {
+		return "all records, which return if the disk or the directory does"
 	}
 	var losses []string
 	for _, c := range r.Cuts {
