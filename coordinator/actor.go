@@ -63,6 +63,8 @@ type shardActor struct {
 	alarmAt   time.Time               // When alarm fires; zero if it is not set.
 	parked    []pendingReplyOrMessage // Ordered by offset.
 	published int64
+
+	memoryBytes, memoryLimit int64 // What the actor has added to Runtime.memory.
 }
 
 // queuedShardInput is a request or event that waits for the coordinator's state machine to handle it.
@@ -97,6 +99,10 @@ func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
 	a.mu.running = true // The goroutine that calls waitForPreviousActorAndLoad owns the shard first.
 	a.mu.waiters = make(map[RequestID]chan<- replyOrError)
 	a.mu.settled = make(chan struct{})
+	if rt.opts.ShardMemory != nil {
+		a.memoryLimit = rt.opts.ShardMemory()
+		rt.memory.add(0, a.memoryLimit)
+	}
 	return a
 }
 
@@ -198,6 +204,7 @@ func (a *shardActor) releaseResources() {
 	}
 	a.log.OnCommit(nil)
 	a.log, a.shard, a.parked, a.timers = nil, nil, nil, timerQueue{}
+	a.rt.memory.add(-a.memoryBytes, -a.memoryLimit)
 	close(a.done)
 }
 
@@ -211,6 +218,7 @@ func (a *shardActor) failAndMaybeReloadShard(err error) {
 		a.alarm.Stop()
 	}
 	a.shard, a.parked, a.timers, a.alarmAt = nil, nil, timerQueue{}, time.Time{}
+	a.reportMemory()
 	a.published = -1 // The reloaded shard must be told the committed offset again.
 
 	a.mu.Lock()

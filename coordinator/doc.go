@@ -11,7 +11,8 @@
 // only from its log, so startup, failover and tests all use the same code.
 //
 // Start reading at shard.go, which defines the Shard interface. Then read runtime.go and serve.go,
-// which hold the event loop that calls the shard. load.go rebuilds a shard from its log.
+// which hold the event loop that calls the shard. load.go rebuilds a shard from its log. memory.go
+// limits the memory of all shards together.
 //
 // The packages controller, group and txn implement Shard. The broker implements Log, both for a topic
 // partition and for the metadata quorum.

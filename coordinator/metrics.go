@@ -14,6 +14,9 @@ type Metrics struct {
 	Failures    prometheus.Counter   // moldau_coordinator_partition_failures_total
 	Panics      prometheus.Counter   // moldau_coordinator_panics_total
 	LoadSeconds prometheus.Histogram // moldau_coordinator_load_duration_seconds
+	MemoryBytes prometheus.Gauge     // moldau_coordinator_memory_bytes
+	MemoryLimit prometheus.Gauge     // moldau_coordinator_memory_limit_bytes
+	OverLimit   prometheus.Counter   // moldau_coordinator_over_limit_requests_total
 
 	// LoadTime records how long a shard takes to load. QueueTime records how long an input waits in
 	// the shard's queue. ProcessingTime records how long the shard takes to handle an input. Each of
@@ -46,10 +49,14 @@ func observeElapsedTime(o DurationObserver, began time.Time) {
 // reg unless reg is nil.
 func NewMetrics(reg prometheus.Registerer, name string) *Metrics {
 	labels := prometheus.Labels{"coordinator": name}
+	opts := func(what, help string) prometheus.Opts {
+		return prometheus.Opts{Namespace: "moldau", Subsystem: "coordinator", Name: what, Help: help, ConstLabels: labels}
+	}
 	counter := func(what, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: "moldau", Subsystem: "coordinator", Name: what, Help: help, ConstLabels: labels,
-		})
+		return prometheus.NewCounter(prometheus.CounterOpts(opts(what, help)))
+	}
+	gauge := func(what, help string) prometheus.Gauge {
+		return prometheus.NewGauge(prometheus.GaugeOpts(opts(what, help)))
 	}
 	m := &Metrics{
 		Records:  counter("records_total", "Records that coordinators wrote to their partitions."),
@@ -62,9 +69,12 @@ func NewMetrics(reg prometheus.Registerer, name string) *Metrics {
 			Help: "Time to load a coordinator partition from its log.", ConstLabels: labels,
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 9),
 		}),
+		MemoryBytes: gauge("memory_bytes", "Estimated memory of the groups and offsets, or of the transactional ids, that this broker coordinates."),
+		MemoryLimit: gauge("memory_limit_bytes", "The part of moldau.coordinator.memory.bytes for the partitions that this broker leads. 0 means no limit."),
+		OverLimit:   counter("over_limit_requests_total", "Requests for a new group, offset or transactional id that were refused at the memory limit."),
 	}
 	if reg != nil {
-		reg.MustRegister(m.Records, m.Refused, m.Rejected, m.Failures, m.Panics, m.LoadSeconds)
+		reg.MustRegister(m.Records, m.Refused, m.Rejected, m.Failures, m.Panics, m.LoadSeconds, m.MemoryBytes, m.MemoryLimit, m.OverLimit)
 	}
 	return m
 }

@@ -37,6 +37,9 @@ type Options struct {
 	// CommitTimeout is how long a reply may wait for the preceding records to be committed.
 	// After the timeout the caller gets ErrNotCommitted. Default: no limit.
 	CommitTimeout time.Duration
+	// ShardMemory returns the bytes that each partition adds to the memory limit while this process leads it. See
+	// MemoryUser. Default: no limit.
+	ShardMemory func() int64
 	// Now is the clock of the shards. Default time.Now. If it jumps forward, call FireDueTimers.
 	Now func() time.Time
 	// Seed is the seed of the shards' random number generators; 0 selects a secure random seed. Any
@@ -53,8 +56,9 @@ type Options struct {
 // caller that submits an input to it handles that input itself. If more inputs arrive meanwhile, a
 // new goroutine handles them and ends when the queue is empty.
 type Runtime struct {
-	opts  Options
-	loads chan struct{} // Holds one token per shard being loaded.
+	opts   Options
+	loads  chan struct{} // Holds one token per shard being loaded.
+	memory memoryAccount
 
 	mu struct {
 		sync.Mutex
@@ -85,6 +89,7 @@ func New(opts Options) *Runtime {
 	}
 	opts.Logger = opts.Logger.With(slog.String("coordinator", opts.Name))
 	rt := &Runtime{opts: opts, loads: make(chan struct{}, opts.LoadLimit)}
+	rt.memory.opts = &rt.opts
 	rt.mu.epochs = make(map[int32]int32)
 	rt.mu.actors = make(map[int32]*shardActor)
 	return rt

@@ -147,6 +147,9 @@ func (a *shardActor) fireDueTimers() error {
 func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(CallContext) Effects) error {
 	call := a.newCallContext()
 	eff := decide(call)
+	if eff.OverLimit != "" {
+		a.rt.memory.reportRefusal(eff.OverLimit)
+	}
 	if len(eff.Records) > 0 {
 		refused, err := a.appendAndReplay(call, eff)
 		if err != nil {
@@ -156,6 +159,7 @@ func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(C
 			eff = RejectAppend(a.shard, a.newCallContext(), t, in, refused)
 		}
 	}
+	a.reportMemory()
 	a.applyEffects(call.Now, eff)
 	return nil
 }
@@ -303,10 +307,10 @@ func (a *shardActor) sendReply(r Reply) {
 	w <- replyOrError{r.Body, r.Err}
 }
 
-// newCallContext returns the current time, the random source and the log end offset, for the next call
-// into the shard.
+// newCallContext returns the current time, the random source, the log end offset and the use of memory, for
+// the next call into the shard.
 func (a *shardActor) newCallContext() CallContext {
-	return CallContext{Now: a.rt.opts.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset()}
+	return CallContext{Now: a.rt.opts.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset(), Memory: a.rt.memory.fill()}
 }
 
 // scheduleNextTimer sets a.alarm to fire at the earliest deadline in a.timers, so that one

@@ -21,6 +21,8 @@ type CallContext struct {
 	NextOffset int64
 	// AfterLoss is true in the call of OnLoaded if the log may lack records that were committed.
 	AfterLoss bool
+	// Memory tells how much of their memory limit the shards of this process use together. See MemoryUser.
+	Memory MemoryFill
 }
 
 // Effects lists the actions that a coordinator state machine (Shard) asks the runtime to perform:
@@ -39,6 +41,9 @@ type Effects struct {
 	// must therefore send all essential messages again.
 	Sends  []any
 	Timers []TimerUpdate
+	// OverLimit is the group id or transactional id for which the shard has refused to use more memory, if any.
+	// The runtime counts and logs such refusals.
+	OverLimit string
 }
 
 // Reply is a shard's response to a waiting caller. The field To identifies the caller. Replying to

@@ -114,7 +114,7 @@ func TestAdvanceDoesNotRollSegmentsForOldTimestamps(t *testing.T) {
 	wantValues(t, mb, "prices", "1 2 3")
 }
 
-func TestAdvanceExpiresMembersAndThenOffsets(t *testing.T) {
+func TestAdvanceExpiresMembers(t *testing.T) {
 	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
 		cl := groupClient(t, mb, "kitchen", "orders")
 		mb.WaitForStableGroup("kitchen", 1)
@@ -129,15 +129,11 @@ func TestAdvanceExpiresMembersAndThenOffsets(t *testing.T) {
 		mb.Within(0).WaitForStableGroup("kitchen", 0)
 		mb.Within(0).WaitForGroupOffset("kitchen", "orders", 0, 1)
 
-		r := runWithFakeTB(t, func(t testing.TB) {
-			fork := brokertest.Fork(t, saved)
-			fork.WaitForStableGroup("kitchen", 1)
-			fork.Advance(8 * 24 * time.Hour)
-			fork.Group("kitchen")
-		})
-		if !r.Failed() || r.said[0] != "there is no group kitchen" {
-			t.Errorf("after eight days: %q", r.said)
-		}
+		fork := brokertest.Fork(t, saved)
+		fork.WaitForStableGroup("kitchen", 1)
+		fork.Advance(8 * 24 * time.Hour)
+		fork.Within(0).WaitForStableGroup("kitchen", 0)
+		fork.Within(0).WaitForGroupOffset("kitchen", "orders", 0, 1)
 		mb.Heal()
 	})
 }

@@ -72,8 +72,8 @@ func (c *Cluster) Isolate(nodes ...int) {
 func (c *Cluster) Heal() { c.cluster.HealNetwork() }
 
 // Advance moves the cluster's clock forward by d, as if all clients had been idle for that time.
-// Group members, transactions and committed offsets expire if they are due. Retention and compaction
-// run, but not for segments in tiered storage.
+// Group members and transactions expire if they are due, and so do committed offsets if
+// offsets.retention.minutes is set. Retention and compaction run, but not for segments in tiered storage.
 //
 // Advance does not affect the clocks of clients or the timeouts between nodes. To move those too, run
 // the test in a testing/synctest bubble.

@@ -64,6 +64,9 @@ func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupU
 	case g == nil && !joins:
 		return nil, NewAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
 	case g == nil:
+		if err := s.admitGroup(id); err != nil {
+			return nil, err
+		}
 		return s.newConsumerGroupUpdate(newGroup(id, s.nowMs())), nil
 	case g.consumers != nil:
 		return s.newConsumerGroupUpdate(g), nil
@@ -116,11 +119,11 @@ func (ch *consumerGroupUpdate) queueRecordsRepliesAndTimers() {
 	}
 	isNew := s.groups[g.id] == nil
 	if isNew && len(ch.records) > 0 {
-		s.groups[g.id] = g
+		s.addGroup(g)
 	}
 	s.undo = func(int16, error) {
 		if g.memory = before; isNew {
-			delete(s.groups, g.id)
+			s.removeGroup(g)
 		}
 	}
 }

@@ -27,6 +27,39 @@ func (s *Shard) checkInvariants() error {
 			}
 		}
 	}
+	return s.checkMemoryAccount()
+}
+
+// checkMemoryAccount counts the memory from scratch.
+func (s *Shard) checkMemoryAccount() error {
+	got, want := s.MemoryBytes(), 0
+	for _, g := range s.groups {
+		var again offsetTable
+		for p, c := range g.offsets.all() {
+			want += again.put(p.Topic, p.Partition, c)
+		}
+		members := 0
+		for _, m := range g.members {
+			members += memberBytes + protocolBytes(m.protocols)
+		}
+		if c := g.consumers; c != nil {
+			members -= c.memberBytes
+			for _, m := range c.members {
+				members += m.bytesWithAssignment()
+			}
+		}
+		if want += g.countedBytes; members != g.memberBytes || s.loaded && g.countedBytes != g.bytesWithoutOffsets() {
+			return fmt.Errorf("the memory of group %q is miscounted", g.id)
+		}
+	}
+	for _, offsets := range s.pending {
+		for _, c := range offsets {
+			want += pendingOffsetBytes + len(c.metadata)
+		}
+	}
+	if got != int64(want) {
+		return fmt.Errorf("the shard has counted %d bytes, and has %d", got, want)
+	}
 	return nil
 }
 

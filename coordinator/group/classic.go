@@ -49,9 +49,11 @@ type group struct {
 
 	// stored is the last GroupMetadata record; nil if there is none.
 	stored *kmsg.GroupMetadataValue
+	// storedBytes is the memory of stored, and countedBytes is what Shard.memoryBytes has of the group without its offsets.
+	storedBytes, countedBytes int
 	// offsets holds the committed offsets by topic and partition. They are persisted in the
 	// log.
-	offsets map[string]map[int32]committedOffset
+	offsets offsetTable
 	// open lists the producers that have committed an offset in a transaction that is still open. Its
 	// keys are topic, partition and producer id. It is derived from the log.
 	open map[string]map[int32]map[int64]struct{}
@@ -85,6 +87,7 @@ type classicGroup struct {
 	pendingJoin     map[string]struct{} // Ids that were given to clients that have not joined yet.
 	pendingSync     map[string]struct{} // Members of this generation that have not sent SyncGroup.
 	joining         int
+	memberBytes     int            // The memory of the members.
 	supports        map[string]int // The number of members that support each protocol.
 	// subscribed holds the topics that members subscribe to; nil if unknown.
 	subscribed map[string]struct{}
@@ -171,7 +174,7 @@ func (g *classicGroup) addMember(m *classicGroupMember, protocolType string) {
 	}
 	g.members = append(g.members, m)
 	g.byID[m.id] = m
-	g.adjustProtocolSupportCounts(m, 1)
+	g.countMember(m, 1)
 	if m.join.isWaiting() {
 		g.joining++
 	}
@@ -188,7 +191,7 @@ func (g *classicGroup) removeMember(id string) {
 		}
 		delete(g.byID, id)
 		g.members = slices.DeleteFunc(g.members, func(x *classicGroupMember) bool { return x == m })
-		g.adjustProtocolSupportCounts(m, -1)
+		g.countMember(m, -1)
 		if m.instance != nil {
 			delete(g.statics, *m.instance)
 		}
@@ -220,14 +223,15 @@ func (g *classicGroup) changeMemberID(m *classicGroupMember, id string) {
 
 // updateMember stores the protocols and timeouts of a member that joins again.
 func (g *classicGroup) updateMember(m *classicGroupMember, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
-	g.adjustProtocolSupportCounts(m, -1)
+	g.countMember(m, -1)
 	m.protocols, m.rebalanceMs, m.sessionMs = protocols, rebalanceMs, sessionMs
-	g.adjustProtocolSupportCounts(m, 1)
+	g.countMember(m, 1)
 }
 
-// adjustProtocolSupportCounts updates how many members support each protocol: it adds n for each protocol
-// of m. Duplicate protocol names count once.
-func (g *classicGroup) adjustProtocolSupportCounts(m *classicGroupMember, n int) {
+// countMember adds m to the number of members that support each protocol and to memberBytes if n is 1, and subtracts
+// it if n is -1. Duplicate protocol names count once.
+func (g *classicGroup) countMember(m *classicGroupMember, n int) {
+	g.memberBytes += n * (memberBytes + protocolBytes(m.protocols))
 	for name := range protocolNames(m.protocols) {
 		if g.supports[name] += n; g.supports[name] == 0 {
 			delete(g.supports, name)
@@ -322,6 +326,10 @@ func (g *classicGroup) startNextGeneration(nowMs int64) {
 	g.pendingSync = nil
 	if len(g.members) == 0 {
 		g.protocol = nil
+		g.members, g.byID, g.statics, g.supports = nil, nil, nil, nil // Most groups that end are never used again.
+		if len(g.pendingJoin) == 0 {
+			g.pendingJoin = nil
+		}
 		g.transitionTo(empty, nowMs)
 	} else {
 		name := g.electProtocol()

@@ -82,9 +82,9 @@ func (s *Shard) createInMemoryGroupIfNoRecords(id string) {
 	if len(s.eff.Records) > 0 {
 		return // Replaying the records creates the group.
 	}
-	g := newGroup(id, s.nowMs())
-	g.shownFrom = s.replayed + 1
-	s.groups[id] = g
+	if !s.memory.IsFull() {
+		s.addGroup(newGroup(id, s.nowMs())).shownFrom = s.replayed + 1
+	}
 }
 
 // findGroupForReadOnlyRequest looks up a group for a read-only request. It returns nil if the group does not
@@ -136,8 +136,9 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if rp.Metadata != nil {
 		c.metadata = *rp.Metadata
 	}
-	if s.isOffsetMetadataTooLarge(rp.Metadata) {
-		return kerr.OffsetMetadataTooLarge.Code
+	k := offsetKey{req.Group, rt.Topic, rp.Partition}
+	if code := s.checkOffsetSize(k, rp.Metadata); code != 0 {
+		return code
 	}
 	want, isCopy := offsetcopy.IfOffset.Get(&rp.UnknownTags)
 	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt, rp.Partition) {
@@ -149,14 +150,14 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {
 		c.expireMs = s.nowMs() + req.RetentionTimeMillis
 	}
-	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
+	s.queueRecords(offsetRecord(k, c))
 	return 0
 }
 
 // offsetOrNone returns the offset that a fetch would give, or -1.
 func (s *Shard) offsetOrNone(group string, topic kmsg.OffsetCommitRequestTopic, partition int32) int64 {
 	if g := s.groups[group]; g != nil {
-		if c, ok := g.offsets[topic.Topic][partition]; ok && !c.isOfOtherTopic(topic.TopicID) {
+		if c, ok := g.offsets.get(topic.Topic, partition); ok && !c.isOfOtherTopic(topic.TopicID) {
 			return c.offset
 		}
 	}
@@ -214,7 +215,7 @@ func (s *Shard) deleteTopicOffsets(g *group, rt kmsg.OffsetDeleteRequestTopic) k
 	subscribed := g.subscribesToTopic(rt.Topic)
 	for _, rp := range rt.Partitions {
 		op := kmsg.OffsetDeleteResponseTopicPartition{Partition: rp.Partition}
-		_, has := g.offsets[rt.Topic][rp.Partition]
+		_, has := g.offsets.get(rt.Topic, rp.Partition)
 		switch {
 		case subscribed:
 			op.ErrorCode = kerr.GroupSubscribedToTopic.Code
@@ -229,7 +230,10 @@ func (s *Shard) deleteTopicOffsets(g *group, rt kmsg.OffsetDeleteRequestTopic) k
 // allOffsetKeys returns the sorted keys of all of the group's offsets, both committed and
 // pending in an open transaction.
 func (g *group) allOffsetKeys() (keys []offsetKey) {
-	topics := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets)), maps.Keys(g.open))
+	topics := slices.Collect(maps.Keys(g.open))
+	for _, t := range g.offsets {
+		topics = append(topics, t.name)
+	}
 	slices.Sort(topics)
 	for _, topic := range slices.Compact(topics) {
 		for _, p := range g.partitionsWithOffsets(topic) {
@@ -242,7 +246,10 @@ func (g *group) allOffsetKeys() (keys []offsetKey) {
 // partitionsWithOffsets returns the sorted partitions of a topic for which the group has an offset,
 // either committed or pending in an open transaction.
 func (g *group) partitionsWithOffsets(topic string) []int32 {
-	ps := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets[topic])), maps.Keys(g.open[topic]))
+	ps := slices.Collect(maps.Keys(g.open[topic]))
+	for _, p := range g.offsets.ofTopic(topic) {
+		ps = append(ps, p.partition)
+	}
 	slices.Sort(ps)
 	return slices.Compact(ps)
 }

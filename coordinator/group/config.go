@@ -34,6 +34,9 @@ type Config struct {
 	// offsets without ever joining the group, the time counts from the commit. Default 7 days. Kafka's
 	// offsets.retention.minutes.
 	OffsetsRetention time.Duration
+	// KeepsOffsetsInLog keeps an offset beyond OffsetsRetention while its partition still has the records from that
+	// offset on, and memory is not scarce. The broker must then answer each LogStartsRequest. Kafka does not do that.
+	KeepsOffsetsInLog bool
 	// RetentionCheckInterval is how often expired offsets are deleted. Default 10 min.
 	// Kafka's offsets.retention.check.interval.ms.
 	RetentionCheckInterval time.Duration

@@ -40,10 +40,11 @@ type consumerGroup struct {
 	oldMetadata bool
 
 	// Lookup tables that are derived from the members.
-	statics  map[string]string                   // Member ids by instance id.
-	owners   map[assign.TopicID]map[int32]string // The id of the member that owns or is revoking each partition.
-	patterns map[string]int                      // The number of members that subscribe to each regex.
-	votes    map[string]int                      // The number of members that prefer each assignor.
+	statics     map[string]string                   // Member ids by instance id.
+	owners      map[assign.TopicID]map[int32]string // The id of the member that owns or is revoking each partition.
+	patterns    map[string]int                      // The number of members that subscribe to each regex.
+	votes       map[string]int                      // The number of members that prefer each assignor.
+	memberBytes int                                 // The memory of the members.
 }
 
 // resolvedRegex holds the topics that match a regular expression.
@@ -203,6 +204,7 @@ func (c *consumerGroup) putMember(m *consumerMember) {
 	c.removeMember(m.id)
 	c.members[m.id] = m
 	c.adjustRegexAndAssignorCounts(m, 1)
+	c.memberBytes += m.bytesWithAssignment()
 	if m.instance != nil {
 		c.statics[*m.instance] = m.id
 	}
@@ -226,6 +228,7 @@ func (c *consumerGroup) removeMember(id string) {
 	}
 	delete(c.members, id)
 	c.adjustRegexAndAssignorCounts(m, -1)
+	c.memberBytes -= m.bytesWithAssignment()
 	if m.instance != nil && c.statics[*m.instance] == id {
 		delete(c.statics, *m.instance)
 	}

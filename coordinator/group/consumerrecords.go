@@ -131,6 +131,7 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 	if err := key.Complete(); err != nil {
 		return fmt.Errorf("consumer group key of type %d at offset %d: %w", typ, at.Offset, err)
 	}
+	s.markChanged(id)
 	g := s.groups[id]
 	if r.Value == nil {
 		if g != nil && g.consumers != nil {
@@ -139,8 +140,7 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 		return nil
 	}
 	if g == nil {
-		g = newGroup(id, at.TimestampMs)
-		s.groups[id] = g
+		g = s.addGroup(newGroup(id, at.TimestampMs))
 	}
 	if g.consumers == nil {
 		g.consumers = newConsumerGroup()
@@ -206,5 +206,11 @@ func (s *Shard) replayConsumerGroupTombstone(g *group, typ int16, about string) 
 		}
 	case keyRegex:
 		delete(c.regexes, about)
+	}
+	if len(c.members)+len(c.target)+len(c.regexes) == 0 { // Maps keep their memory, and most groups that end are never used again.
+		emptied := newConsumerGroup()
+		emptied.epoch, emptied.hash, emptied.oldMetadata = c.epoch, c.hash, c.oldMetadata
+		emptied.assignmentEpoch, emptied.assignedAtMs = c.assignmentEpoch, c.assignedAtMs
+		*c = *emptied
 	}
 }

@@ -10,7 +10,7 @@
 // During a rebalance it is ahead of the log, and a failover resets it to the last persisted
 // generation. Requests from classic members are handled in join.go, rebalance.go, sync.go and
 // member.go. Offset commits and fetches are in commit.go and fetch.go, admin requests are in
-// admin.go, and offset expiration is in expire.go.
+// admin.go, and offset expiration is in expire.go and overdue.go. capacity.go limits the memory of all groups.
 //
 // A group that uses the consumer protocol (KIP-848) keeps its state in the log. The heartbeat handler
 // (consumerbeat.go) builds the group's next state and the records that store it (change.go,

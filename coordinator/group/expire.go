@@ -1,9 +1,7 @@
 package group
 
 import (
-	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -20,6 +18,12 @@ const cleanupBytes = 128 << 10
 type offsetCleanupProgress struct {
 	expired string // The last group that the current cleanup has finished.
 	topics  []topicOffsetCleanupTask
+
+	// A cleanup has two passes if it finds overdue offsets. The first collects their partitions in wanted, and the
+	// second has their logStarts.
+	wanted       map[TopicPartition]struct{}
+	logStarts    map[TopicPartition]int64
+	nextEviction time.Time // See startEvictionIfScarce.
 }
 
 // topicOffsetCleanupTask tracks the unfinished deletion of committed offsets for one
@@ -70,13 +74,19 @@ func (s *Shard) cleanUpDeletedTopicOffsets() {
 // next cleanup runs after RetentionCheckInterval.
 func (s *Shard) cleanUpExpiredOffsets() {
 	pause := func(d time.Duration) { s.setTimer(timerKey{kind: cleanupTimer}, d) }
-	if s.forEachGroupAfterID(&s.cleanup.expired, s.expireGroupOffsets) {
+	visit := func(g *group) bool { return s.expireGroupOffsets(g, s.mayBeInLog) }
+	if s.forEachGroupAfterID(&s.cleanup.expired, visit) {
 		s.cleanup.expired = ""
+		s.requestLogStarts()
+		s.startEvictionIfScarce()
 		pause(s.cfg.RetentionCheckInterval)
 	} else {
 		pause(0)
 	}
-	s.undo = func(int16, error) { pause(s.cfg.RetentionCheckInterval) }
+	s.undo = func(int16, error) {
+		s.cleanup.logStarts = nil
+		pause(s.cfg.RetentionCheckInterval)
+	}
 }
 
 // forEachGroupAfterID calls visit for each group whose id sorts after *after, in id order. It stores
@@ -136,38 +146,33 @@ func (s *Shard) hasOffsetOfOtherTopic(g *group, k offsetKey, id [16]byte) bool {
 			return true
 		}
 	}
-	return isOther(g.offsets[k.topic][k.partition])
+	c, _ := g.offsets.get(k.topic, k.partition)
+	return isOther(c)
 }
 
-// expireGroupOffsets deletes a group's expired offsets. It also deletes the group if it has no members and
-// no offsets left. It returns false if the deletions did not all fit into the current batch.
-func (s *Shard) expireGroupOffsets(g *group) (done bool) {
-	var gone []offsetKey
+// expireGroupOffsets deletes a group's expired offsets, except those that keep returns true for. It also deletes the
+// group if it has no members and no offsets left. It returns false if the deletions did not all fit into the current batch.
+func (s *Shard) expireGroupOffsets(g *group, keep func(TopicPartition, committedOffset) bool) (done bool) {
 	left := 0
-	for topic, parts := range g.offsets {
-		for p, c := range parts {
-			if k := (offsetKey{g.id, topic, p}); s.isOffsetExpired(g, k, c) {
-				gone = append(gone, k)
-			} else {
-				left++
-			}
-		}
-	}
-	slices.SortFunc(gone, func(a, b offsetKey) int {
-		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
-	})
-	for _, k := range gone {
-		if !s.queueTombstonesIfUnderLimit(offsetTombstone(k)) {
+	for p, c := range g.offsets.all() {
+		if k := (offsetKey{g.id, p.Topic, p.Partition}); !s.isOffsetExpired(g, k, c) || keep(p, c) {
+			left++
+		} else if !s.queueTombstonesIfUnderLimit(offsetTombstone(k)) {
 			return false
 		}
 	}
-	if left == 0 && len(g.open) == 0 && g.isEmpty() && g.supportsOffsetCommits() {
+	if left == 0 && g.endsWithItsOffsets() {
 		return s.queueTombstonesIfUnderLimit(g.tombstones()...)
 	}
 	return true
 }
 
-// isOffsetExpired reports whether a committed offset has expired. An offset never expires while a
+// endsWithItsOffsets reports whether only committed offsets can keep the group from being deleted.
+func (g *group) endsWithItsOffsets() bool {
+	return len(g.open) == 0 && g.isEmpty() && g.supportsOffsetCommits()
+}
+
+// isOffsetExpired reports whether Kafka would delete a committed offset. An offset never expires while a
 // member subscribes to its topic. For an empty classic group, the retention period starts when
 // the last member left; otherwise it starts at the time of the commit.
 func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {

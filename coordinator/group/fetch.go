@@ -2,8 +2,6 @@ package group
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -71,7 +69,7 @@ func (s *Shard) addOrigins(og *kmsg.OffsetFetchResponseGroup) {
 	}
 	for _, t := range og.Topics {
 		for i, p := range t.Partitions {
-			if c, ok := g.offsets[t.Topic][p.Partition]; ok && !c.isCopy {
+			if c, ok := g.offsets.get(t.Topic, p.Partition); ok && !c.isCopy {
 				offsetcopy.CommitMs.Put(&t.Partitions[i].UnknownTags, c.commitMs)
 			}
 		}
@@ -85,13 +83,16 @@ func (s *Shard) fetchGroupOffsets(id string, topics []kmsg.OffsetFetchRequestGro
 		g = newGroup(id, 0) // Treat an unknown group as a group without offsets.
 	}
 	if topics == nil {
-		for _, topic := range sortedKeys(g.offsets) {
-			now, exists := s.cluster.Topic(topic)
-			partitions := slices.DeleteFunc(slices.Sorted(maps.Keys(g.offsets[topic])), func(p int32) bool {
-				return exists && g.offsets[topic][p].isOfOtherTopic(now.ID)
-			})
+		for _, t := range g.offsets {
+			now, exists := s.cluster.Topic(t.name)
+			var partitions []int32
+			for _, p := range t.partitions {
+				if !exists || !p.isOfOtherTopic(now.ID) {
+					partitions = append(partitions, p.partition)
+				}
+			}
 			if len(partitions) > 0 {
-				topics = append(topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: partitions})
+				topics = append(topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.name, Partitions: partitions})
 			}
 		}
 	}
@@ -117,7 +118,7 @@ func (g *group) fetchPartitionOffset(rt kmsg.OffsetFetchRequestGroupTopic, parti
 		op.ErrorCode = kerr.UnstableOffsetCommit.Code
 		return op
 	}
-	c, ok := g.offsets[rt.Topic][partition]
+	c, ok := g.offsets.get(rt.Topic, partition)
 	if !ok || c.isOfOtherTopic(rt.TopicID) {
 		return op
 	}

@@ -57,7 +57,7 @@ func formatPartitions(p assign.PartitionSet) (out []string) {
 
 func reencodeOffset(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	k := offsetKey{group: g.id, topic: "orders", partition: 0}
-	c := g.offsets[k.topic][k.partition]
+	c, _ := g.offsets.get(k.topic, k.partition)
 	n.Add("key.topic", k.topic)
 	n.Add("key.partition", k.partition)
 	n.Add("value.version", offsetVersion)

@@ -43,6 +43,8 @@ type PluginGroup interface {
 	IsEmpty() bool
 	// Tombstones returns the records that delete the empty group, but not its committed offsets.
 	Tombstones() []coordinator.Record
+	// MemoryBytes estimates all memory that the group takes on a broker, apart from its id and its committed offsets.
+	MemoryBytes() int
 }
 
 // OffsetCommittingGroup is a PluginGroup whose members commit offsets. If such a group has no
@@ -155,6 +157,12 @@ func (c PluginContext) OnAppendRejected(undo func(code int16)) {
 // HasGroup reports whether a group of any type has this id.
 func (c PluginContext) HasGroup(id string) bool { return c.s.groups[id] != nil }
 
+// AdmitGroup returns an error if the id is that of a new group, for which the coordinator has no memory.
+func (c PluginContext) AdmitGroup(id string) *APIError { return c.s.admitGroup(id) }
+
+// AdmitOffsets returns an error if the coordinator has no memory for a group's position in more partitions.
+func (c PluginContext) AdmitOffsets(id string) *APIError { return c.s.admitOffsets(id) }
+
 // IsEmptyClassicGroup reports whether the id belongs to a classic group without members.
 func (c PluginContext) IsEmptyClassicGroup(id string) bool {
 	g := c.s.groups[id]
@@ -212,12 +220,12 @@ func (s *Shard) replayPluginRecord(typ ProtocolPlugin, at coordinator.RecordMeta
 	if err != nil {
 		return fmt.Errorf("record of type %d of %s group %q at offset %d: %w", recordType, typ.Name(), id, at.Offset, err)
 	}
+	s.markChanged(id)
 	g := s.groups[id]
 	switch typed := typ.Group(id); {
 	case typed != nil:
 		if g == nil {
-			g = newGroup(id, at.TimestampMs)
-			s.groups[id] = g
+			g = s.addGroup(newGroup(id, at.TimestampMs))
 		}
 		g.typed, g.typeName = typed, typ.Name()
 	case g != nil && g.typeName == typ.Name():
@@ -234,6 +242,6 @@ func (s *Shard) replayPluginRecord(typ ProtocolPlugin, at coordinator.RecordMeta
 // before the old group's tombstones are replayed.
 func (s *Shard) removeTombstonedGroupIfUnused(g *group) {
 	if g.isClassic() && g.stored == nil && len(g.offsets)+len(g.open)+len(g.members)+len(g.pendingJoin) == 0 {
-		delete(s.groups, g.id)
+		s.removeGroup(g)
 	}
 }

@@ -51,13 +51,20 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq ClientRequest, req *
 		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.UnknownMemberID.Code))
 		return
 	}
-	undo := func() { delete(s.groups, req.Group) }
+	if err := s.admitGroup(req.Group); err != nil {
+		s.queueReply(t, joinErrorResponse(req, "", err.Code))
+		return
+	}
+	s.markChanged(req.Group)
+	undo := func() { s.removeGroup(g) }
 	if g == nil {
-		g = newGroup(req.Group, s.nowMs())
-		s.groups[req.Group] = g
+		g = s.addGroup(newGroup(req.Group, s.nowMs()))
 	} else if isNew { // An empty group of another type becomes a classic group.
 		s.queueRecords(g.tombstones()...)
-		undo = func() { g.classicGroup = classicGroup{sinceMs: s.nowMs()} }
+		undo = func() {
+			g.classicGroup = classicGroup{sinceMs: s.nowMs()}
+			s.markChanged(g.id)
+		}
 	}
 	switch {
 	case !s.hasCapacityForMember(g, req.MemberID), !g.hasMemoryFor(rq.ClientID, req):

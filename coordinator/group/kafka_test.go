@@ -58,7 +58,8 @@ func TestWritesAsKafka(t *testing.T) {
 				var key kmsg.OffsetCommitKey
 				must(key.ReadFrom(r.Key))
 				offsets++
-				again = offsetRecord(offsetKey{key.Group, key.Topic, key.Partition}, s.groups[key.Group].offsets[key.Topic][key.Partition])
+				c, _ := s.groups[key.Group].offsets.get(key.Topic, key.Partition)
+				again = offsetRecord(offsetKey{key.Group, key.Topic, key.Partition}, c)
 			case keyGroupMetadata:
 				groups++
 				for _, g := range s.groups {

@@ -92,10 +92,8 @@ func (l *offsetModel) applyTxnMarker(producer int64, commit bool) {
 func (l *offsetModel) checkShard(s *Shard) error {
 	has := newOffsetModel()
 	for id, g := range s.groups {
-		for topic, parts := range g.offsets {
-			for p, c := range parts {
-				has.committed[offsetKey{id, topic, p}] = modelOffset{c.offset, c.at, c.commitMs, c.expireMs, c.topicID}
-			}
+		for p, c := range g.offsets.all() {
+			has.committed[offsetKey{id, p.Topic, p.Partition}] = modelOffset{c.offset, c.at, c.commitMs, c.expireMs, c.topicID}
 		}
 	}
 	for producer, offsets := range s.pending {

@@ -247,7 +247,7 @@ func TestCommitVersions(t *testing.T) {
 		if err := s.Replay(coordinator.RecordMetadata{ProducerID: -1}, eff.Records[0]); err != nil {
 			t.Fatal(err)
 		}
-		got := s.groups["g"].offsets["t"][0]
+		got, _ := s.groups["g"].offsets.get("t", 0)
 		want := committedOffset{offset: 1, leaderEpoch: -1, commitMs: coordtest.Start.UnixMilli(), expireMs: -1}
 		if version <= 4 {
 			want.expireMs = want.commitMs + 500

@@ -48,19 +48,35 @@ func (s *Shard) replayOffsetCommit(at coordinator.RecordMetadata, k offsetKey, v
 	if v.Version == offsetExpireVersion {
 		c.expireMs = v.ExpireTimestamp
 	}
-	if s.groups[k.group] == nil {
-		s.groups[k.group] = newGroup(k.group, at.TimestampMs)
+	g := s.groups[k.group]
+	if g == nil {
+		g = s.addGroup(newGroup(k.group, at.TimestampMs))
 	}
 	if at.ProducerID < 0 {
-		s.groups[k.group].putOffset(k, c)
+		s.putOffset(g, k, c)
 		return nil
 	}
+	s.dropPendingOffset(at.ProducerID, k)
 	if s.pending[at.ProducerID] == nil {
 		s.pending[at.ProducerID] = make(map[offsetKey]committedOffset)
 	}
 	s.pending[at.ProducerID][k] = c
-	s.groups[k.group].addPendingTxnOffset(k, at.ProducerID)
+	s.memoryBytes += int64(pendingOffsetBytes + len(c.metadata))
+	g.addPendingTxnOffset(k, at.ProducerID)
 	return nil
+}
+
+// dropPendingOffset removes an offset from Shard.pending, if it is there.
+func (s *Shard) dropPendingOffset(producer int64, k offsetKey) {
+	c, ok := s.pending[producer][k]
+	if !ok {
+		return
+	}
+	s.memoryBytes -= int64(pendingOffsetBytes + len(c.metadata))
+	if delete(s.pending[producer], k); len(s.pending[producer]) == 0 {
+		delete(s.pending, producer)
+	}
+	s.groups[k.group].removePendingTxnOffset(k, producer)
 }
 
 // ReplayTxnMarker implements coordinator.Shard. When a transaction commits, its offsets take effect.
@@ -68,15 +84,14 @@ func (s *Shard) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
 	s.replayed++
 	for k, c := range s.pending[producerID] {
 		g := s.groups[k.group]
-		g.removePendingTxnOffset(k, producerID)
+		s.dropPendingOffset(producerID, k)
 		// The later record wins, not the later marker, because compaction keeps the later record
 		// (Kafka's OffsetMetadataManager.replayEndTransactionMarker).
-		if old, ok := g.offsets[k.topic][k.partition]; commit && (!ok || old.at < c.at) {
-			g.putOffset(k, c)
+		if old, ok := g.offsets.get(k.topic, k.partition); commit && (!ok || old.at < c.at) {
+			s.putOffset(g, k, c)
 		}
 		s.removeUnusedGroupDuringLoad(g)
 	}
-	delete(s.pending, producerID)
 }
 
 // dropOffset removes a committed offset, and any commits for the same key that are pending in
@@ -86,20 +101,9 @@ func (s *Shard) dropOffset(k offsetKey) {
 	if g == nil {
 		return
 	}
-	if parts := g.offsets[k.topic]; parts != nil {
-		if delete(parts, k.partition); len(parts) == 0 {
-			delete(g.offsets, k.topic)
-		}
-	}
+	s.memoryBytes -= int64(g.offsets.remove(k.topic, k.partition))
 	for producer := range g.open[k.topic][k.partition] {
-		if delete(s.pending[producer], k); len(s.pending[producer]) == 0 {
-			delete(s.pending, producer)
-		}
-	}
-	if parts := g.open[k.topic]; parts != nil {
-		if delete(parts, k.partition); len(parts) == 0 {
-			delete(g.open, k.topic)
-		}
+		s.dropPendingOffset(producer, k)
 	}
 	s.removeUnusedGroupDuringLoad(g)
 }
@@ -108,18 +112,12 @@ func (s *Shard) dropOffset(k offsetKey) {
 // shard is loading. After loading, such a group stays until the next cleanup, as in Kafka.
 func (s *Shard) removeUnusedGroupDuringLoad(g *group) {
 	if !s.loaded && g.stored == nil && g.isClassic() && len(g.offsets) == 0 && len(g.open) == 0 {
-		delete(s.groups, g.id)
+		s.removeGroup(g)
 	}
 }
 
-func (g *group) putOffset(k offsetKey, c committedOffset) {
-	if g.offsets == nil {
-		g.offsets = make(map[string]map[int32]committedOffset)
-	}
-	if g.offsets[k.topic] == nil {
-		g.offsets[k.topic] = make(map[int32]committedOffset)
-	}
-	g.offsets[k.topic][k.partition] = c
+func (s *Shard) putOffset(g *group, k offsetKey, c committedOffset) {
+	s.memoryBytes += int64(g.offsets.put(k.topic, k.partition, c))
 }
 
 // addPendingTxnOffset records that an open transaction contains an offset for a partition.
@@ -143,6 +141,9 @@ func (g *group) removePendingTxnOffset(k offsetKey, producer int64) {
 	}
 	if delete(g.open[k.topic], k.partition); len(g.open[k.topic]) == 0 {
 		delete(g.open, k.topic)
+	}
+	if len(g.open) == 0 {
+		g.open = nil
 	}
 }
 

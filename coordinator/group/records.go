@@ -149,10 +149,10 @@ func (s *Shard) replayGroupMetadata(at coordinator.RecordMetadata, id string, va
 	}
 	g := s.groups[id]
 	if g == nil {
-		g = newGroup(id, at.TimestampMs)
-		s.groups[id] = g
+		g = s.addGroup(newGroup(id, at.TimestampMs))
 	}
-	g.stored = &v
+	g.stored, g.storedBytes = &v, storedBytes+storedMemberBytes*len(v.Members)+2*len(value) // The members have a copy.
+	s.markChanged(id)
 	if !s.loaded {
 		g.classicGroup = classicGroupFromRecord(&v)
 	}
@@ -162,10 +162,11 @@ func (s *Shard) replayGroupMetadata(at coordinator.RecordMetadata, id string, va
 // clearClassicGroupMetadata clears a group's classic metadata when its tombstone is replayed. If the group has
 // offsets, it stays as a group that only stores offsets.
 func (s *Shard) clearClassicGroupMetadata(g *group, nowMs int64) {
-	g.stored = nil
+	g.stored, g.storedBytes = nil, 0
+	s.markChanged(g.id)
 	g.classicGroup = classicGroup{sinceMs: nowMs}
 	if len(g.offsets) == 0 && len(g.open) == 0 && g.typed == nil {
-		delete(s.groups, g.id)
+		s.removeGroup(g)
 	}
 }
 

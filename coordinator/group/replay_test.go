@@ -72,7 +72,8 @@ func TestRecordVersions(t *testing.T) {
 				if err := s.Replay(coordinator.RecordMetadata{Offset: 1, ProducerID: -1}, r); err != nil {
 					t.Fatal(err)
 				}
-				if diff := cmp.Diff(want, s.groups["g"].offsets["t"][2], cmp.AllowUnexported(committedOffset{})); diff != "" {
+				got, _ := s.groups["g"].offsets.get("t", 2)
+				if diff := cmp.Diff(want, got, cmp.AllowUnexported(committedOffset{})); diff != "" {
 					t.Errorf("key version %d (-want +got)\n%s", keyVersion, diff)
 				}
 			}

@@ -75,10 +75,15 @@ type Shard struct {
 	replayed int64
 	cluster  ClusterMetadata // The newest cluster metadata received with a request.
 
+	// memoryBytes is the memory of all groups, except for the latest changes of the groups in changed.
+	memoryBytes int64
+	changed     map[string]struct{}
+
 	// These fields are reset for each input that the shard handles. If the log rejects the input's
 	// records, the undo function reverts the changes in memory. undo is nil if there is nothing to
 	// revert.
 	now     time.Time
+	memory  coordinator.MemoryFill
 	rand    interface{ Uint64() uint64 }
 	eff     coordinator.Effects
 	written int // The size of the keys and values in eff.Records, in bytes.
@@ -106,12 +111,13 @@ func New(cfg Config) *Shard {
 		cfg:     cfg,
 		cluster: emptyClusterMetadata{},
 		groups:  make(map[string]*group),
+		changed: make(map[string]struct{}),
 		pending: make(map[int64]map[offsetKey]committedOffset),
 	}
 }
 
 // Step implements coordinator.Shard. It handles one input: a ClientRequest, a TopicsDeletedEvent, a
-// ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
+// LogStartsResult, a ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
 func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	s.resetPerCallState(call)
 	switch in := in.(type) {
@@ -119,6 +125,8 @@ func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in 
 		s.handleRequest(id, in)
 	case TopicsDeletedEvent:
 		s.onTopicsDeleted(id, in)
+	case LogStartsResult:
+		s.onLogStarts(id, in)
 	case MetricsSnapshotRequest:
 		s.replyWithMetricsSnapshots(id)
 	case ResolveRegexResult:
@@ -143,6 +151,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq ClientRequest) {
 	case *kmsg.HeartbeatRequest:
 		s.handleHeartbeat(t, req)
 	case *kmsg.LeaveGroupRequest:
+		s.markChanged(req.Group) // A classic member leaves without a record.
 		s.handleLeaveGroup(t, req)
 	case *kmsg.OffsetCommitRequest:
 		s.handleOffsetCommit(t, req)
@@ -202,6 +211,7 @@ const (
 	cleanupTimer                  // Delete expired offsets.
 	topicsTimer                   // Continue deleting the offsets of deleted topics.
 	revokeTimer                   // A member's deadline to revoke its partitions expires.
+	evictTimer                    // Delete overdue offsets, because memory is scarce.
 )
 
 // timerKey is the key of a shard's timer. group is empty for timers of the whole shard,
@@ -223,6 +233,8 @@ func (k timerKey) String() string {
 		return strings.TrimSuffix("sync/"+k.group+"/"+k.member, "/")
 	case topicsTimer:
 		return "topics"
+	case evictTimer:
+		return "evict"
 	case revokeTimer:
 		return "revoke/" + k.group + "/" + k.member
 	}
@@ -238,7 +250,10 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 	}
 	k := key.(timerKey)
 	g := s.groups[k.group]
+	s.markChanged(k.group)
 	switch {
+	case k.kind == evictTimer:
+		s.evictOverdueOffsets()
 	case k.kind == cleanupTimer:
 		s.cleanUpExpiredOffsets()
 	case k.kind == topicsTimer:
@@ -263,7 +278,7 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	s.loaded = true
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
-		if g.consumers != nil {
+		if s.recount(g); g.consumers != nil {
 			s.restartConsumerTimers(g)
 			continue
 		}
@@ -282,7 +297,7 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 }
 
 func (s *Shard) resetPerCallState(call coordinator.CallContext) {
-	s.now, s.rand = call.Now, call.Rand
+	s.now, s.rand, s.memory = call.Now, call.Rand, call.Memory
 	s.eff, s.written, s.undo = coordinator.Effects{}, 0, nil
 }
 

@@ -205,7 +205,7 @@ func (s *Shard) showPersistentState() string {
 			out.WriteString(showConsumerGroupState(g))
 		}
 		for _, k := range g.allOffsetKeys() {
-			if c, ok := g.offsets[k.topic][k.partition]; ok {
+			if c, ok := g.offsets.get(k.topic, k.partition); ok {
 				fmt.Fprintf(&out, "offset/%s/%s/%d %s\n", id, k.topic, k.partition, showCommittedOffset(c))
 			}
 			for _, producer := range slices.Sorted(maps.Keys(g.open[k.topic][k.partition])) {

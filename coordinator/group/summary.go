@@ -46,14 +46,12 @@ func (g *group) metricsSnapshot() MetricsSnapshot {
 		summary.Members = typed.MemberCount()
 	}
 	count := 0
-	for _, partitions := range g.offsets {
-		count += len(partitions)
+	for _, t := range g.offsets {
+		count += len(t.partitions)
 	}
 	summary.Offsets = make([]PartitionOffset, 0, count)
-	for topic, partitions := range g.offsets {
-		for partition, c := range partitions {
-			summary.Offsets = append(summary.Offsets, PartitionOffset{topic, c.topicID, partition, c.offset})
-		}
+	for p, c := range g.offsets.all() {
+		summary.Offsets = append(summary.Offsets, PartitionOffset{p.Topic, c.topicID, p.Partition, c.offset})
 	}
 	return summary
 }

@@ -87,10 +87,11 @@ func (s *Shard) writeTxnOffset(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffs
 	if rp.Metadata != nil {
 		c.metadata = *rp.Metadata
 	}
-	if s.isOffsetMetadataTooLarge(rp.Metadata) {
-		return kerr.OffsetMetadataTooLarge.Code
+	k := offsetKey{req.Group, rt.Topic, rp.Partition}
+	if code := s.checkOffsetSize(k, rp.Metadata); code != 0 {
+		return code
 	}
-	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
+	s.queueRecords(offsetRecord(k, c))
 	return 0
 }
 

@@ -9,7 +9,9 @@ import (
 
 // checkInvariants returns an error if an invariant of the shard is broken.
 func (s *Shard) checkInvariants() error {
+	var bytes int64
 	for id, e := range s.ids {
+		bytes += e.memoryBytes()
 		_, open := s.ongoing[id]
 		switch {
 		case e.id != id:
@@ -41,6 +43,8 @@ func (s *Shard) checkInvariants() error {
 		return fmt.Errorf("%d wait for producer ids that nobody asked for", len(s.waiting))
 	case len(s.ongoing) > 0 && !s.flags.scanning:
 		return fmt.Errorf("%d transactions are open and nobody looks at their timeouts", len(s.ongoing))
+	case bytes != s.MemoryBytes():
+		return fmt.Errorf("the shard has counted %d bytes, and has %d", s.MemoryBytes(), bytes)
 	case s.nextID > s.endID:
 		return fmt.Errorf("producer ids from %d to %d in stock", s.nextID, s.endID)
 	}

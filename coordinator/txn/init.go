@@ -51,6 +51,8 @@ func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest
 // is the current state. ok is false if a new producer id is needed and none is available.
 func (s *Shard) stateAfterInitProducerID(e *transactionalIDState, id string, was producerIDAndEpoch) (next *transactionalIDState, code int16, ok bool) {
 	switch {
+	case e == nil && !s.admitNewID(id):
+		return nil, kerr.PolicyViolation.Code, true
 	case e == nil:
 		// The transactional id is new or has expired, so ignore the producer id that the
 		// client sends.

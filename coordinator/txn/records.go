@@ -138,6 +138,7 @@ func (s *Shard) logSkippedRecord(at coordinator.RecordMetadata, what string, num
 
 // setOrDeleteTxnState sets the state of a transactional id, or deletes the id if t is nil.
 func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
+	s.memoryBytes -= s.ids[id].memoryBytes()
 	delete(s.ongoing, id)
 	if t == nil || t.isRetired() {
 		delete(s.distrusted, id)
@@ -158,6 +159,7 @@ func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 		e.last = staged.last
 	}
 	s.ids[id] = e
+	s.memoryBytes += e.memoryBytes()
 	if t.status == ongoing {
 		s.ongoing[id] = struct{}{}
 	}

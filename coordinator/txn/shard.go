@@ -102,6 +102,9 @@ type Shard struct {
 	// newestBeforeLoad is the newest connection that may carry a request which an earlier coordinator has answered (see late.go).
 	newestBeforeLoad uint64
 
+	memoryBytes      int64     // The sum over ids.
+	nextScarceExpire time.Time // See admitNewID.
+
 	// The range [nextID, endID) holds the unused producer ids. The field "waiting" holds the requests
 	// that wait for a producer id.
 	nextID, endID int64
@@ -112,6 +115,7 @@ type Shard struct {
 	// states of transactional ids until their records are in the log; a nil entry deletes the id. The
 	// list "asked" holds the requests that are being answered.
 	now    time.Time
+	memory coordinator.MemoryFill
 	eff    coordinator.Effects
 	staged map[string]*transactionalIDState
 	asked  []pendingRequest
@@ -330,7 +334,7 @@ func (s *Shard) resume() {
 }
 
 func (s *Shard) resetStepState(call coordinator.CallContext) {
-	s.now = call.Now
+	s.now, s.memory = call.Now, call.Memory
 	s.eff, s.asked, s.before = coordinator.Effects{}, nil, s.flags
 	clear(s.staged)
 }

@@ -191,6 +191,13 @@ groups:
           summary: "The {{ $labels.coordinator }} coordinator on {{ $labels.instance }} has unavailable partitions ({{ $value }})."
           description: Check the node's log and the replicas of the internal topics.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-coordinator-does-not-respond
+      - alert: MoldauCoordinatorMemoryHigh
+        expr: moldau_coordinator_memory_bytes / (moldau_coordinator_memory_limit_bytes > 0) >= 0.7
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.coordinator }} coordinator on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
+          description: At the limit, new groups or transactional IDs are refused. Look for an application that abandons them.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#there-are-too-many-groups-or-transactional-ids
       - alert: MoldauGroupLagging
         expr: max by (job, group) (moldau_group_lag_seconds and moldau_group_members > 0) > 300
         for: 10m

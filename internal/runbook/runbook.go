@@ -29,6 +29,7 @@ const (
 	GroupAhead           Entry = "A consumer group is ahead of its partition"
 	OpenTransaction      Entry = "A transaction stays open"
 	NoCoordinator        Entry = "A coordinator does not respond"
+	TooManyGroups        Entry = "There are too many groups or transactional IDs"
 	BackupLate           Entry = "The backup is late"
 	UploadsStopped       Entry = "Uploads to the bucket have stopped"
 	OldRecordsUnreadable Entry = "Old records cannot be read"

@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// CoordinatorMemoryBytes is the name of the setting that limits groups, offsets and transactional ids.
+const CoordinatorMemoryBytes = "moldau.coordinator.memory.bytes"
+
 // coordinatorSettings lists the settings of groups, offsets, transactions and producer ids.
 func coordinatorSettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -125,12 +128,18 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "Setting of how Kafka loads and writes committed offsets.",
 		},
 		{
+			Name: CoordinatorMemoryBytes, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),
+			Doc: "The memory for all groups of the cluster and their offsets. Transactional IDs get as much again. At the limit, " +
+				"new ones are refused. -1 means a sixth of the broker's memory, and 0 means no limit.",
+		},
+		{
 			Name: "offsets.retention.check.interval.ms", Type: Long, Default: "600000", Class: Works,
 			Doc: "How often the broker checks for expired committed offsets.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.retention.minutes", Type: Int, Default: "10080", Class: Works,
-			Doc: "How long the committed offsets of an empty group are kept.", check: minValidator(1),
+			Doc: "How long the committed offsets of an empty group are kept. If this is not set, an offset also stays after that " +
+				"while its partition has not deleted the records from that offset on.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.topic.compression.codec", Type: Int, Default: "0", Class: Ignored,

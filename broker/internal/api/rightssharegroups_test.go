@@ -1,9 +1,11 @@
 package api
 
 import (
+	"context"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
@@ -15,7 +17,13 @@ import (
 func newStubShareState(env *HandlerEnv) *stateclient.Client {
 	return stateclient.NewClient(stateclient.Options{
 		NodeID: 1, Logger: env.Logger, Shares: stubGroups{}, Groups: stubGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
-		HighWatermark: func(string, int32) (int64, error) { return 1, nil },
+		HighWatermarks: func(_ context.Context, _ *controller.Image, partitions []group.TopicPartition) map[group.TopicPartition]int64 {
+			ends := map[group.TopicPartition]int64{}
+			for _, p := range partitions {
+				ends[p] = 1
+			}
+			return ends
+		},
 	})
 }
 

@@ -69,6 +69,7 @@ func (s parser) parseCoordinators() {
 			MaxSize:                int(v.Int("group.max.size")),
 			OffsetMetadataMaxBytes: int(v.Int("offset.metadata.max.bytes")),
 			OffsetsRetention:       time.Duration(v.Int("offsets.retention.minutes")) * time.Minute,
+			KeepsOffsetsInLog:      s.Static["offsets.retention.minutes"] == "",
 			RetentionCheckInterval: v.DurationFromMillis("offsets.retention.check.interval.ms"),
 			Consumer: group.ConsumerConfig{
 				Session:            v.DurationFromMillis("group.consumer.session.timeout.ms"),

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"math"
@@ -43,6 +44,16 @@ func (s *Settings) Budget(v config.SettingValueGetter, name string) int64 {
 		return b.usual
 	}
 	return min(b.usual, s.MemoryBytes/b.parts)
+}
+
+// CoordinatorMemory returns the limit in bytes for all groups of the cluster, which is also that for all transactional
+// ids. 0 means no limit.
+func (s *Settings) CoordinatorMemory() int64 {
+	const assumedBytes = 4 << 30 // Of a node whose memory is unknown.
+	if given := s.Values.Int(config.CoordinatorMemoryBytes); given >= 0 {
+		return given
+	}
+	return cmp.Or(s.MemoryBytes, assumedBytes) / 6
 }
 
 // LogLoweredBudgets says which budgets the memory has lowered.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
@@ -23,6 +24,7 @@ type Groups struct {
 	lookups chan struct{} // Semaphore that limits calls of resolveTopicPatterns.
 
 	shareState *stateclient.Client
+	offsets    offsetLister
 
 	deletions struct {
 		sync.Mutex
@@ -47,9 +49,9 @@ func newGroups(o Options) *Groups {
 	cfg.NewTypes = func() []group.ProtocolPlugin {
 		return []group.ProtocolPlugin{sharegroup.New(shareGroups), streams.New(s.Values)}
 	}
-	g := &Groups{lookups: make(chan struct{}, maxLookups)}
+	g := &Groups{lookups: make(chan struct{}, maxLookups), offsets: offsetLister{s.NodeID, o.Replicas, o.NewBrokers()}}
 	g.deletions.pending = make(map[int32][]*controller.Topic)
-	g.host = newHost(o, s.Groups.Topic, coordinator.Options{
+	g.host = newHost(o, s.Groups.Topic, s.CoordinatorMemory(), coordinator.Options{
 		Name: "group", Now: o.Now, Seed: o.Seed, Metrics: coordinator.NewMetrics(o.Metrics, "group"),
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
 		Deliver:  g.handleMessageFromShard,
@@ -58,7 +60,7 @@ func newGroups(o Options) *Groups {
 }
 
 // handleMessageFromShard starts the work that a group coordinator shard requests: it initializes share
-// group state or resolves subscription patterns. It does not block.
+// group state, resolves subscription patterns or finds log start offsets. It does not block.
 func (g *Groups) handleMessageFromShard(partition, _ int32, message any) {
 	switch message := message.(type) {
 	case sharegroup.InitializeShareStateRequest:
@@ -66,7 +68,22 @@ func (g *Groups) handleMessageFromShard(partition, _ int32, message any) {
 		g.work.Go(func() { _, _ = g.shareState.InitializeStates(g.ctx, message) })
 	case group.ResolveRegexRequest:
 		g.resolveTopicPatterns(partition, message)
+	case group.LogStartsRequest:
+		// Ignore errors, because the shard keeps the offsets, and asks again at its next cleanup.
+		g.work.Go(func() { _, _ = g.Runtime.SubmitAndWait(g.ctx, partition, g.findLogStarts(message)) })
 	}
+}
+
+func (g *Groups) findLogStarts(request group.LogStartsRequest) group.LogStartsResult {
+	im := g.images.Newest()
+	starts := g.offsets.list(g.ctx, im, request.Partitions, replica.Earliest)
+	for _, p := range request.Partitions {
+		// The image is newer than the offsets, because it has made this broker their coordinator or has admitted them.
+		if _, exists := im.Partition(p.Topic, p.Partition); !exists {
+			starts[p] = group.NoLog
+		}
+	}
+	return group.LogStartsResult{Starts: starts}
 }
 
 // maxLookups limits how many groups can have their subscription patterns matched against

@@ -39,10 +39,15 @@ type cachedPartitionCount struct {
 	seen  int64 // Offset of the metadata image from which n was read.
 }
 
-// newHost returns a host that does not lead any partition yet.
-func newHost(o Options, topic settings.InternalTopic, run coordinator.Options) *host {
+// newHost returns a host that does not lead any partition yet. memoryBytes limits the state in the whole topic, so
+// that it fits on this broker whichever partitions it comes to lead. 0 means no limit.
+func newHost(o Options, topic settings.InternalTopic, memoryBytes int64, run coordinator.Options) *host {
 	run.Logger, run.CommitTimeout = o.Logger, topic.CommitTimeout
-	h := &host{Runtime: coordinator.New(run), topic: topic, nodeID: o.Settings.NodeID, images: o.Images, controller: o.Controller, log: o.Logger}
+	h := &host{topic: topic, nodeID: o.Settings.NodeID, images: o.Images, controller: o.Controller, log: o.Logger}
+	if memoryBytes > 0 {
+		run.ShardMemory = func() int64 { return max(memoryBytes/int64(h.countPartitions(h.images.Newest())), 1) }
+	}
+	h.Runtime = coordinator.New(run)
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
 }

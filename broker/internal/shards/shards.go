@@ -93,6 +93,7 @@ func (c *Coordinators) Close() {
 	c.Transactions.peers.Close()
 	c.Transactions.markers.close()
 	c.Transactions.close()
+	c.Groups.offsets.peers.Close()
 	c.Groups.close()
 	c.Shares.peers.Close()
 	c.Shares.close()

@@ -11,6 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
@@ -30,7 +32,7 @@ func newShares(o Options, groups *Groups) *Shares {
 	s := &Shares{replicas: o.Replicas, peers: o.NewBrokers()}
 	cfg := o.Settings.Shares.Shard
 	cfg.CountPartitions = func(id [16]byte) int32 { return stateclient.CountPartitions(o.Images.Newest(), id) }
-	s.host = newHost(o, o.Settings.Shares.Topic, coordinator.Options{
+	s.host = newHost(o, o.Settings.Shares.Topic, 0, coordinator.Options{
 		Name: "share", Metrics: coordinator.NewMetrics(o.Metrics, "share"),
 		NewShard: func(int32) coordinator.Shard { return share.New(cfg) },
 		Deliver: func(partition, _ int32, message any) {
@@ -39,19 +41,13 @@ func newShares(o Options, groups *Groups) *Shares {
 	})
 	s.State = stateclient.NewClient(stateclient.Options{
 		NodeID: s.nodeID, Logger: o.Logger, Shares: s, Groups: groups, ErrorCode: api.CoordinatorErrorCode,
-		Image: o.Images.Newest, Send: s.peers.Do, HighWatermark: s.readLeaderHighWatermark,
+		Image: o.Images.Newest, Send: s.peers.Do,
+		HighWatermarks: func(ctx context.Context, im *controller.Image, partitions []group.TopicPartition) map[group.TopicPartition]int64 {
+			return offsetLister{s.nodeID, s.replicas, s.peers}.list(ctx, im, partitions, replica.Latest)
+		},
 		SendToShard: s.peers.DoForShard, ShardForKey: s.partitionForKey,
 	})
 	return s
-}
-
-func (s *Shares) readLeaderHighWatermark(topic string, partition int32) (int64, error) {
-	p, err := s.replicas.Partition(topic, partition)
-	if err != nil {
-		return 0, err
-	}
-	latest, err := p.ListOffset(replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1, Client: true})
-	return latest.Offset, err
 }
 
 // pruneLog deletes the records before an offset in a partition of __share_group_state. If

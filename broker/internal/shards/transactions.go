@@ -53,7 +53,7 @@ func newTransactions(o Options, groups *Groups) *Transactions {
 	metrics := coordinator.NewMetrics(o.Metrics, "transaction")
 	metrics.LoadTime = &t.LoadTime
 	var loads atomic.Uint64
-	t.host = newHost(o, o.Settings.Transactions.Topic, coordinator.Options{
+	t.host = newHost(o, o.Settings.Transactions.Topic, o.Settings.CoordinatorMemory(), coordinator.Options{
 		Name: "transaction", Now: o.Now, Metrics: metrics,
 		NewShard: func(int32) coordinator.Shard {
 			cfg := cfg

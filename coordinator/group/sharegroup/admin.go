@@ -107,6 +107,12 @@ func (gs *Manager) beginAlterOffsets(c group.PluginContext, req *kmsg.AlterShare
 	if len(offsets) == 0 {
 		return AlterOffsetsPlan{Response: resp}
 	}
+	if g == nil || offsets.hasTopicMissingIn(g.partitions) {
+		if err := c.AdmitOffsets(req.GroupID); err != nil {
+			resp.ErrorCode, resp.ErrorMessage, resp.Topics = err.Code, &err.Message, nil
+			return AlterOffsetsPlan{Response: resp}
+		}
+	}
 	if g == nil {
 		g = gs.createGroup(c, req.GroupID)
 	}

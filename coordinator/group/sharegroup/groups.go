@@ -93,6 +93,19 @@ func (g *shareGroup) IsEmpty() bool { return len(g.members) == 0 }
 // MemberCount returns the number of members, for metrics.
 func (g *shareGroup) MemberCount() int { return len(g.members) }
 
+// The memory of a share group, of a member, and of its state in one partition. The share coordinator has that state,
+// but no limit of its own.
+const groupBytes, memberBytes, partitionBytes = 1500, 2000, 300
+
+// MemoryBytes implements group.PluginGroup.
+func (g *shareGroup) MemoryBytes() int {
+	n := groupBytes + memberBytes*len(g.members)
+	for _, topic := range g.partitions {
+		n += (partitionBytes + len(g.id)) * (len(topic.initializing) + len(topic.initialized))
+	}
+	return n
+}
+
 // State implements group.PluginGroup.
 func (g *shareGroup) State() string {
 	if g.IsEmpty() {

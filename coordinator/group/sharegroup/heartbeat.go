@@ -34,6 +34,9 @@ func (gs *Manager) handleHeartbeat(c group.PluginContext, rq group.ClientRequest
 	case req.MemberEpoch != epochJoins:
 		return rejectHeartbeat(kerr.GroupIDNotFound, "Share group %s not found.", req.GroupID)
 	default:
+		if err := c.AdmitGroup(req.GroupID); err != nil {
+			return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: err.Code, ErrorMessage: &err.Message}
+		}
 		g = gs.createGroup(c, req.GroupID)
 	}
 	if rejection := gs.validateMember(g, req); rejection != nil {
@@ -172,7 +175,7 @@ func (gs *Manager) updateEpochAndAssignment(c group.PluginContext, draft *shareG
 	if needsAssignment && sinceAssignment >= gs.cfg.GroupSetting(draft.id, settingAssignmentInterval) {
 		draft.computeTargetAssignment(c)
 	}
-	if len(startOffsets) > 0 {
+	if len(startOffsets) > 0 && c.AdmitOffsets(draft.id) == nil { // Else a later heartbeat tries again.
 		c.QueueMessage(gs.beginInitializeShareState(c, draft, startOffsets))
 	}
 	return !needsAssignment && !slices.ContainsFunc(topics, func(t group.Topic) bool {

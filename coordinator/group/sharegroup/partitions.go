@@ -74,6 +74,15 @@ func (s StartOffsetsByPartition) set(topic assign.TopicID, partition int32, offs
 	s[topic][partition] = offset
 }
 
+func (s StartOffsetsByPartition) hasTopicMissingIn(known statePartitionMetadata) bool {
+	for topic := range s {
+		if _, ok := known[topic]; !ok {
+			return true
+		}
+	}
+	return false
+}
+
 // InitializeShareStateRequest asks the broker to initialize share partitions at the share coordinator, and then
 // to send an InitializeShareStateResult to the group coordinator.
 type InitializeShareStateRequest struct {

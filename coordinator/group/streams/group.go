@@ -32,7 +32,8 @@ type streamsGroup struct {
 	persistentGroupState
 	transientGroupState
 
-	id string
+	id                  string
+	topologyRecordBytes int
 }
 
 var _ group.OffsetCommittingGroup = (*streamsGroup)(nil)
@@ -127,6 +128,21 @@ func newStreamsGroup(id string) *streamsGroup {
 		},
 		transientGroupState: transientGroupState{reportedOffsets: make(map[string]taskOffsets)},
 	}
+}
+
+// The memory of a streams group, of a member and of a task. A topology takes topologyFactor times the size of its record.
+const (
+	groupBytes, memberBytes, taskBytes = 3500, 1500, 150
+	topologyFactor                     = 12
+)
+
+// MemoryBytes implements group.PluginGroup.
+func (g *streamsGroup) MemoryBytes() int {
+	n := groupBytes + topologyFactor*g.topologyRecordBytes + len(g.description.upload) + memberBytes*len(g.members)
+	for _, tasks := range g.targets {
+		n += taskBytes * len(tasks)
+	}
+	return n
 }
 
 // getMemberOrDefault returns the member with the given id. If there is none, it returns a new member,

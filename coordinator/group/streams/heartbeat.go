@@ -114,7 +114,7 @@ func (g *streamsGroup) findMember(id string, instanceID *string) (member, *group
 func (c *Coordinator) findOrCreateGroup(call group.PluginContext, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
 	switch exists := call.HasGroup(req.Group); {
 	case req.MemberEpoch == epochJoin && (!exists || call.IsEmptyClassicGroup(req.Group)):
-		return newStreamsGroup(req.Group), nil
+		return newStreamsGroup(req.Group), call.AdmitGroup(req.Group)
 	case !exists:
 		return nil, group.NewAPIError(kerr.GroupIDNotFound, "Streams group %s not found.", req.Group)
 	}

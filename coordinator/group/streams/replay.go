@@ -32,6 +32,9 @@ func (c *Coordinator) Replay(_ coordinator.RecordMetadata, recordType int16, r c
 			g = newStreamsGroup(id)
 			c.groups[id] = g
 		}
+		if recordType == keyTopology {
+			g.topologyRecordBytes = len(r.Value)
+		}
 		return id, r.ReadValue(func(v *wire.Codec) { g.replayRecordValue(recordType, memberID, v) })
 	case recordType == keyGroup:
 		delete(c.groups, id)

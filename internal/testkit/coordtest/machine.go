@@ -21,6 +21,8 @@ type ShardSimulator struct {
 	Replies map[coordinator.RequestID]coordinator.Reply
 	// OnEvent, if set, is called for each event.
 	OnEvent func(SimulationEvent)
+	// MemoryLimit, if not 0, is the limit in bytes for a shard that is a coordinator.MemoryUser.
+	MemoryLimit int64
 
 	newShard  func() coordinator.Shard
 	shard     coordinator.Shard
@@ -173,7 +175,11 @@ func (m *ShardSimulator) loadShard() {
 }
 
 func (m *ShardSimulator) newCallContext() coordinator.CallContext {
-	return coordinator.CallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.LogEndOffset()}
+	call := coordinator.CallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.LogEndOffset()}
+	if user, ok := m.shard.(coordinator.MemoryUser); ok && m.MemoryLimit > 0 {
+		call.Memory = coordinator.MemoryFill(user.MemoryBytes()) / coordinator.MemoryFill(m.MemoryLimit)
+	}
+	return call
 }
 
 func (m *ShardSimulator) callShardAndApplyEffects(t coordinator.RequestID, in any, decide func(coordinator.CallContext) coordinator.Effects) {

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/internal/retry"
 )
@@ -51,8 +52,8 @@ type Options struct {
 	SendToShard func(ctx context.Context, nodeID, shard int32, req kmsg.Request) (kmsg.Response, error)
 	// ShardForKey returns the partition of __share_group_state that stores a key.
 	ShardForKey func(key string) int32
-	// HighWatermark returns the high watermark of a partition that this broker leads.
-	HighWatermark func(topic string, partition int32) (int64, error)
+	// HighWatermarks asks the leaders of partitions for their high watermarks, and omits those that it does not get.
+	HighWatermarks func(context.Context, *controller.Image, []group.TopicPartition) map[group.TopicPartition]int64
 }
 
 // Client sends requests to share coordinators. Any goroutine may call it.

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
@@ -43,7 +44,7 @@ func (c *Client) DescribeOffsets(ctx context.Context, groupID string, topics []r
 	for _, rt := range topics {
 		result := describedTopic{Topic: rt.Topic}
 		for _, n := range rt.Partitions {
-			p, ok := described[topicPartition{rt.Topic, n}]
+			p, ok := described[group.TopicPartition{Topic: rt.Topic, Partition: n}]
 			if !ok {
 				p = describedPartition{Partition: n, StartOffset: share.Unknown, Lag: share.Unknown}
 			}
@@ -59,19 +60,14 @@ func (c *Client) DescribeOffsets(ctx context.Context, groupID string, topics []r
 	return append(existing, missing...)
 }
 
-type topicPartition struct {
-	topic     string
-	partition int32
-}
-
-func (c *Client) describeOffsetsOfKnownPartitions(ctx context.Context, im *controller.Image, groupID string, topics []requestedTopic) map[topicPartition]describedPartition {
-	described := map[topicPartition]describedPartition{}
-	var partitions []topicPartition
+func (c *Client) describeOffsetsOfKnownPartitions(ctx context.Context, im *controller.Image, groupID string, topics []requestedTopic) map[group.TopicPartition]describedPartition {
+	described := map[group.TopicPartition]describedPartition{}
+	var partitions []group.TopicPartition
 	var requests []share.PartitionStateRequest
 	for _, rt := range topics {
 		topic, exists := im.Topic(rt.Topic)
 		for _, n := range rt.Partitions {
-			tp := topicPartition{rt.Topic, n}
+			tp := group.TopicPartition{Topic: rt.Topic, Partition: n}
 			if _, repeated := described[tp]; exists && !repeated && n >= 0 && int(n) < len(topic.Partitions) && groupID != "" {
 				described[tp], partitions = describedPartition{}, append(partitions, tp)
 				requests = append(requests, share.PartitionStateRequest{Operation: share.ReadSummary, Group: groupID, TopicID: topic.ID, Partition: n})
@@ -79,10 +75,10 @@ func (c *Client) describeOffsetsOfKnownPartitions(ctx context.Context, im *contr
 		}
 	}
 	states := c.sendAllWithRetries(ctx, requests)
-	ends := c.listHighWatermarks(ctx, im, partitions) // They are read later, so they are not older than the states.
+	ends := c.opts.HighWatermarks(ctx, im, partitions) // They are read later, so they are not older than the states.
 	for i, state := range states {
 		tp := partitions[i]
-		p := describedPartition{Partition: tp.partition, StartOffset: state.StartOffset, LeaderEpoch: state.LeaderEpoch, Lag: share.Unknown}
+		p := describedPartition{Partition: tp.Partition, StartOffset: state.StartOffset, LeaderEpoch: state.LeaderEpoch, Lag: share.Unknown}
 		switch end, hasEnd := ends[tp]; {
 		case state.ErrorCode != 0:
 			p.StartOffset, p.ErrorCode, p.ErrorMessage = share.Unknown, state.ErrorCode, state.ErrorMessage
@@ -95,44 +91,4 @@ func (c *Client) describeOffsetsOfKnownPartitions(ctx context.Context, im *contr
 		described[tp] = p
 	}
 	return described
-}
-
-// listHighWatermarks asks each partition's leader for the high watermark, and omits partitions for
-// which that fails. All given partitions must exist.
-func (c *Client) listHighWatermarks(ctx context.Context, im *controller.Image, partitions []topicPartition) map[topicPartition]int64 {
-	ends, byLeader := map[topicPartition]int64{}, map[int32][]topicPartition{}
-	for _, tp := range partitions {
-		if p, _ := im.Partition(tp.topic, tp.partition); p.Leader != c.opts.NodeID {
-			byLeader[p.Leader] = append(byLeader[p.Leader], tp)
-		} else if end, err := c.opts.HighWatermark(tp.topic, tp.partition); err == nil {
-			ends[tp] = end
-		}
-	}
-	for leader, led := range byLeader {
-		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
-		resp, err := c.opts.Send(sendCtx, leader, newLatestOffsetsRequest(led))
-		if cancel(); err != nil {
-			continue
-		}
-		for _, topic := range resp.(*kmsg.ListOffsetsResponse).Topics {
-			for _, p := range topic.Partitions {
-				if p.ErrorCode == 0 {
-					ends[topicPartition{topic.Topic, p.Partition}] = p.Offset
-				}
-			}
-		}
-	}
-	return ends
-}
-
-func newLatestOffsetsRequest(partitions []topicPartition) *kmsg.ListOffsetsRequest {
-	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1}
-	for i, tp := range partitions {
-		if i == 0 || partitions[i-1].topic != tp.topic {
-			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.topic})
-		}
-		topic := &req.Topics[len(req.Topics)-1]
-		topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: tp.partition, CurrentLeaderEpoch: -1, Timestamp: -1})
-	}
-	return req
 }
