@@ -1,5 +1,11 @@
 package config
 
+// The settings of a share group's dead letters (KIP-1191).
+const (
+	DeadLetterTopic = "errors.deadletterqueue.topic.name"
+	DeadLetterCopy  = "errors.deadletterqueue.copy.record.enable"
+)
+
 var groupDefs = newSettingsTable(groupSettings())
 
 // LookupGroupSetting returns the definition of a group setting (resource type 32).
@@ -31,11 +37,11 @@ func groupSettings() []*SettingDefinition {
 			Doc: "After how long without a heartbeat a member of a consumer group is removed.",
 		},
 		{
-			Name: "errors.deadletterqueue.copy.record.enable", Type: Boolean, Default: "false", Class: Works,
+			Name: DeadLetterCopy, Type: Boolean, Default: "false", Class: Works,
 			Doc: "Whether a dead-letter record contains the key and value of the original record.",
 		},
 		{
-			Name: "errors.deadletterqueue.topic.name", Type: String, Class: Works,
+			Name: DeadLetterTopic, Type: String, Class: Works,
 			Doc: "The topic that receives the records that a share group gives up on; empty means none.",
 		},
 		{

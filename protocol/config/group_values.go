@@ -139,7 +139,7 @@ func (l LayeredSettings) validateGroupSetting(name, given string) error {
 		return fmt.Errorf("%s must not contain duplicate tag keys.", name) //nolint:revive,staticcheck // Kafka's words.
 	case name == streamsAssignor && !slices.Contains(assignors, value):
 		return fmt.Errorf("%s '%s' is not a registered task assignor. Registered assignors are: [%s].", name, value, strings.Join(assignors, ", ")) //nolint:revive,staticcheck // Kafka's words.
-	case name == "errors.deadletterqueue.topic.name" && strings.HasPrefix(value, "__"):
+	case name == DeadLetterTopic && strings.HasPrefix(value, "__"):
 		return fmt.Errorf("%s: DLQ topic name must not start with '__'", name)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -99,7 +100,7 @@ func alterResourceConfigs[Q, R any](env *HandlerEnv, call *rpc.Request, asked []
 		r := resources[i]
 		err := env.checkAlterConfigsResource(call, r, times[r.configResource], older)
 		if err == nil {
-			err = cmp.Or(env.checkSchemasDoNotExpire(r, older), env.checkTopicChanges(call.Conn, r, older))
+			err = cmp.Or(env.checkSchemasDoNotExpire(r, older), env.checkTopicChanges(call.Conn, r, older), env.authorizeDeadLetters(call.Conn, r, older))
 		}
 		if err == nil && r.kind == kmsg.ConfigResourceTypeBrokerLogger { // The controller does not store log levels.
 			if !validateOnly {
@@ -196,6 +197,22 @@ func (e *HandlerEnv) checkAlterConfigsResource(call *rpc.Request, r resourceConf
 		return refusal
 	}
 	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
+}
+
+// authorizeDeadLetters demands Write on a group's dead-letter topic from a client that names the topic, or that lets the broker
+// copy records to it. The broker writes there on behalf of that client.
+func (e *HandlerEnv) authorizeDeadLetters(conn *rpc.Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
+	isSet := func(o controller.ConfigAlteration) bool {
+		return o.Op != kmsg.IncrementalAlterConfigOpDelete && (o.Key == config.DeadLetterTopic || o.Key == config.DeadLetterCopy)
+	}
+	if r.kind != kmsg.ConfigResourceTypeGroupConfig || !slices.ContainsFunc(r.ops, isSet) {
+		return nil
+	}
+	topic := strings.TrimSpace(r.applyTo(e.Image().ResourceConfig(controller.KindGroup, r.name), replacesAll)[config.DeadLetterTopic])
+	if topic != "" && !e.mayAccessTopic(conn, kmsg.ACLOperationWrite, topic) {
+		return newConfigError(kerr.TopicAuthorizationFailed, "Changing the dead letters of a group requires WRITE permission on its dead-letter topic.")
+	}
+	return nil
 }
 
 // checkBrokerConfigChange validates changes to broker configs. It rejects unknown operations and

@@ -357,6 +357,22 @@ var rightsOfConfigs = []authzCase{
 		served:  `{Resources:[{ResourceType:TOPIC ResourceName:"t"}]}`,
 		without: []deniedCase{{"ALTER_CONFIGS TOPIC t", `{Resources:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed." ResourceType:TOPIC ResourceName:"t"}]}`}},
 	},
+	{
+		name: "IncrementalAlterConfigs of a dead-letter topic", suffice: []string{"ALTER_CONFIGS GROUP g; WRITE TOPIC t"},
+		req: func() kmsg.Request {
+			req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+			req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "errors.deadletterqueue.topic.name", Value: new("t")}},
+			}}
+			return req
+		},
+		served: `{Resources:[{ResourceType:GROUP_CONFIG ResourceName:"g"}]}`,
+		without: []deniedCase{
+			{"ALTER_CONFIGS GROUP g", `{Resources:[{GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed." ResourceType:GROUP_CONFIG ResourceName:"g"}]}`},
+			{"WRITE TOPIC t", `{Resources:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Changing the dead letters of a group requires WRITE permission on its dead-letter topic." ResourceType:GROUP_CONFIG ResourceName:"g"}]}`},
+		},
+	},
 }
 
 // someResources has a resource of each type that has configs.

@@ -44,8 +44,8 @@ func (w deadLetterWriter) produce(ctx context.Context, topic *controller.Topic, 
 	resp, err := w.peers.Do(ctx, leader, req)
 	if err != nil {
 		// Put NetworkException first in the error chain, because the caller uses the first Kafka
-		// error to decide whether to retry. Otherwise a failed authentication with the leader would
-		// look like a permanent error of the dead-letter topic.
+		// error to decide whether to report a misconfiguration. Otherwise a failed authentication with
+		// the leader would look like an error of the dead-letter topic.
 		return fmt.Errorf("%w: %w", kerr.NetworkException, err)
 	}
 	topics := resp.(*kmsg.ProduceResponse).Topics

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,21 +32,21 @@ const (
 
 // writePendingDeadLetters writes a dead letter (KIP-1191) for each record in the state Archiving,
 // until no such record is left. It marks a record as archived only after the dead letter is committed
-// in the dead-letter topic. So a crash can duplicate a dead letter, but cannot lose it.
+// in the dead-letter topic. So a crash can duplicate a dead letter, but cannot lose it. Unlike Kafka, it
+// also waits for a topic that is missing or misconfigured.
 func (p *sharePartition) writePendingDeadLetters() {
 	g, m := p.group, p.group.manager
+	defer m.blocked.Delete(p)
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for letters := p.takePendingDeadLetters(); len(letters) > 0; letters = p.takePendingDeadLetters() {
 		end, err := p.writeDeadLetterBatch(letters)
-		if isNonRetriableKafkaError(err) {
-			// As in Kafka, a misconfigured dead-letter topic does not block the share group. The
-			// records are archived without dead letters.
-			p.logWarning("records were archived without dead letters, check the dead-letter topic of the group", err)
-			for _, l := range letters {
-				m.metrics().droppedDeadLetters.Add(float64(max(0, min(l.End, end)-l.First)))
-			}
-		} else if err != nil {
-			p.logWarning("dead letters were not written, they are sent again", err)
+		if isMisconfiguration(err) {
+			m.blocked.Store(p, BlockedDeadLetters{Group: g.id, Err: err})
+		} else {
+			m.blocked.Delete(p)
+		}
+		if err != nil {
+			p.logWarning("dead letters were not written and stay pending", err)
 			select {
 			case <-time.After(backoff.Next()):
 				continue
@@ -64,10 +65,24 @@ func (p *sharePartition) writePendingDeadLetters() {
 	}
 }
 
-// isNonRetriableKafkaError reports whether err is a non-retriable Kafka error other than
+// BlockedDeadLetters says why the dead letters of a share group wait for an operator.
+type BlockedDeadLetters struct {
+	Group string
+	Err   error
+}
+
+// BlockedDeadLetters returns one entry for each group whose dead-letter topic is missing or misconfigured, sorted by group.
+func (m *Manager) BlockedDeadLetters() (all []BlockedDeadLetters) {
+	for _, blocked := range m.blocked.Range {
+		all = append(all, blocked.(BlockedDeadLetters))
+	}
+	slices.SortFunc(all, func(a, b BlockedDeadLetters) int { return strings.Compare(a.Group, b.Group) })
+	return slices.CompactFunc(all, func(a, b BlockedDeadLetters) bool { return a.Group == b.Group })
+}
+
+// isMisconfiguration reports whether err is a non-retriable Kafka error other than
 // UNKNOWN_SERVER_ERROR and a mirror's POLICY_VIOLATION, which ends with its promotion.
-// Such an error is taken to mean that the dead-letter topic is misconfigured.
-func isNonRetriableKafkaError(err error) bool {
+func isMisconfiguration(err error) bool {
 	refusal, ok := errors.AsType[*kerr.Error](err)
 	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code && refusal.Code != kerr.PolicyViolation.Code
 }
@@ -85,23 +100,31 @@ func (p *sharePartition) takePendingDeadLetters() (letters []inflight.DeadLetter
 }
 
 // writeDeadLetterBatch writes as many dead letters as fit into one batch to the dead-letter topic. It
-// returns the offset after the last source record that it handled. If it returns a non-retriable
-// error, that error applies only to the records below this offset.
+// returns the offset after the last source record that it handled.
 func (p *sharePartition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
 	m := p.group.manager
 	m.deadLetterSlots <- struct{}{}
 	defer func() { <-m.deadLetterSlots }()
 	settings := p.group.settings()
+	if settings.deadLetterTopic == "" { // The group wants no dead letters any more.
+		for _, l := range letters {
+			m.metrics().droppedDeadLetters.Add(float64(l.End - l.First))
+		}
+		return letters[len(letters)-1].End, nil
+	}
 	topic, rules, err := m.findOrCreateDeadLetterTopic(settings.deadLetterTopic)
 	if err != nil {
-		return letters[len(letters)-1].End, err
+		return 0, err
 	}
 	records, end, err := p.buildDeadLetterBatch(letters, settings.copyDeadLetters, rules)
 	if err != nil {
 		return 0, err
 	}
 	if err := m.cfg.Produce(m.lifetime, topic, p.id.Partition%int32(len(topic.Partitions)), records); err != nil {
-		return end, fmt.Errorf("writing to the topic %s: %w", topic.Name, err)
+		if rules.Compacted && errors.Is(err, kerr.InvalidRecord) {
+			return 0, fmt.Errorf("the topic %s needs cleanup.policy=delete, because a dead letter has no key: %w", topic.Name, err)
+		}
+		return 0, fmt.Errorf("writing to the topic %s: %w", topic.Name, err)
 	}
 	m.metrics().deadLetters.Add(float64(records.RecordCount()))
 	return end, nil
@@ -113,7 +136,7 @@ func (p *sharePartition) writeDeadLetterBatch(letters []inflight.DeadLetter) (en
 func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *batch.ValidationRules, error) {
 	im := m.cfg.Image()
 	layers := m.cfg.Layers(im)
-	if prefix := layers.BrokerSettingGetter()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
+	if prefix := layers.BrokerSettingGetter()("errors.deadletterqueue.topic.name.prefix"); strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
 		return nil, nil, fmt.Errorf("the name %q must begin with errors.deadletterqueue.topic.name.prefix, which is %q: %w", name, prefix, kerr.InvalidConfig)
 	}
 	if _, ok := im.Topic(name); !ok {
@@ -150,7 +173,6 @@ func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, cop
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
 	originals := logRecordReader{lifetime: p.group.manager.lifetime, replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
 	defer originals.close()
-	batchHasKeys := false
 	for _, l := range letters {
 		for end = l.First; end < l.End; end++ {
 			var key, value []byte
@@ -164,14 +186,10 @@ func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, cop
 				key, value = nil, nil
 			}
 			isFull := builder.UncompressedSize()+overheadBytes+len(key)+len(value) > min(rules.MaxBytes, deadLetterBatchBytes)
-			// A compacted topic rejects a whole batch if one record has no key. So records with and
-			// without a key go into separate batches.
-			needsOtherBatch := rules.Compacted && batchHasKeys != (key != nil)
-			if builder.RecordCount() > 0 && (isFull || needsOtherBatch) {
+			if builder.RecordCount() > 0 && isFull {
 				return builder.Build(), end, nil
 			}
 			builder.Append(nowMs, key, value, headers...)
-			batchHasKeys = key != nil
 		}
 	}
 	return builder.Build(), end, nil

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 )
 
 func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queueCluster)) {
@@ -223,16 +224,56 @@ func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
 	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000"))
 }
 
-func TestCompactedTopicDropsOnlyDeadLettersWithoutKey(t *testing.T) {
+func TestDeadLettersWaitForAUsableTopic(t *testing.T) {
+	const optIn = "errors.deadletterqueue.group.enable=true"
+	for name, tc := range map[string]struct{ topic, settings, reason string }{
+		"the topic is missing":       {"dlq.other", optIn, "does not exist"},
+		"the topic has not opted in": {"dlq.wrong", "cleanup.policy=delete", "needs " + optIn},
+		"the topic has another name": {"wrong", optIn, "must begin with"},
+		"the topic demands a key":    {"dlq.wrong", optIn + " cleanup.policy=compact", "needs cleanup.policy=delete"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithQueue(t, 1, func(q *queueCluster) {
+				q.configureGroup("errors.deadletterqueue.topic.name=" + tc.topic)
+				q.produce(0, "x", "y")
+				a := q.newMember("a")
+				a.fetch(1)
+				q.expectEqual(a.acknowledge(0, inflight.Reject), "")
+				time.Sleep(10 * time.Second)
+				if got := q.troubles(); !strings.Contains(got, tc.reason) || !strings.Contains(got, "workers") {
+					t.Errorf("the node reports %q", got)
+				}
+				q.configureGroup("errors.deadletterqueue.topic.name=dlq.jobs")
+				time.Sleep(10 * time.Second)
+				q.expectEqual(q.formatDeadLetters()+q.troubles(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
+			}, brokertest.Topic("dlq.jobs", 1, optIn), brokertest.Topic(strings.Replace(tc.topic, "other", "unused", 1), 1, strings.Fields(tc.settings)...))
+		})
+	}
+}
+
+func TestGroupWithoutADeadLetterTopicDropsPendingLetters(t *testing.T) {
 	runWithQueue(t, 1, func(q *queueCluster) {
-		q.configureGroup(deadLetterSettings...)
-		q.Produce(topic, brokertest.Record{Key: []byte("a")}, brokertest.Record{Value: []byte("no key")}, brokertest.Record{Key: []byte("b")})
+		q.configureGroup("errors.deadletterqueue.topic.name=dlq.missing", "share.partition.max.record.locks=100")
+		q.produce(0, make([]string, 100)...)
+		q.produce(0, "next")
 		a := q.newMember("a")
-		a.fetch(9)
-		q.expectEqual(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
-		synctest.Wait()
-		q.expectEqual(q.formatDeadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n0 bytes jobs 0 2 workers 1 Offset rejected by client.\n")
-	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "cleanup.policy=compact"))
+		a.fetch(100)
+		q.expectEqual(a.acknowledge(0, slices.Repeat([]int8{inflight.Reject}, 100)...), "")
+		q.expectEqual(a.fetch(1), "")
+		q.configureGroup("errors.deadletterqueue.topic.name=")
+		time.Sleep(10 * time.Second)
+		q.expectEqual(a.fetch(1)+q.troubles(), "next#1")
+	})
+}
+
+// troubles returns what the only node tells `moldau cluster status`.
+func (q *queueCluster) troubles() (text string) {
+	resp, err := nodestate.NewRequest(nodestate.Request{}).RequestWith(q.t.Context(), q.admin)
+	q.requireNoError(err)
+	for _, trouble := range nodestate.Get(resp)[1] {
+		text += trouble.What
+	}
+	return text
 }
 
 func TestDeadLetterTopicIsCreated(t *testing.T) {

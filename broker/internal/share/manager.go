@@ -57,8 +57,7 @@ type Config struct {
 	Image  func() *controller.Image
 	Layers func(*controller.Image) config.LayeredSettings
 	// CreateTopic creates a dead-letter topic. Produce appends a batch to a dead-letter topic with
-	// acks=all; the leader may be any broker. The manager retries a failed call, unless the error is
-	// a non-retriable Kafka error. It treats UNKNOWN_SERVER_ERROR as retriable.
+	// acks=all; the leader may be any broker. The manager retries a failed call.
 	CreateTopic func(context.Context, kmsg.CreateTopicsRequestTopic) error
 	Produce     func(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error
 	Logger      *slog.Logger
@@ -77,6 +76,7 @@ type Manager struct {
 	goroutines      sync.WaitGroup
 	sessionSlots    sessionSlots
 	deadLetterSlots chan struct{} // A semaphore.
+	blocked         sync.Map      // The BlockedDeadLetters of each *sharePartition that has any.
 
 	mu struct {
 		sync.Mutex
@@ -251,8 +251,8 @@ func (g *shareGroup) settings() *groupSettings {
 		},
 		imageOffset:     im.Offset,
 		offsetReset:     values("share.auto.offset.reset"),
-		deadLetterTopic: values("errors.deadletterqueue.topic.name"),
-		copyDeadLetters: values.Bool("errors.deadletterqueue.copy.record.enable"),
+		deadLetterTopic: values(config.DeadLetterTopic),
+		copyDeadLetters: values.Bool(config.DeadLetterCopy),
 	}
 	s.UseDeadLetters = s.deadLetterTopic != "" && im.FeatureLevel(metadata.FeatureShare) >= deadLetterShareVersion
 	if values("share.isolation.level") == "read_committed" {

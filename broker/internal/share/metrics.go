@@ -25,7 +25,7 @@ func (m *Manager) registerMetrics() *metrics {
 		lockTimeouts:       newCounter("moldau_share_lock_timeouts_total", "Times that locks in a share partition have expired.", nil),
 		failedWrites:       newCounter("moldau_share_failed_writes_total", "Updates of share partitions that the share coordinator did not confirm.", nil),
 		deadLetters:        newCounter("moldau_share_dead_letters_total", "Records written to dead-letter topics.", nil),
-		droppedDeadLetters: newCounter("moldau_share_dropped_dead_letters_total", "Records archived without a dead letter, because the dead-letter topic is misconfigured.", nil),
+		droppedDeadLetters: newCounter("moldau_share_dropped_dead_letters_total", "Records archived without a dead letter, because their group no longer has a dead-letter topic.", nil),
 	}
 	for i, name := range []string{"gap", "accept", "release", "reject", "renew"} {
 		all.acknowledged[i] = newCounter("moldau_share_acknowledged_records_total", "Records that members of share groups have acknowledged.", prometheus.Labels{"type": name})
