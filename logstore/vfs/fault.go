@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Op is a kind of file system operation.
@@ -344,6 +345,9 @@ func (f *FaultFS) ReadDir(name string) ([]fs.DirEntry, error) {
 func (f *FaultFS) Stat(name string) (fs.FileInfo, error) {
 	return runWithFaultInjection(f, FileSystemCall{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
 }
+
+// SetModTime implements FS. No rule applies to it.
+func (f *FaultFS) SetModTime(name string, t time.Time) error { return f.inner.SetModTime(name, t) }
 
 // SyncDir implements FS.
 func (f *FaultFS) SyncDir(name string) error {

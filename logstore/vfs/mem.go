@@ -363,6 +363,18 @@ func (m memDisk) Stat(name string) (fs.FileInfo, error) {
 	return newFileInfo(n, filepath.Base(name)), nil
 }
 
+// SetModTime implements FS.
+func (m memDisk) SetModTime(name string, t time.Time) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n, err := m.findInodeLocked(name)
+	if err != nil {
+		return &fs.PathError{Op: "chtimes", Path: name, Err: err}
+	}
+	n.modTime = t
+	return nil
+}
+
 // SyncDir implements FS. Changes in other directories become durable only if a change in this
 // directory depends on them.
 func (m memDisk) SyncDir(name string) error {

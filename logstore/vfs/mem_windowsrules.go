@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 var (
@@ -151,6 +152,10 @@ func (w *windowsMemDisk) Stat(name string) (info fs.FileInfo, err error) {
 		return err
 	})
 	return info, err
+}
+
+func (w *windowsMemDisk) SetModTime(name string, t time.Time) error {
+	return w.withNames("chtimes", name, "", func(name, _ string) error { return w.memDisk.SetModTime(name, t) })
 }
 
 func (w *windowsMemDisk) link(oldName, newName string) error {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 )
 
 // OS is the file system of the machine.
@@ -47,6 +48,8 @@ func (osFS) Rename(oldName, newName string) error       { return os.Rename(oldNa
 func (osFS) ReadDir(name string) ([]fs.DirEntry, error) { return os.ReadDir(name) }
 func (osFS) Stat(name string) (fs.FileInfo, error)      { return os.Stat(name) }
 func (osFS) SyncDir(name string) error                  { return syncDir(name) }
+
+func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, time.Time{}, t) }
 
 // statEntries looks up each name in the open directory. DirEntry.Info would walk the whole path again.
 func (osFS) statEntries(dir string) ([]fs.FileInfo, error) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // windowsFS is a file system with the rules of Windows. It does not rename, replace or remove an open file, nor a
@@ -227,6 +228,12 @@ func (u *unixLikeFS) Stat(name string) (fs.FileInfo, error) {
 	defer u.names.RUnlock()
 	info, err := u.inner.Stat(u.innerPath(name))
 	return info, u.translate(err)
+}
+
+func (u *unixLikeFS) SetModTime(name string, t time.Time) error {
+	u.names.RLock()
+	defer u.names.RUnlock()
+	return u.translate(u.inner.SetModTime(u.innerPath(name), t))
 }
 
 func (u *unixLikeFS) SyncDir(name string) error {

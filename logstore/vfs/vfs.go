@@ -24,6 +24,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 )
 
 // FS is a file system: it opens, renames and removes files. Paths use the operating system's
@@ -46,6 +47,8 @@ type FS interface {
 	ReadDir(name string) ([]fs.DirEntry, error)
 	// Stat describes a file or directory.
 	Stat(name string) (fs.FileInfo, error)
+	// SetModTime sets the modification time of a file. A power failure may undo that.
+	SetModTime(name string, t time.Time) error
 	// SyncDir makes creations, renames and removals in a directory durable.
 	SyncDir(name string) error
 	// Lock locks a file, and creates the file if necessary. The lock is held until the caller closes

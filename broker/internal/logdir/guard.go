@@ -126,6 +126,10 @@ func (g *guardedFS) Stat(name string) (fs.FileInfo, error) {
 	return get(g.dirOf(name), func() (fs.FileInfo, error) { return g.inner.Stat(name) })
 }
 
+func (g *guardedFS) SetModTime(name string, t time.Time) error {
+	return run(g.dirOf(name), func() error { return g.inner.SetModTime(name, t) })
+}
+
 func (g *guardedFS) SyncDir(name string) error {
 	return run(g.dirOf(name), func() error { return g.inner.SyncDir(name) })
 }

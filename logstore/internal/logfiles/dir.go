@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -115,6 +116,11 @@ func (d *Dir) ReadFile(name string) (data []byte, err error) {
 		return err
 	})
 	return data, err
+}
+
+// SetModTime sets the modification time of a file.
+func (d *Dir) SetModTime(name string, t time.Time) error {
+	return d.use(name, func(path string) error { return d.pool.fs.SetModTime(path, t) })
 }
 
 // SyncFile syncs a file, if it exists.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -70,6 +71,13 @@ func (f *File) Stat() (info fs.FileInfo, err error) {
 		return err
 	})
 	return info, err
+}
+
+// SetModTime sets the modification time of the file.
+func (f *File) SetModTime(t time.Time) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.lookUpLocked(false, func(path string) error { return f.pool().fs.SetModTime(path, t) })
 }
 
 // OpenUncached opens the file a second time; see vfs.OpenUncached.

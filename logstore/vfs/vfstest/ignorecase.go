@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -50,6 +51,10 @@ func (c caseInsensitiveFS) RemoveAll(name string) error { return c.inner.RemoveA
 
 func (c caseInsensitiveFS) Stat(name string) (fs.FileInfo, error) {
 	return c.inner.Stat(c.resolve(name))
+}
+
+func (c caseInsensitiveFS) SetModTime(name string, t time.Time) error {
+	return c.inner.SetModTime(c.resolve(name), t)
 }
 
 func (c caseInsensitiveFS) SyncDir(name string) error { return c.inner.SyncDir(c.resolve(name)) }
