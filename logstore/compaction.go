@@ -70,6 +70,10 @@ func (l cleanedLog) Settings() cleaner.Settings {
 	}
 }
 
+func (l cleanedLog) Trusted(now time.Time, age time.Duration) time.Time {
+	return l.Store().trusted(now, age)
+}
+
 func (l cleanedLog) MayCompact() bool {
 	return mayCompact(l.Log) && !l.jobs.isOutranked(compactionJob) && l.onDisk.Load()
 }

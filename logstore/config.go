@@ -32,6 +32,8 @@ type Config struct {
 	// RetentionAge is how long a segment is kept after its newest timestamp. The default is 7 days,
 	// and a negative value means forever. It corresponds to Kafka's retention.ms.
 	RetentionAge time.Duration
+	// RetentionFromWrite also keeps a segment for RetentionAge after its last write, however old its timestamps are.
+	RetentionFromWrite bool
 	// Delete and Compact correspond to the values "delete" and "compact" of Kafka's cleanup.policy.
 	// If both are false, the log removes only segments below the log start offset.
 	Delete, Compact bool

@@ -17,6 +17,8 @@ const (
 	AwaitsLogs = Fact(journal.AwaitsLogs)
 	// ScrubProgress is the position of the periodic scrub.
 	ScrubProgress = Fact(journal.ScrubProgress)
+	// ClockJumps lists the jumps of the wall clock that the node has seen.
+	ClockJumps = Fact(journal.ClockJumps)
 
 	lastStart = Fact(journal.LastStart)
 	cleanStop = Fact(journal.CleanStop)

@@ -314,7 +314,7 @@ func (ld *logLoader) loadProducers(st *logState, replayed *producer.StateManager
 	}
 	if ld.idle != nil && len(ld.idle.snapshot) > 0 && l.snapshots.Newest() == end {
 		entries, err := producer.DecodeSnapshot(ld.idle.snapshot)
-		l.mu.producers.LoadSnapshot(entries, end, ld.Now.UnixMilli())
+		l.mu.producers.LoadSnapshot(entries, end, l.timeForProducers(ld.Now).UnixMilli())
 		l.loadedEnd.Store(end)
 		return err
 	}

@@ -68,8 +68,10 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.ApplyRetention(now) })
 	every(s.opt.ProducerExpiryInterval, &s.upkeep.producers, func() error {
 		for _, l := range s.allLogs() {
+			nowMs := l.timeForProducers(now).UnixMilli()
 			l.mu.Lock()
-			l.mu.producers.ExpireIdleProducers(now.UnixMilli())
+			l.mu.producers.ExpireIdleProducersBelow(nowMs, l.mu.checkedEnd)
+			l.mu.checkedEnd = l.EndOffset()
 			l.mu.Unlock()
 		}
 		return nil
@@ -85,7 +87,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	}
 	s.runDueDeletions(now)
 	s.adoptSegments()
-	return errors.Join(append(errs, s.journal.Sync(), s.aside.Expire(now))...)
+	return errors.Join(append(errs, s.journal.Sync(), s.aside.Expire(s.trusted(now, s.aside.Retention())))...)
 }
 
 // ApplyRetention applies the retention limits to all logs except the metadata log. It also deletes

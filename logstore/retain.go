@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"time"
@@ -16,18 +17,21 @@ import (
 // ApplyRetention removes old segments and returns how many it removed. It first removes the segments
 // below the log start offset. Then it applies retention.bytes, and then retention.ms. It never
 // removes records at or above the high watermark, and the log always keeps one segment. The age of a
-// segment is based on record timestamps, so a timestamp in the future delays its removal.
+// segment is based on record timestamps, so a timestamp in the future delays its removal. RetentionRule may keep it longer.
 //
 // Removed segments can no longer be read, but Store.RunMaintenance deletes their files only after the
 // new log start offset is durable. Otherwise a crash could bring back some of the files and leave a
 // gap in the log.
 func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
+	keep := l.RetentionRule(now)
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
 		return 0, err
 	}
 	cfg := l.config.Load()
+	keep.Age, keep.FromWrite = cfg.RetentionAge, cfg.RetentionFromWrite // The settings may have changed before the lock.
+	isWaiting := false
 	deletes := cfg.Delete && (l.topic == metadataTopic || !l.Store().holdsRetention.Load())
 	for _, rule := range []struct {
 		name string
@@ -44,7 +48,7 @@ func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 			if l.StartOffset() < l.LocalStartOffset() {
 				return 0 // Earlier segments in the bucket may have newer timestamps. The leader expires those first.
 			}
-			return retention.CountExpired(s, c.RetentionAge, now)
+			return retention.CountExpired(s, c.RetentionAge, l.Store().trusted(now, c.RetentionAge))
 		}},
 	} {
 		if !rule.on {
@@ -56,11 +60,16 @@ func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 		}
 		// Followers may still need the records above the high watermark, whatever their age.
 		n := min(rule.run(segs, cfg, now), retention.CountBelowHighWatermark(segs, l.HighWatermark()))
+		if rule.name != "log start" {
+			due := n
+			n = l.spareFreshWrites(now, keep, segs[:n], rule.name == "retention.ms")
+			isWaiting = isWaiting || n < due && keep.ReaderWait > 0 && segs[n].End > keep.Unread
+		}
 		if rule.name == "retention.ms" {
 			if n, err = l.verifier.CountSegmentsWithTrueTimes(l.state.Load().segments[:n]); err != nil {
 				return removed, l.wrapIOError("retention", err)
 			}
-			n = l.spareUndatedRecords(now, n)
+			n = l.spareUndatedRecords(now, keep, n)
 		}
 		if n == 0 {
 			continue
@@ -75,8 +84,27 @@ func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 		l.store.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", rule.name),
 			slog.Int("count", n), slog.Int64("log_start", l.LocalStartOffset()))
 	}
+	if !l.waitsForReader.Swap(isWaiting) && isWaiting {
+		l.store.logger.Info("retention waits for a table, for at most moldau.compaction.hold.ms",
+			slog.String("dir", l.Dir()), slog.Int64("first_unread", keep.Unread))
+	}
 	l.checkInvariants()
 	return removed, nil
+}
+
+// spareFreshWrites returns how many of the oldest segments, which are due, have stayed long enough since their last write.
+// A missing file must not stop retention, so it counts as old.
+func (l *Log) spareFreshWrites(now time.Time, keep retention.Rule, due []retention.Segment, byAge bool) int {
+	segs := l.state.Load().segments
+	for i, s := range due {
+		if stay := keep.MinStay(s.End, byAge); stay > 0 {
+			written, err := writeTime(segs[i:], now)
+			if isMissing := errors.Is(err, fs.ErrNotExist); !isMissing && (err != nil || !keep.IsOver(stay, written)) {
+				return i
+			}
+		}
+	}
+	return len(due)
 }
 
 func (l *Log) segmentRetentionInfos(withTimes bool) ([]retention.Segment, error) {
@@ -137,11 +165,11 @@ func newestLostTime(seg, next *segment.Segment, newestOfNext time.Time) (time.Ti
 
 // spareUndatedRecords returns how many of the first n segments may expire. One stays if it has lately got records without
 // timestamps. Its other records can be far older: a mirror keeps writing to a segment that its source has expired and closed.
-func (l *Log) spareUndatedRecords(now time.Time, n int) int {
+func (l *Log) spareUndatedRecords(now time.Time, keep retention.Rule, n int) int {
 	st := l.state.Load()
 	for i, seg := range st.segments[:n] {
 		written, err := seg.ModTime()
-		isFresh := err == nil && now.Sub(written) <= l.config.Load().RetentionAge
+		isFresh := err == nil && !keep.IsOver(keep.Age, written)
 		if isFresh {
 			isFresh, err = seg.HasUndatedEnd()
 		}
@@ -178,10 +206,10 @@ func (l *Log) newestIntactRecordTime(s *segment.Segment) (time.Time, error) {
 		return time.Time{}, err
 	}
 	if ts < 0 {
-		return s.ModTime()
+		written, err := s.ModTime()
+		return l.store.withSkippedTime(written), err
 	}
-	newest := time.UnixMilli(ts)
-	return newest.Add(-l.store.opt.SkippedSince(newest)), nil
+	return l.store.withSkippedTime(time.UnixMilli(ts)), nil
 }
 
 // removeOldestSegments removes the n oldest segments. If they include the active segment, it first

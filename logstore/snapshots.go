@@ -38,7 +38,7 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 	if err := l.snapshots.Delete(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
-	p, doubtFrom, err := l.snapshots.Rebuild(now, st.list(), end)
+	p, doubtFrom, err := l.snapshots.Rebuild(l.timeForProducers(now), st.list(), end)
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,8 @@ type Options struct {
 	ProducerExpiryInterval time.Duration
 	// Aside limits the records that truncations keep aside.
 	Aside aside.Limits
+	// Clock limits the time by which records, tombstones and producers expire. Default: the caller's time is right.
+	Clock Clock
 	// SkippedSince is for tests that move the clock forward. It returns how much time the test has
 	// skipped since the given time. The store adds this duration to the age of a record with that
 	// timestamp. The default function always returns 0.
@@ -168,6 +170,8 @@ type Store struct {
 	highWatermarks offsetCheckpointFile // The high watermark checkpoint; guarded by pointsFile.
 	retentionRun   sync.Mutex           // Held by ApplyRetention.
 	holdsRetention atomic.Bool          // See HoldRetention.
+	// readers is the argument of WaitForReaders, or nil.
+	readers atomic.Pointer[func(topic string, partition int32) (int64, time.Duration)]
 	// pointsFile holds the checkpoint files for recovery points and log start offsets. Its mutex
 	// serializes the writes, so that older offsets cannot overwrite newer ones. An outdated offset
 	// may be too high, which could cause the loss of records after a crash.

@@ -127,7 +127,7 @@ func (t Tiered) ContinueFromBucket(start, end int64, epochs []EpochEntry, produc
 	}
 	l.sync.flushed.Store(end) // An empty segment has nothing to sync.
 	l.mu.Lock()
-	l.mu.producers.LoadSnapshot(entries, end, now.UnixMilli())
+	l.mu.producers.LoadSnapshot(entries, end, l.timeForProducers(now).UnixMilli())
 	l.mu.epochsDirty = l.mu.epochsDirty || l.config.Load().keepsKafkaFiles()
 	l.mu.Unlock()
 	return nil

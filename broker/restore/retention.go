@@ -29,7 +29,7 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 			tables = append(tables, t.Name)
 		}
 		for _, at := range t.Partitions {
-			if c.Delete && c.RetentionAge >= 0 && r.isAllBefore(ctx, idOf(t, at), time.Now().Add(-c.RetentionAge).UnixMilli()) {
+			if c.Delete && c.RetentionAge >= 0 && !c.RetentionFromWrite && r.isAllBefore(ctx, idOf(t, at), time.Now().Add(-c.RetentionAge).UnixMilli()) {
 				topics = append(topics, t.Name)
 				break
 			}

@@ -205,6 +205,7 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	ses := s.sessionForBroker(b)
 	ses.contact, ses.deadline, ses.fencing = st.Now, time.Time{}, false
 	ses.limit, _ = capacity.Field.Get(&req.UnknownTags)
+	s.compareClocks(st, b, req, resp)
 	current := s.currentBrokerState(b, ses)
 	var recs []metadata.Record
 	if s.level.SupportsReplicaLogDirs() {

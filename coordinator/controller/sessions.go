@@ -31,6 +31,7 @@ type brokerSession struct {
 	deadline time.Time      // The end of the last call; zero before it begins. See lastCall.
 	fencing  bool           // Fencing has begun. It may take several batches.
 	limit    capacity.Limit // From the last heartbeat.
+	clock    clockReading
 	arrival  arrival
 
 	processEvidence

@@ -26,6 +26,22 @@ groups:
           summary: "{{ $labels.instance }} is running but unhealthy. Reason: {{ $labels.kind }}."
           description: Do not stop any other node. Run moldau cluster status for the next steps.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-runs-but-does-not-work
+      - alert: MoldauClockWrong
+        expr: moldau_node_problems{kind="clock"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from those of all other nodes."
+          description: Retention may come late. Synchronize the clocks.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-runs-but-does-not-work
+      - alert: MoldauDeadLettersBlocked
+        expr: moldau_node_problems{kind="dead-letters"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the dead letters of a share group."
+          description: The group will stop receiving records. Run moldau cluster status for the reason.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-runs-but-does-not-work
       - alert: MoldauUploadsFenced
         expr: moldau_node_problems{kind="fenced"} > 0
         for: 1m
@@ -259,7 +275,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The table of {{ $labels.topic }} is lagging. Its oldest unread records have reached {{ $value | humanizePercentage }} of their retention time."
-          description: When the topic deletes them, the table gets a gap. Raise retention.ms.
+          description: Retention waits for moldau.compaction.hold.ms, so the disks fill. Then the table gets a gap.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-table-waits-or-has-stopped
       - alert: MoldauTableGap
         expr: max by (topic) (moldau_table_gap_offsets) > 0 unless max by (topic) (moldau_table_gap_offsets) <= max by (topic) (last_over_time(moldau_table_gap_offsets[1d] offset 1h))

@@ -224,6 +224,8 @@ func (h *Health) judgeNode(n NodeStatus) {
 	for _, t := range n.Troubles {
 		switch what := fmt.Sprintf("node %d %s", n.ID, t.What); {
 		case t.Kind == nodestate.Metadata && h.NoQuorum: // Every node would say so.
+		case t.Kind == nodestate.Clock, t.Kind == nodestate.DeadLetters:
+			h.addWithSteps(Warning, runbook.NodeCannotWork, what, t.Advice)
 		case t.Kind == nodestate.Uploads:
 			h.addWithSteps(Warning, runbook.UploadsStopped, what, t.Advice)
 		default:
@@ -252,11 +254,13 @@ func (h *Health) judgeNode(n NodeStatus) {
 
 // WhyNoVote returns why nobody should count on the vote of this node, or "".
 func (n NodeStatus) WhyNoVote() string {
-	return n.whyUnfit(nodestate.Fetch, nodestate.Fenced, nodestate.Uploads)
+	return n.whyUnfit(nodestate.Fetch, nodestate.Fenced, nodestate.Uploads, nodestate.Clock, nodestate.DeadLetters)
 }
 
 // WhyNoReplica returns why nobody should count on the replicas of this node, even if they are in the ISR, or "".
-func (n NodeStatus) WhyNoReplica() string { return n.whyUnfit(nodestate.Fenced, nodestate.Uploads) }
+func (n NodeStatus) WhyNoReplica() string {
+	return n.whyUnfit(nodestate.Fenced, nodestate.Uploads, nodestate.Clock, nodestate.DeadLetters)
+}
 
 // whyUnfit takes a kind of trouble that only a newer node knows as harmful.
 func (n NodeStatus) whyUnfit(harmless ...nodestate.Kind) string {

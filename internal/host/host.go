@@ -70,7 +70,7 @@ type Host interface {
 	// Backup describes the store of moldau.remote.url.
 	Backup() Backup
 
-	// HoldCompaction makes the log cleaner wait for a reader, for at most moldau.compaction.hold.ms. firstUnread returns
+	// HoldCompaction makes compaction and retention wait for a reader, for at most moldau.compaction.hold.ms. firstUnread returns
 	// the first offset that the reader still needs, or math.MaxInt64 for none. Call it in Service.Start.
 	HoldCompaction(firstUnread func(topic string, partition int32) int64)
 	// SchemaRegistry returns the registry of this broker, or nil if the program lacks that plug-in.

@@ -20,6 +20,7 @@ const (
 	LogReport         = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
 	DefaultReplicas   = 0x4d44 // A topic in CreateTopics; without a value. The controller chooses the replication factor, as if none were set.
 	Capacity          = 0x4d43 // BrokerHeartbeat; package capacity.
+	Clocks            = 0x4d54 // BrokerHeartbeat; package clocks.
 	StopPermit        = 0x4d50 // AlterPartitionReassignments and ListPartitionReassignments; package stoppermit.
 	NodeUsers         = 0x4d55 // DescribeUserScramCredentials and AlterUserScramCredentials; package nodeusers.
 	UserEdits         = 0x4d45 // AlterUserScramCredentials; package nodeusers.
@@ -32,6 +33,7 @@ const (
 	Compacted         = 0x4d4b // As Losses. The cleaner of this replica has compacted these ranges.
 	LeaderEpochs      = 0x4d45 // A partition in the Fetch response to a follower; pairs of a leader epoch (int32) and its first offset (int64).
 	CompactionHorizon = 0x4d48 // As LeaderEpochs; the three fields of compact.Horizon (int64).
+	WriteAge          = 0x4d57 // As LeaderEpochs; how many milliseconds ago the leader wrote the records, at least (int64).
 	LossReport        = 0x4d47 // AssignReplicasToDirs; package logreport.
 	RestartRequest    = 0x4d52 // AssignReplicasToDirs; package logreport.
 	CleanEpochs       = 0x4d43 // PartitionRecord of the metadata log.

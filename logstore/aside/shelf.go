@@ -135,6 +135,9 @@ func (s *Shelf) HasUnfinishedTailAt(topicID [16]byte, partition int32, offset in
 // Expiry returns when Expire deletes a tail.
 func (s *Shelf) Expiry(t *Tail) time.Time { return t.Time.Add(s.opt.Retention) }
 
+// Retention returns how long a tail stays.
+func (s *Shelf) Retention() time.Duration { return s.opt.Retention }
+
 // put adds or replaces a tail, which is not busy afterwards.
 func (s *Shelf) put(t *Tail) {
 	s.mu.Lock()

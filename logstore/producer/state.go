@@ -325,7 +325,16 @@ func (s *StateManager) AdvanceLogStartOffset(start int64) {
 
 // ExpireIdleProducers removes idle producers without an open transaction, and returns how many.
 func (s *StateManager) ExpireIdleProducers(nowMs int64) (expired int) {
-	expired = s.producers.removeIf(func(e *producerEntry) bool { return s.isProducerExpired(e.txnFirst, e.timestampMs, nowMs) })
+	return s.ExpireIdleProducersBelow(nowMs, math.MaxInt64)
+}
+
+// ExpireIdleProducersBelow is ExpireIdleProducers, but keeps each producer with a batch at or above an offset. Its timestamps
+// may be old although it has just written, and it may still repeat that batch.
+func (s *StateManager) ExpireIdleProducersBelow(nowMs, offset int64) (expired int) {
+	expired = s.producers.removeIf(func(e *producerEntry) bool {
+		last, ok := e.lastBatch()
+		return (!ok || last.lastOffset < offset) && s.isProducerExpired(e.txnFirst, e.timestampMs, nowMs)
+	})
 	for id, v := range s.verifying {
 		if nowMs-v.timestampMs >= s.expiry.Milliseconds() {
 			delete(s.verifying, id)

@@ -44,7 +44,7 @@ type Import struct {
 func (f Folder) Import(ctx context.Context, o Import) error {
 	w := ledger.NewWriter(ledger.Term{Epoch: o.LeaderEpoch}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	// Deletions are left to the first leader. So two imports at once cannot delete each other's objects.
-	facts := ledger.Facts{Start: o.Start, LocalStart: o.Start, End: math.MaxInt64, Ready: o.End, RetentionBytes: -1, RetentionMs: -1, DeleteDelayMs: math.MaxInt64}
+	facts := ledger.Facts{Start: o.Start, LocalStart: o.Start, End: math.MaxInt64, Ready: o.End, RetentionBytes: -1, DeleteDelayMs: math.MaxInt64}
 	m := &importer{Import: o, folder: f, ends: map[int64]producer.CompletedTxn{}}
 	var stored *importedSegment
 	for {
@@ -100,7 +100,7 @@ func (m *importer) copySegment(ctx context.Context, l *ledger.Ledger, task ledge
 	if err != nil {
 		return nil, err
 	}
-	s.Entry = ledger.Entry{Base: task.From, SizeBytes: int64(len(s.data)), MaxTimestampMs: -1, UploadedMs: time.Now().UnixMilli(), ID: task.ID}
+	s.Entry = ledger.Entry{Base: task.From, SizeBytes: int64(len(s.data)), MaxTimestampMs: -1, WrittenMs: time.Now().UnixMilli(), ID: task.ID}
 	span := logstore.NewMemorySpan(s.data, task.From)
 	defer span.Release()
 	if err := indexBlocks(ctx, span, math.MaxInt64, &s.Aux, func(batch.Batch) {}); err != nil {

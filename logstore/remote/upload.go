@@ -63,24 +63,24 @@ func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64,
 	if err := log.FlushCommitted(); err != nil {
 		return ledger.Entry{}, err
 	}
-	span, aux, err := f.readSegment(ctx, log, from, upTo)
+	span, aux, err := f.readSegment(ctx, log, from, upTo, now)
 	defer span.Release()
 	if err != nil {
 		return ledger.Entry{}, err
 	}
-	aux.Entry.UploadedMs, aux.Entry.ID = now.UnixMilli(), id
+	aux.Entry.ID = id
 	return aux.Entry, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
 }
 
 // readSegment takes all that an upload needs from one view of the log. The caller releases the span, also after an error.
-func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo int64) (span logstore.BatchSpan, aux *ledger.Aux, err error) {
+func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo int64, now time.Time) (span logstore.BatchSpan, aux *ledger.Aux, err error) {
 	view := log.View()
 	defer view.Release()
 	q := logstore.ReadRequest{From: from, UpTo: logstore.ToSegment(upTo), MaxBytes: math.MaxInt32, MinOne: true}
 	if span, err = view.Read(q); err != nil {
 		return span, nil, err
 	}
-	aux = &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1}}
+	aux = &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, WrittenMs: view.WriteTime(from, now).UnixMilli()}}
 	// No checksum covers the offset and the leader epoch of a batch, and the upload may become the only copy.
 	isOdd := false
 	err = indexBlocks(ctx, span, upTo, aux, func(b batch.Batch) {

@@ -183,8 +183,8 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: CompactionHold, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),
-			Doc: "The longest time that compaction waits for a lagging Iceberg table or replica. Until then, it keeps the records " +
-				"that a table has not read, and keeps tombstones and transaction markers beyond delete.retention.ms while a " +
+			Doc: "The longest time that compaction and retention wait for a lagging Iceberg table. Compaction also " +
+				"keeps tombstones and transaction markers this long beyond delete.retention.ms while a " +
 				"replica is out of sync.",
 		},
 		{

@@ -129,6 +129,17 @@ func (l LayeredSettings) EffectiveTopicValue(d *SettingDefinition) string {
 	return first.Value
 }
 
+// IsTopicSettingSet reports whether a user has set a topic setting: for the topic, or as a default of the broker or the cluster.
+func (l LayeredSettings) IsTopicSettingSet(name string) bool {
+	d, _ := LookupTopicSetting(name)
+	_, isSet := l.Topic[name]
+	for _, syn := range d.Synonyms {
+		values := l.lookupInBrokerLayers([]string{syn.Name})
+		isSet = isSet || len(values) > 0 && values[0].Source != SourceDefault
+	}
+	return isSet
+}
+
 // EffectiveBrokerValue returns the effective value of a broker setting, or "" if the value is null.
 func (l LayeredSettings) EffectiveBrokerValue(d *SettingDefinition) string {
 	if entries := l.BrokerSynonyms(d.Name); len(entries) > 0 {

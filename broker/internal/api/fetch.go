@@ -441,6 +441,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 	}
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
 	r.out.aborted, r.out.epochs, r.out.preferred = res.Aborted, res.Epochs, preferred
+	r.out.writeAgeMs = res.WriteAge.Milliseconds()
 	if res.Horizon.Values > 0 {
 		r.out.horizon = new(res.Horizon)
 	}

@@ -42,6 +42,7 @@ type fetchPartitionResult struct {
 	currentLeader leaderHint
 	epochs        []logstore.EpochEntry // See tagged.LeaderEpochs.
 	horizon       *compact.Horizon      // See tagged.CompactionHorizon.
+	writeAgeMs    int64                 // See tagged.WriteAge.
 	losses        []logstore.Hole       // See tagged.Losses.
 	compacted     []logstore.Hole       // See tagged.Compacted.
 	records       rpc.FileRange         // Nil if there are no records.
@@ -177,6 +178,9 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.horizon != nil {
 		n++
 	}
+	if p.writeAgeMs > 0 {
+		n++
+	}
 	n += min(len(p.epochs), 1) + min(len(p.losses), 1) + min(len(p.compacted), 1)
 	w.writeUvarint(n)
 	if p.diverging != nil {
@@ -203,6 +207,10 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	}
 	w.writeTaggedRanges(tagged.Compacted, p.compacted)
 	w.writeTaggedRanges(tagged.Losses, p.losses)
+	if p.writeAgeMs > 0 {
+		w.beginTaggedField(tagged.WriteAge, 8)
+		w.writeInt64(p.writeAgeMs)
+	}
 }
 
 // writeTaggedRanges writes no field if there are no ranges.

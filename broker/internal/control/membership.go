@@ -12,12 +12,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/clock"
+	"github.com/moldau-broker/moldau/broker/internal/clock/doubt"
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/capacity"
+	"github.com/moldau-broker/moldau/internal/tagged/clocks"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -35,6 +38,7 @@ type Membership struct {
 	dirs       *logdir.Set
 	log        *slog.Logger
 	limit      capacity.Limit
+	clock      *clock.Clock
 	events     chan lifecycle.Event
 	ended      chan struct{} // Closed when Run has returned.
 	// registration is what the controller should know about this broker.
@@ -52,10 +56,10 @@ type Membership struct {
 // NewMembership returns the Membership of a broker that has not registered yet. The listeners have the
 // advertised hosts and ports at which other nodes reach the broker.
 // The broker registers with the features in addition to its own.
-func NewMembership(p *Plane, listeners []settings.Listener, features []string) *Membership {
+func NewMembership(p *Plane, listeners []settings.Listener, features []string, c *clock.Clock) *Membership {
 	s := p.settings.Membership
 	m := &Membership{
-		controller: p.Controller, images: p.images, settings: p.settings, dirs: p.dir.Set, log: p.log,
+		controller: p.Controller, images: p.images, settings: p.settings, dirs: p.dir.Set, log: p.log, clock: c,
 		events: make(chan lifecycle.Event), ended: make(chan struct{}), limit: replicaLimit(s.MaxReplicas, resourcesOfDirs(p.dir.Set)),
 	}
 	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir, listeners, features))
@@ -237,15 +241,24 @@ func (m *Membership) sendControllerRequest(ctx context.Context, req kmsg.Request
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.requestTimeout())
 	defer cancel()
-	if heartbeat, ok := req.(*kmsg.BrokerHeartbeatRequest); ok && m.limit.Replicas > 0 {
+	if heartbeat, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
 		tagged := *heartbeat
-		capacity.Field.Put(&tagged.UnknownTags, m.limit)
+		if m.limit.Replicas > 0 {
+			capacity.Field.Put(&tagged.UnknownTags, m.limit)
+		}
+		clocks.OwnField.Put(&tagged.UnknownTags, m.clock.Now().UnixMilli())
 		req = &tagged
 	}
+	sent := time.Now()
 	resp, err := m.controller.Send(ctx, req)
 	if err != nil {
 		hopeless := m.controller.IsActive() && !errors.Is(err, errMoved) && ctx.Err() == nil
 		return lifecycle.RequestFailed{Err: err, Hopeless: hopeless}
+	}
+	// A process that was frozen would take the other clocks for slow.
+	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok && heartbeat.ErrorCode == 0 && time.Since(sent) < doubt.Tolerance/2 {
+		others, _ := clocks.OthersField.Get(&heartbeat.UnknownTags) // Apache Kafka knows of no other clock.
+		m.clock.Compare(others)
 	}
 	return lifecycle.ResponseReceived{Response: resp}
 }

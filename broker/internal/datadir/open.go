@@ -119,7 +119,7 @@ func (d *Dir) NeedsFormat() (bool, error) {
 
 // Open locks the directories. If all are empty, it formats them with f. The caller has called Check before, because
 // opening a damaged log may shorten it.
-func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(time.Time) time.Duration) error {
+func (d *Dir) Open(f Founding, metrics prometheus.Registerer, clock logstore.Clock, skippedSince func(time.Time) time.Duration) error {
 	if _, err := d.NeedsFormat(); err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(
 	}
 	d.Survey = nil
 	opts := d.Settings.Log.Store
-	opts.Dir = d.Path
+	opts.Dir, opts.Clock = d.Path, clock
 	opts.FS, opts.Logger, opts.Metrics, opts.SkippedSince = d.FS, d.Logger, logstore.NewMetrics(metrics), skippedSince
 	// The store asks before it changes a file, so the directory of another node stays as it is.
 	opts.Accept = func(m logstore.MetaProperties, formatted bool) error {

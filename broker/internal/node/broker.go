@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -106,6 +107,14 @@ func (b *brokerRole) createReplicas(context.Context) error {
 	b.logReports = replication.NewLogReporter(s.NodeID, b.epoch, send)
 	b.repairs = b.newBrokers()
 	b.tiering, b.mirrors = b.newTieredStorage(), newMirrorRole(n)
+	if s.Values(config.TablesURL) != "" { // Retention begins before the tables have told what they need.
+		n.readers.Add(func(string, int32) int64 {
+			if n.isReady() {
+				return math.MaxInt64
+			}
+			return 0
+		})
+	}
 	b.replicas = replica.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
 		Throttles:       throttles,
@@ -209,7 +218,8 @@ func (b *brokerRole) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.member = control.NewMembership(n.control, listeners, n.pluginFeatures())
+	b.member = control.NewMembership(n.control, listeners, n.pluginFeatures(), n.Clock)
+	n.loops.Go(func(ctx context.Context) { n.Clock.Run(ctx, n.dir.Store) })
 	n.loops.Go(func(ctx context.Context) {
 		if err := b.member.Run(ctx); err != nil {
 			n.fail(err)

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/clock"
 	"github.com/moldau-broker/moldau/broker/internal/control"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
@@ -36,6 +37,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/tagged/clocks"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -59,6 +61,9 @@ type Options struct {
 type Node struct {
 	Options
 	*status
+
+	// Clock dates what the node deletes by age.
+	Clock *clock.Clock
 
 	admin     *adminServer
 	security  *security.Manager
@@ -93,7 +98,10 @@ type Node struct {
 
 // New returns a node that has opened no port and no file yet.
 func New(o Options) *Node {
-	n := &Node{Options: o, status: newStatus()}
+	n := &Node{Options: o, status: newStatus(), Clock: clock.New(time.Now, o.Logger)}
+	if o.Harness.SkippedSince != nil { // The nodes of a test cluster share a clock, and a test must not wait until they have compared it.
+		n.Clock.Compare(clocks.Others{})
+	}
 	n.disks = newDiskGuard(n)
 	o.Fatal, o.MustStay = n.disks.onFailure, n.disks.mustStay
 	n.dir = datadir.New(o.Options)
@@ -197,9 +205,10 @@ func (n *Node) openDataDir(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.dir.Open(founding, n.Metrics, n.Harness.SkippedSince); err != nil {
+	if err := n.dir.Open(founding, n.Metrics, n.Clock, n.Harness.SkippedSince); err != nil {
 		return err
 	}
+	n.Clock.Load(n.dir.Store)
 	n.peers.ClusterID = n.dir.Meta.ClusterID
 	n.probes.Go(n.dir.Set.Watch)
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // selfCheck finds the work that fails on a running node, for readiness, metrics and `moldau cluster`. It reads only
@@ -35,6 +36,8 @@ func checkSelf(n *Node) *selfCheck {
 	if n.Settings.Roles.Broker {
 		c.checkFetchers()
 		c.checkUploads()
+		c.checkClock()
+		c.checkDeadLetters()
 	}
 	return c
 }
@@ -118,5 +121,25 @@ func (c *selfCheck) checkUploads() {
 			c.add(nodestate.Fenced, false, fmt.Sprintf("writes no backup, because this cluster has been restored elsewhere, as generation %d", replaced.Newest),
 				fmt.Sprintf("stop this cluster, or keep it with: moldau restore undo %d", replaced.Newest))
 		}
+	}
+}
+
+func (c *selfCheck) checkClock() {
+	if lead := c.node.Clock.LastingLead(); lead != 0 {
+		side := "ahead of"
+		if lead < 0 {
+			side = "behind"
+		}
+		c.add(nodestate.Clock, false, fmt.Sprintf("has a clock that is %v %s the other nodes", lead.Abs().Round(time.Second), side),
+			"synchronize the clocks of all nodes; until then, retention goes by the slower clock")
+	}
+}
+
+func (c *selfCheck) checkDeadLetters() {
+	const listed = 10
+	blocked := c.node.broker.sharePartitions.BlockedDeadLetters()
+	for _, b := range blocked[:min(len(blocked), listed)] {
+		c.add(nodestate.DeadLetters, false, fmt.Sprintf("cannot write the dead letters of the share group %q (%v)", b.Group, b.Err),
+			"create or correct the topic, or delete the group's setting "+config.DeadLetterTopic+" to drop them")
 	}
 }

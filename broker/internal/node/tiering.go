@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -51,6 +52,10 @@ func (b *brokerRole) newTieredStorage() *tieredStorage {
 		ReadOnly:       func() bool { return n.images.Newest().Restored().ReadOnly },
 		Importing:      func() bool { _, ok := n.images.Newest().Topic(config.ApacheTieringTopic); return ok },
 		MinDeleteDelay: func() time.Duration { return n.Settings.Remote.BackupRetention },
+	}
+	o.Restored = time.Now()
+	if info, err := n.FS.Stat(filepath.Join(n.dir.Path, "meta.properties")); err == nil && info.ModTime().Before(o.Restored) {
+		o.Restored = n.Clock.Latest(info.ModTime()) // Each restore writes this file, and a node that joins later writes it later.
 	}
 	needs := backup.NewNeeds(n.remote, n.Settings.Remote.BackupRetention, o.Generation, n.Logger)
 	o.Needed = needs.Lowest

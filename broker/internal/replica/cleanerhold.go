@@ -22,7 +22,7 @@ func (p *Partition) KeepDeletionsUntil(t time.Time) (previous time.Time) {
 
 // cleanerHold tells the cleaner what others still need.
 func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
-	h.Unread, h.ReaderWait = p.readerHold()
+	h.Unread, h.ReaderWait = p.opt.readerHold(p.Dir(), p.topic, p.number)
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	switch hold := p.owner.state.DeletionHold(now, time.UnixMilli(p.lastCopyReadMs.Load())); {

@@ -170,7 +170,7 @@ type ReplicationTimeouts struct {
 	// Backoff is Kafka's replica.fetch.backoff.ms; 0 means 1 s.
 	Backoff time.Duration
 	// CompactionHold is moldau.compaction.hold.ms: how much longer tombstones and markers stay while a replica is out of sync,
-	// and how long compaction waits for Readers.
+	// and how long compaction and retention wait for Readers.
 	CompactionHold time.Duration
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -67,7 +66,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 	flush := eff.Flush
 	if eff.Append {
 		p.addToTrafficCounter(ReplicationBytesIn, len(records))
-		flush = p.appendAsFollowerLocked(now, records, epochs, f.Horizon)
+		flush = p.appendAsFollowerLocked(now, records, epochs, &f)
 	}
 	p.owner.Unlock()
 	if p.LogStartOffset() > start && p.config.Load().commitRequiresFlush() { // The next fetch acknowledges the deletion.
@@ -90,13 +89,14 @@ func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsets
 }
 
 // appendAsFollowerLocked appends the leader's records to the follower's log.
-func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs []logstore.EpochEntry, horizon compact.Horizon) (flush bool) {
-	err := logstore.CompactionOf(p.log).InheritHorizon(horizon)
+func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs []logstore.EpochEntry, f *state.FetchResponseReceived) (flush bool) {
+	err := logstore.CompactionOf(p.log).InheritHorizon(f.Horizon)
 	if err == nil {
 		err = p.log.AppendAsFollower(now, records, epochs...)
 	}
 	end := p.LogEndOffset()
 	if err == nil {
+		p.log.Backdate(now, f.WriteAge)
 		return p.stepStateMachineLocked(now, state.FollowerLogAppended{End: end}).Flush
 	}
 	_ = p.handleLogErrorLocked(err)

@@ -64,7 +64,7 @@ type Options struct {
 	CheckSchemaID func(context.Context, schemaid.Use) (allowed bool, err error)
 	// SchemasTopic is the topic of the schema registry.
 	SchemasTopic string
-	// Readers hold back the compaction of records that they have not read. It may be nil.
+	// Readers hold back the compaction and retention of records that they have not read. It may be nil.
 	Readers *Readers
 
 	// Scrub configures the periodic scrub. Default: none.
@@ -189,6 +189,11 @@ func New(o Options) *Manager {
 	for _, d := range o.Dirs.Dirs {
 		m.opt.caretakers[d] = &caretaker{m: m, dir: d, started: time.Now()}
 		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
+		if d.Store != nil {
+			d.Store.WaitForReaders(func(topic string, partition int32) (int64, time.Duration) {
+				return m.opt.readerHold(d, topic, partition)
+			})
+		}
 	}
 	m.moves.news, m.moves.mu.wishes = make(chan struct{}, 1), map[logstore.PartitionDir]*logdir.Dir{}
 	o.Metrics.replicas.manager.Store(m)

@@ -81,6 +81,8 @@ type ReadResult struct {
 	// Horizon tells a follower how far the log has been compacted. It is set only if the follower gets records
 	// from the compacted range.
 	Horizon compact.Horizon
+	// WriteAge tells a follower that catches up how long ago the records were written; see logstore.View.WriteAge.
+	WriteAge time.Duration
 	// HasFillers is set if the log is compacted and Span contains a filler: an empty batch that a mirror wrote
 	// to cover a gap in the source's offsets.
 	HasFillers bool
@@ -224,6 +226,9 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	}
 	if r.Span = span; isCopy && span.Len() > 0 {
 		r.Epochs, r.Horizon = p.log.EpochsAfter(q.LastFetchedEpoch, q.Offset), p.horizonAfterRead(q.Offset, horizon)
+		if !r.FromBucket && (r.OutOfSync || q.Rebuild) {
+			r.WriteAge = log.WriteAge(q.Offset, now)
+		}
 		if q.Rebuild {
 			p.lastCopyReadMs.Store(now.UnixMilli())
 		}

@@ -5,16 +5,17 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
 // A ReaderPosition returns the first offset of a partition that a reader has yet to read, or math.MaxInt64 if the reader
-// does not need the partition. The log cleaner calls it without a lock, for followers as well as for leaders, because each
-// replica compacts by itself and may be the next leader. It must return at once. A result that is too low is safe.
+// does not need the partition. The log store calls it without a lock, for followers as well as for leaders, because each
+// replica deletes by itself and may be the next leader. It must return at once. A result that is too low is safe.
 type ReaderPosition func(topic string, partition int32) int64
 
-// Readers lists the readers in this process that need every record of a compacted topic, and not only the newest one of
-// each key. The log cleaner waits for them, for at most moldau.compaction.hold.ms. The zero value is empty. Any goroutine
+// Readers lists the readers in this process that need every record of a topic. Compaction and retention
+// wait for them, for at most moldau.compaction.hold.ms. The zero value is empty. Any goroutine
 // may use it.
 type Readers struct {
 	mu struct {
@@ -46,16 +47,16 @@ func (r *Readers) firstUnread(topic string, partition int32) int64 {
 // up must not lose records when another program fills the disk for a moment.
 const readerWaitOnFullDisk = time.Hour
 
-// readerHold returns the fields Unread and ReaderWait of a compact.Hold.
-func (p *Partition) readerHold() (unread int64, wait time.Duration) {
-	if p.opt.Readers == nil {
+// readerHold returns the first offset that the readers lack of a partition in a directory, and how long it waits for them.
+func (o *Options) readerHold(d *logdir.Dir, topic string, partition int32) (unread int64, wait time.Duration) {
+	if o.Readers == nil {
 		return math.MaxInt64, 0
 	}
-	wait = p.opt.Timing.CompactionHold
-	if p.Dir().Usage().Full {
+	wait = o.Timing.CompactionHold
+	if d.Usage().Full {
 		wait = min(wait, readerWaitOnFullDisk)
 	}
-	return p.opt.Readers.firstUnread(p.topic, p.number), wait
+	return o.Readers.firstUnread(topic, partition), wait
 }
 
 // CompactedEnd returns the offset up to which this replica has compacted its log, or 0.

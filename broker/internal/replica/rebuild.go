@@ -169,6 +169,7 @@ func (r *Rebuild) append(res CopyResponse) error {
 	if err := log.AppendAsFollower(now, res.Records, res.Epochs...); err != nil {
 		return err
 	}
+	log.Backdate(now, res.Event.WriteAge)
 	log.SetHighWatermark(res.Event.HighWatermark)
 	r.p.addToTrafficCounter(ReplicationBytesIn, len(res.Records))
 	if now.Sub(r.lastReport) >= rebuildProgressInterval {

@@ -115,6 +115,7 @@ func (l *Live) TopicConfigs(im *controller.Image) func(topic string) replica.Top
 		own := layers
 		own.Topic = im.ResourceConfig(controller.KindTopic, topic)
 		cfg := replica.NewTopicConfig(own.TopicSettingGetter())
+		cfg.Log.RetentionFromWrite = !own.IsTopicSettingSet(config.RetentionMs)
 		cfg.SetThrottledReplicas(own.Topic, l.Settings.NodeID)
 		cfg.Log.ProducerIDExpiry = own.BrokerSettingGetter().DurationFromMillis("producer.id.expiration.ms")
 		cfg.Rules.HeaderOnly = own.BrokerSettingGetter()(config.ProduceValidation) == "header"

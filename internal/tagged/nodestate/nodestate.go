@@ -25,10 +25,13 @@ const (
 	Metadata Kind = "metadata" // The node does not get the newest metadata, or does not apply it.
 	Fenced   Kind = "fenced"   // Another cluster has taken the bucket over, so tiering or the backup has ended.
 	Uploads  Kind = "uploads"  // Tiering stands still for another reason.
+	Clock    Kind = "clock"    // The clock differs from those of all other nodes, so retention may come late.
+	// DeadLetters means that a share group waits for a dead-letter topic that is missing or misconfigured.
+	DeadLetters Kind = "dead-letters"
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{Disk, Full, Fetch, Metadata, Fenced, Uploads}
+var Kinds = []Kind{Disk, Full, Fetch, Metadata, Fenced, Uploads, Clock, DeadLetters}
 
 // Trouble is work that has failed for longer than an election takes.
 type Trouble struct {

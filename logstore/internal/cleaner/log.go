@@ -18,6 +18,8 @@ type Log interface {
 	Verifier() *verify.Verifier
 	Progress() *Progress
 	Settings() Settings
+	// Trusted returns now, or an earlier time if the clock may have run ahead within the given age.
+	Trusted(now time.Time, age time.Duration) time.Time
 	// MayCompact reports whether the settings and the condition of the log allow a round to begin.
 	MayCompact() bool
 	// BeginJob returns false if the last compaction has not ended. Otherwise the caller must call EndJob.

@@ -5,12 +5,16 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
+	"github.com/moldau-broker/moldau/logstore/internal/retention"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
 // makePlan sets the round's plan, and its description of each segment except the active one.
 func (r *Round) makePlan() error {
 	segs, now, rules := r.list.Segments, r.now, r.settings.Settings
+	if rules.MinLag > 0 {
+		rules.MinLag = retention.Sum(rules.MinLag, r.doubt(rules.MinLag))
+	}
 	if rules.MaxLag > 0 || rules.MinLag > 0 { // Segment.FirstBatchTimestamp and CorrectMaxTimestamp require the lock.
 		r.snapshot.Lock()
 		defer r.snapshot.Unlock()
@@ -61,11 +65,10 @@ func (r *Round) makePlan() error {
 // The age of a segment is that of its file, which survives a restart. Producers choose the timestamps of records, so a
 // backfill would look old at once.
 func (r *Round) firstOffsetHeldForReaders() (int64, error) {
-	segs, now, hold := r.list.Segments, r.now, r.hold
+	segs, now, hold := r.list.Segments, r.log.Trusted(r.now, r.hold.ReaderWait), r.hold
 	if hold.ReaderWait <= 0 {
 		return math.MaxInt64, nil
 	}
-	// Compaction rewrites the clean segments in each round. If they counted, each round would restart the wait.
 	from := max(hold.Unread, r.log.Progress().Confirmed())
 	for i, seg := range segs[:len(segs)-1] {
 		if segs[i+1].BaseOffset() <= from {

@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/mmap"
+	"github.com/moldau-broker/moldau/logstore/internal/retention"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/internal/verify"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -66,6 +67,9 @@ func (r *Round) Execute() error {
 	return err
 }
 
+// doubt returns how far the round's time may be ahead, when the round asks whether something is older than age.
+func (r *Round) doubt(age time.Duration) time.Duration { return r.now.Sub(r.log.Trusted(r.now, age)) }
+
 // errIfStopped returns an error if the round must end early.
 func (r *Round) errIfStopped() error {
 	now := r.log.Settings()
@@ -103,7 +107,7 @@ func (r *Round) run() (compact.Stats, int64, error) {
 		return compact.Stats{}, 0, err
 	}
 	filter := compact.NewRecordFilter(keys, r.now, r.settings.DeleteRetention, r.snapshot.ProducerStates(), r.snapshot.LastStableOffset())
-	filter.KeepDeletionsLonger(r.hold.Deletions)
+	filter.KeepDeletionsLonger(retention.Sum(r.hold.Deletions, r.doubt(retention.Sum(r.settings.DeleteRetention, r.hold.Deletions))))
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(r.infos[:below], r.settings.SizeLimits) {
 		if err := r.compactSegments(filter, r.list.Segments[from:to], r.list.Segments[to].BaseOffset()); err != nil {
@@ -227,6 +231,12 @@ func (r *Round) compactSegments(f *compact.RecordFilter, sources []*segment.Segm
 	}
 	if err := w.finish(filled); err != nil {
 		return err
+	}
+	// Retention counts from the last write. If each round renewed that time, a segment would never expire.
+	if written, err := sources[len(sources)-1].ModTime(); err == nil {
+		for _, seg := range w.made {
+			seg.SetModTime(written)
+		}
 	}
 	if p := r.log.Progress(); f.RemovedDeletionsEnd() > removed {
 		p.removals.Add(1)

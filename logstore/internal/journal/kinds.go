@@ -22,6 +22,8 @@ const (
 	ScrubProgress Kind = 7
 	// CleanStop is empty, and exists from a clean shutdown to the next startup. Owner: logstore.Store.
 	CleanStop Kind = 8
+	// ClockJumps lists the jumps of the wall clock, as JSON with a version of its own. Owner: package clock.
+	ClockJumps Kind = 9
 )
 
 // The kinds from 32 to 63 describe the files of a log. They are dropped if Apache Kafka has used the directory.

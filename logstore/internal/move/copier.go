@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
@@ -153,7 +154,7 @@ func (c *Copier) planPass() error {
 			if err != nil {
 				return err
 			}
-			files[name] = recovery.FileStat{SizeBytes: size}
+			files[name] = recovery.FileStat{SizeBytes: size, ModTimeNs: f.ModTimeNs}
 		}
 	}
 	newest := logfiles.FileName(segs[len(segs)-1].BaseOffset(), logfiles.LogSuffix)
@@ -248,6 +249,9 @@ func (c *Copier) copyPass(maxBytes int64) (total int64, err error) {
 		}
 		if f.copied == f.source.SizeBytes {
 			c.todo = c.todo[1:]
+			if isDataFile(name) { // Retention counts from this time. After an error, it only comes later.
+				_ = c.dir.SetModTime(name, time.Unix(0, f.source.ModTimeNs))
+			}
 		}
 	}
 	return total, nil

@@ -2,7 +2,10 @@
 // oldest segment, and stops at the first one that must be kept. The package does no I/O.
 package retention
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Segment is the input of the rules for one segment.
 type Segment struct {
@@ -53,3 +56,37 @@ func CountWhile(segs []Segment, goes func(Segment) bool) int {
 	}
 	return len(segs)
 }
+
+// Rule has what keeps a segment besides its size and its timestamps, on disk and in a bucket alike.
+type Rule struct {
+	// Age is retention.ms, or negative. FromWrite makes it count from the last write, too.
+	Age       time.Duration
+	FromWrite bool
+	// Unread is the first offset that a reader of the log's whole history has yet to read. A segment with unread offsets
+	// stays ReaderWait longer.
+	Unread     int64
+	ReaderWait time.Duration
+	// AgeOf returns how long ago a time was, as far as that is certain for a comparison with limit.
+	AgeOf func(t time.Time, limit time.Duration) time.Duration
+}
+
+// MinStay returns how long after its last write a segment must stay, which ends at the given offset and which retention.ms
+// (byAge) or retention.bytes would remove. It is 0 if the time of the write does not matter.
+func (r Rule) MinStay(end int64, byAge bool) (stay time.Duration) {
+	if end > r.Unread {
+		stay = r.ReaderWait
+	}
+	if byAge && (r.FromWrite || stay > 0) {
+		return Sum(stay, r.Age)
+	}
+	return stay
+}
+
+// IsOver reports whether more than limit has passed since a time.
+func (r Rule) IsOver(limit time.Duration, since time.Time) bool { return r.AgeOf(since, limit) > limit }
+
+// IsFuture reports whether the time of a write is impossible, so that it comes from a clock that was ahead.
+func IsFuture(written, now time.Time) bool { return written.Sub(now) > time.Minute }
+
+// Sum adds two durations that are not negative, without an overflow.
+func Sum(a, b time.Duration) time.Duration { return min(a, math.MaxInt64-b) + b }

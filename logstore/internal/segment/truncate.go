@@ -192,3 +192,7 @@ func (s *Segment) ModTime() (time.Time, error) {
 	}
 	return info.ModTime(), nil
 }
+
+// SetModTime gives a copy of records the time at which the original was written. It ignores an error, because a later time
+// only delays retention.
+func (s *Segment) SetModTime(t time.Time) { _ = s.data().SetModTime(t) }

@@ -19,7 +19,7 @@ func TestLateAbortsComeBeforeTheNextUpload(t *testing.T) {
 			t.Fatalf("%s: the ledger ends at %d and has %v, with %d notices", when, l.End, l.LateAborts, n)
 		}
 	}
-	f := Facts{LocalStart: 30, End: 70, Epochs: []Epoch{{0, 0}, {1, 55}}, RetentionBytes: -1, RetentionMs: -1, Ready: 60, IsTxnOpen: true}
+	f := Facts{LocalStart: 30, End: 70, Epochs: []Epoch{{0, 0}, {1, 55}}, RetentionBytes: -1, Ready: 60, IsTxnOpen: true}
 	elect(1)
 	expect("while a transaction is open", f, 50, 0)
 

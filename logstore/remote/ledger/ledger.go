@@ -55,8 +55,9 @@ type Entry struct {
 	SizeBytes int64 // Of the batches.
 	// MaxTimestampMs is the newest timestamp of a record, or -1.
 	MaxTimestampMs int64
-	UploadedMs     int64
-	ID             ObjectID
+	// WrittenMs is not before the last write to the segment, and not after its upload.
+	WrittenMs int64
+	ID        ObjectID
 }
 
 // Epoch is a leader epoch and the offset of its first record.
@@ -186,7 +187,7 @@ func (l *Ledger) Append(e Entry, epochs []Epoch) (page []Entry) {
 		return nil
 	}
 	page, l.Entries = l.Entries[:PageEntries], l.Entries[PageEntries:]
-	sum := Entry{Base: page[0].Base, End: page[PageEntries-1].End, SizeBytes: sumBytes(page), MaxTimestampMs: -1, UploadedMs: e.UploadedMs, ID: e.ID}
+	sum := Entry{Base: page[0].Base, End: page[PageEntries-1].End, SizeBytes: sumBytes(page), MaxTimestampMs: -1, WrittenMs: e.WrittenMs, ID: e.ID}
 	for _, p := range page {
 		sum.MaxTimestampMs = max(sum.MaxTimestampMs, p.MaxTimestampMs)
 	}

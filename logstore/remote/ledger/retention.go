@@ -5,6 +5,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/retention"
 )
 
 // This file has the part of the Writer that removes things: expired segments, old ledgers, and objects that no
@@ -73,19 +76,36 @@ func (w *Writer) Start(nowMs int64, f Facts) int64 {
 	if pages := Above(l.Pages, start); len(pages) > 0 {
 		total += sumBytes(entries) + sumBytes(pages[1:])
 	}
-	for _, e := range entries {
-		newestMs := e.MaxTimestampMs
-		if newestMs < 0 {
-			newestMs = e.UploadedMs
+	for i, e := range entries {
+		tooOld, tooMuch := false, f.RetentionBytes >= 0 && total-e.SizeBytes >= f.RetentionBytes
+		if r := f.Retention; r != nil {
+			written := w.writeTime(nowMs, f, entries[i:])
+			hasStayed := func(byAge bool) bool {
+				stay := r.MinStay(e.End, byAge)
+				return stay == 0 || r.IsOver(stay, written)
+			}
+			newest := written
+			if e.MaxTimestampMs >= 0 {
+				newest = time.UnixMilli(e.MaxTimestampMs)
+			}
+			tooOld, tooMuch = r.Age >= 0 && r.IsOver(r.Age, newest) && hasStayed(true), tooMuch && hasStayed(false)
 		}
-		tooOld := f.RetentionMs >= 0 && nowMs-newestMs > f.RetentionMs
-		tooMuch := f.RetentionBytes >= 0 && total-e.SizeBytes >= f.RetentionBytes
 		if !tooOld && !tooMuch {
 			break
 		}
 		start, total = e.End, total-e.SizeBytes
 	}
 	return start
+}
+
+// writeTime returns when the first of the entries was written. If its time is in the future, that of a later one is a bound.
+func (w *Writer) writeTime(nowMs int64, f Facts, entries []Entry) time.Time {
+	i := slices.IndexFunc(entries, func(e Entry) bool { return !retention.IsFuture(time.UnixMilli(e.WrittenMs), time.UnixMilli(nowMs)) })
+	ms := entries[max(i, 0)].WrittenMs
+	if entries[0].ID.Generation < w.term.Generation {
+		ms = max(ms, f.RestoredMs)
+	}
+	return time.UnixMilli(ms)
 }
 
 // pageAt returns the page with the first entry that ends above offset, or the ledger's own entries. If that page is
@@ -110,7 +130,7 @@ func (w *Writer) nextChore(nowMs int64, f Facts) Task {
 	first, _ := l.PageAt(l.Deleted)
 	atStart, _ := l.PageAt(max(f.Start, l.Start))
 	maps.DeleteFunc(w.pages, func(id ObjectID, _ []Entry) bool { return id != first.ID && id != atStart.ID })
-	if _, load := w.pageAt(max(f.Start, l.Start)); load.Kind != None && (f.RetentionMs >= 0 || f.RetentionBytes >= 0) {
+	if _, load := w.pageAt(max(f.Start, l.Start)); load.Kind != None && (f.Retention != nil && f.Retention.Age >= 0 || f.RetentionBytes >= 0) {
 		return load
 	}
 	if len(c.oldLedgers) == 0 && len(c.garbage) == 0 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/logstore/internal/retention"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
@@ -104,8 +105,11 @@ type Facts struct {
 	Ready int64
 	// BytesAbove is the size of the batches on disk from Writer.End on.
 	BytesAbove int64
-	// RetentionBytes and RetentionMs limit the bucket and the disk together. A negative value is no limit.
-	RetentionBytes, RetentionMs int64
+	// RetentionBytes and Retention.Age limit the bucket and the disk together. A negative value is no limit.
+	RetentionBytes int64
+	Retention      *retention.Rule // Nil if only RetentionBytes counts.
+	// RestoredMs is not before the restore that began this generation. The segments of earlier ones count as written then.
+	RestoredMs int64
 	// DeleteDelayMs is how long objects outlive their records.
 	DeleteDelayMs int64
 	// Purge asks to delete all segments in the bucket, because tiered storage was switched off.

@@ -95,7 +95,7 @@ func TestFirstLedger(t *testing.T) {
 				}
 			})
 			w := NewWriter(Term{c.generation, 1}, rand.New(rand.NewPCG(1, 1)))
-			c.facts.RetentionBytes, c.facts.RetentionMs, c.facts.DeleteDelayMs = -1, -1, delay
+			c.facts.RetentionBytes, c.facts.DeleteDelayMs = -1, delay
 			b.run(w, now, c.facts)
 			if diff := cmp.Diff(c.want, outcome{w.Start(now, c.facts), w.End(), b.segments(), len(w.TakeNotices())}); diff != "" {
 				t.Fatal(diff)
@@ -112,7 +112,7 @@ func TestFirstLedger(t *testing.T) {
 func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
 	for _, start := range []int64{0, 1, 10, 15} {
 		b, w := newBucket(5, func(*Ledger) {}), NewWriter(Term{Generation: 1}, rand.New(rand.NewPCG(1, 1)))
-		f := Facts{Start: start, LocalStart: start, End: 60, Epochs: []Epoch{{0, 0}}, RetentionBytes: -1, RetentionMs: -1}
+		f := Facts{Start: start, LocalStart: start, End: 60, Epochs: []Epoch{{0, 0}}, RetentionBytes: -1}
 		if b.run(w, 1000, f); w.Confirmed() == nil || w.End() > start || w.Start(1000, f) != start {
 			t.Errorf("a log that starts at %d has the ledger %+v", start, w.Confirmed())
 		}
@@ -145,7 +145,7 @@ func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
 					delete(b, e.LogKey())
 				}
 			}
-			f.End, f.RetentionBytes, f.RetentionMs, f.DeleteDelayMs = 10*int64(c.segments), -1, -1, 100
+			f.End, f.RetentionBytes, f.DeleteDelayMs = 10*int64(c.segments), -1, 100
 			b.run(w, 1000, f)
 			if _, stalls := errors.AsType[*MissingError](w.Err()); w.End() != c.wantEnd || stalls != (c.wantEnd == 0) {
 				t.Fatalf("the ledger ends at %d, and the error is %v", w.End(), w.Err())
@@ -162,7 +162,7 @@ func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
 
 func TestGuessedStartWaitsForALedgerThatIsAway(t *testing.T) {
 	w := NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
-	b, f := bucket{}, Facts{StartIsGuess: true, LocalStart: 50, End: 50, RetentionBytes: -1, RetentionMs: -1}
+	b, f := bucket{}, Facts{StartIsGuess: true, LocalStart: 50, End: 50, RetentionBytes: -1}
 	b.run(w, 1000, f)
 	if _, stalls := errors.AsType[*MissingError](w.Err()); !stalls {
 		t.Errorf("the error is %v", w.Err())
@@ -176,7 +176,7 @@ func TestGuessedStartWaitsForALedgerThatIsAway(t *testing.T) {
 func TestBucketThatGoesBackUnderALeaderIsReported(t *testing.T) {
 	b, w := bucket{}, NewWriter(Term{}, rand.New(rand.NewPCG(1, 1)))
 	upload := func(b bucket, end int64) int {
-		b.run(w, end, Facts{End: end, Ready: end, RetentionBytes: -1, RetentionMs: -1})
+		b.run(w, end, Facts{End: end, Ready: end, RetentionBytes: -1})
 		return len(w.TakeNotices())
 	}
 	first := upload(b, 10)
@@ -190,7 +190,7 @@ func TestBucketThatGoesBackUnderALeaderIsReported(t *testing.T) {
 func TestDeletionBeforeAnUncleanElectionSparesNewRecords(t *testing.T) {
 	for _, segments := range []int{0, 5} {
 		w := NewWriter(Term{0, 1}, rand.New(rand.NewPCG(1, 1)))
-		f := Facts{End: 60, Epochs: []Epoch{{0, 0}, {1, 10}}, RetentionBytes: -1, RetentionMs: -1}
+		f := Facts{End: 60, Epochs: []Epoch{{0, 0}, {1, 10}}, RetentionBytes: -1}
 		b := newBucket(segments, func(l *Ledger) { l.Start, l.Epochs = 20, []Epoch{{0, 20}}[:min(segments, 1)] })
 		if b.run(w, 1000, f); w.Start(1000, f) != 10 {
 			t.Errorf("with %d segments, the log starts at %d", segments, w.Start(1000, f))
@@ -210,7 +210,7 @@ func TestAMillionSegmentsExpire(t *testing.T) {
 	}
 	last := l.Entries[len(l.Entries)-1]
 	b[l.Version.Key()], b[last.LogKey()], b[last.AuxKey()] = l.Encode(), nil, nil
-	f := Facts{LocalStart: l.End, End: l.End, RetentionBytes: 10 * kept, RetentionMs: -1}
+	f := Facts{LocalStart: l.End, End: l.End, RetentionBytes: 10 * kept}
 	w, deleted := NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1))), 0
 	for now := range int64(segments/PageEntries + 10) { // A round passes one page.
 		f.Start = w.Start(now, f)
@@ -225,7 +225,7 @@ func TestAMillionSegmentsExpire(t *testing.T) {
 func TestExpiredSegmentsLeaveNothing(t *testing.T) {
 	slow.Test(t)
 	b, w := bucket{}, NewWriter(Term{}, rand.New(rand.NewPCG(1, 1)))
-	f := Facts{RetentionBytes: 100, RetentionMs: -1, DeleteDelayMs: 5}
+	f := Facts{RetentionBytes: 100, DeleteDelayMs: 5}
 	for now := range int64(3000) {
 		f.End, f.Ready, f.Epochs = f.End+10, f.End+10, []Epoch{{int32(now), f.End}}
 		f.Start = w.Start(now, f)
@@ -259,13 +259,13 @@ func TestLeaderRecallsTheLedgerThatWasSetAside(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, other := newBucket(c.segments, func(*Ledger) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
-			f := Facts{End: c.fork + 10, Ready: c.fork + 10, Epochs: []Epoch{{0, 0}, {1, c.fork}}, RetentionBytes: -1, RetentionMs: -1}
+			f := Facts{End: c.fork + 10, Ready: c.fork + 10, Epochs: []Epoch{{0, 0}, {1, c.fork}}, RetentionBytes: -1}
 			b.run(other, 1000, f)
 			f.Start, f.LocalStart = c.expired, f.End
 			b.run(other, 2000, f)
 
 			w := NewWriter(Term{Epoch: 3}, rand.New(rand.NewPCG(2, 2)))
-			f = Facts{LocalStart: 10*int64(c.segments) - 5, End: 10 * int64(c.segments), Epochs: c.epochs, RetentionBytes: -1, RetentionMs: -1}
+			f = Facts{LocalStart: 10*int64(c.segments) - 5, End: 10 * int64(c.segments), Epochs: c.epochs, RetentionBytes: -1}
 			b.run(w, 3000, f)
 			if _, stalls := errors.AsType[*MissingError](w.Err()); w.Start(3000, f) != c.wantStart || w.End() != c.wantEnd || stalls != (c.wantEnd == 0) {
 				t.Fatalf("the ledger has the offsets %d to %d, and the error is %v", w.Start(3000, f), w.End(), w.Err())

@@ -76,8 +76,12 @@ func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
 			}
 		}
 		// Wait for the next millisecond, so that new records get a timestamp later than the moment at
-		// which the clock was advanced.
-		time.Sleep(time.Until(at.Add(time.Millisecond))) //nolint:forbidigo // It waits for the clock itself.
+		// which the clock was advanced. A real file system dates its files by a coarser clock.
+		tick := time.Millisecond
+		if c.cfg.Disk || c.cfg.Dir != "" {
+			tick = 20 * time.Millisecond
+		}
+		time.Sleep(time.Until(at.Add(tick))) //nolint:forbidigo // It waits for the clock itself.
 		return err
 	})
 }

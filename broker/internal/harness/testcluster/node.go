@@ -212,7 +212,12 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	p := new(runningBroker)
 	cfg := c.brokerConfig(n)
 	hooks := Harness(&cfg)
-	hooks.OnCreate = func(created *brokernode.Node) { p.applySkippedTime = created.ApplySkippedTime }
+	onCreate := hooks.OnCreate
+	hooks.OnCreate = func(created *brokernode.Node) {
+		if p.applySkippedTime = created.ApplySkippedTime; onCreate != nil {
+			onCreate(created)
+		}
+	}
 	hooks.Wrap = func(next server.Handler) server.Handler {
 		p.handler = next
 		return listenerRouter{

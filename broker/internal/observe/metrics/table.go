@@ -555,7 +555,8 @@ func processMetrics() []*metricDefinition {
 			from: unlabeledNodeMetric(func(s *scrapeState) int { return boolToInt(s.IsReady()) }),
 		},
 		{
-			own: "moldau_node_problems", help: "Current problems of this node, by kind: disk, full, fetch, metadata, fenced or uploads. `moldau cluster` has the details.",
+			own:  "moldau_node_problems",
+			help: "Current problems of this node, by kind: disk, full, fetch, metadata, fenced, uploads, clock or dead-letters. `moldau cluster` has the details.",
 			from: labeledNodeMetric(emitTroubles, "kind"),
 		},
 		{

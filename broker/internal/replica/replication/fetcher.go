@@ -455,6 +455,9 @@ func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicP
 		field := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
 		out.Horizon = compact.Horizon{Values: field(0), Deletions: field(1), Removals: field(2)}
 	}
+	if value, _ := tagged.Find(&rp.UnknownTags, tagged.WriteAge); len(value) >= 8 {
+		out.WriteAge = time.Duration(binary.BigEndian.Uint64(value)) * time.Millisecond
+	}
 	return out
 }
 

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
 )
@@ -167,6 +168,8 @@ type FetchResponseReceived struct {
 	Records       bool // Whether there are records. They begin at Request.Offset.
 	// Horizon is that of the leader's log, if the records begin below its Values. Apache Kafka sends none.
 	Horizon compact.Horizon
+	// WriteAge is how long ago the leader wrote the records, at least. It is 0 for a follower that keeps up.
+	WriteAge time.Duration
 	// NoRoom is true if the disk is too full for the records. The follower still follows the leader's log
 	// start offset, because that may make room.
 	NoRoom bool

@@ -144,7 +144,7 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	if err != nil {
 		backlog.Due = 0
 	}
-	facts := p.bucketFacts(backlog)
+	facts := p.bucketFacts(now, backlog)
 	if awaitsTxns {
 		var txnErr error
 		if facts.IsTxnOpen = p.log.MayHaveUnreplicatedMarkers() || p.log.FirstUnstableOffset() < from; !facts.IsTxnOpen { // First, so that an abort in between is not missed.
@@ -209,13 +209,13 @@ func (b *partitionBucket) endLeadershipLocked() {
 	b.mu.lead, b.mu.status = nil, Status{}
 }
 
-func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
+func (p *Partition) bucketFacts(now time.Time, backlog logstore.Backlog) ledger.Facts {
 	c := p.replica.LogConfig()
 	f := ledger.Facts{
 		// During an import, the log start must not rise. Apache Kafka would delete its remote records.
 		StartIsGuess: logstore.TieredOf(p.log).IsStartGuess() && !p.service.opt.Importing(),
 		MayBeNew:     logstore.TieredOf(p.log).MayBeNew() && !p.service.opt.Importing(),
-		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
+		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.service.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}
@@ -223,10 +223,8 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 	if c.Tiered && !c.Compact && !c.CopyDisabled {
 		f.Ready = backlog.Due
 	}
-	if effective := p.log.Config(); c.Delete && !p.replica.HoldsRetention() {
-		if f.RetentionBytes = effective.RetentionBytes; effective.RetentionAge >= 0 {
-			f.RetentionMs = effective.RetentionAge.Milliseconds()
-		}
+	if c.Delete && !p.replica.HoldsRetention() {
+		f.RetentionBytes, f.Retention, f.RestoredMs = p.log.Config().RetentionBytes, new(p.log.RetentionRule(now)), p.service.opt.Restored.UnixMilli()
 	}
 	return f
 }

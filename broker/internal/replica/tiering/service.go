@@ -32,6 +32,8 @@ type Options struct {
 	// Needed returns the lowest tiered offset of a partition that a cut of a backup needs, or math.MaxInt64. It must not
 	// wait. ok is false until the answer covers all cuts that were begun before the given time. Default: there is no backup.
 	Needed func(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool)
+	// Restored is not before the restore that began the present generation. Default retention counts from it.
+	Restored time.Time
 	// Seed makes the names of objects repeatable. Each process needs its own.
 	Seed uint64
 	// StartLoad and Now are those of remote.CacheOptions. Default: a goroutine, and the real clock.

@@ -166,7 +166,7 @@ func (w *world) advance(l *leader) {
 	}
 	f := ledger.Facts{
 		Start: l.start, LocalStart: l.localStart, End: l.end, Epochs: l.epochs, Ready: l.end, BytesAbove: l.end - max(l.End(), l.localStart),
-		RetentionBytes: w.retentionBytes, RetentionMs: -1, DeleteDelayMs: deleteDelayMs,
+		RetentionBytes: w.retentionBytes, DeleteDelayMs: deleteDelayMs,
 	}
 	if start := min(l.Start(w.nowMs, f), l.end); start > l.start {
 		if start > w.start {

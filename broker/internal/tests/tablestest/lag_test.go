@@ -35,6 +35,28 @@ func TestFlushOvertakesOtherTables(t *testing.T) {
 	})
 }
 
+func TestRetentionWaitsForATable(t *testing.T) {
+	slow.Test(t)
+	run(t, 1, "log.retention.check.interval.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+		c.createTopic("t", 1, "retention.ms=10000")
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0")
+		c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		c.produce("t", 0, "b")
+		pass(time.Minute)
+		c.wantLog("retention waits for a table")
+		c.must(c.Kill(1))
+		c.must(c.Restart(1))
+		pass(time.Minute)
+		c.lake.SetFaults(nil)
+		c.wantRows("t", offsets(0, 0, 2))
+		pass(time.Minute)
+		if topic, err := c.DescribeTopic(c.ctx(), "t"); err != nil || topic.Partitions[0].StartOffset != 2 {
+			t.Errorf("the table has all records, and the topic is %+v: %v", topic, err)
+		}
+	})
+}
+
 func TestRecordsBehindAnOpenTransactionCountForRetention(t *testing.T) {
 	run(t, 1, "", func(c *cluster) {
 		c.createTopic("t", 1, "retention.ms=500000")

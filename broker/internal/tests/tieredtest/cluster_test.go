@@ -61,13 +61,13 @@ func run(t *testing.T, nodes int, brokerSettings, topicSettings string, play fun
 }
 
 // runIn is run with the files in a directory.
-func runIn(t *testing.T, dir string, nodes int, brokerSettings, topicSettings string, play func(*cluster)) {
+func runIn(t *testing.T, dir string, nodes int, brokerSettings, topicSettings string, play func(*cluster), plugins ...broker.Plugin) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, store: objectstore.NewMem(), log: new(testkit.LogBuffer)}
 		var err error
 		c.Cluster, err = testcluster.Start(testcluster.Config{
-			Nodes: nodes, Dir: dir, MemoryNetwork: true, ShareAdmin: true, Remote: c.store, ReportDefect: t.Errorf,
+			Nodes: nodes, Dir: dir, MemoryNetwork: true, ShareAdmin: true, Remote: c.store, ReportDefect: t.Errorf, Plugins: plugins,
 			MaxVersions: func(key int16) (int16, bool) { // The last versions with the names of topics.
 				if key == kmsg.Produce.Int16() || key == kmsg.Fetch.Int16() {
 					return 12, true
