@@ -77,6 +77,9 @@ func (m Metadata) Topics() iter.Seq[TopicSummary] {
 	}
 }
 
+// HasDefaultFor reports whether a user has given a topic setting a default, for this broker or for the cluster.
+func (m Metadata) HasDefaultFor(setting string) bool { return m.layers.IsTopicSettingSet(setting) }
+
 // TopicsWith returns the names of the topics that have their own value of a setting.
 func (m Metadata) TopicsWith(setting string) (topics []string) {
 	for r := range m.im.ConfigResources() {

@@ -217,6 +217,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 		return err
 	}
 	var changed []string
+	maps.DeleteFunc(r.setsRetention, func(name string, _ bool) bool { return !w.IsMirror(name) })
 	maps.DeleteFunc(r.settings, func(name string, _ map[string]string) bool { return !w.IsMirror(name) })
 	for _, p := range reports.Partitions {
 		link := w.Local[p.Topic].Link

@@ -130,7 +130,11 @@ func (c *command) findOlderRecords(ctx context.Context, name string, starts []in
 func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirrorstate.Partition) map[client.TopicPartition]client.OffsetLookupResult {
 	now, bySince := time.Now(), map[int64][]client.TopicPartition{}
 	for _, p := range reports {
-		if since := w.Local[p.Topic].RetainedSinceMs(now); since > 0 && p.Start < p.End && p.Reason != mirrorstate.NoLeader {
+		since, link := w.Local[p.Topic].RetainedSinceMs(now), w.Local[p.Topic].Link
+		if link.SinceMs > since && !link.Adopted && c.hasDefaultRetention(w, p.Topic) { // All its records were written since.
+			continue
+		}
+		if since > 0 && p.Start < p.End && p.Reason != mirrorstate.NoLeader {
 			bySince[since] = append(bySince[since], client.TopicPartition{Topic: p.Topic, Partition: p.Index})
 		}
 	}

@@ -73,6 +73,7 @@ type runner struct {
 	// unclearEchoes has the source's mirrors of topics that this cluster lacks, and may not have deleted for good: they may be
 	// newer than the cut of a restore, or handed over. They are not copied, and count as missing until a person decides.
 	unclearEchoes map[string]bool
+	setsRetention map[string]bool // The source's topics that had their own retention.ms at the last look.
 	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
 	slowAt        time.Time
 	heldBy        string
@@ -87,7 +88,7 @@ func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
-		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, wasShare: map[string]bool{},
+		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, setsRetention: map[string]bool{}, wasShare: map[string]bool{},
 		failingSince: map[string]time.Time{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})

@@ -188,6 +188,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 			r.chained[name] = true
 		}
 		r.settings[name], _ = plan.CopiedSettings(valuesOf(found[name]))
+		r.setsRetention[name] = found[name][config.RetentionMs].IsOwn
 	}
 	return nil
 }
@@ -338,12 +339,21 @@ func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[stri
 	return errs.err()
 }
 
+// hasDefaultRetention reports whether a mirror has retention.ms only because it has copied the default, which also holds here.
+// The promoted topic drops that setting, so that its retention counts from the write as at the source.
+func (r *runner) hasDefaultRetention(w plan.World, name string) bool {
+	d, _ := config.LookupTopicSetting(config.RetentionMs)
+	return w.Local[name].Settings[d.Name] == d.Default && !r.setsRetention[name] && !r.node.Metadata().HasDefaultFor(d.Name)
+}
+
 // setLinks gives topics other links, or none. It returns when this broker's metadata has them.
 func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]config.MirrorLink, validateOnly bool) error {
 	changes := map[string]map[string]*string{}
 	for name, link := range links {
 		if changes[name] = map[string]*string{config.Mirror: nil}; link.IsSet() {
 			changes[name][config.Mirror] = new(link.String())
+		} else if r.hasDefaultRetention(w, name) {
+			changes[name][config.RetentionMs] = nil
 		}
 	}
 	if err := r.alterTopics(ctx, w, changes, validateOnly); err != nil || validateOnly {

@@ -360,6 +360,51 @@ func TestLackIsNotForgottenWhileTheSourceDies(t *testing.T) {
 	})
 }
 
+// produceOld writes the records k=0 to k=2, with timestamps that the default retention has passed.
+func (c *cluster) produceOld(topic string) {
+	cl := c.client()
+	defer cl.Close()
+	for i := range 3 {
+		c.must(cl.Raw.ProduceSync(c.ctx(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: fmt.Append(nil, i), Timestamp: time.Now().AddDate(0, -1, 0)}).FirstErr())
+	}
+}
+
+func TestPromotedTopicKeepsOldRecordsByDefault(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produceOld("t")
+		b.awaitSame(a, "t")
+		preview, err := b.cl.Mirror(b.ctx(), promoteA)
+		if notes := fmt.Sprint(preview.Notes); err != nil || strings.Contains(notes, "retention") {
+			t.Errorf("the notes are %s: %v", notes, err)
+		}
+		b.do(mirrorstate.Promote, "a")
+		sleep(10 * time.Second)
+		b.awaitRecords("t", committed, "0:k=0 1:k=1 2:k=2")
+	})
+}
+
+func TestRestoredTopicKeepsOldRecordsByDefault(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000")
+		a.createTopic("local", 1)
+		a.createTopic("tiered", 1, allTiered, "segment.bytes=100")
+		a.produceOld("local")
+		a.produceOld("tiered")
+		a.awaitTiered("tiered", 2)
+		sleep(5 * time.Second)
+		a.kill()
+		a.cl.Close() // Otherwise it would try to connect all the time.
+		sleep(8 * 24 * time.Hour)
+		if preview := a.restore(); strings.Contains(preview, "past their retention") {
+			t.Errorf("the preview of the restore is:\n%s", preview)
+		}
+		a.start()
+		sleep(10 * time.Second)
+		a.awaitRecords("local", committed, "0:k=0 1:k=1 2:k=2")
+		a.awaitRecords("tiered", committed, "0:k=0 1:k=1 2:k=2")
+	})
+}
+
 func TestRestoredMirrorCanOutliveItsRetention(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
