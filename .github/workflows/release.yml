@@ -53,7 +53,7 @@ jobs:
       - run: deploy/release/build
         env:
           GITHUB_TOKEN: ${{ github.token }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: formula
           path: dist/homebrew/Formula/moldau.rb
@@ -82,7 +82,7 @@ jobs:
       - uses: ./.github/actions/maven
       - run: packages/build
       # Upload first, because the check runs the newest releases of other people's packages.
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: |
@@ -92,26 +92,64 @@ jobs:
             !bin/packages/jvm/*/target
       - run: DIST=dist packages/check
 
-  # A registry never takes a version back, so a maintainer approves this job in the environment "packages".
-  publish-packages:
+  # A registry never takes a version back, so a maintainer approves these jobs in the environment "packages".
+  # Each has one registry and skips what is there already, so it can run again after a failure.
+  publish-npm:
     needs: [publish, packages]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 20
     environment: packages
     permissions:
-      contents: read
-      id-token: write # PyPI and npm trust this workflow, and need no secret.
+      id-token: write # npm trusts this workflow, and needs no secret.
     steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-          sparse-checkout: .github/actions
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: packages
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+      # The platforms go first, because the main package names them.
+      - run: |
+          case $GITHUB_REF_NAME in *-*) tag=next ;; *) tag=latest ;; esac
+          for file in ./dist/node/moldau-[a-z]*.tgz ./dist/node/moldau-[0-9]*.tgz; do
+            package=$(tar -xzOf "$file" package/package.json | jq -r '.name + "@" + .version')
+            if [ -n "$(npm view "$package" version 2>/dev/null)" ]; then
+              echo "$package is published already"
+            else
+              npm publish --access public --tag "$tag" "$file"
+            fi
+          done
+
+  publish-pypi:
+    needs: [publish, packages]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    environment: packages
+    permissions:
+      id-token: write # PyPI trusts this workflow, too.
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: dist/python
+          skip-existing: true
+
+  publish-maven:
+    needs: [publish, packages]
+    if: ${{ !contains(github.ref_name, '-') }} # Not for release candidates, because Central limits the bytes of a month.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    environment: packages
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          sparse-checkout: .github/actions
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
@@ -120,15 +158,6 @@ jobs:
           server-username: CENTRAL_USERNAME
           server-password: CENTRAL_PASSWORD
       - uses: ./.github/actions/maven
-      - uses: pypa/gh-action-pypi-publish@release/v1
-        with:
-          packages-dir: dist/python
-      # The platforms go first, because the main package names them.
-      - run: |
-          case $GITHUB_REF_NAME in *-*) tag=next ;; *) tag=latest ;; esac
-          for file in ./dist/node/moldau-[a-z]*.tgz ./dist/node/moldau-[0-9]*.tgz; do
-            npm publish --access public --tag "$tag" "$file"
-          done
       - run: mvn -B -ntp -f bin/packages/jvm -P publish -Dmaven.test.skip deploy
         env:
           CENTRAL_USERNAME: ${{ secrets.CENTRAL_USERNAME }}
@@ -148,11 +177,12 @@ jobs:
         with:
           repository: moldau-broker/homebrew-tap
           token: ${{ secrets.HOMEBREW_TAP_TOKEN }}
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: formula
           path: Formula
       - run: |
           git add Formula
+          git diff --cached --quiet && exit # An earlier run has pushed it.
           git -c user.name=moldau-release -c user.email=moldau-release@users.noreply.github.com commit -m "moldau $GITHUB_REF_NAME"
           git push

@@ -22,7 +22,6 @@ jobs:
     env:
       MOLDAU_BINARY: ${{ github.workspace }}/bin/moldau${{ startsWith(matrix.runner, 'windows') && '.exe' || '' }}
     steps:
-      - run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -44,8 +43,8 @@ jobs:
       - run: |
           go build -o bin/ ./cmd/moldau
           go build -C compat -o ../bin/ ./cmd/moldau-compat
-      - name: the file system
-        run: go test ./logstore/vfs
+      - name: the file system and the ports
+        run: go test ./logstore/vfs ./internal/listen
       - name: the suite
         run: |
           # The commands that restart the broker need the signals of Unix.
@@ -54,11 +53,18 @@ jobs:
       - name: Python
         working-directory: packages/python
         run: |
+          unset MOLDAU_BINARY # pip compiles the binary, as it does for a git URL.
           pip install -c requirements-dev.txt . kafka-python pytest pytest-asyncio pytest-xdist
           pytest
           python tests/starts.py 200
       - name: Node.js
         working-directory: packages/node
         run: npm ci --ignore-scripts && npm run build && npm test
+      - name: npm installs from git
+        run: |
+          unset MOLDAU_BINARY
+          mkdir "$RUNNER_TEMP/project" && cd "$RUNNER_TEMP/project" && npm init -y
+          npm install --allow-git=root "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY#$GITHUB_SHA"
+          node -e 'require("moldau").Moldau.start()'
       - name: JVM
         run: mvn -B -ntp -f packages/jvm test
