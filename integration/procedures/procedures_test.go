@@ -143,7 +143,7 @@ var plays = map[string]struct {
 // notPlayedHere has the other procedures, and says what tests them instead. These tests do not read
 // their commands from the page.
 var notPlayedHere = map[string]string{
-	"start: install.md":         "nothing: it has no code blocks, and names the same make targets as README.md",
+	"start: install.md":         "nothing: it has no code blocks; packages/check installs from a git URL, and README.md has the same make targets",
 	"start: python-node-jvm.md": "packages/check, which does read its commands",
 
 	"scaling.md: Add nodes":                     "the play of Grow from one node to three, which does read its command",

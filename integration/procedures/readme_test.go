@@ -64,7 +64,9 @@ func playReadme(p *player) {
 	run("make install", "GOBIN="+filepath.Dir(installed))
 	p.wantOutput(p.run("moldau --version"), `^moldau version \S+\n$`)
 	// These need a container engine or a network, so their tutorials play them.
-	for words, tutorial := range map[string]string{"make image": "compose.md", "WHAT=python": "python-node-jvm.md", "def test_": "python-node-jvm.md"} {
+	for words, tutorial := range map[string]string{
+		"make image": "compose.md", "go install": "install.md", "WHAT=jvm": "python-node-jvm.md", "def test_": "python-node-jvm.md",
+	} {
 		p.wantOutput(p.follow("start: "+tutorial).text, regexp.QuoteMeta(strings.TrimPrefix(p.step(words), "make ")))
 	}
 	if os.Getenv("ALL") != "" { // Before a release all tests must also build here, and the examples run.

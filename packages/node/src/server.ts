@@ -1,6 +1,8 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { spawn, type ChildProcessByStdio } from "node:child_process";
+import { existsSync } from "node:fs";
 import { connect, type Socket } from "node:net";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 
@@ -20,8 +22,10 @@ export class MoldauError extends Error {
 /** Returns the value of the variable `MOLDAU_BINARY`, or else the path of the binary for this platform. */
 export function findBinary(): string {
   const name = `@moldau/${process.platform}-${process.arch}`;
+  const file = process.platform === "win32" ? "moldau.exe" : "moldau";
+  const compiled = join(__dirname, file); // An installation from git has it.
   try {
-    return process.env.MOLDAU_BINARY || require.resolve(`${name}/moldau${process.platform === "win32" ? ".exe" : ""}`);
+    return process.env.MOLDAU_BINARY || (existsSync(compiled) ? compiled : require.resolve(`${name}/${file}`));
   } catch {
     throw new MoldauError(
       `the package ${name} is missing; install moldau with its optional dependencies, or set MOLDAU_BINARY`,
