@@ -53,7 +53,7 @@ site: ## build the documentation site into bin/site, and check its links; needs 
 test: ## run the short tests of every package; needs nothing but Go
 	@scripts/each-module go test -short ./...
 
-lint: ## run go vet and golangci-lint, which is built from source the first time
+lint: ## run the linters of all languages; golangci-lint is built from source the first time
 	@scripts/check lint/vet
 	@scripts/check lint
 

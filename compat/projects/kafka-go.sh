@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # The script run sources this file, and they share variables.
 # One broker of Bitnami with ZooKeeper, on the ports 2181, 9092 and 9093.
 repository=https://github.com/segmentio/kafka-go
 revision=3ce29796ef96c7f55bfb64b505c0fcb3c2fd233e

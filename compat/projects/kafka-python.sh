@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # The script run sources this file, and they share variables.
 # The fixtures start brokers from a distribution in the project's folder.
 repository=https://github.com/dpkp/kafka-python
 revision=a3b3836ff3a4b34ebaa42fd93500bfcb16c1e9b7

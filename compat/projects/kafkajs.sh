@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # The script run sources this file, and they share variables.
 # Three brokers of Confluent with ZooKeeper, on the ports 2181 and 9092 to 9100.
 repository=https://github.com/tulios/kafkajs
 revision=55b0b416308b9e597a5a6b97b0a6fd6b846255dc

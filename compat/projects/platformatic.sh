@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # The script run sources this file, and they share variables.
 # Six brokers of Confluent, a schema registry behind nginx, and a KDC, on ports from 8000 to 9013.
 repository=https://github.com/platformatic/kafka
 revision=f84b496dd6247411366791b74cd871bf6a3b944e

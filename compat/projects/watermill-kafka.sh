@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # The script run sources this file, and they share variables.
 # Three nodes of Redpanda, on the ports 19092 to 19094.
 repository=https://github.com/ThreeDotsLabs/watermill-kafka
 revision=8bccba2f67fd3bb7f94eda9febb00b954f9f38ae

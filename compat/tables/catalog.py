@@ -90,7 +90,7 @@ for topic, ages in {"aging": [3, 0], "expired": [3]}.items():
         moldau("produce", topic, "-q", "--format", "json", lines=[{"value": f"{hours} h", "timestamp": int(1000 * (time.time() - 3600 * hours))}])
         moldau("tables", "flush", topic)
     moldau("topics", "alter", topic, "--set", "moldau.table.retention.ms=2h")
-    wait_until("no file expires", lambda: status(topic)["files"] == len(ages) - 1)
+    wait_until("no file expires", lambda topic=topic, ages=ages: status(topic)["files"] == len(ages) - 1)
     moldau("tables", "flush", topic)
     expect(topic, "value", ["0 h"][: len(ages) - 1])
 
@@ -103,7 +103,7 @@ if env.get("SPARK") == "1":
         "SELECT value FROM m.kafka.aging": [{"value": "0 h"}],
         "SELECT value FROM m.kafka.expired": [],
     }
-    for (query, rows), got in zip(want.items(), judges.query_spark(list(want), CATALOG)):
+    for (query, rows), got in zip(want.items(), judges.query_spark(list(want), CATALOG), strict=True):
         assert got == rows, f"Spark gives {got} for {query}"
 
 hint = table.io.new_input(table.location() + "/metadata/version-hint.text")

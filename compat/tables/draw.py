@@ -8,13 +8,22 @@ import decimal
 import io
 import itertools
 import json
+import math
 import struct
 import uuid
 from dataclasses import dataclass
 
 import avro.io
 import avro.schema
-from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, struct_pb2, timestamp_pb2, wrappers_pb2
+from google.protobuf import (
+    descriptor_pb2,
+    descriptor_pool,
+    json_format,
+    message_factory,
+    struct_pb2,
+    timestamp_pb2,
+    wrappers_pb2,
+)
 
 decimal.getcontext().prec = 100
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
@@ -365,10 +374,10 @@ def is_same(want, got):
         case dict():
             return all(is_same(want.get(name), got.get(name)) for name in want.keys() | got.keys())
         case list():
-            return len(want) == len(got) and all(map(is_same, want, got))
+            return len(want) == len(got) and all(map(is_same, want, got, strict=True))
         case float():
             layout = "f" if isinstance(want, Float32) else "d"
-            return want != want and float(got) != float(got) or struct.pack(layout, want) == struct.pack(layout, float(got))
+            return math.isnan(want) and math.isnan(float(got)) or struct.pack(layout, want) == struct.pack(layout, float(got))
         case bytes() if isinstance(got, str):
             return base64.b64decode(got) == want
         case datetime.datetime() if isinstance(got, str):

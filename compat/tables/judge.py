@@ -4,6 +4,7 @@ import collections
 import datetime
 import itertools
 import json
+import math
 import os
 import random
 import re
@@ -14,6 +15,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 
+import draw
+import judges
 import pyarrow.parquet
 import requests
 from confluent_kafka import Producer
@@ -21,9 +24,6 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from pyiceberg.catalog import load_catalog
 from pyiceberg.expressions import EqualTo
 from pyiceberg.types import ListType, MapType, StructType
-
-import draw
-import judges
 
 SEED, SCHEMAS, SPARK_SCHEMAS = (int(os.environ[name]) for name in ("SEED", "SCHEMAS", "SPARK_SCHEMAS"))
 MOLDAU, BOOTSTRAP, REGISTRY, CATALOG = (os.environ[name] for name in ("MOLDAU", "BOOTSTRAP", "REGISTRY", "CATALOG"))
@@ -36,14 +36,14 @@ class Case:
     def __init__(self, number):
         self.topic, self.rng = f"s{SEED}_{number}", random.Random(f"{SEED}/{number}")
         self.versions = (draw.draw_avro, draw.draw_protobuf)[number % 2](self.rng) if number else draw.awkward_names()
-        self.rows = [row for rows in zip(*(v.rows for v in self.versions)) for row in rows]
+        self.rows = [row for rows in zip(*(v.rows for v in self.versions), strict=False) for row in rows]
         self.choose_filter()
 
     def choose_filter(self):
         """Asks for the lowest or highest value of a column, which a wrong bound would hide."""
         columns = collections.defaultdict(list)
         for name, v in itertools.chain(*(row.items() for row in self.rows)):
-            if type(v) in (int, float, str, bytes, Decimal, datetime.date, datetime.datetime) and v == v:
+            if type(v) in (int, float, str, bytes, Decimal, datetime.date, datetime.datetime) and not (isinstance(v, float | Decimal) and math.isnan(v)):
                 columns[name].append(v)
         self.column = self.value = None
         if columns:
@@ -66,7 +66,7 @@ class Case:
             answer = http.post(f"{REGISTRY}/subjects/{self.topic}-value/versions", json=v.request)
             assert answer.ok, (answer.text, v.request)
             prefixes.append(b"\0" + answer.json()["id"].to_bytes(4))
-        return [prefix + payload for payloads in zip(*(v.payloads for v in self.versions)) for prefix, payload in zip(prefixes, payloads)]
+        return [prefix + payload for payloads in zip(*(v.payloads for v in self.versions), strict=False) for prefix, payload in zip(prefixes, payloads, strict=True)]
 
     def judge(self, reader, want, read):
         """read returns rows with the column _kafka."""
@@ -91,9 +91,9 @@ class Case:
 def judge_spark(reader, cases, source, catalog=""):
     jobs = [(c, reader, c.rows, "true") for c in cases] + [(c, reader + ", filtered", c.matches, c.spark_filter()) for c in cases if c.column]
     results = judges.query_spark([f"SELECT * FROM {source(c)} WHERE {where}" for c, _, _, where in jobs], catalog) if jobs else []
-    for (case, name, want, _), result in zip(jobs, results):
+    for (case, name, want, _), result in zip(jobs, results, strict=True):
 
-        def read():
+        def read(result=result):
             if isinstance(result, Exception):
                 raise result
             return result
@@ -102,7 +102,7 @@ def judge_spark(reader, cases, source, catalog=""):
 
 
 def moldau(*args):
-    done = subprocess.run([MOLDAU, *args, "-b", BOOTSTRAP], capture_output=True, text=True)
+    done = subprocess.run([MOLDAU, *args, "-b", BOOTSTRAP], capture_output=True, text=True, check=False)
     assert done.returncode == 0, (args, done.stdout, done.stderr)
 
 
@@ -137,7 +137,7 @@ def judge_exports(cases, folder):
         # With the smallest size, some exports have several files, and must give all of them the newest columns.
         moldau("export", c.topic, "--to", f"{folder}/{c.topic}", "--registry", REGISTRY, "--file-size", c.rng.choice(["1KiB"] + ["1MiB"] * 3))
         c.judge_duckdb("export, DuckDB", db, f"'{folder}/{c.topic}/*.parquet'")
-        c.judge("export, pyarrow", c.rows, lambda: pyarrow.parquet.read_table(f"{folder}/{c.topic}", page_checksum_verification=True).to_pylist())
+        c.judge("export, pyarrow", c.rows, lambda c=c: pyarrow.parquet.read_table(f"{folder}/{c.topic}", page_checksum_verification=True).to_pylist())
     judge_spark("export, Spark", cases[:SPARK_SCHEMAS], lambda c: f"parquet.`{folder}/{c.topic}`")
 
 
@@ -146,7 +146,8 @@ def judge_tables(cases):
     db.execute(f"ATTACH '' AS m (TYPE iceberg, ENDPOINT '{CATALOG}', AUTHORIZATION_TYPE 'none')")
     for_each(cases, lambda c: moldau("tables", "flush", c.topic))
     for_each([c for c in cases if len(c.versions) > 1], lambda c: moldau("tables", "verify", c.topic, "--registry", REGISTRY))
-    for c in cases:
+
+    def judge_table(c: Case) -> None:
         c.judge_duckdb("table, DuckDB", db, f"m.kafka.{c.topic}")
         table = catalog.load_table(f"kafka.{c.topic}")
         blur = lambda rows: [blur_for_pyiceberg(row, table.schema().as_struct()) for row in rows]
@@ -154,6 +155,9 @@ def judge_tables(cases):
         # PyIceberg 0.12 binds "a float equals infinity" to AlwaysFalse, before it looks at any file.
         if c.column and c.value not in (float("inf"), -float("inf")):
             c.judge("table, PyIceberg, filtered", blur(c.matches), lambda: blur(table.scan(EqualTo(c.column, c.value)).to_arrow().to_pylist()))
+
+    for c in cases:
+        judge_table(c)
     judge_spark("table, Spark", cases[:SPARK_SCHEMAS], lambda c: f"m.kafka.{c.topic}", CATALOG)
 
 

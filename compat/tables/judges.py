@@ -31,7 +31,7 @@ def query_spark(queries, catalog=""):
     opens = [f"--add-opens=java.base/{p}=ALL-UNNAMED" for p in ("java.nio", "sun.nio.ch", "java.lang.invoke", "sun.util.calendar")]
     opens.append("--sun-misc-unsafe-memory-access=allow")  # Iceberg's Arrow needs it since Java 25.
     command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx1g", *opens, "-cp", f"{jars}/*", HERE / "Query.java", catalog]
-    done = subprocess.run(command, input="\n".join(queries), capture_output=True, encoding="utf-8")
+    done = subprocess.run(command, input="\n".join(queries), capture_output=True, encoding="utf-8", check=False)
     results = [line[7:] for line in done.stdout.split("\n") if line.startswith("RESULT ")]
     if len(results) != len(queries):
         raise RuntimeError("Spark has failed: " + done.stderr[-3000:])

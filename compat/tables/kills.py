@@ -11,10 +11,9 @@ import tempfile
 import time
 import urllib.parse
 
+import judges
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-
-import judges
 
 rng, topic = random.Random(os.environ["SEED"]), "kills"
 settings = {"bootstrap.servers": os.environ["BOOTSTRAP"], "enable.metrics.push": False}

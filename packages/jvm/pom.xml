@@ -76,6 +76,15 @@
           <artifactId>fmt-maven-plugin</artifactId>
           <version>2.29</version>
         </plugin>
+        <!-- mvn test-compile pmd:check -->
+        <plugin>
+          <artifactId>maven-pmd-plugin</artifactId>
+          <version>3.28.0</version>
+          <configuration>
+            <includeTests>true</includeTests>
+            <printFailingErrors>true</printFailingErrors>
+          </configuration>
+        </plugin>
       </plugins>
     </pluginManagement>
     <plugins>
@@ -159,6 +168,7 @@
             <extensions>true</extensions>
             <configuration>
               <autoPublish>true</autoPublish>
+              <ignorePublishedComponents>true</ignorePublishedComponents>
             </configuration>
           </plugin>
         </plugins>

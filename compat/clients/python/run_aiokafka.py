@@ -1,15 +1,16 @@
 """aiokafka. Its event loop runs in a thread of its own, so that heartbeats go on."""
 
 import asyncio
+import contextlib
 import logging
 import threading
+from typing import ClassVar
 
+import scripts
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, for_code
-
-import scripts
 from harness import NotApplicable, main
 from scripts import Record
 
@@ -72,10 +73,8 @@ class Producer:
         wait(self.aio.stop())
 
     def abandon(self):
-        try:
+        with contextlib.suppress(Exception):  # It is fenced.
             wait(self.aio.stop(), 5)
-        except Exception:  # It is fenced.
-            pass
 
 
 class Reader:
@@ -121,7 +120,7 @@ class Reader:
 class Client:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
     null_headers = True
-    lacks = {"kip848": "aiokafka speaks the classic protocol alone"}
+    lacks: ClassVar[dict[str, str]] = {"kip848": "aiokafka speaks the classic protocol alone"}
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

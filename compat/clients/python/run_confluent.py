@@ -1,12 +1,19 @@
 """confluent-kafka-python, which is librdkafka."""
 
-from confluent_kafka import (
-    Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, OFFSET_END, Producer as Rd,
-    TopicPartition, TIMESTAMP_CREATE_TIME,
-)
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
+from typing import ClassVar
 
 import scripts
+from confluent_kafka import (
+    OFFSET_END,
+    TIMESTAMP_CREATE_TIME,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    TopicPartition,
+)
+from confluent_kafka import Producer as Rd
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from harness import main
 from scripts import Record
 
@@ -117,7 +124,7 @@ class Reader:
 class Client:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
     null_headers = True
-    lacks = {}
+    lacks: ClassVar[dict[str, str]] = {}
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

@@ -1,14 +1,14 @@
 """kafka-python."""
 
 import logging
+from typing import ClassVar
 
+import scripts
+from harness import main
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource
 from kafka.errors import KafkaError
 from kafka.structs import OffsetAndMetadata
-
-import scripts
-from harness import main
 from scripts import Record
 
 WAIT = 30
@@ -97,7 +97,7 @@ class Reader:
 class Client:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
     null_headers = False
-    lacks = {"kip848": "kafka-python speaks the classic protocol alone"}
+    lacks: ClassVar[dict[str, str]] = {"kip848": "kafka-python speaks the classic protocol alone"}
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

@@ -5,7 +5,6 @@ says by raising NotApplicable.
 """
 
 import threading
-import time
 from dataclasses import dataclass, field
 
 from harness import Failure, NotApplicable, payload
@@ -122,7 +121,7 @@ def codecs(client, run):
         sent += records
     got = read(client, run, topic, len(sent))
     run.same("offsets", [r.offset for r in got], list(range(len(sent))))
-    for g, s in zip(got, sent):
+    for g, s in zip(got, sent, strict=False):
         run.same(f"value at offset {g.offset}", g.value, s.value)
 
 
@@ -164,7 +163,7 @@ def order(client, run):
     run.same(
         "the records where they were acknowledged",
         sorted((r.partition, r.offset, r.value) for r in got),
-        sorted((p, o, r.value) for (p, o), r in zip(places, records)),
+        sorted((p, o, r.value) for (p, o), r in zip(places, records, strict=True)),
     )
     for p in range(3):
         mine = [r for r in got if r.partition == p]
@@ -438,11 +437,9 @@ def admin(client, run):
     except Exception as e:
         outcome = client.error_name(e)
     run.same("a second topic of that name", outcome, "TOPIC_ALREADY_EXISTS")
-    if run.part("describe configs", lambda: run.same("retention.ms", client.config(topic, "retention.ms"), "86400001") or True):
-        if run.part("alter configs", lambda: client.alter_config(topic, "retention.ms", "86400002") or True):
-            run.until(
-                "the new retention.ms", 10, lambda: client.config(topic, "retention.ms") == "86400002"
-            )
+    described = run.part("describe configs", lambda: run.same("retention.ms", client.config(topic, "retention.ms"), "86400001") or True)
+    if described and run.part("alter configs", lambda: client.alter_config(topic, "retention.ms", "86400002") or True):
+        run.until("the new retention.ms", 10, lambda: client.config(topic, "retention.ms") == "86400002")
     if run.part("create partitions", lambda: client.add_partitions(topic, 4) or True):
         run.until("four partitions", 10, lambda: client.partitions(topic) == 4)
 
@@ -457,9 +454,9 @@ def admin(client, run):
     finally:
         member.leave()
     run.same("records that are left", [r.offset for r in member.records], list(range(10 - want, 10)))
-    if run.part("list groups", lambda: run.same("the group in the list", name in client.groups(), True) or True):
-        if run.part("delete groups", lambda: client.delete_group(name) or True):
-            run.same("the group in the list after its deletion", name in client.groups(), False)
+    listed = run.part("list groups", lambda: run.same("the group in the list", name in client.groups(), True) or True)
+    if listed and run.part("delete groups", lambda: client.delete_group(name) or True):
+        run.same("the group in the list after its deletion", name in client.groups(), False)
     client.delete_topic(topic)
     run.until("the topic to be gone", 10, lambda: topic not in client.topics())
 

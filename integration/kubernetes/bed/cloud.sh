@@ -65,7 +65,7 @@ provide_load_balancers() {
 	local namespace name type address count=0
 	watch_objects services '{.metadata.namespace} {.metadata.name} {.spec.type} {.status.loadBalancer.ingress[0].ip}' |
 		while read -r namespace name type address; do
-			[ "$type" = LoadBalancer ] && [ -z "$address" ] || continue
+			[[ $type = LoadBalancer && -z $address ]] || continue
 			address=198.51.100.$((count++ % 254 + 1))
 			kubectl patch service -n "$namespace" "$name" --subresource status -p "{\"status\": {\"loadBalancer\": {\"ingress\": [{\"ip\": \"$address\"}]}}}"
 		done

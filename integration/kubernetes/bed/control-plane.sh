@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # The first process of the bed: it builds the network, and starts the control plane, DNS and the nodes.
+: "${here?}" "${nodes?}" "${programs?}" "${self?}" # The script bed sets them.
 . "$here/cloud.sh"
 api=192.0.2.1
 
@@ -79,7 +80,7 @@ build_pause_image() {
 	tar -cf pause.tar -C pause layer.tar config.json manifest.json
 }
 
-cd "$BED"
+cd "$BED" || exit
 HOSTNAME=control
 hostname $HOSTNAME
 mount -t tmpfs tmpfs /run

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # One node of the bed, with the number $1: containerd, the kubelet and kube-proxy.
+: "${programs?}" # The script bed sets it.
 address=192.0.2.1$1 zones=(- a b c)
 
 # The kubelet and containerd use fixed paths, whatever their settings say.
@@ -82,7 +83,7 @@ start_kubelet() {
 	daemon kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip "$address" --node-labels "topology.kubernetes.io/zone=${zones[$1]}"
 }
 
-cd "$BED/node$1"
+cd "$BED/node$1" || exit
 HOSTNAME=node$1
 hostname "$HOSTNAME"
 mount_own_folders

@@ -3,6 +3,7 @@
 case "$*" in
 */run.sh*) /opt/bitnami/scripts/kafka/setup.sh || exit ;;
 esac
+# shellcheck disable=SC2048,SC2086 # The arguments are split on purpose.
 case ${1%% *} in
 redpanda | rpk) set -f && set -- $1 "${@:2}" ;; # Files have "redpanda start" as one argument.
 cluster | topic) set -f && set -- rpk $* ;;

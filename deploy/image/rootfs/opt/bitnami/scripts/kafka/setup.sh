@@ -7,6 +7,7 @@ file=/opt/kafka/config/server.properties mark=/bitnami/kafka/.user_scripts_initi
 [ ! -e $mark ] || exit 0
 for script in /docker-entrypoint-initdb.d/*.sh; do
 	[ -e "$script" ] || exit 0
+	# shellcheck source=/dev/null
 	if [ -x "$script" ]; then "$script"; else . "$script"; fi
 done
 touch $mark

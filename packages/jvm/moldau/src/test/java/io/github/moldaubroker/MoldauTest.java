@@ -2,8 +2,6 @@ package io.github.moldaubroker;
 
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertNull;
-import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -15,6 +13,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
+import org.junit.jupiter.api.Assertions;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.RepeatedTest;
@@ -36,7 +35,7 @@ class MoldauTest {
 
     @RepeatedTest(2)
     void getsANewBroker(Moldau kafka) {
-      assertSame(prepared, kafka);
+      Assertions.assertSame(prepared, kafka);
     }
   }
 
@@ -59,7 +58,7 @@ class MoldauTest {
 
     List<KafkaRecord> records = kafka.waitForRecords("orders", 2);
     assertEquals("čaj", records.get(0).key());
-    assertNull(records.get(0).value());
+    Assertions.assertNull(records.get(0).value());
     KafkaRecord last = records.get(1);
     assertArrayEquals(binary, last.valueBytes());
     assertEquals(
@@ -148,10 +147,11 @@ class MoldauTest {
   void closeFreesThePort() throws IOException {
     try (MoldauServer server = MoldauServer.start()) {
       for (Moldau kafka : List.of(Moldau.start(), Moldau.builder().start(server))) {
-        int port = Integer.parseInt(kafka.bootstrapServers().split(":")[1]);
-        new Socket("127.0.0.1", port).close();
+        String[] address = kafka.bootstrapServers().split(":");
+        int port = Integer.parseInt(address[1]);
+        new Socket(address[0], port).close();
         kafka.close();
-        assertThrows(ConnectException.class, () -> new Socket("127.0.0.1", port).close());
+        assertThrows(ConnectException.class, () -> new Socket(address[0], port).close());
         kafka.close();
       }
     }

@@ -3,7 +3,6 @@ package io.github.moldaubroker.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
-import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.moldaubroker.KafkaRecord;
@@ -16,6 +15,7 @@ import java.util.Map;
 import java.util.Set;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.errors.TopicExistsException;
+import org.junit.jupiter.api.Assertions;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
@@ -81,7 +81,7 @@ class EmbeddedMoldauTest {
     void addedTopicsHaveResults(EmbeddedKafkaBroker broker) {
       Map<String, Exception> results = broker.addTopicsWithResults("orders", "menu");
       assertInstanceOf(TopicExistsException.class, results.get("orders").getCause());
-      assertNull(results.get("menu"));
+      Assertions.assertNull(results.get("menu"));
       assertEquals(Set.of("orders", "menu"), broker.getTopics());
     }
   }
