@@ -438,7 +438,7 @@ func scanGoFiles(t *testing.T, root string) []goFile {
 		}
 		hidden := strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_")
 		if d.IsDir() {
-			if name != root && (hidden || d.Name() == "testdata") {
+			if name != root && (hidden || d.Name() == "testdata" || d.Name() == "node_modules") {
 				return filepath.SkipDir
 			}
 			return nil
