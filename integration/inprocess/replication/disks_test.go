@@ -200,7 +200,7 @@ func TestOnlyReplicaWaitsForItsDiskOrAnOperator(t *testing.T) {
 
 func TestOperatorAcceptsTheLossOfAllReplicas(t *testing.T) {
 	runOnDisks(t, 5, func(c diskCluster) {
-		c.createTopic([]int32{1, 2})
+		c.createTopic([]int32{1, 2}, "min.insync.replicas=1")
 		c.write("a")
 		c.Stop(1, 2)
 		c.remove(c.dir(1))

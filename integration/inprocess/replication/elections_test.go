@@ -48,7 +48,7 @@ func TestElectPreferredLeader(t *testing.T) {
 
 // leaveStaleReplica leaves node 2, which lacks the record "b", as the only running replica.
 func (c cluster) leaveStaleReplica(configs ...string) {
-	c.createTopic([]int32{1, 2}, configs...)
+	c.createTopic([]int32{1, 2}, append(configs, "min.insync.replicas=1")...)
 	c.write("a")
 	c.Stop(2)
 	c.write("b")

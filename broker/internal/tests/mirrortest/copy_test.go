@@ -49,6 +49,9 @@ func TestTopicsPartitionsAndSettingsFollow(t *testing.T) {
 				t.Errorf("%s is %s, want %s", name, got, want)
 			}
 		}
+		if topics, err := b.cl.ListTopics(w.ctx(), "t"); err != nil || topics["t"].Partitions.NumReplicas() != 3 {
+			t.Errorf("the mirror is %+v, %v", topics, err)
+		}
 
 		a.createTopic("later", 1)
 		a.produce("later", "k=v")

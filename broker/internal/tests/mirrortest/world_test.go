@@ -310,7 +310,7 @@ func (w *world) newCluster(name string, nodes int, settings ...string) *cluster 
 			sources = append(sources, other+":"+filepath.Join(w.dir, other))
 		}
 	}
-	common := parse(fmt.Sprintf("default.replication.factor=%d offsets.topic.replication.factor=%[1]d transaction.state.log.replication.factor=%[1]d "+
+	common := parse(fmt.Sprintf("offsets.topic.replication.factor=%d transaction.state.log.replication.factor=%[1]d "+
 		"share.coordinator.state.topic.replication.factor=%[1]d min.insync.replicas=%[2]d transaction.state.log.min.isr=%[2]d share.coordinator.state.topic.min.isr=%[2]d",
 		nodes, min(nodes, 2)),
 		"offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1 share.coordinator.state.topic.num.partitions=1 group.initial.rebalance.delay.ms=0",
