@@ -165,10 +165,12 @@ func TestClusterWithAFailedBroker(t *testing.T) {
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		b := openConsole(t, c, readWrite)
 		b.submitAction("create-topic", "topic=orders&partitions=3&replicas=3")
+		c.Settle()
+		b.get("").expectText("all replicas are in sync")
 		b.submitAction("create-topic", "topic=single&partitions=3&replicas=1")
 		c.Settle()
 		produceOrders(c)
-		b.get("").expectText("all replicas are in sync", "Brokers up 3 of 3", "is the leader in epoch").click("Node 2").expectText(":9093 static broker")
+		b.get("").expectText("single has one replica", "Brokers up 3 of 3", "is the leader in epoch").click("Node 2").expectText(":9093 static broker")
 		c.Stop(2)
 		c.Settle()
 		advanceClock(20 * time.Second) // Then the node also counts as a unreachable voter.
