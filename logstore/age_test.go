@@ -44,6 +44,28 @@ func TestCompactionKeepsTheTimeOfTheWrite(t *testing.T) {
 	})
 }
 
+func TestMoveKeepsTheTimeOfTheWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, cfg := vfs.NewMemFS(), Config{SegmentBytes: 100, Delete: true, RetentionAge: 10 * time.Hour, RetentionFromWrite: true}
+		s, l := openLog(t, disk, cfg)
+		defer closeStore(t, s)
+		other := openSibling(t, disk, s, cfg)
+		defer closeStore(t, other)
+		appendCopies(t, l, 2, batchOfKey("a", nil, time.Unix(1, 0)))
+		time.Sleep(9 * time.Hour)
+		m := NewMove(l, other, nil)
+		if _, _, err := m.Copy(1 << 20); err != nil {
+			t.Fatal(err)
+		}
+		if done, err := m.Finish(); !done || err != nil {
+			t.Fatalf("the move has not finished: %v", err)
+		}
+		wantStartAfterRetention(t, l, 0)
+		time.Sleep(2 * time.Hour)
+		wantStartAfterRetention(t, l, 2)
+	})
+}
+
 func TestWriteInTheFutureDoesNotStopRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
