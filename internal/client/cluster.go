@@ -45,7 +45,14 @@ func NewClient(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout, connects: connects}, nil
+	cl := Wrap(raw, timeout)
+	cl.connects = connects
+	return cl, nil
+}
+
+// Wrap returns a client that uses the connections of raw. Its Connects stays 0.
+func Wrap(raw *kgo.Client, timeout time.Duration) *Client {
+	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout, connects: new(connectCounter)}
 }
 
 type connectCounter struct{ atomic.Int64 }

@@ -25,3 +25,24 @@ func ProducerOptionsForAcks(value string) (opts []kgo.Opt, ok bool) {
 	}
 	return nil, false
 }
+
+// PartitionAsNamed returns the option that sends a record to its Partition. If that is -1, the key chooses, as in Kafka's producer.
+func PartitionAsNamed() kgo.Opt {
+	return kgo.RecordPartitioner(namedPartitioner{kgo.StickyKeyPartitioner(nil).ForTopic("")})
+}
+
+// namedPartitioner serves one topic.
+type namedPartitioner struct{ byKey kgo.TopicPartitioner }
+
+func (p namedPartitioner) ForTopic(string) kgo.TopicPartitioner { return p }
+
+func (p namedPartitioner) RequiresConsistency(r *kgo.Record) bool {
+	return r.Partition >= 0 || p.byKey.RequiresConsistency(r)
+}
+
+func (p namedPartitioner) Partition(r *kgo.Record, n int) int {
+	if r.Partition >= 0 {
+		return int(r.Partition)
+	}
+	return p.byKey.Partition(r, n)
+}

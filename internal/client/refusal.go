@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,10 +13,22 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// ExplainRejectedRecord says why a broker has rejected a record with INVALID_RECORD or POLICY_VIOLATION. It returns "" for
-// any other error. The broker sends its reason, but franz-go drops it, so this reads the settings of the topic.
+// ExplainRejectedRecord says why a broker has rejected a record that was sent alone. It returns "" if the error is
+// no rejection. The broker sends its reason, but franz-go drops it, so this reads the settings of the topic.
 func (cl *Client) ExplainRejectedRecord(ctx context.Context, topic string, err error) string {
-	if !errors.Is(err, kerr.InvalidRecord) && !errors.Is(err, kerr.PolicyViolation) {
+	switch {
+	case isTooLarge(err):
+		limit, setting := cl.readBatchLimit(ctx, topic)
+		if setting == "" {
+			setting = config.MaxMessageBytes
+		} else {
+			setting += "=" + strconv.Itoa(limit)
+		}
+		return fmt.Sprintf("it is larger than the topic %s allows with %s; raise that setting, or compress the record", topic, setting)
+	case errors.Is(err, kerr.InvalidTimestamp):
+		return fmt.Sprintf("its timestamp is farther from the broker's clock than the topic %s allows with %s and %s",
+			topic, config.MessageTimestampBeforeMs, config.MessageTimestampAfterMs)
+	case !errors.Is(err, kerr.InvalidRecord) && !errors.Is(err, kerr.PolicyViolation):
 		return ""
 	}
 	found, _ := cl.ReadSettings(ctx, AnyBroker, []Resource{TopicResource(topic)}) // A producer may lack the right.

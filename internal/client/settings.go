@@ -39,6 +39,8 @@ func (r Resource) String() string {
 type Setting struct {
 	Value string
 	IsOwn bool // It is a dynamic setting of the resource itself, and not inherited.
+	// IsDefault is true if nobody has set it, neither for the resource nor for the brokers.
+	IsDefault bool
 }
 
 // ReadSettings returns some settings of resources, as one broker knows them. Only a broker itself can
@@ -65,7 +67,7 @@ func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Re
 		for _, c := range described.Configs {
 			isOwn := c.Source == kmsg.ConfigSourceDynamicTopicConfig || c.Source == kmsg.ConfigSourceDynamicBrokerConfig ||
 				c.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig && r == AllBrokers
-			found[r][c.Name] = Setting{stringOrEmpty(c.Value), isOwn}
+			found[r][c.Name] = Setting{stringOrEmpty(c.Value), isOwn, c.Source == kmsg.ConfigSourceDefaultConfig}
 		}
 	}
 	return found, nil
