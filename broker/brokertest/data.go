@@ -79,7 +79,7 @@ func (c *Cluster) Topics() []string {
 }
 
 // Produce writes records to a topic without a client. The records of a partition form one
-// uncompressed batch. Produce waits for a leader and for all in-sync replicas.
+// uncompressed batch, or several if one is too large for the topic. Produce waits for a leader and for all in-sync replicas.
 func (c *Cluster) Produce(topic string, records ...Record) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Produce(c.t.Context(), topic, exportRecords(records)))

@@ -32,38 +32,60 @@ type Header struct {
 	Value []byte
 }
 
-// Produce sends one batch to each partition that has records.
+// Produce sends one batch to each partition that has records, or several if the topic does not allow one of that size.
 func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) error {
 	t, err := c.readTopicMetadata(ctx, topic)
 	if err != nil {
 		return fmt.Errorf("topic %s: %w", topic, err)
 	}
-	batches := map[int32]*batch.Builder{}
+	byPartition := map[int32][]Record{}
 	now := time.Now()
 	for _, r := range records {
 		if r.Partition < 0 || int(r.Partition) >= len(t.Partitions) {
 			return fmt.Errorf("no records were written, because topic %s has no partition %d: %w", topic, r.Partition, kerr.UnknownTopicOrPartition)
 		}
-		if batches[r.Partition] == nil {
-			batches[r.Partition] = batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
+		if r.Time.IsZero() {
+			r.Time = now
 		}
-		at := r.Time
-		if at.IsZero() {
-			at = now
-		}
-		var headers []batch.RecordHeader
-		for _, h := range r.Headers {
-			headers = append(headers, batch.RecordHeader{Key: []byte(h.Key), Value: h.Value})
-		}
-		batches[r.Partition].Append(at.UnixMilli(), r.Key, r.Value, headers...)
+		byPartition[r.Partition] = append(byPartition[r.Partition], r)
 	}
 	var errs []error
-	for _, n := range slices.Sorted(maps.Keys(batches)) {
-		if err := c.produceBatch(ctx, topic, t.TopicID, n, batches[n].Build()); err != nil {
+	for _, n := range slices.Sorted(maps.Keys(byPartition)) {
+		if written, err := c.produceInParts(ctx, topic, t.TopicID, byPartition[n]); err != nil && written > 0 {
+			errs = append(errs, fmt.Errorf("only the first %d records of topic %s partition %d were written: %w", written, topic, n, err))
+		} else if err != nil {
 			errs = append(errs, fmt.Errorf("records of topic %s partition %d were not written: %w", topic, n, err))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// maxBatchBytes keeps a request well below the default of socket.request.max.bytes, beyond which a broker does not answer.
+const maxBatchBytes = 32 << 20
+
+// produceInParts writes the records of one partition, in halves if their batch is too large. It returns how many it has written.
+func (c *Cluster) produceInParts(ctx context.Context, topic string, id [16]byte, records []Record) (written int, err error) {
+	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
+	for _, r := range records {
+		var headers []batch.RecordHeader
+		for _, h := range r.Headers {
+			headers = append(headers, batch.RecordHeader{Key: []byte(h.Key), Value: h.Value})
+		}
+		b.Append(r.Time.UnixMilli(), r.Key, r.Value, headers...)
+	}
+	if len(records) == 1 || b.UncompressedSize() <= maxBatchBytes {
+		if err = c.produceBatch(ctx, topic, id, records[0].Partition, b.Build()); err == nil {
+			return len(records), nil
+		}
+		if len(records) == 1 || !errors.Is(err, kerr.MessageTooLarge) && !errors.Is(err, kerr.RecordListTooLarge) {
+			return 0, err
+		}
+	}
+	if written, err = c.produceInParts(ctx, topic, id, records[:len(records)/2]); err != nil {
+		return written, err
+	}
+	more, err := c.produceInParts(ctx, topic, id, records[written:])
+	return written + more, err
 }
 
 // produceBatch sends a batch to the leader of a partition. It does not try again, because that
