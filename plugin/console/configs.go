@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -75,8 +76,12 @@ func topicConfigPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeTopic, t.name)
+	var count string
+	if v.mayChange {
+		count = v.describeRecordCount(t)
+	}
 	return v.newTopicDetailPage(t, g.Group{
-		g.If(!t.isInternal, v.renderFormUnlessReadOnly(newClearTopicForm(t.name))), v.renderFormUnlessReadOnly(v.newDeleteTopicForm(t.name)),
+		g.If(!t.isInternal, v.renderFormUnlessReadOnly(newClearTopicForm(t.name, count))), v.renderFormUnlessReadOnly(v.newDeleteTopicForm(t.name, count)),
 	}, settings), err
 }
 
@@ -110,9 +115,23 @@ func setTopicConfig(v *userRequest) (string, error) {
 	if err := v.requireQuorum(); err != nil {
 		return "", err
 	}
-	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, name)
+	changes := []kadm.AlterConfig{change}
+	if err := checkAlterResults(v.kafka.ValidateAlterTopicConfigs(v.ctx, changes, name)); err != nil {
+		return "", err
+	}
+	losses, err := v.kafka.LossOfSettings(v.ctx, client.NewSettingChanges(changes, client.TopicResource(name)))
+	if err == nil && len(losses) > 0 {
+		err = v.confirmLoss(newSettingForm(name, change.Name, ""), "/configuration", strconv.Quote(v.formValue("value")), "This deletes "+losses[0].String()+".")
+	}
+	if err != nil {
+		return "", err
+	}
+	return topicURL(name) + "/configuration", checkAlterResults(v.kafka.AlterTopicConfigs(v.ctx, changes, name))
+}
+
+func checkAlterResults(results kadm.AlterConfigsResponses, err error) error {
 	for _, r := range results {
 		err = cmp.Or(err, wrapWithBrokerMessage(r.Err, r.ErrMessage))
 	}
-	return topicURL(name) + "/configuration", blameField(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
+	return blameField(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
 }

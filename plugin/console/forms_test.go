@@ -81,7 +81,7 @@ func TestClearTopic(t *testing.T) {
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)
 		b := openConsole(t, c, readWrite)
-		b.submitAction("set-config", "topic=orders&setting=cleanup.policy&value=compact")
+		b.submitAction("set-config", "topic=orders&setting=cleanup.policy&value=compact&confirmation=orders&previewed=%22compact%22")
 		b.post("actions/clear-topic", "topic=orders&confirmation=orders").expect(http.StatusBadRequest, "only compacted")
 		b.submitAction("set-config", "topic=orders&setting=cleanup.policy")
 		b.submitAction("clear-topic", "topic=orders&confirmation=orders").expectText("were deleted", "No records found")

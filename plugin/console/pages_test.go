@@ -98,7 +98,7 @@ func TestTopicActions(t *testing.T) {
 		b.post("actions/create-topic", "topic=t").expect(http.StatusBadRequest, "already exists")
 		b.submitAction("add-partitions", "topic=t&partitions=3").expectText("Partitions 3")
 		b.submitAction("produce", "topic=t&partition=2&value=hello&headers=a%3Db").expectText("Size 0 2 ", "null hello a: b")
-		b.submitAction("set-config", "topic=t&setting=cleanup.policy&value=compact").expectText("compact dynamic topic", "12s 345ms 12345")
+		b.submitAction("set-config", "topic=t&setting=cleanup.policy&value=compact&confirmation=t&previewed=%22compact%22").expectText("compact dynamic topic", "12s 345ms 12345")
 		b.submitAction("set-config", "topic=t&setting=retention.ms").expectText("!12345")
 		b.post("actions/set-config", "topic=t&setting=retention.ms&value=long").expect(http.StatusBadRequest)
 		b.post("actions/delete-topic", "topic=t&confirmation=u").expect(http.StatusBadRequest)

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,15 +15,14 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/plugin/console/internal/records"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
-
-// maxProduceBytes leaves the limit on the size of a record to the topic.
-const maxProduceBytes = 96 << 20
 
 var recordParts = []serde.Part{serde.Key, serde.Value}
 
@@ -166,7 +166,8 @@ func editRecordPage(v *userRequest) (ui.Page, error) {
 
 func produceRecord(v *userRequest) (string, error) {
 	record := &kgo.Record{Topic: v.formValue("topic")}
-	v.keepFormOnError(v.newProduceForm(record.Topic, v.request.Form.Has(messageField(serde.Value))), topicParents(record.Topic, "")...)
+	form := v.newProduceForm(record.Topic, v.request.Form.Has(messageField(serde.Value)))
+	v.keepFormOnError(form, topicParents(record.Topic, "")...)
 	partition, partitionErr := v.parseIntParam("partition", 32)
 	headers, err := v.parseNameValueLines("headers")
 	if err = cmp.Or(err, partitionErr); err != nil {
@@ -186,8 +187,19 @@ func produceRecord(v *userRequest) (string, error) {
 	if record.Value, err = v.encodeFormField(serde.Value); err != nil {
 		return "", err
 	}
-	record.Partition = int32(partition)
-	return topicURL(record.Topic), blameField(v.produce(record, "topic", "partition"), "value", kerr.MessageTooLarge)
+	if record.Partition = int32(partition); record.Key != nil && record.Value == nil && v.isCompacted(record.Topic) {
+		if err := v.confirmLoss(form, "", strconv.Quote(v.formValue("key")), "An empty value is a tombstone, so compaction deletes all records with this key."); err != nil {
+			return "", err
+		}
+	}
+	return topicURL(record.Topic), v.produce(record, "topic", "partition")
+}
+
+// isCompacted is false if the user may not read the topic's settings.
+func (v *userRequest) isCompacted(topic string) bool {
+	resource := client.TopicResource(topic)
+	found, _ := v.kafka.ReadSettings(v.ctx, client.AnyBroker, []client.Resource{resource}, config.CleanupPolicy)
+	return strings.Contains(found[resource][config.CleanupPolicy].Value, "compact")
 }
 
 // encodeFormField returns the key or the value of the produce form. An empty field is nil, which is produced as null.
@@ -227,7 +239,7 @@ func (v *userRequest) produce(record *kgo.Record, topicField, partitionField str
 	}
 	// Turn off idempotence, because an idempotent producer would ignore the timeout. Turn off retries
 	// too, because they could then write duplicates.
-	opts := []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.RecordRetries(0), kgo.ProducerBatchMaxBytes(maxProduceBytes)}
+	opts := []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.RecordRetries(0), kgo.ProducerBatchMaxBytes(client.MaxRecordBytes)}
 	if record.Partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
@@ -244,16 +256,22 @@ func (v *userRequest) produce(record *kgo.Record, topicField, partitionField str
 		err = v.ctx.Err()
 	}
 	if why := producer.ExplainRejectedRecord(v.ctx, record.Topic, err); why != "" {
-		return newHTTPError(http.StatusBadRequest, "The broker rejected the record: %s.", why)
+		rejection := newHTTPError(http.StatusBadRequest, "The broker rejected the record: %s.", why)
+		if errors.Is(err, kerr.MessageTooLarge) {
+			return &fieldError{rejection, "value"}
+		}
+		return rejection
 	}
 	return err
 }
 
-func (v *userRequest) newSendAgainForm(topic, offset string) ui.Form {
+func (v *userRequest) newSendAgainForm(topic, offset string, outcome records.TransactionOutcome) ui.Form {
 	return ui.Form{
 		Tone: ui.Neutral, Label: "Send again", URL: formActionURL("send-again", "topic", topic, "partition", v.formValue("partition"), "offset", offset),
 		Fields: g.Group{
 			ui.MutedText("This writes a new record with the same bytes in key, value and headers, and with the current time."),
+			g.If(outcome == records.Aborted || outcome == records.Pending,
+				ui.NoticeBox(ui.Warning, "The transaction of this record is "+string(outcome)+". The new record is in no transaction, so all consumers read it.")),
 			ui.Input("Topic", "target", topic, h.Required()),
 			ui.Input("Partition", "target-partition", "", h.Type("number"), h.Min("0"), h.Placeholder("Same partition, or chosen by the key in another topic")),
 		},
@@ -261,7 +279,7 @@ func (v *userRequest) newSendAgainForm(topic, offset string) ui.Form {
 }
 
 func sendRecordAgain(v *userRequest) (string, error) {
-	v.keepFormOnError(v.newSendAgainForm(v.formValue("topic"), v.formValue("offset")), topicParents(v.formValue("topic"), "")...)
+	v.keepFormOnError(v.newSendAgainForm(v.formValue("topic"), v.formValue("offset"), ""), topicParents(v.formValue("topic"), "")...)
 	partition, err := v.parseIntParam("target-partition", 32)
 	if err != nil {
 		return "", err

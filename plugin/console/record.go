@@ -98,7 +98,7 @@ func recordDetailPage(v *userRequest) (ui.Page, error) {
 			ui.ButtonLink("Read from here", setQueryParams(topicURL(name), "partition", v.formValue("partition"), "from", offset)),
 			ui.CopyButton("Copy record", setQueryParams(v.recordURL(name, "download", r.Partition, r.Offset), "part", "record")),
 			g.If(maySend && isEditable, ui.ButtonLink("Edit and send", v.recordURL(name, "edit", r.Partition, r.Offset))),
-			g.If(maySend, v.newSendAgainForm(name, offset).AsDialog()),
+			g.If(maySend, v.newSendAgainForm(name, offset, r.Outcome).AsDialog()),
 		},
 		Content: g.Group{
 			g.If(r.Problem != "", ui.NoticeBox(ui.Warning, r.Problem)),

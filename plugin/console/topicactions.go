@@ -67,20 +67,54 @@ func createTopic(v *userRequest) (string, error) {
 // newConfirmedForm returns the form of an action that deletes records.
 func newConfirmedForm(label, action, topic, effect string) ui.Form {
 	return ui.Form{Tone: ui.Bad, Label: label, URL: formActionURL(action, "topic", topic), Fields: g.Group{
-		h.P(ui.TruncatedText(effect + " It cannot be undone.")), ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off")),
+		h.P(ui.TruncatedText(effect + " It cannot be undone.")), newConfirmationField(),
 	}}
 }
 
-func (v *userRequest) checkConfirmation(form ui.Form) error {
-	v.keepFormOnError(form, topicParents(v.formValue("topic"), "/configuration")...)
-	if v.formValue("confirmation") != v.formValue("topic") {
-		return newFieldError("confirmation", "Nothing was deleted, because this is not the name of the topic.")
-	}
-	return nil
+func newConfirmationField() g.Node {
+	return ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off"))
 }
 
-func (s *server) newDeleteTopicForm(topic string) ui.Form {
-	effect := "This deletes " + topic + " and all its records."
+// checkConfirmation shows the form again, with the count of now, unless the user has typed the name of the topic.
+func (v *userRequest) checkConfirmation(newForm func(topic, count string) ui.Form) error {
+	name := v.formValue("topic")
+	if v.formValue("confirmation") == name {
+		v.keepFormOnError(newForm(name, ""), topicParents(name, "/configuration")...)
+		return nil
+	}
+	t, _ := v.loadTopic() // Without the topic, there is no count.
+	v.keepFormOnError(newForm(name, v.describeRecordCount(t)), topicParents(name, "/configuration")...)
+	return newFieldError("confirmation", "Nothing was deleted, because this is not the name of the topic.")
+}
+
+// describeRecordCount returns words such as " (up to 7 records)", or "" for a topic without partitions.
+func (v *userRequest) describeRecordCount(t topic) string {
+	ends := map[client.TopicPartition]int64{}
+	for _, p := range onlinePartitions(t) {
+		ends[p] = -1
+	}
+	loss := v.kafka.LossBefore(v.ctx, ends)[t.name]
+	if loss.Uncounted += len(t.partitions) - len(ends); len(t.partitions) == 0 {
+		return ""
+	}
+	return " (" + loss.String() + ")"
+}
+
+// confirmLoss stops a form whose input deletes records, and shows it again with that effect, until the user types the name
+// of the topic. The confirmation counts only for the effect of the input that it was shown for.
+func (v *userRequest) confirmLoss(form ui.Form, tab, input, effect string) error {
+	name := v.formValue("topic")
+	if v.formValue("confirmation") == name && v.formValue("previewed") == input {
+		return nil
+	}
+	form.Tone, form.Fields = ui.Bad, append(form.Fields, ui.HiddenInput("previewed", input), newConfirmationField())
+	v.request.Form.Del("confirmation")
+	v.keepFormOnError(form, topicParents(name, tab)...)
+	return &fieldError{newHTTPError(http.StatusConflict, "Nothing was changed yet. %s It cannot be undone.", effect), "confirmation"}
+}
+
+func (s *server) newDeleteTopicForm(topic, count string) ui.Form {
+	effect := "This deletes " + topic + " and all its records" + count + "."
 	if s.holdsSchemas(topic) {
 		effect = "This deletes all schemas. The registry will reuse their ids, so old records will be misread."
 	}
@@ -88,7 +122,7 @@ func (s *server) newDeleteTopicForm(topic string) ui.Form {
 }
 
 func deleteTopic(v *userRequest) (string, error) {
-	if err := v.checkConfirmation(v.newDeleteTopicForm(v.formValue("topic"))); err != nil {
+	if err := v.checkConfirmation(v.newDeleteTopicForm); err != nil {
 		return "", err
 	}
 	if err := v.requireQuorum(); err != nil {
@@ -103,12 +137,12 @@ func deleteTopic(v *userRequest) (string, error) {
 	return topicsURL, wrapWithBrokerMessage(err, result.ErrMessage)
 }
 
-func newClearTopicForm(topic string) ui.Form {
-	return newConfirmedForm("Clear topic", "clear-topic", topic, "This deletes all records of "+topic+". Its settings are kept, and its offsets are not reset.")
+func newClearTopicForm(topic, count string) ui.Form {
+	return newConfirmedForm("Clear topic", "clear-topic", topic, "This deletes all records of "+topic+count+". Its settings are kept, and its offsets are not reset.")
 }
 
 func clearTopic(v *userRequest) (string, error) {
-	if err := v.checkConfirmation(newClearTopicForm(v.formValue("topic"))); err != nil {
+	if err := v.checkConfirmation(newClearTopicForm); err != nil {
 		return "", err
 	}
 	t, err := v.loadTopic()

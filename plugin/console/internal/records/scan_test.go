@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
@@ -160,13 +161,13 @@ func TestDecode(t *testing.T) {
 func TestExportKeepsBytesAndDisarmsFormulas(t *testing.T) {
 	for value, want := range map[string]struct{ json, csv string }{
 		"=cmd()": {`"key":null,"value":"=cmd()"`, ",'=cmd(),"},
-		"\t@x":   {`"value":"\t@x"`, ",'\t@x,"},
+		"\t@x":   {`"value":"\t@x"`, ",CUB4,base64,"},
 		"-1+1":   {`"value":"-1+1"`, ",'-1+1,"},
-		"-1.5":   {`"value":"-1.5"`, ",-1.5,"},
-		"\xff":   {`"value":"/w==","value_encoding":"base64"`, ",/w==,base64,"},
+		"-1.5":   {`"value":"-1.5"`, ",'-1.5,"},
+		"\xff":   {`"value":"/w==","value_encoding":"base64"`, ",'/w==,base64,"},
 	} {
 		var out bytes.Buffer
-		for wanted, write := range map[string]func(ExportedRecord) error{want.json: NewJSONLinesWriter(&out), want.csv: NewCSVWriter(&out)} {
+		for wanted, write := range map[string]func(recordtext.Row) error{want.json: NewJSONLinesWriter(&out), want.csv: NewCSVWriter(&out)} {
 			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), Query{Ranges: []OffsetRange{{0, 0, 1}}}, write)
 			if err != nil || !strings.Contains(out.String(), wanted) {
 				t.Errorf("got %q, %v; want %q in it", &out, err, wanted)
