@@ -76,7 +76,7 @@ quotas: [{user: <default>, clientId: app, config: {producer_byte_rate: 1MiB, req
 	t.Setenv("SHOP", "hunter3")
 	sh.expect(strings.Replace(second, "retention.ms", "retention", 1), "apply -f -", 1, "Unknown topic config name: retention")
 	sh.expect(second, "apply -f -", 0, "partitions: 2 -> 3", "retention.ms: 7d -> 1h", "change user shop password", "1 MiB/s -> 2 MiB/s", "!\ndelete")
-	sh.expect(second, "apply -f - --delete topics,settings,users,acls,quotas", 0, "delete setting orders min.cleanable", "delete topic old", "delete user bob",
+	sh.expect(second, "apply -f - --delete topics,settings,users,acls,quotas --apply", 0, "delete setting orders min.cleanable", "delete topic old", "delete user bob",
 		"delete acl User:shop allow describe-configs on each topic with the prefix ord from 127.0.0.1", "request_percentage: 12.5", "!change")
 	sh.expect(second, "apply -f -", 0, "nothing to change", "!note")
 	sh.expect("", "topics list --internal", 0, "_schemas", "registry", "orders 3", "!old")

@@ -137,7 +137,7 @@ func TestSessions(t *testing.T) {
 		"groups describe readers",
 	})
 	checkGoldenSession(t, "cluster.golden", mb.Addr(), []string{
-		"cluster", "doctor", "configs describe --broker 1", "configs alter --broker 1 --set log.retention.ms=1000",
+		"cluster", "doctor", "configs describe --broker 1", "configs alter --broker 1 --set log.retention.ms=1000 --apply",
 		"configs describe --broker 1", "configs alter --broker 1 --unset log.retention.ms", "configs describe",
 	})
 }

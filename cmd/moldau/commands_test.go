@@ -160,7 +160,7 @@ func TestJSONLinesAreReadBack(t *testing.T) {
 	sh.expect("", "consume plain --format json", 0, `"value":"{\"id\":1}","headers":[]`)
 	for line, want := range map[string]string{
 		`{"key": "7"}`: "null for a tombstone", `{"city": "Prague"}`: "unknown field", `{"value": 1} {"value": 2}`: "one JSON object",
-		`{"value": {}, "value_encoding": "schema"}`: "--value-subject", `{"value": "00", "value_encoding": "hex"}`: "base64",
+		`{"value": {}, "value_encoding": "schema"}`: "--value-subject", `{"value": "00", "value_encoding": "octal"}`: "base64",
 	} {
 		sh.expect(line, "produce b --format json", 1, want, "0 records sent")
 	}
@@ -252,7 +252,7 @@ func TestProfileLeavesAnotherLoginAlone(t *testing.T) {
 	defer locked.Close()
 	sh.expect("", "profiles set prod --registry "+locked.URL, 0)
 	sh.expect("", "topics create t", 0)
-	sh.expect("\x00\x00\x00\x00\x01a", "produce t", 0)
+	sh.expect("\x00\x00\x00\x00\x01a", "produce t --binary", 0)
 	for _, line := range []string{"schemas list", "produce t --value-subject s", "consume t --decode"} {
 		sh.expect("", line, 1, "moldau profiles set prod --registry-user alice")
 	}

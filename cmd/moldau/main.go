@@ -10,6 +10,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -36,6 +37,9 @@ func run(argv []string) int {
 	cmd, args := commandForProgram(argv)
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); err != nil {
+		if write, ok := errors.AsType[*os.PathError](err); ok && errors.Is(write, syscall.EPIPE) {
+			return 128 + int(syscall.SIGPIPE) // As if that signal had ended it, which is usual and silent after `| head`.
+		}
 		fmt.Fprintln(os.Stderr, "moldau:", err)
 		return cli.ExitCode(err)
 	}

@@ -133,7 +133,7 @@ func TestApplyLeavesMirrorsAlone(t *testing.T) {
 	m.want("apply -f "+m.write("link.yaml", "topics: [{name: other, config: {moldau.mirror: 'source=old cluster=a topic= since=1'}}]")+all, cli.ExitFailed, "only `moldau mirror`")
 
 	m.want("mirror promote old --source-is-lost --apply", 0)
-	m.want("apply -f "+file+all, 0, "partitions", "retention.ms")
+	m.want("apply --apply -f "+file+all, 0, "partitions", "retention.ms")
 	m.want("configs describe --topic orders", 0, "retention.ms +(5000|5s)")
 }
 

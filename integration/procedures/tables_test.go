@@ -63,7 +63,7 @@ func playTableStopped(p *player) {
 	p.run("moldau topics alter orders --unset moldau.table -b $B; echo 102 | moldau produce orders -b $B")
 	p.wantOutput(p.runStep("tables verify"), "has not read 1 later offset yet")
 	p.wantOutput(p.run("! moldau topics delete orders -b $B --apply 2>&1"), "no topic was deleted.*it is off")
-	p.wantOutput(p.run("! echo 'topics: [{name: other}]' | moldau apply -f - --delete topics -b $B 2>&1"), "nothing was changed.*it is off")
+	p.wantOutput(p.run("! echo 'topics: [{name: other}]' | moldau apply -f - --delete topics --apply -b $B 2>&1"), "nothing was changed.*it is off")
 	p.wantOutput(p.run("moldau tables enable orders -b $B --apply; moldau topics delete orders -b $B --apply"), "moldau.table=text")
 	p.awaitStep("tables status", `(?s)ended +102 .*the topic was deleted`)
 

@@ -116,6 +116,8 @@ type toolCommandLine struct {
 	// order of the output lines; it is for tools that print in hash map order. "own stderr" ignores
 	// standard error; it is for tools whose error text is random.
 	anyOrder, ownStderr bool
+	// ownExit comes from the annotation "own exit", for a failure after which Kafka's tool exits with 0.
+	ownExit bool
 	// gone comes from the annotation "gone NAME". After the command, the test waits until this topic
 	// is no longer listed. Apache Kafka answers as soon as the controller has deleted a topic, but
 	// the broker still lists the topic for a moment.
@@ -143,6 +145,7 @@ func readSessionFile(t *testing.T, file string) []toolCommandLine {
 		}
 		text, marks, _ := strings.Cut(text, " ## ")
 		line := toolCommandLine{text: text, anyOrder: strings.Contains(marks, "any order"), ownStderr: strings.Contains(marks, "own stderr")}
+		line.ownExit = strings.Contains(marks, "own exit")
 		_, line.gone, _ = strings.Cut(marks, "gone ")
 		_, line.made, _ = strings.Cut(marks, "made ")
 		if _, set, ok := strings.Cut(marks, "set "); ok {
@@ -214,6 +217,9 @@ func (l toolCommandLine) parse(addr, dir string) toolInvocation {
 	return c
 }
 
+// deletionNotes matches the counts that only Moldau's tools print.
+var deletionNotes = regexp.MustCompile(`(?m)^note: deleting from topic .*\n`)
+
 // formatResult returns the text that the test compares for a command: the normalized standard output, the
 // exit code and the first line of standard error.
 func (l toolCommandLine) formatResult(c toolInvocation, addr, stdout, stderr string, code int) string {
@@ -224,7 +230,10 @@ func (l toolCommandLine) formatResult(c toolInvocation, addr, stdout, stderr str
 	}
 	first := ""
 	if !l.ownStderr {
-		first, _, _ = strings.Cut(clean(stderr), "\n")
+		first, _, _ = strings.Cut(clean(deletionNotes.ReplaceAllString(stderr, "")), "\n")
+	}
+	if l.ownExit {
+		code = 0
 	}
 	return fmt.Sprintf("%s\nexit %d\nstderr %s", strings.Join(out, "\n"), code, first)
 }

@@ -23,12 +23,13 @@ import (
 func applyCommand(a *app) *cobra.Command {
 	var path string
 	var kinds []string
-	var dryRun bool
+	var ok consent
 	var o declared.Options
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Make topics, users, ACLs and quotas match a YAML file", Args: requireArgs(),
 		Long: `Make the topics, users, ACLs and quotas of a cluster match a YAML file. The command prints the
-differences, has the cluster validate them, and then applies them. It deletes nothing without --delete.
+differences, has the cluster validate them, and then applies them. It removes nothing without --delete.
+If it would delete a topic, or records by a setting, it shows their count, and changes nothing without --apply.
 
   topics:
     - {name: orders, partitions: 12, replicationFactor: 3, config: {retention.ms: 7d}}
@@ -53,11 +54,11 @@ differences, has the cluster validate them, and then applies them. It deletes no
 				return err
 			}
 			// --timeout limits only single requests, because a file can have thousands of users.
-			return a.runWithClient(cmd, func(_ context.Context, cl *client.Client) error { return a.applyFile(cmd, cl, file, o, dryRun) })
+			return a.runWithClient(cmd, func(_ context.Context, cl *client.Client) error { return a.applyFile(cmd, cl, file, o, ok) })
 		},
 	}
 	c.Flags().StringVarP(&path, "file", "f", "", "the YAML `file`, or - for standard input")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "show and validate the changes without applying them")
+	ok.registerFlagsForLoss(c)
 	c.Flags().StringSliceVar(&kinds, "delete", nil, "delete resources of these `kinds` that are not in the file: topics, settings, users, acls, quotas")
 	c.Flags().BoolVar(&o.SetPasswords, "set-passwords", false, "set all passwords without comparing them, which disconnects these users")
 	return a.addFormatFlag(c)
@@ -89,7 +90,7 @@ func readDeclaredFile(path string, stdin io.Reader) (*declared.File, error) {
 	return file, nil
 }
 
-func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.File, o declared.Options, dryRun bool) error {
+func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.File, o declared.Options, ok consent) error {
 	ctx, w := cmd.Context(), cmd.OutOrStdout()
 	settings, err := a.security.clientSettings()
 	if err != nil {
@@ -112,6 +113,9 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 	if err := plan.Check(ctx, cl); err != nil {
 		return err
 	}
+	if err := plan.CountLosses(ctx, cl); err != nil && !ok.isGiven() {
+		return err
+	}
 	if a.format == "json" {
 		w = io.Discard
 	}
@@ -120,8 +124,10 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 	case err != nil:
 	case len(plan.Changes) == 0:
 		fmt.Fprintln(w, "There is nothing to change.")
-	case dryRun:
+	case ok.dryRun:
 		fmt.Fprintln(w, "This is a preview. Remove --dry-run to apply it.")
+	case len(plan.Losses) > 0 && !ok.apply:
+		err = ok.endPreview(a.bootstrap)
 	default:
 		// The first flush refuses before anything has changed. The second takes the records that have come during the other changes.
 		flush := func() error { return a.flushBeforeDeletion(cmd, cl, plan.DeletedTopics()) }
@@ -138,7 +144,7 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 			*declared.Plan
 
 			Applied bool `json:"applied"`
-		}{plan, err == nil && !dryRun}))
+		}{plan, err == nil && !ok.dryRun}))
 	}
 	return err
 }
@@ -152,6 +158,9 @@ func printDifference(w io.Writer, plan *declared.Plan) (err error) {
 				details = strings.TrimPrefix(details+": "+values, ": ")
 			}
 			t.addRow(c.Action, strings.TrimSuffix(string(c.Kind), "s"), c.Name, details)
+		}
+		for _, l := range plan.Losses {
+			t.addRow(declared.Delete, recordsKind, l.Topic, l.String())
 		}
 		err = t.writeText(w)
 	}

@@ -2,10 +2,13 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // change is one thing that a command has done, or would do.
@@ -26,6 +29,9 @@ func (a *app) printChanges(cmd *cobra.Command, applied bool, changes ...change) 
 		if applied {
 			verb = cmp.Or(map[string]string{"set": "set", "keep": "kept"}[c.Action], strings.TrimSuffix(c.Action, "e")+"ed")
 		}
+		if c.Kind == recordsKind {
+			c.Kind += " of"
+		}
 		line := strings.TrimSuffix(fmt.Sprintf("%s %s %s: %s", verb, c.Kind, c.Name, c.What), ": ")
 		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n", appendForTerminal(nil, []byte(line))); err != nil {
 			return err
@@ -34,12 +40,28 @@ func (a *app) printChanges(cmd *cobra.Command, applied bool, changes ...change) 
 	return nil
 }
 
+// recordsKind is the kind of a change that deletes some records of a topic.
+const recordsKind = "records"
+
+func describeLosses(losses []client.Loss) (changes []change) {
+	for _, l := range losses {
+		changes = append(changes, change{"delete", recordsKind, l.Topic, l.String()})
+	}
+	return changes
+}
+
 // consent holds the flags of a command that deletes or resets something.
 type consent struct{ apply, dryRun bool }
 
 func (f *consent) registerFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&f.apply, "apply", false, "make the change; without this flag, the command shows a preview and exits with code 2")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the preview and exit with code 0")
+}
+
+// registerFlagsForLoss is registerFlags for a command that needs --apply only if it deletes records.
+func (f *consent) registerFlagsForLoss(c *cobra.Command) {
+	f.registerFlags(c)
+	c.Flags().Lookup("apply").Usage = "make the change even if it deletes records; without this flag, such a change shows a preview and exits with code 2"
 }
 
 func (f consent) isGiven() bool { return f.apply && !f.dryRun }
@@ -59,4 +81,22 @@ func (a *app) preview(cmd *cobra.Command, f consent, address string, changes ...
 		return err
 	}
 	return f.endPreview(address)
+}
+
+// alterUnlessLossy calls alter, which makes the changes. It shows a preview instead if the user asks for one, or if the
+// settings delete records and the user has not added --apply.
+func (a *app) alterUnlessLossy(ctx context.Context, cmd *cobra.Command, cl *client.Client, f consent, settings client.SettingChanges, changes []change, alter func() error) error {
+	if !f.isGiven() {
+		losses, err := cl.LossOfSettings(ctx, settings)
+		if err != nil {
+			return fmt.Errorf("%w; add --apply to make the change without a preview", err)
+		}
+		if len(losses) > 0 || f.dryRun {
+			return a.preview(cmd, f, a.bootstrap, append(changes, describeLosses(losses)...)...)
+		}
+	}
+	if err := alter(); err != nil {
+		return err
+	}
+	return a.printChanges(cmd, true, changes...)
 }

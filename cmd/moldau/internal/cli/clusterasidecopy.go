@@ -1,22 +1,22 @@
 package cli
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
 func asideCopyCommand(a *app) *cobra.Command {
 	var s tailSelection
-	w := &tailWriter{}
+	w := &tailTarget{}
 	c := &cobra.Command{
 		Use: "copy ID --to TOPIC", Short: "Write quarantined records to a topic", Args: requireArgs("ID"),
 		Long: "Append quarantined records to one partition of a topic, which must exist. They keep their order, key,\n" +
@@ -30,33 +30,14 @@ func asideCopyCommand(a *app) *cobra.Command {
 				if !cmd.Flags().Changed("partition") {
 					w.partition = t.Partition
 				}
-				w.timeout, w.mu.next = a.timeout, max(s.from, t.First)
+				w.timeout = a.timeout
 				if err := w.checkTarget(cmd.Context(), cl); err != nil {
 					return err
 				}
 				if w.topic == t.Topic {
 					fmt.Fprintf(cmd.ErrOrStderr(), "warning: a consumer, a table or an export of %s that read these records before they were truncated receives them twice\n", t.Topic)
 				}
-				producer, err := a.newClient(cmd.Context(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing(),
-					kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression(), kgo.GzipCompression()))
-				if err != nil {
-					return err
-				}
-				defer producer.Close()
-				w.client = producer.Raw
-				err = a.readTail(cmd, cl, t, s, func(r *kgo.Record) error { return w.write(cmd.Context(), r) })
-				if err == nil {
-					err = w.flush(cmd.Context())
-				}
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				AddFact(cmd.OutOrStdout(), "records", w.mu.written)
-				AddFact(cmd.OutOrStdout(), "next_offset", w.mu.next)
-				fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s-%d\n", units.Count(w.mu.written, "record"), w.topic, w.partition)
-				if err != nil {
-					return fmt.Errorf("%w; to continue, add --from %d, which may repeat the records that were not acknowledged", a.addErrorHint(err), w.mu.next)
-				}
-				return nil
+				return a.copyTail(cmd, cl, t, s, w)
 			})
 		},
 	}
@@ -66,31 +47,14 @@ func asideCopyCommand(a *app) *cobra.Command {
 	return ReportInJSON(c)
 }
 
-// A tailWriter sends at most flushBytes at a time, so that its batches fit the default of max.message.bytes. A larger
-// record goes alone. recordOverhead covers the fields around a record's bytes, and so also limits their number.
-const (
-	flushBytes     = 512 << 10
-	recordOverhead = 100
-)
-
-// tailWriter appends records to one partition, in their order.
-type tailWriter struct {
+// tailTarget is the partition that gets the copy.
+type tailTarget struct {
 	topic     string
 	partition int32
 	timeout   time.Duration
-	client    *kgo.Client
-	buffered  int // Bytes since the last flush.
-
-	mu struct {
-		sync.Mutex
-
-		written int64
-		next    int64 // The old offset after the last record that is written.
-		err     error
-	}
 }
 
-func (w *tailWriter) checkTarget(ctx context.Context, cl *client.Client) error {
+func (w *tailTarget) checkTarget(ctx context.Context, cl *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{w.topic})
@@ -108,40 +72,46 @@ func (w *tailWriter) checkTarget(ctx context.Context, cl *client.Client) error {
 	return nil
 }
 
-func (w *tailWriter) write(ctx context.Context, old *kgo.Record) error {
-	if old.Timestamp.UnixMilli() > lastTimestampMs {
-		return cmp.Or(w.flush(ctx), fmt.Errorf("the timestamp of offset %d is after the year 2262, and a copy would change it; print that record, and skip it", old.Offset))
+// errCopyEnded ends the reading of a tail whose copy has failed.
+var errCopyEnded = errors.New("the copy has ended")
+
+func (a *app) copyTail(cmd *cobra.Command, cl *client.Client, t client.Tail, s tailSelection, w *tailTarget) error {
+	producer, err := a.newClient(cmd.Context(), append(client.ProducerOptions(), client.PartitionAsNamed(),
+		kgo.ProducerBatchCompression(kgo.ZstdCompression(), kgo.GzipCompression()))...)
+	if err != nil {
+		return err
 	}
-	size := recordOverhead + len(old.Key) + len(old.Value)
-	for _, h := range old.Headers {
-		size += recordOverhead + len(h.Key) + len(h.Value)
+	defer producer.Close()
+	next := max(s.from, t.First) // The old offset after the last record that is written.
+	p := &client.Producer{
+		Client: producer, Topic: w.topic, Timeout: w.timeout,
+		OnStored: func(o client.Outgoing) {
+			next = o.Place + 1
+		},
+		OnRejected: func(o client.Outgoing, why *client.RejectedError) error {
+			return fmt.Errorf("offset %d was not written: %w", o.Place, why)
+		},
 	}
-	if w.buffered+size > flushBytes {
-		if err := w.flush(ctx); err != nil {
-			return err
-		}
-	}
-	w.buffered += size
-	r := &kgo.Record{Topic: w.topic, Partition: w.partition, Timestamp: old.Timestamp, Key: old.Key, Value: old.Value, Headers: old.Headers}
-	w.client.Produce(ctx, r, func(_ *kgo.Record, err error) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if err != nil && w.mu.err == nil {
-			w.mu.err = fmt.Errorf("offset %d was not written: %w", old.Offset, err)
-		}
-		if w.mu.err == nil {
-			w.mu.written, w.mu.next = w.mu.written+1, old.Offset+1
+	err = p.Run(cmd.Context(), func(yield func(client.Outgoing, error) bool) {
+		err := a.readTail(cmd, cl, t, s, func(old *kgo.Record) error {
+			if old.Timestamp.UnixMilli() > recordtext.LastTimestampMs {
+				return fmt.Errorf("the timestamp of offset %d is after the year 2262, and a copy would change it; print that record, and skip it", old.Offset)
+			}
+			r := &kgo.Record{Partition: w.partition, Timestamp: old.Timestamp, Key: old.Key, Value: old.Value, Headers: old.Headers}
+			if !yield(client.Outgoing{Record: r, Place: old.Offset}, nil) {
+				return errCopyEnded
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errCopyEnded) {
+			yield(client.Outgoing{}, err)
 		}
 	})
+	AddFact(cmd.OutOrStdout(), "records", p.Stored)
+	AddFact(cmd.OutOrStdout(), "next_offset", next)
+	fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s-%d\n", units.Count(p.Stored, "record"), w.topic, w.partition)
+	if err != nil {
+		return fmt.Errorf("%w; to continue, add --from %d, which may repeat the records that were not acknowledged", a.addErrorHint(err), next)
+	}
 	return nil
-}
-
-func (w *tailWriter) flush(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, w.timeout)
-	defer cancel()
-	err := w.client.Flush(ctx)
-	w.buffered = 0
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return cmp.Or(w.mu.err, err)
 }

@@ -93,9 +93,16 @@ func configsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
+// These are the methods of kadm that change settings, or only validate the change.
+type (
+	alterTopicConfigsFunc  func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error)
+	alterBrokerConfigsFunc func(context.Context, []kadm.AlterConfig, ...int32) (kadm.AlterConfigsResponses, error)
+)
+
 func configsAlterCommand(a *app) *cobra.Command {
 	var r configResource
 	var set, unset []string
+	var ok consent
 	c := &cobra.Command{
 		Use: "alter", Short: "Change settings, or reset them to their defaults", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -111,22 +118,35 @@ func configsAlterCommand(a *app) *cobra.Command {
 				return usageErrorf("nothing to change: specify --set or --unset")
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				var got kadm.AlterConfigsResponses
+				resource := client.AllBrokers
 				if r.topic != "" {
-					got, err = adm.AlterTopicConfigs(ctx, changes, r.topic)
-				} else {
-					got, err = adm.AlterBrokerConfigs(ctx, changes, ids...)
+					resource = client.TopicResource(r.topic)
+				} else if len(ids) > 0 {
+					resource = client.BrokerResource(ids[0])
 				}
-				if err := errors.Join(err, alterConfigsError(r.kind(), got)); err != nil {
+				alter := func(ofTopic alterTopicConfigsFunc, ofBrokers alterBrokerConfigsFunc) (err error) {
+					var got kadm.AlterConfigsResponses
+					if r.topic != "" {
+						got, err = ofTopic(ctx, changes, r.topic)
+					} else {
+						got, err = ofBrokers(ctx, changes, ids...)
+					}
+					return errors.Join(err, alterConfigsError(r.kind(), got))
+				}
+				if err := alter(adm.ValidateAlterTopicConfigs, adm.ValidateAlterBrokerConfigs); err != nil {
 					return err
 				}
-				return a.printChanges(cmd, true, describeConfigChanges(r.kind(), r.topic+r.broker, changes)...)
+				planned := describeConfigChanges(r.kind(), r.topic+r.broker, changes)
+				return a.alterUnlessLossy(ctx, cmd, adm, ok, client.NewSettingChanges(changes, resource), planned, func() error {
+					return alter(adm.AlterTopicConfigs, adm.AlterBrokerConfigs)
+				})
 			})
 		},
 	}
 	r.registerFlags(c)
 	addSetFlag(c, &set, "retention.ms=7d for a topic")
 	c.Flags().StringArrayVar(&unset, "unset", nil, "reset this `key` to its default (may be repeated)")
+	ok.registerFlagsForLoss(c)
 	return a.addFormatFlag(c)
 }
 

@@ -34,10 +34,14 @@ type consumeFlags struct {
 
 func consumeCommand(a *app) *cobra.Command {
 	var f consumeFlags
+	var uncommitted bool
 	c := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print the records of a topic",
 		Long: `Print the records of a topic up to its current end. With --follow, wait for more.
+
+The records of aborted transactions are left out. An open transaction holds back all records after its first one,
+and the command says so. --read-uncommitted prints them all. A group commits only the records that were written.
 
 --format json prints each record as one line of JSON, which ` + "`moldau produce --format json`" + ` reads back.
 Otherwise, --output gives the layout, as in franz-go and kcl. It may contain
@@ -53,7 +57,13 @@ JSON, and so are the records of __consumer_offsets. Data that cannot be decoded 
   moldau consume orders --decode --where 'customer.city = Prague and (total >= 100 or not coupon)'
 The operators are = != < <= > >= and ~ (contains). Text with spaces needs quotes. Prefix a path with key: to match a field of the key.`,
 		Args: requireArgs("TOPIC"),
-		RunE: func(cmd *cobra.Command, args []string) error { return a.consume(cmd, args[0], f) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if uncommitted && f.committed && cmd.Flags().Changed("read-committed") {
+				return usageErrorf("use either --read-committed or --read-uncommitted")
+			}
+			f.committed = f.committed && !uncommitted
+			return a.consume(cmd, args[0], f)
+		},
 	}
 	flags := c.Flags()
 	flags.StringVarP(&f.from, "from", "o", "", "where to start: `beginning`, end, an offset, -N for N records before the end, an age such as 15m, or a time; "+
@@ -64,7 +74,8 @@ The operators are = != < <= > >= and ~ (contains). Text with spaces needs quotes
 	flags.Int64VarP(&f.max, "max-messages", "n", 0, "stop after this `number` of records")
 	flags.BoolVarP(&f.follow, "follow", "F", false, "wait for more records at the end")
 	f.output.registerFlags(c, `%v\n`)
-	flags.BoolVar(&f.committed, "read-committed", false, "skip records of open and aborted transactions")
+	flags.BoolVar(&f.committed, "read-committed", true, "skip records of open and aborted transactions")
+	flags.BoolVar(&uncommitted, "read-uncommitted", false, "also print records of open and aborted transactions")
 	flags.BoolVar(&f.decode, "decode", false, "print keys and values that have a schema as JSON")
 	flags.StringVar(&f.where, "where", "", "print only records whose JSON meets these `conditions`")
 	a.registry.registerFlags(flags)
@@ -90,8 +101,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	if f.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-	r := newTopicReader(topic, layout, f, cmd.OutOrStdout())
-	defer r.out.Flush() //nolint:errcheck // An earlier write has already returned the error.
+	r := newTopicReader(topic, layout, f, cmd)
 	if r.decoding.filter, err = serde.ParseFieldFilter(f.where); err != nil {
 		return usageErrorf("--where: %w", err)
 	}
@@ -113,11 +123,12 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		opts = append(opts, r.rebalanceCallbackOptions()...)
 	}
 	if f.group == "" || !f.follow {
-		starts, ends, err := a.resolveConsumeRange(cmd, topic, f)
+		starts, ends, held, err := a.resolveConsumeRange(cmd, topic, f)
 		if err != nil {
 			return err
 		}
 		if !f.follow {
+			defer r.noteHeldBack(held) // After the records, where the user looks for the missing ones.
 			r.setEndOffsets(starts, ends, f.group == "")
 			if len(ends) == 0 && f.group == "" { // A group joins all the same, so that a refusal shows.
 				return nil
@@ -137,9 +148,10 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	}
 	defer cl.Close()
 	err = r.pollAndPrintRecords(cmd.Context(), cl.Raw, a.timeout)
-	if f.group != "" && len(r.last) > 0 {
-		// Commit the offsets of the printed records, even after an interrupt or a timeout.
-		err = errors.Join(err, cl.Raw.CommitRecords(context.WithoutCancel(cmd.Context()), slices.Collect(maps.Values(r.last))...))
+	if f.group != "" && len(r.written) > 0 { // Also after an interrupt or a failure. Close then leaves the group.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), a.timeout)
+		defer cancel()
+		err = errors.Join(err, cl.Raw.CommitRecords(ctx, slices.Collect(maps.Values(r.written))...))
 	}
 	return a.addErrorHint(cmp.Or(err, r.decoding.finish()))
 }
@@ -158,21 +170,22 @@ func parseGroupStartOffset(from string) (kgo.Offset, error) {
 }
 
 // resolveConsumeRange returns the offset at which to start reading each partition, and the
-// current end offset of each partition that has records to read.
-func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, err error) {
+// current end offset of each partition that has records to read. held has the partitions in which an open transaction is the reason of that end.
+func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, held []heldPartition, err error) {
 	starts, ends = map[int32]int64{}, map[int32]int64{}
 	switch {
 	case f.from == "" || f.group != "": // The client looks up the committed offsets itself.
 		f.from = "beginning"
 	case f.from == "end" || f.from == "latest":
-		f.from = "+0" // With --read-committed, the end is the last stable offset.
+		f.from = "+0" // For committed records, the end is the last stable offset.
 	}
 	err = a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-		list := adm.ListEndOffsets
+		var listed kadm.ListedOffsets
 		if f.committed {
-			list = adm.ListCommittedOffsets
+			listed, held, err = listStableOffsets(ctx, adm.Client, topic, f.partitions)
+		} else {
+			listed, err = adm.ListEndOffsets(ctx, topic)
 		}
-		listed, err := list(ctx, topic)
 		if err = cmp.Or(err, listed.Error()); err != nil { // Ignoring an error would make its partition look empty.
 			return wrapTopicOrGroupError("topic", topic, err)
 		}
@@ -199,5 +212,5 @@ func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFla
 		}
 		return err
 	})
-	return starts, ends, err
+	return starts, ends, held, err
 }

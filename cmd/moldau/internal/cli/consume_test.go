@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -9,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
@@ -56,6 +59,30 @@ func TestConsumeLeavesNoRecordOutInSilence(t *testing.T) {
 		}
 		if out, err := consume("--from", "2"); out != "last\n" || err != nil {
 			t.Errorf("after the record: %q, %v", out, err)
+		}
+	})
+}
+
+func TestFollowSaysOnceThatATransactionHoldsItBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t, brokertest.Topic("t", 1))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(mb.Addr()), kgo.Dialer(mb.Dial), kgo.TransactionalID("tx"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		if err := cmp.Or(cl.BeginTransaction(), cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("open")}).FirstErr()); err != nil {
+			t.Fatal(err)
+		}
+		var out, notes strings.Builder
+		cmd := consumeCommand(&app{bootstrap: mb.Addr(), timeout: 30 * time.Second, dial: mb.Dial})
+		cmd.SetArgs([]string{"t", "--follow"})
+		cmd.SetOut(&out)
+		cmd.SetErr(&notes)
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		if err := cmd.ExecuteContext(ctx); err != nil || out.Len() > 0 || strings.Count(notes.String(), "holds back up to 1 record") != 1 {
+			t.Errorf("printed %q and %q: %v", &out, &notes, err)
 		}
 	})
 }

@@ -12,24 +12,29 @@ import (
 	"sync"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 // topicReader prints the records of a topic. It stops at the given end offsets, or keeps reading if
 // there are none.
 type topicReader struct {
-	topic     string
-	layout    recordFormatter
-	committed bool // Skip records of open and aborted transactions.
-	decoding  recordDecoding
-	out       *bufio.Writer
-	escapes   bool // The output is a terminal, which a record must not control.
-	max       int64
-	seen      int64
-	last      map[int32]*kgo.Record // The last record read of each partition.
-	ends      map[int32]int64       // End offset per partition; nil means read forever.
+	topic      string
+	partitions []int32 // Empty for all.
+	layout     recordFormatter
+	committed  bool // Skip records of open and aborted transactions.
+	decoding   recordDecoding
+	out        *bufio.Writer
+	notes      io.Writer
+	escapes    bool // The output is a terminal, which a record must not control.
+	max        int64
+	seen       int64
+	written    map[int32]*kgo.Record // The last record of each partition that the output has taken.
+	ends       map[int32]int64       // End offset per partition; nil means read forever.
+	held       heldBackWatch
 
 	// mu guards the fields that the consumer group's rebalance callbacks change.
 	mu struct {
@@ -43,10 +48,14 @@ type topicReader struct {
 	}
 }
 
-func newTopicReader(topic string, layout recordFormatter, f consumeFlags, out io.Writer) *topicReader {
+func newTopicReader(topic string, layout recordFormatter, f consumeFlags, cmd *cobra.Command) *topicReader {
+	newOutput := recordtext.NewOutput
+	if f.group != "" {
+		newOutput = recordtext.NewGroupOutput
+	}
 	return &topicReader{
-		topic: topic, layout: layout, committed: f.committed, max: f.max,
-		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10), escapes: isTerminal(out),
+		topic: topic, partitions: f.partitions, layout: layout, committed: f.committed, max: f.max, written: map[int32]*kgo.Record{},
+		out: newOutput(cmd.Context(), cmd.OutOrStdout()), notes: cmd.ErrOrStderr(), escapes: isTerminal(cmd.OutOrStdout()),
 	}
 }
 
@@ -161,8 +170,10 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 		poll, cancel := context.WithTimeout(ctx, time.Second)
 		fs := cl.PollFetches(poll)
 		cancel()
-		if ctx.Err() != nil {
-			return nil // Interrupted. The records read so far are printed.
+		if ctx.Err() != nil && r.ends != nil {
+			return errors.New("interrupted before the end of the topic")
+		} else if ctx.Err() != nil {
+			return nil // An interrupt is the normal end of --follow.
 		}
 		if err := r.printRecords(ctx, fs); err != nil {
 			return err
@@ -171,6 +182,7 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 		if err := r.firstFetchError(fs); err != nil && !r.hasReachedLimit() {
 			return err
 		}
+		r.watchHeldBack(ctx, cl)
 		next, assigned := r.nextOffsetsToRead()
 		switch {
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
@@ -197,22 +209,24 @@ func (r *topicReader) firstFetchError(fs kgo.Fetches) error {
 }
 
 // printRecords prints the records that one poll of the Kafka client returned.
-func (r *topicReader) printRecords(ctx context.Context, fs kgo.Fetches) error {
-	for it := fs.RecordIter(); !it.Done(); {
+func (r *topicReader) printRecords(ctx context.Context, fs kgo.Fetches) (err error) {
+	printed := map[int32]*kgo.Record{}
+	for it := fs.RecordIter(); !it.Done() && !r.hasReachedLimit(); {
 		rec := it.Next()
-		if r.hasReachedLimit() {
-			break
-		}
 		if end, ok := r.ends[rec.Partition]; r.ends != nil && (!ok || rec.Offset >= end) {
 			continue // The record is past the end offset captured at startup.
 		}
-		if err := r.printRecord(ctx, rec); err != nil {
-			return err
+		if err = r.printRecord(ctx, rec); err != nil {
+			break
 		}
-		r.last[rec.Partition] = rec
+		printed[rec.Partition] = rec
 		r.setNextOffset(rec.Partition, rec.Offset+1)
 	}
-	return r.out.Flush()
+	if err := r.out.Flush(); err != nil {
+		return err
+	}
+	maps.Copy(r.written, printed)
+	return err
 }
 
 func (r *topicReader) printRecord(ctx context.Context, rec *kgo.Record) error {

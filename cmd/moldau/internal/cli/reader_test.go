@@ -137,12 +137,12 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 			})
 		}, nil, nil},
 		"an aborted transaction": {
-			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryAbort) },
-			[]string{"--read-committed"},
+			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryAbort) }, nil,
 			[]string{"0/0", "0/1", "0/2", "1/0", "1/1", "1/2"},
 		},
 		"an aborted transaction is read": {
-			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryAbort) }, nil,
+			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryAbort) },
+			[]string{"--read-uncommitted"},
 			[]string{"0/0", "0/1", "0/2", "1/0", "1/1", "1/2", "tried"},
 		},
 		"a transaction": {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -53,7 +54,7 @@ func (r *topicRestore) checkLastRecord(ctx context.Context, partition int32, end
 		}
 		got := last.Record()
 		isSame = offset == end-1 && bytes.Equal(got.Key, want.Key) && bytes.Equal(got.Value, want.Value) &&
-			(timestampMs == last.Timestamp() || timestampMs < 0 || timestampMs > lastTimestampMs)
+			(timestampMs == last.Timestamp() || timestampMs < 0 || timestampMs > recordtext.LastTimestampMs)
 		return errFound
 	})
 	if errors.Is(err, errFound) {

@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
@@ -126,9 +127,6 @@ const largestBatch = 64 << 20
 
 // keepsOffsetsMark is the max.message.bytes of a copy that keeps the offsets. A later run must go on in the same way.
 var keepsOffsetsMark = strconv.Itoa(largestBatch + 1)
-
-// lastTimestampMs is the highest timestamp that franz-go sends unchanged, because it converts each to nanoseconds.
-const lastTimestampMs = math.MaxInt64 / 1_000_000
 
 // copySettings are the settings of the topic while it is filled. They make it accept and keep each record as it is.
 // The retention stays off afterwards, because it may be what has deleted the records.
@@ -339,7 +337,7 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 		if err := failure.Load(); err != nil {
 			return *err
 		}
-		if timestampMs > lastTimestampMs && !warned {
+		if timestampMs > recordtext.LastTimestampMs && !warned {
 			warned = true
 			fmt.Fprintf(r.out, "WARNING: partition %d has timestamps after the year 2262, first at offset %d of the copy. The copy changes them; a restore of the cluster does not.\n",
 				partition, offset)

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 // TestRestoreTopicCopiesOldRecords also checks that only a cluster that takes no records makes the copy give up.
@@ -31,7 +32,7 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 		for partition := range int32(3) {
 			c.Produce("orders", brokertest.Record{Partition: partition, Time: time.Now().AddDate(-1, 0, 0), Value: []byte("old")})
 		}
-		c.Produce("orders", brokertest.Record{Partition: 2, Time: time.UnixMilli(lastTimestampMs + 1)})
+		c.Produce("orders", brokertest.Record{Partition: 2, Time: time.UnixMilli(recordtext.LastTimestampMs + 1)})
 		<-time.After(30 * time.Second)
 		store, err := OpenStore(url)
 		if err != nil {

@@ -214,7 +214,7 @@ func (a *app) newEncoders(cmd *cobra.Command, f produceFlags, headers []kgo.Reco
 			return encoders, usageErrorf("--%[1]v-version and --%[1]v-message need --%[1]v-subject", part)
 		case s.subject == "":
 			continue
-		case part == serde.Key && f.separator == "" && f.format != "json":
+		case part == serde.Key && f.separator == "" && f.format == "text" && f.layout == "":
 			return encoders, usageErrorf("--key-subject needs --key-separator")
 		case slices.ContainsFunc(headers, func(h kgo.RecordHeader) bool { return h.Key == part.IDHeader() }):
 			return encoders, usageErrorf("use either --%v-subject or the header %s", part, part.IDHeader())
@@ -226,21 +226,4 @@ func (a *app) newEncoders(cmd *cobra.Command, f produceFlags, headers []kgo.Reco
 		}
 	}
 	return encoders, nil
-}
-
-// encodeRecord replaces the JSON in a record. An empty key becomes null. So does an empty value after a key, which
-// is a tombstone. An empty line is an error, because it is more likely an accident.
-func encodeRecord(r *kgo.Record, encoders [2]*serde.Encoder) (err error) {
-	for part, field := range [...]*[]byte{serde.Key: &r.Key, serde.Value: &r.Value} {
-		switch {
-		case encoders[part] == nil:
-		case len(*field) == 0 && (field == &r.Key || len(r.Key) > 0):
-			*field = nil
-		default:
-			if *field, err = encoders[part].Encode(*field); err != nil {
-				return fmt.Errorf("the %v does not match its schema: %w", serde.Part(part), err)
-			}
-		}
-	}
-	return nil
 }

@@ -175,6 +175,7 @@ func wrapTopicOrGroupError(kind, name string, err error) error {
 
 func topicsAlterCommand(a *app) *cobra.Command {
 	var partitions int
+	var ok consent
 	var set, unset []string
 	c := &cobra.Command{
 		Use: "alter TOPIC...", Short: "Add partitions or change settings", Args: requireAtLeastOneArg("TOPIC"),
@@ -199,30 +200,31 @@ func topicsAlterCommand(a *app) *cobra.Command {
 				if err := alterTopics(ctx, adm.ValidateUpdatePartitions, adm.ValidateAlterTopicConfigs, names, partitions, changes); err != nil {
 					return err
 				}
-				if err := alterTopics(ctx, adm.UpdatePartitions, adm.AlterTopicConfigs, names, partitions, changes); err != nil {
-					return err
-				}
-				var done []change
+				var planned []change
+				var topics []client.Resource
 				for _, name := range names {
 					if partitions > 0 {
-						done = append(done, change{"change", "topic", name, units.Count(partitions, "partition")})
+						planned = append(planned, change{"change", "topic", name, units.Count(partitions, "partition")})
 					}
-					done = append(done, describeConfigChanges("topic", name, changes)...)
+					planned, topics = append(planned, describeConfigChanges("topic", name, changes)...), append(topics, client.TopicResource(name))
 				}
-				return a.printChanges(cmd, true, done...)
+				return a.alterUnlessLossy(ctx, cmd, adm, ok, client.NewSettingChanges(changes, topics...), planned, func() error {
+					return alterTopics(ctx, adm.UpdatePartitions, adm.AlterTopicConfigs, names, partitions, changes)
+				})
 			})
 		},
 	}
 	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "the new `number` of partitions")
 	addSetFlag(c, &set, "retention.ms=7d")
 	c.Flags().StringArrayVar(&unset, "unset", nil, "reset this `key` to its default (may be repeated)")
+	ok.registerFlagsForLoss(c)
 	return a.addFormatFlag(c)
 }
 
 // alterTopics passes the new number of partitions to grow, and the changed settings to configure.
 func alterTopics(ctx context.Context,
 	grow func(context.Context, int, ...string) (kadm.CreatePartitionsResponses, error),
-	configure func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error),
+	configure alterTopicConfigsFunc,
 	names []string, partitions int, changes []kadm.AlterConfig,
 ) error {
 	if partitions > 0 {
@@ -312,7 +314,8 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 	if !noFlush {
 		err = tableErr
 	}
-	internal := adm.InternalTopics(ctx)
+	losses, lossErr := adm.LossOfTopics(ctx, names...)
+	internal, err := adm.InternalTopics(ctx), cmp.Or(err, lossErr)
 	for _, t := range topics.Sorted() {
 		if t.Err != nil {
 			if !ifExists || !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
@@ -321,12 +324,8 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 			continue
 		}
 		what := units.Count(len(t.Partitions), "partition")
-		starts, startErr := adm.ListStartOffsets(ctx, t.Topic)
-		ends, endErr := adm.ListEndOffsets(ctx, t.Topic)
-		if cmp.Or(startErr, endErr, starts.Error(), ends.Error()) == nil {
-			var records int64 // Compaction and transactions leave offsets without a record.
-			ends.Each(func(end kadm.ListedOffset) { records += end.Offset - starts[t.Topic][end.Partition].Offset })
-			what += " with up to " + units.Count(records, "record")
+		if loss, ok := losses[t.Topic]; ok {
+			what += " with " + loss.String()
 		}
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"

@@ -72,6 +72,30 @@ func (p *Plan) Check(ctx context.Context, cl *client.Client) error {
 	return nil
 }
 
+// CountLosses asks the cluster how many records the changes delete.
+func (p *Plan) CountLosses(ctx context.Context, cl *client.Client) error {
+	if len(p.Refused) > 0 {
+		return nil
+	}
+	settings := client.SettingChanges{}
+	for _, c := range p.Changes {
+		if c.Kind == Settings {
+			settings.Add(client.TopicResource(c.Name), c.What, c.value)
+		}
+	}
+	bySetting, err := cl.LossOfSettings(ctx, settings)
+	if p.Losses = append(p.Losses, bySetting...); err != nil || len(p.DeletedTopics()) == 0 {
+		return err
+	}
+	whole, err := cl.LossOfTopics(ctx, p.DeletedTopics()...)
+	for _, name := range p.DeletedTopics() {
+		l := whole[name]
+		l.Topic = name
+		p.Losses = append(p.Losses, l)
+	}
+	return err
+}
+
 // Err returns an error with all refusals, or nil.
 func (p *Plan) Err() error {
 	if len(p.Refused) == 0 {

@@ -68,13 +68,15 @@ type Plan struct {
 	Undeclared []Change `json:"undeclared"`
 	Refused    []string `json:"rejected"` // If there is any, Apply changes nothing.
 	Notes      []string `json:"notes"`
+	// Losses has each topic that is deleted, or that loses records by a setting. CountLosses fills it.
+	Losses []client.Loss `json:"deleted_records"`
 
 	options Options
 }
 
 // NewPlan compares a file with a cluster.
 func NewPlan(f *File, s *State, o Options) *Plan {
-	p := &Plan{Changes: []Change{}, Undeclared: []Change{}, Refused: []string{}, Notes: []string{}, options: o}
+	p := &Plan{Changes: []Change{}, Undeclared: []Change{}, Refused: []string{}, Notes: []string{}, Losses: []client.Loss{}, options: o}
 	has := map[Kind]bool{Topics: f.Topics != nil, Settings: f.Topics != nil, Users: f.Users != nil, ACLs: f.ACLs != nil, Quotas: f.Quotas != nil}
 	for _, kind := range o.Delete {
 		switch {

@@ -371,11 +371,17 @@ func (t *configTool) alterEntityConfigs(ctx context.Context, set properties, rem
 	kind, name := t.types[0], t.names[0]
 	type change = kmsg.IncrementalAlterConfigsRequestResourceConfig
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: entityKinds[kind].resource, ResourceName: name}
+	resource, changes := client.Resource{Type: r.ResourceType, Name: name}, client.SettingChanges{}
 	for _, key := range remove {
+		changes.Add(resource, key, nil)
 		r.Configs = append(r.Configs, change{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete, Value: new("")})
 	}
 	for _, key := range slices.Sorted(maps.Keys(set)) {
+		changes.Add(resource, key, new(set[key]))
 		r.Configs = append(r.Configs, change{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(set[key])})
+	}
+	if kind == "topics" || kind == "brokers" {
+		t.cl.AnnounceSettingChanges(ctx, t.e.Err, changes)
 	}
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
 	resp, err := client.SendRequest[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)

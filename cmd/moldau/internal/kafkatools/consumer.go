@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 var consumerOptions = []optionSpec{
@@ -50,7 +51,7 @@ func runKafkaConsoleConsumer(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	c := &consoleConsumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10), logger: "org.apache.kafka.tools.consumer.ConsoleConsumer"}
+	c := &consoleConsumerTool{e: e, o: o, out: recordtext.NewGroupOutput(ctx, e.Out), logger: "org.apache.kafka.tools.consumer.ConsoleConsumer"}
 	if err := c.configure(); err != nil {
 		return err
 	}
@@ -310,29 +311,11 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 		if ctx.Err() != nil {
 			return nil
 		}
-		for _, r := range fetches.Records() {
-			if c.max >= 0 && c.count >= c.max {
-				break
-			}
-			c.count++
-			err := c.format(c.out, r)
-			if err != nil {
-				if c.o.countGivenOptions("skip-message-on-error", "reject-message-on-error") == 0 {
-					return errors.Join(err, c.out.Flush())
-				}
-				c.e.printLogLine("ERROR", c.logger, "Error processing message, skipping this message: ")
-				fmt.Fprintln(c.e.Err, toJavaException(err).String())
-			}
-			if c.acknowledgement != 0 {
-				c.acknowledgeRecord(r, err == nil)
-			} else {
-				cl.MarkCommitRecords(r)
+		if fetches.NumRecords() > 0 {
+			if err := c.printRecords(cl, fetches.Records()); err != nil {
+				return err
 			}
 			last = time.Now()
-		}
-		if err := c.out.Flush(); err != nil {
-			fmt.Fprintln(c.e.Err, "Unable to write to standard out, closing consumer.")
-			return nil
 		}
 		ending := firstFatalFetchError(fetches)
 		if ending == nil && fetches.NumRecords() == 0 && time.Since(last) >= c.timeout {
@@ -341,10 +324,42 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 		if ending != nil {
 			c.e.printLogLine("ERROR", c.logger, "Error processing message, terminating consumer process: ")
 			fmt.Fprintln(c.e.Err, ending.String())
-			return nil // Kafka's tool exits with 0, too.
+			if ending.class == errorsPackage+"TimeoutException" || c.count == c.max {
+				return nil // --timeout-ms is how scripts read to the end.
+			}
+			return &exitError{1} // Kafka's tool exits with 0, although records are missing.
 		}
 	}
 	return nil
+}
+
+// printRecords prints records up to --max-messages. It marks them for the commit only when the output has taken them.
+func (c *consoleConsumerTool) printRecords(cl *kgo.Client, records []*kgo.Record) (failure error) {
+	if c.max >= 0 {
+		records = records[:min(int64(len(records)), c.max-c.count)]
+	}
+	for i, r := range records {
+		c.count++
+		err := c.format(c.out, r)
+		if err != nil {
+			if c.o.countGivenOptions("skip-message-on-error", "reject-message-on-error") == 0 {
+				records, failure = records[:i], err
+				break
+			}
+			c.e.printLogLine("ERROR", c.logger, "Error processing message, skipping this message: ")
+			fmt.Fprintln(c.e.Err, toJavaException(err).String())
+		}
+		if c.acknowledgement != 0 {
+			c.acknowledgeRecord(r, err == nil)
+		}
+	}
+	if c.out.Flush() != nil {
+		return exitWithMessage(c.e, "Unable to write to standard out, closing consumer.")
+	}
+	if c.acknowledgement == 0 {
+		cl.MarkCommitRecords(records...)
+	}
+	return failure
 }
 
 // firstFatalFetchError returns the first non-retriable fetch error, or nil. An example is an

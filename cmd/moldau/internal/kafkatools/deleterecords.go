@@ -60,6 +60,7 @@ func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error
 		return err
 	}
 	defer cl.Close()
+	cl.AnnounceRecordDeletion(ctx, e.Err, offsets)
 	resps, err := cl.DeleteRecords(ctx, offsets)
 	if err != nil {
 		return err

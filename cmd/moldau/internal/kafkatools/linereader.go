@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 // textRecordParser turns lines of text into records. It imitates LineMessageReader, the Java class
@@ -59,6 +61,13 @@ func newTextRecordParser(p properties) (*textRecordParser, error) {
 		return nil, &javaException{"java.util.regex.PatternSyntaxException", err.Error()}
 	}
 	return r, nil
+}
+
+// parseRecords parses each line. It skips an empty line that cannot be a record, because it has no separator.
+func (r *textRecordParser) parseRecords(in recordtext.Input) recordtext.Records {
+	return in.ParseLines(func(line recordtext.Line) (*kgo.Record, error) {
+		return r.parseRecord(string(line.Text), int(line.Number))
+	})
 }
 
 // parseRecord parses a line: optional headers, an optional key, and the value.

@@ -1,22 +1,20 @@
 package kafkatools
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
+	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
 var producerOptions = []optionSpec{
@@ -74,16 +72,11 @@ func runKafkaConsoleProducer(ctx context.Context, e *Env, args []string) error {
 		return e.exitWithException(err)
 	}
 	defer cl.Close()
-	p := &consoleProducerTool{e: e, cl: cl, topic: o.stringValue("topic"), sync: o.has("sync"), block: settings.durationFromMillis("max.block.ms", time.Minute)}
-	err = p.run(ctx, reader)
-	// Flush even after an error, so that the records already read are sent. Kafka's producer
-	// does the same when the process exits.
-	_ = cl.Flush(ctx)
-	if err != nil {
-		return e.exitWithException(err)
-	}
-	return nil
+	return e.produceLines(ctx, client.Wrap(cl, requestTimeoutOfProducer), o, settings, reader)
 }
+
+// requestTimeoutOfProducer is the default of request.timeout.ms in Kafka's producer.
+const requestTimeoutOfProducer = 30 * time.Second
 
 // exitWithException prints err as a Java exception and returns an error that makes the tool exit.
 func (e *Env) exitWithException(err error) error {
@@ -179,8 +172,8 @@ func loadProducerConfigAndParser(o *parsedOptions) (properties, *textRecordParse
 		{"retry.backoff.ms", "retry-backoff-ms", "100"},
 		{"send.buffer.bytes", "socket-buffer-size", "102400"},
 		{"buffer.memory", "max-memory-bytes", "33554432"},
-		{"batch.size", "batch-size", "16384"},
-		{"batch.size", "max-partition-memory-bytes", "16384"},
+		{"batch.size", "batch-size", ""},
+		{"batch.size", "max-partition-memory-bytes", ""},
 		{"metadata.max.age.ms", "metadata-expiry-ms", "300000"},
 		{"max.block.ms", "max-block-ms", "60000"},
 	} {
@@ -206,12 +199,8 @@ func producerClientOptions(s properties) ([]kgo.Opt, error) {
 		return nil, invalid("compression.type", "none, gzip, snappy, lz4, zstd")
 	}
 	id := cmp.Or(s["client.id"], "console-producer")
-	opts := []kgo.Opt{
-		kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation(), kgo.ClientID(id), kgo.MaxBufferedRecords(100_000),
-		// The input may be typed interactively, so send each line immediately.
-		kgo.ProducerLinger(0), kgo.UnknownTopicRetries(20), kgo.RecordDeliveryTimeout(s.durationFromMillis("delivery.timeout.ms", 2*time.Minute)),
-		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
-	}
+	opts := append(client.ProducerOptions(), kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation(), kgo.ClientID(id),
+		kgo.UnknownTopicRetries(20), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
 	acks, ok := client.ProducerOptionsForAcks(s["acks"])
 	if !ok {
 		return nil, invalid("acks", "all, -1, 0, 1")
@@ -220,83 +209,54 @@ func producerClientOptions(s properties) ([]kgo.Opt, error) {
 	if s["enable.idempotence"] == "false" {
 		opts = append(opts, kgo.DisableIdempotentWrite())
 	}
-	if n, err := strconv.Atoi(s["batch.size"]); err == nil && n > 16384 {
-		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(min(n, 1<<20))))
-	}
 	return opts, nil
-}
-
-// consoleProducerTool sends the lines of standard input as records.
-type consoleProducerTool struct {
-	e     *Env
-	cl    *kgo.Client
-	topic string
-	sync  bool
-	block time.Duration
-	mu    sync.Mutex // Held while an error is logged.
 }
 
 const callbackLogger = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback"
 
-func (p *consoleProducerTool) run(ctx context.Context, reader *textRecordParser) error {
-	lines := bufio.NewReaderSize(p.e.In, 64<<10)
-	for number := 1; ; number++ {
-		line, err := lines.ReadBytes('\n')
-		if errors.Is(err, io.EOF) && len(line) == 0 {
-			return nil
-		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-		line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
-		record, err := reader.parseRecord(string(line), number)
-		if err != nil {
-			return err
-		}
-		record.Topic = p.topic
-		if err := p.send(ctx, record); err != nil {
-			return err
-		}
+// produceLines sends the lines of standard input. Kafka's tool exits with 0 after it has logged a failed record. This one
+// does not, because a script would take the records for stored.
+func (e *Env) produceLines(ctx context.Context, cl *client.Client, o *parsedOptions, settings properties, parser *textRecordParser) error {
+	block := settings.durationFromMillis("max.block.ms", time.Minute)
+	p := &client.Producer{Client: cl, Topic: o.stringValue("topic"), Timeout: block}
+	if n, err := strconv.Atoi(settings["batch.size"]); err == nil {
+		p.BatchBytes = max(n, 1)
 	}
-}
-
-// send sends one record. In synchronous mode it returns the delivery error. Otherwise it only prints
-// the error, so the exit code stays 0, as it does in Kafka's tool.
-func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
-	// Limit the wait to max.block.ms. Kafka's producer waits that long for the topic's metadata,
-	// which it needs to choose a partition.
-	limited, cancel := context.WithTimeout(ctx, p.block)
-	if p.sync {
-		defer cancel()
-		err := p.cl.ProduceSync(limited, r).FirstErr()
-		if err != nil {
-			return p.toSendFailureException(err)
+	delivery := settings.durationFromMillis("delivery.timeout.ms", 2*time.Minute)
+	p.OnStored = func(client.Outgoing) {
+		p.Timeout = delivery // max.block.ms limits only the wait for the topic.
+	}
+	p.OnRejected = func(r client.Outgoing, why *client.RejectedError) error {
+		exception := exceptionForErrorCode(why.Code, fmt.Sprintf("line %d: %v", r.Place, why))
+		if o.has("sync") {
+			return exception
 		}
+		e.printLogLine("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
+			r.Topic, formatLengthOrNull(r.Key), formatLengthOrNull(r.Value)))
+		fmt.Fprintln(e.Err, exception.String())
 		return nil
 	}
-	p.cl.Produce(limited, r, func(r *kgo.Record, err error) {
-		cancel()
-		if err == nil {
-			return
-		}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.e.printLogLine("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
-			r.Topic, formatLengthOrNull(r.Key), formatLengthOrNull(r.Value)))
-		fmt.Fprintln(p.e.Err, p.toSendFailureException(err).String())
-	})
-	return nil
-}
-
-// toSendFailureException returns the exception for a record that was not delivered.
-func (p *consoleProducerTool) toSendFailureException(err error) *javaException {
-	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrRecordTimeout) {
-		return &javaException{
-			errorsPackage + "TimeoutException",
-			fmt.Sprintf("Topic %s not present in metadata after %d ms.", p.topic, p.block.Milliseconds()),
-		}
+	if o.has("sync") {
+		p.BatchBytes = 1
 	}
-	return toJavaException(err)
+	err := p.Run(ctx, parser.parseRecords(recordtext.Input{From: e.In, Name: "standard input"}))
+	_, isNotText := errors.AsType[*textfile.EncodingError](err)
+	timedOut := errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return &exitError{130} // The conventional exit code after SIGINT.
+	case isNotText:
+		return exitWithMessage(e, "%v, or send its bytes as they are with moldau produce --binary", err)
+	case errors.Is(err, client.ErrRejected):
+		return exitWithMessage(e, "%v", err)
+	case errors.Is(err, kerr.UnknownTopicOrPartition), timedOut && p.Stored == 0:
+		err = &javaException{errorsPackage + "TimeoutException", fmt.Sprintf("Topic %s not present in metadata after %d ms.", p.Topic, block.Milliseconds())}
+	case timedOut:
+		err = &javaException{errorsPackage + "TimeoutException", fmt.Sprintf("Only %d of %d records were acknowledged after %d ms.", p.Stored, p.Sent, delivery.Milliseconds())}
+	}
+	return e.exitWithException(err)
 }
 
 func formatLengthOrNull(b []byte) string {

@@ -1,12 +1,13 @@
 package kafkatools
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 // runKafkaConsoleShareConsumer implements kafka-console-share-consumer.
@@ -17,7 +18,7 @@ func runKafkaConsoleShareConsumer(ctx context.Context, e *Env, args []string) er
 		return err
 	}
 	c := &consoleConsumerTool{
-		e: e, o: o, out: bufio.NewWriter(e.Out), logger: "org.apache.kafka.tools.consumer.ConsoleShareConsumer", acknowledgement: kgo.AckAccept,
+		e: e, o: o, out: recordtext.NewGroupOutput(ctx, e.Out), logger: "org.apache.kafka.tools.consumer.ConsoleShareConsumer", acknowledgement: kgo.AckAccept,
 	}
 	if o.has("reject") {
 		c.acknowledgement = kgo.AckReject

@@ -369,6 +369,7 @@ func (t *topicTool) delete(ctx context.Context) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
+	t.cl.AnnounceTopicDeletion(ctx, t.e.Err, names...)
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
 	req.TopicNames = names

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -94,7 +94,7 @@ func (r *rpk) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // withAdmin returns the function of a command that works with an admin client and prints a table.
-func (r *rpk) withAdmin(run func(ctx context.Context, adm *kadm.Client, table io.Writer, args []string) error) func(*cobra.Command, []string) error {
+func (r *rpk) withAdmin(run func(ctx context.Context, adm *client.Client, table io.Writer, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		cl, err := r.newClient()
 		if err != nil {
@@ -104,7 +104,7 @@ func (r *rpk) withAdmin(run func(ctx context.Context, adm *kadm.Client, table io
 		ctx, cancel := context.WithTimeout(cmd.Context(), requestTimeout)
 		defer cancel()
 		table := newTable(cmd.OutOrStdout())
-		return errors.Join(run(ctx, kadm.NewClient(cl), table, args), table.Flush())
+		return errors.Join(run(ctx, client.Wrap(cl, requestTimeout), table, args), table.Flush())
 	}
 }
 
@@ -188,7 +188,7 @@ func (r *rpk) askHealth(ctx context.Context) (h health, _ error) {
 func (r *rpk) infoCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "info", Aliases: []string{"metadata", "status"}, Short: "Print the brokers and the topics", Args: cobra.NoArgs,
-		RunE: r.withAdmin(func(ctx context.Context, adm *kadm.Client, table io.Writer, _ []string) error {
+		RunE: r.withAdmin(func(ctx context.Context, adm *client.Client, table io.Writer, _ []string) error {
 			m, err := adm.Metadata(ctx)
 			if err != nil {
 				return err

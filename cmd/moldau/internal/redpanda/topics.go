@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 // printStatus prints a row of the table TOPIC STATUS. It returns an error that names the topic if err is one.
@@ -39,7 +40,7 @@ func (r *rpk) createCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "create TOPIC...", Short: "Create topics", Args: cobra.MinimumNArgs(1),
-		RunE: r.withAdmin(func(ctx context.Context, adm *kadm.Client, table io.Writer, topics []string) error {
+		RunE: r.withAdmin(func(ctx context.Context, adm *client.Client, table io.Writer, topics []string) error {
 			settings := map[string]*string{}
 			for _, pair := range pairs {
 				at := strings.IndexAny(pair, "=:")
@@ -71,23 +72,23 @@ func (r *rpk) createCommand() *cobra.Command {
 }
 
 func (r *rpk) deleteCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "delete TOPIC...", Short: "Delete topics", Args: cobra.MinimumNArgs(1),
-		RunE: r.withAdmin(func(ctx context.Context, adm *kadm.Client, table io.Writer, topics []string) error {
-			results, err := adm.DeleteTopics(ctx, topics...)
-			fmt.Fprintln(table, "TOPIC\tSTATUS")
-			for _, name := range slices.Sorted(maps.Keys(results)) {
-				err = errors.Join(err, printStatus(table, name, results[name].Err))
-			}
-			return err
-		}),
-	}
+	cmd := &cobra.Command{Use: "delete TOPIC...", Short: "Delete topics", Args: cobra.MinimumNArgs(1)}
+	cmd.RunE = r.withAdmin(func(ctx context.Context, adm *client.Client, table io.Writer, topics []string) error {
+		adm.AnnounceTopicDeletion(ctx, cmd.ErrOrStderr(), topics...)
+		results, err := adm.DeleteTopics(ctx, topics...)
+		fmt.Fprintln(table, "TOPIC\tSTATUS")
+		for _, name := range slices.Sorted(maps.Keys(results)) {
+			err = errors.Join(err, printStatus(table, name, results[name].Err))
+		}
+		return err
+	})
+	return cmd
 }
 
 func (r *rpk) listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list [TOPIC...]", Aliases: []string{"ls"}, Short: "List topics",
-		RunE: r.withAdmin(func(ctx context.Context, adm *kadm.Client, table io.Writer, names []string) error {
+		RunE: r.withAdmin(func(ctx context.Context, adm *client.Client, table io.Writer, names []string) error {
 			topics, err := adm.ListTopics(ctx, names...)
 			if err == nil {
 				printTopics(table, topics)
@@ -110,7 +111,7 @@ func (r *rpk) describeCommand() *cobra.Command {
 	var summary, settings, partitions, all bool
 	cmd := &cobra.Command{
 		Use: "describe TOPIC", Short: "Describe a topic", Args: cobra.ExactArgs(1),
-		RunE: r.withAdmin(func(ctx context.Context, adm *kadm.Client, table io.Writer, args []string) error {
+		RunE: r.withAdmin(func(ctx context.Context, adm *client.Client, table io.Writer, args []string) error {
 			topics, err := adm.ListTopicsWithInternal(ctx, args[0])
 			t := topics[args[0]]
 			if err = cmp.Or(err, t.Err); err != nil {
@@ -150,7 +151,7 @@ func (r *rpk) describeCommand() *cobra.Command {
 	return cmd
 }
 
-func printSettings(ctx context.Context, adm *kadm.Client, table io.Writer, topic string) error {
+func printSettings(ctx context.Context, adm *client.Client, table io.Writer, topic string) error {
 	described, err := adm.DescribeTopicConfigs(ctx, topic)
 	fmt.Fprintln(table, "KEY\tVALUE\tSOURCE")
 	for _, t := range described {
@@ -162,7 +163,7 @@ func printSettings(ctx context.Context, adm *kadm.Client, table io.Writer, topic
 	return err
 }
 
-func printPartitions(ctx context.Context, adm *kadm.Client, table io.Writer, t kadm.TopicDetail) error {
+func printPartitions(ctx context.Context, adm *client.Client, table io.Writer, t kadm.TopicDetail) error {
 	starts, startErr := adm.ListStartOffsets(ctx, t.Topic)
 	ends, endErr := adm.ListEndOffsets(ctx, t.Topic)
 	if err := cmp.Or(startErr, endErr, starts.Error(), ends.Error()); err != nil {
@@ -185,11 +186,11 @@ func (r *rpk) produceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "produce TOPIC", Short: "Write the lines of standard input", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := kgo.NewRecordReader(cmd.InOrStdin(), format)
+			records, err := recordtext.Input{From: cmd.InOrStdin(), Name: "standard input"}.Layout(format)
 			if err != nil {
 				return fmt.Errorf("--format: %w", err)
 			}
-			opts := []kgo.Opt{kgo.DefaultProduceTopic(args[0]), kgo.RecordDeliveryTimeout(requestTimeout), kgo.ProducerLinger(0)}
+			opts := client.ProducerOptions()
 			if partition >= 0 {
 				opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 			}
@@ -198,25 +199,24 @@ func (r *rpk) produceCommand() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			for {
-				record := &kgo.Record{Partition: partition}
-				if key != "" {
-					record.Key = []byte(key)
-				}
-				for _, header := range headers {
-					name, value, _ := strings.Cut(header, ":")
-					record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
-				}
-				if err := in.ReadRecordInto(record); errors.Is(err, io.EOF) {
-					return nil
-				} else if err != nil {
-					return err
-				}
-				if err := cl.ProduceSync(cmd.Context(), record).FirstErr(); err != nil {
-					return err
-				}
-				fmt.Fprintf(cmd.OutOrStdout(), "Produced to partition %d at offset %d with timestamp %d.\n", record.Partition, record.Offset, record.Timestamp.UnixMilli())
+			var given []kgo.RecordHeader
+			for _, header := range headers {
+				name, value, _ := strings.Cut(header, ":")
+				given = append(given, kgo.RecordHeader{Key: name, Value: []byte(value)})
 			}
+			return newProducer(cmd, cl, args[0]).Run(cmd.Context(), func(yield func(client.Outgoing, error) bool) {
+				records(func(o client.Outgoing, err error) bool {
+					if err == nil {
+						if o.Headers = slices.Concat(given, o.Headers); o.Partition < 0 {
+							o.Partition = partition
+						}
+						if o.Key == nil && key != "" {
+							o.Key = []byte(key)
+						}
+					}
+					return yield(o, err)
+				})
+			})
 		},
 	}
 	f := cmd.Flags()
@@ -225,6 +225,19 @@ func (r *rpk) produceCommand() *cobra.Command {
 	f.StringArrayVarP(&headers, "header", "H", nil, "a header, as NAME:VALUE")
 	f.Int32VarP(&partition, "partition", "p", -1, "the partition")
 	return cmd
+}
+
+func newProducer(cmd *cobra.Command, cl *kgo.Client, topic string) *client.Producer {
+	return &client.Producer{
+		Client: client.Wrap(cl, requestTimeout), Topic: topic, Timeout: requestTimeout,
+		OnStored: func(o client.Outgoing) {
+			fmt.Fprintf(cmd.OutOrStdout(), "Produced to partition %d at offset %d with timestamp %d.\n", o.Partition, o.Offset, o.Timestamp.UnixMilli())
+		},
+		OnRejected: func(o client.Outgoing, why *client.RejectedError) error {
+			fmt.Fprintf(cmd.ErrOrStderr(), "line %d: %v\n", o.Place, why)
+			return nil
+		},
+	}
 }
 
 func (r *rpk) consumeCommand() *cobra.Command {
