@@ -1,8 +1,9 @@
 # Three nodes for "kubectl apply -f", in any namespace of Kubernetes 1.28 or newer. Replace the
 # image by one that your cluster can pull. Clients connect to moldau:9092.
 #
-# There is no encryption and no authentication; the Helm chart has both. The number of replicas
-# must match the list of voters, and cannot be changed later.
+# There is no encryption and no authentication; the Helm chart has both. So the NetworkPolicy admits
+# only clients from the same namespace. The number of replicas must match the list of voters, and
+# cannot be changed later.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,6 +26,19 @@ spec:
     - {name: tcp-client, port: 9092, targetPort: client}
     - {name: tcp-controller, port: 9093, targetPort: controller}
     - {name: http-admin, port: 9464, targetPort: admin}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: moldau
+spec:
+  podSelector:
+    matchLabels: {app: moldau}
+  policyTypes: [Ingress]
+  ingress:
+    - from: [{podSelector: {matchLabels: {app: moldau}}}]
+    - from: [{podSelector: {}}]
+      ports: [{port: 9092}]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -50,7 +50,7 @@ broker: {replicaCount: 1, resources: {limits: {memory: 5Gi}}}
 
 func TestNetworkPolicyKeepsTheNodesPortsToTheRelease(t *testing.T) {
 	r := must(renderChart(`
-networkPolicy: {enabled: true, clientsFrom: [{podSelector: {matchLabels: {app: shop}}}]}
+networkPolicy: {clientsFrom: [{podSelector: {matchLabels: {app: shop}}}]}
 externalAccess: {enabled: true}
 broker: {replicaCount: 1}
 provisioning: {topics: [{name: orders}]}
@@ -73,8 +73,8 @@ provisioning: {topics: [{name: orders}]}
 		"a controller": {findObject[*apps.StatefulSet](t, r, "moldau").Spec.Template.Labels, all},
 		"a broker":     {findObject[*apps.StatefulSet](t, r, "moldau-broker").Spec.Template.Labels, all},
 		"a job":        {findObject[*batch.Job](t, r, "moldau-apply").Spec.Template.Labels, all},
-		"a client":     {labels.Set{"app": "shop"}, []int32{9092, 9095, 9464}},
-		"a stranger":   {nil, []int32{9095, 9464}},
+		"a client":     {labels.Set{"app": "shop"}, []int32{9092, 9095}},
+		"a stranger":   {nil, []int32{9095}},
 	} {
 		if got := slices.DeleteFunc(slices.Clone(all), func(port int32) bool { return !allows(c.from, port) }); !slices.Equal(got, c.want) {
 			t.Errorf("%s reaches the ports %v, want %v", name, got, c.want)
@@ -83,7 +83,7 @@ provisioning: {topics: [{name: orders}]}
 }
 
 func TestAlertsReadOnlyTheirOwnRelease(t *testing.T) {
-	r := must(renderChart("metrics: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}}", nil))
+	r := must(renderChart(prometheus+"metrics: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}}", nil))
 	job := *findObject[*monitoring.ServiceMonitor](t, r, "moldau").Spec.Endpoints[0].RelabelConfigs[0].Replacement
 	for _, rule := range findObject[*monitoring.PrometheusRule](t, r, "moldau").Spec.Groups[0].Rules {
 		expression := rule.Expr.String()

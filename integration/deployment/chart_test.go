@@ -18,6 +18,11 @@ func valuesWithProtocol(protocol string) string {
 	return strings.ReplaceAll("listeners: {client: {protocol: ?}, interbroker: {protocol: ?}, controller: {protocol: ?}}\n", "?", protocol)
 }
 
+const (
+	withoutACLs = "acls: {enabled: false}\n"
+	prometheus  = "networkPolicy: {adminFrom: [{podSelector: {matchLabels: {app: prometheus}}}]}\n"
+)
+
 const optionalValues = `
 image: {registry: registry.example, tag: "1.0", pullSecrets: [pull]}
 extraEnvVars: [{name: TZ, value: UTC}]
@@ -41,13 +46,13 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 		release release
 		objects int
 	}{
-		"the plain file":      {readPlainManifest(), 4},
-		"the default values":  {must(renderChart("", nil)), 9},
-		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 8},
-		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 10},
-		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 9},
-		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 10},
-		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 8},
+		"the plain file":      {readPlainManifest(), 5},
+		"the default values":  {must(renderChart("", nil)), 11},
+		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT")+withoutACLs+"networkPolicy: {enabled: false}", nil)), 8},
+		"no TLS":              {must(renderChart(valuesWithProtocol("SASL_PLAINTEXT"), nil)), 10},
+		"the optional values": {must(renderChart(prometheus+optionalValues, nil)), 10},
+		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 12},
+		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if len(c.release) != c.objects {
@@ -103,14 +108,14 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"externalAccess: {enable: true}":                                                         "externalAccess",
 		"externalAccess: {enabled: true, host: kafka.example}":                                   "a name of its own",
 		"externalAccess: {enabled: true, type: NodePort, nodePorts: [31000]}":                    "each of the 3 pods",
-		"{externalAccess: {enabled: true}, tls: {issuerRef: {name: a}}}":                         "outside names",
-		"networkPolicy: {clientsFrom: [{podSelector: {}}]}":                                      "need networkPolicy.enabled",
-		"listeners: {controller: {protocol: SSL}}":                                               "must stay SASL_PLAINTEXT",
+		"tls: {issuerRef: {name: a}}":                                                            "same ca.crt",
+		"networkPolicy: {enabled: false, clientsFrom: [{podSelector: {}}]}":                      "need networkPolicy.enabled",
+		"listeners: {controller: {protocol: SSL}}":                                               "must stay SASL_SSL",
 		"sasl: {controller: {password: another}}":                                                "sasl.controller must stay",
 		"controller: {persistence: {size: 9Gi}}":                                                 "Grow the volumes",
 		"provisioning: {users: [{name: user1, passwordSecret: {name: a, key: b}}]}":              "in both",
 		"listeners: {client: {protocol: TLS}}":                                                   "protocol",
-		"listeners: {client: {sslClientAuth: required}}":                                         "needs the protocol SSL",
+		"listeners: {client: {protocol: SASL_PLAINTEXT, sslClientAuth: required}}":               "needs the protocol SSL",
 		"sasl: {client: {passwords: 'a,b'}}":                                                     "one password for each user",
 		"overrideConfiguration: {super.users: [a, b]}":                                           "super.users",
 		"sasl: {client: {passwords: [12345678]}}":                                                "passwords",
@@ -123,11 +128,17 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"overrideConfiguration: {log.dirs: /other}":                                              "log.dirs must stay",
 		"{remote: {url: 's3://b'}, backup: {restorePoint: a}, provisioning: {delete: [topics]}}": "provisioning.enabled=false",
 		"backup: {enabled: true}":                                                                "needs remote.url",
+		"{remote: {url: 's3://b'}, backup: {enabled: true}}":                                     "backup.allowUnencrypted",
+		"metrics: {serviceMonitor: {enabled: true}}":                                             "networkPolicy.adminFrom",
+		"listeners: {client: {protocol: SSL}}":                                                   "acls.enabled to true or false",
 		"controller: {resources: {limit: {}}}":                                                   "unknown field",
 	} {
 		if _, err := renderChart(values, installed); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
 		}
+	}
+	if _, err := renderChart("{externalAccess: {enabled: true}, tls: {issuerRef: {name: a}}}", nil); err == nil || !strings.Contains(err.Error(), "outside names") {
+		t.Errorf("an issuer without the outside names: got %v", err)
 	}
 }
 
@@ -147,13 +158,12 @@ func TestOnlyScalingDownHasAHook(t *testing.T) {
 }
 
 func TestUpgradeKeepsGeneratedSecrets(t *testing.T) {
-	values := valuesWithProtocol("SASL_SSL")
-	installed := must(renderChart(values, nil))
-	if diff := cmp.Diff(selectObjectsToKeep(t, installed), selectObjectsToKeep(t, must(renderChart(values, installed)))); diff != "" {
+	installed := must(renderChart("", nil))
+	if diff := cmp.Diff(selectObjectsToKeep(t, installed), selectObjectsToKeep(t, must(renderChart("", installed)))); diff != "" {
 		t.Errorf("an upgrade with the same values changes objects:\n%s", diff)
 	}
 	before := readClientPasswords(t, installed)
-	after := readClientPasswords(t, must(renderChart(values+"sasl: {client: {users: [new, user1]}}", installed)))
+	after := readClientPasswords(t, must(renderChart("acls: {enabled: true}\nsasl: {client: {users: [new, user1]}}", installed)))
 	if after[1] != before[0] || after[0] == before[0] {
 		t.Errorf("the passwords %q became %q after a user was inserted", before, after)
 	}
@@ -164,7 +174,7 @@ func TestQuotedNumbersStayTexts(t *testing.T) {
 	if got := readClientPasswords(t, r); got[0] != "12345678" {
 		t.Errorf("the passwords are %q", got)
 	}
-	must(renderChart(valuesWithProtocol("SASL_SSL")+`sasl: {existingSecret: "1"}`+"\n"+`tls: {existingSecret: "no"}`, nil))
+	must(renderChart(`sasl: {existingSecret: "1"}`+"\n"+`tls: {existingSecret: "no"}`, nil))
 }
 
 func selectObjectsToKeep(t *testing.T, r release) map[string]any {
@@ -194,7 +204,7 @@ func TestOverridesReachTheSettingsAndRestartThePods(t *testing.T) {
 // listener. Otherwise the console would choose the better protected listener, and ask for the
 // password of the nodes.
 func TestConsoleUsesTheClientListener(t *testing.T) {
-	objects := must(renderChart("listeners: {client: {protocol: PLAINTEXT}}", nil))
+	objects := must(renderChart(withoutACLs+"listeners: {client: {protocol: PLAINTEXT}}", nil))
 	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.console.listener=CLIENT\n") {
 		t.Errorf("the settings are\n%s", settings)
 	}
@@ -260,8 +270,8 @@ func TestMirrorSourcesAreMounted(t *testing.T) {
 
 func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 	const url = "s3://backups/kafka?endpoint=https://s3.example&region=eu"
-	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, restorePoint: '0007'}\nbroker: {replicaCount: 2}", nil))
-	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.remote.url="+url+"\nmoldau.backup.enable=true\n") {
+	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, allowUnencrypted: true, restorePoint: '0007'}\nbroker: {replicaCount: 2}", nil))
+	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.remote.url="+url+"\nmoldau.backup.enable=true\nmoldau.backup.allow.unencrypted=true\n") {
 		t.Errorf("the settings are\n%s", settings)
 	}
 	pod := findObject[*apps.StatefulSet](t, objects, "moldau").Spec.Template.Spec
@@ -282,16 +292,19 @@ func TestUpgradesThatWouldOpenAccessAreRefused(t *testing.T) {
 	own := findObject[*core.Secret](t, must(renderChart("", nil)), "moldau-user-passwords")
 	own.Name = "own"
 	for _, c := range []struct{ before, after, want string }{
-		{"acls: {enabled: true}", "", "turn the ACLs off"},
-		{"acls: {enabled: true}", "allowLessSecurity: true", ""},
-		{"listeners: {client: {protocol: SASL_SSL}}", "", "CLIENT:SASL_SSL into CLIENT:SASL_PLAINTEXT"},
-		{"", "listeners: {client: {protocol: SSL}}", "CLIENT:SASL_PLAINTEXT into CLIENT:SSL"},
+		{"", withoutACLs, "turn the ACLs off"},
+		{"", withoutACLs + "allowLessSecurity: true", ""},
+		{"", "listeners: {client: {protocol: SASL_PLAINTEXT}}", "CLIENT:SASL_SSL into CLIENT:SASL_PLAINTEXT"},
+		{"", "{acls: {enabled: true}, listeners: {client: {protocol: SSL}}}", "CLIENT:SASL_SSL into CLIENT:SSL"},
+		{"acls: {enabled: true}", "", "make user1 a super user"},
+		{"", "sasl: {client: {users: [new, user1]}}", "make new a super user"},
+		{"", "sasl: {client: {users: [user1, new]}}", ""},
 		{"externalAccess: {enabled: true}", "", ""},
 		{withoutVolumes, withoutVolumes, ""},
-		{withoutVolumes, withoutVolumes + "sasl: {client: {users: [other]}}", "without persistence"},
+		{withoutVolumes, withoutVolumes + "sasl: {client: {users: [user1, other]}}", "without persistence"},
 		{withoutVolumes, withoutVolumes + "sasl: {client: {passwords: [other]}}", "without persistence"},
 		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own}", ""},
-		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, client: {users: [other]}}", `must have "other" in its key client-users`},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, client: {users: [user1, other]}}", `must have "user1,other" in its key client-users`},
 		{"externalAccess: {enabled: true}", "externalAccess: {enabled: true, port: 9999}", "externalAccess.port must stay"},
 	} {
 		_, err := renderChart(c.after, append(must(renderChart(c.before, nil)), own))
@@ -308,5 +321,56 @@ func TestNamesComeWithThePasswordsOfAnExistingSecret(t *testing.T) {
 		return v.Name == "KAFKA_CLIENT_USERS" && v.ValueFrom != nil && v.ValueFrom.SecretKeyRef.Name == "own"
 	}) {
 		t.Errorf("the variables are %+v", env)
+	}
+}
+
+func TestDefaultsHaveTLSAndACLs(t *testing.T) {
+	const nodes = "User:inter_broker_user;User:controller_user"
+	for values, superUsers := range map[string]string{
+		"": "User:user1;" + nodes, "sasl: {client: {users: [admin, shop]}}": "User:admin;" + nodes, "acls: {enabled: true}": nodes,
+	} {
+		settings := findObject[*core.ConfigMap](t, must(renderChart(values, nil)), "moldau").Data["server.properties"]
+		for _, want := range []string{"=CLIENT:SASL_SSL,INTERNAL:SASL_SSL,CONTROLLER:SASL_SSL\n", ".StandardAuthorizer\n", "\nsuper.users=" + superUsers + "\n"} {
+			if !strings.Contains(settings, want) {
+				t.Errorf("with %q, the settings lack %q:\n%s", values, want, settings)
+			}
+		}
+	}
+}
+
+// Release 0.3.0 had SASL_PLAINTEXT and no ACLs by default. Its upgrade must not cut off nodes or clients.
+func TestUpgradeOfAnOpenClusterSaysWhatToRepeat(t *testing.T) {
+	open := valuesWithProtocol("SASL_PLAINTEXT") + withoutACLs
+	installed := must(renderChart(open+"networkPolicy: {enabled: false}", nil))
+	for values, want := range map[string]string{
+		"":                                   "repeat the protocols of the listeners (CLIENT:SASL_PLAINTEXT,",
+		valuesWithProtocol("SASL_PLAINTEXT"): "set acls.enabled to false",
+		withoutACLs:                          "the running listeners are CLIENT:SASL_PLAINTEXT,",
+		open:                                 "",
+	} {
+		if _, err := renderChart(values, installed); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", values, err, want)
+		}
+	}
+}
+
+func TestNamesFitTheLimitsOfKubernetes(t *testing.T) {
+	const brokers, bitnami = "broker: {replicaCount: 1}", "bitnami: {enabled: true}"
+	for _, c := range []struct {
+		length int
+		values string
+		fits   bool
+	}{
+		{52, "provisioning: {quotas: [{user: a}]}", true}, {45, brokers, true}, {46, brokers, false}, {41, bitnami, true}, {42, bitnami, false},
+	} {
+		objects, err := renderChart("fullnameOverride: "+strings.Repeat("a", c.length)+"\n"+c.values, nil)
+		if (err == nil) != c.fits || err != nil && !strings.Contains(err.Error(), "Kubernetes allows 52") {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		for _, object := range objects {
+			if job, ok := object.(*batch.Job); ok && len(job.Name) > 63 {
+				t.Errorf("the name %s is too long for the label of its pods", job.Name)
+			}
+		}
 	}
 }

@@ -142,7 +142,7 @@ func TestValues(t *testing.T) {
 	}
 	// The chart's own users stay, so the ledger can still log in.
 	n.wantSamePods(func() {
-		n.run(`upgrade --set-json 'provisioning.users=[]' --set 'provisioning.delete={users},networkPolicy.enabled=true'`)
+		n.run(`upgrade --set-json 'provisioning.users=[]' --set 'provisioning.delete={users}'`)
 	})
 	users, err := kadm.NewClient(l.client).DescribeUserSCRAMs(t.Context())
 	n.must(err)
@@ -170,14 +170,14 @@ func TestOldPodReturns(t *testing.T) {
 	n.run(`upgrade --set 'sasl.client.users={user1,user2},externalAccess.enabled=true,controller.updateStrategy.rollingUpdate.partition=3'
 		kubectl delete pod moldau-0`)
 	n.awaitPods(3)
-	n.run("kubectl exec moldau-0 -- test ! -e /etc/kafka/secrets/ca.crt") // It is still the old pod.
+	n.run("kubectl exec moldau-0 -- sh -c '! grep EXTERNAL /mnt/shared/config/server.properties'") // It is still the old pod.
 	l.finish()
 }
 
 // TestLateFailure lets the last job of an upgrade fail. The next upgrade must keep the values that run.
 func TestLateFailure(t *testing.T) {
 	n := newNamespace(t, "restricted")
-	n.run("helm install moldau deploy/helm/moldau --set controller.replicaCount=1 --wait")
+	n.run("helm install moldau deploy/helm/moldau --set controller.replicaCount=1,acls.enabled=false --wait")
 	n.want(`! upgrade --set 'acls.enabled=true,provisioning.topics[0].nmae=orders'`, "post-upgrade hooks failed")
 	n.wantRefusal("helm upgrade moldau deploy/helm/moldau --reset-then-reuse-values", "turn the ACLs off")
 	n.wantSamePods(func() { n.run(`upgrade --set-json 'provisioning.topics=[{"name": "orders"}]'`) })
@@ -194,7 +194,7 @@ func TestOtherShapes(t *testing.T) {
 		{"kubectl create -f deploy/kubernetes/moldau.yaml", "kubectl delete -f deploy/kubernetes/moldau.yaml --cascade=foreground", "moldau", 3},
 		{"helm install one-moldau deploy/helm/moldau --set controller.replicaCount=1", "helm uninstall one-moldau; kubectl wait pod/one-moldau-0 --for delete --timeout 5m", "one-moldau", 1},
 		{
-			"helm install ssl-moldau deploy/helm/moldau --set listeners.client.protocol=SASL_SSL,listeners.interbroker.protocol=SSL,listeners.controller.protocol=SSL" +
+			"helm install ssl-moldau deploy/helm/moldau --set listeners.interbroker.protocol=SSL,listeners.controller.protocol=SSL" +
 				" --set acls.enabled=true,acls.superUsers={User:user1},provisioning.topics[0].name=orders", "helm uninstall ssl-moldau", "ssl-moldau", 3,
 		},
 	} {

@@ -3,6 +3,11 @@
 bitnami:
   enabled: true
   dynamicQuorum: true # Use false for a release that began before version 32 of that chart.
+listeners:
+  client: {protocol: SASL_PLAINTEXT}
+  interbroker: {protocol: SASL_PLAINTEXT}
+  controller: {protocol: SASL_PLAINTEXT}
+acls: {enabled: false}
 overrideConfiguration:
   sasl.mechanism.inter.broker.protocol: PLAIN
   sasl.mechanism.controller.protocol: PLAIN

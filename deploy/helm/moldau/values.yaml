@@ -31,16 +31,16 @@ sidecars: []
 # Each protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 listeners:
   client:
-    protocol: SASL_PLAINTEXT
+    protocol: SASL_SSL
     sslClientAuth: none # none, requested or required
   external: # Only with externalAccess.
     protocol: SASL_SSL
     sslClientAuth: none
   # With SSL, these two listeners require client certificates. An upgrade cannot change their protocols.
   interbroker:
-    protocol: SASL_PLAINTEXT
+    protocol: SASL_SSL
   controller:
-    protocol: SASL_PLAINTEXT
+    protocol: SASL_SSL
 
 # Empty passwords are generated at the installation and kept by upgrades. Tools that only render
 # the chart, such as Argo CD, cannot keep them: give them passwords or existingSecret.
@@ -70,10 +70,13 @@ tls:
 
 # With ACLs, clients may do only what an ACL allows. The nodes are super users.
 acls:
-  enabled: false
+  # auto: ACLs are on, and the first user of sasl.client is a super user, too.
+  # true: only the nodes and superUsers are super users. false: every client may do everything.
+  enabled: auto
   superUsers: [] # Such as "User:admin".
 
 # An upgrade that turns off the ACLs, or the TLS or SASL of a listener for clients, is rejected without this.
+# So is one that makes another user the first of sasl.client while acls.enabled is auto.
 allowLessSecurity: false
 
 # A Service for each pod, which leads to the listener "external".
@@ -96,12 +99,13 @@ service:
   annotations: {}
 
 # Only the nodes and the chart's jobs may reach the ports between nodes.
-# The lists have the form of a NetworkPolicy's "from". An empty list allows everybody.
+# The lists have the form of a NetworkPolicy's "from".
 networkPolicy:
-  enabled: false
-  clientsFrom: [] # The client listener and the schema registry.
-  adminFrom: [] # The metrics and the console.
-  extraIngress: []
+  enabled: true
+  clientsFrom: [] # The client listener, the schema registry and the catalog. An empty list allows everybody.
+  # The metrics, which need no login, and the console. An empty list allows nobody; "kubectl port-forward" still works.
+  adminFrom: [] # Such as {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}
+  extraIngress: [] # More rules, such as for the ports of sidecars.
 
 # After each installation and upgrade, a job runs "moldau apply" with these lists. See docs/guide/apply.md.
 provisioning:
@@ -173,7 +177,8 @@ remote:
   existingKeySecret: ""
 
 backup:
-  enabled: false # It needs remote.url.
+  enabled: false # It needs remote.url, and remote.existingKeySecret or allowUnencrypted.
+  allowUnencrypted: false # The backup has all records, password hashes and secret settings.
   # The name of a restore point, as "moldau remote verify" prints it. Pods with empty volumes restore it before they start.
   # Set it when you install the chart after a disaster, and remove it afterwards.
   # The passwords and the numbers of nodes may differ from those of the lost cluster.
@@ -186,7 +191,7 @@ mirror:
 
 metrics:
   serviceMonitor:
-    enabled: false # It needs the Prometheus operator.
+    enabled: false # It needs the Prometheus operator, and Prometheus in networkPolicy.adminFrom.
     interval: 30s
     labels: {}
     # Add at most one of /metrics/jmx, /metrics/confluent and /metrics/strimzi, because they share names.

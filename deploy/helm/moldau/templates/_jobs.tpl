@@ -9,7 +9,7 @@ and may have "weight", "retries" and "annotations" for the pod.
   "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" "helm.sh/hook-output-log-policy" "hook-failed" -}}
 apiVersion: batch/v1
 kind: Job
-{{ include "moldau.metadata" (dict "root" .root "name" (print (include "moldau.fullname" .root) "-" .name) "annotations" $hook) }}
+{{ include "moldau.metadata" (dict "root" .root "name" (print (include "moldau.fullname" .root) "-" .name | trunc 63) "annotations" $hook) }}
 spec:
   backoffLimit: {{ .retries | default 0 }}
   {{- if .retries }}

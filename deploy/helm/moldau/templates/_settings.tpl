@@ -29,6 +29,11 @@ moldau.tables.listener=:8181
 moldau.remote.url={{ required "a backup needs remote.url" .Values.remote.url }}
   {{- if .Values.remote.existingKeySecret }}{{ contains "?" .Values.remote.url | ternary "&" "?" }}key-file=/etc/moldau/remote-key/backup.key{{ end }}
 moldau.backup.enable={{ .Values.backup.enabled }}
+{{- if .Values.backup.allowUnencrypted }}
+moldau.backup.allow.unencrypted=true
+{{- else if and .Values.backup.enabled (not .Values.remote.existingKeySecret) (not (regexMatch "^file:|[?&](key-file|sse)=" .Values.remote.url)) }}
+{{- fail "the backup would be unencrypted; for a new bucket, set remote.existingKeySecret, and to go on without a key, set backup.allowUnencrypted" }}
+{{- end }}
 {{- end }}
 {{- with .Values.mirror.sources }}
 {{- $sources := list }}
@@ -84,12 +89,18 @@ super.users={{ include "moldau.superUsers" . | replace "\\" "\\\\" }}
 {{- if hasKey .Values.overrideConfiguration "super.users" }}
 {{- fail "overrideConfiguration: super.users would replace the users of the nodes; use acls.superUsers" }}
 {{- end }}
+{{- if eq (toString .Values.acls.enabled) "auto" }}
+  {{- if not (contains "SASL" .Values.listeners.client.protocol) }}
+  {{- fail "listeners.client has no SASL, so the chart cannot choose a super user; set acls.enabled to true or false" }}
+  {{- end }}
+  {{- $users = append $users (print "User:" (first .Values.sasl.client.users)) }}
+{{- end }}
 {{- range $listener := list "interbroker" "controller" }}
   {{- $protocol := (get $.Values.listeners $listener).protocol }}
   {{- if contains "SASL" $protocol }}
     {{- $users = append $users (print "User:" (get $.Values.sasl $listener).user) }}
   {{- else if eq $protocol "PLAINTEXT" }}
-    {{- fail (printf "acls.enabled needs SASL or SSL in listeners.%s, because the nodes need a name" $listener) }}
+    {{- fail (printf "acls.enabled needs SASL or SSL in listeners.%s, because the nodes need a name; for a cluster without ACLs, set it to false" $listener) }}
   {{- else if not $.Values.tls.existingSecret }}
     {{- $users = append $users (print "User:CN=" (include "moldau.fullname" $)) }}
   {{- else if not $.Values.acls.superUsers }}

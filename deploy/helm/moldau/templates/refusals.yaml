@@ -11,6 +11,13 @@ could not join the running ones, or would not find their data.
 {{- $old := dig "data" "server.properties" "" $own | include "moldau.parseSettings" | fromYaml }}
 {{- $together := "to change it, stop all pods with helm uninstall, which keeps the volumes, and install again" }}
 
+{{- /* Kubernetes adds a hash to this name in a label of each pod. It creates no pods if that label is too long. */}}
+{{- range $set := list $sets.controller $sets.broker }}
+  {{- if and $set.pods (gt (len $set.name) 52) }}
+  {{- fail (printf "the name of the StatefulSet %s has %d characters, and Kubernetes allows 52; shorten the release name or fullnameOverride" $set.name (len $set.name)) }}
+  {{- end }}
+{{- end }}
+
 {{- /* Other names mean other volumes, so the cluster would start empty. */}}
 {{- if and .Release.IsUpgrade (not $running) }}
   {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
@@ -39,10 +46,15 @@ could not join the running ones, or would not find their data.
   {{- fail "bitnami.dynamicQuorum needs bitnami.enabled" }}
 {{- end }}
 
+{{- /* ACLs that nobody has asked for would lock out the clients of a running cluster. */}}
+{{- if and $old (not (get $old "authorizer.class.name")) (eq (toString .Values.acls.enabled) "auto") }}
+  {{- fail (printf "the running cluster has no ACLs, and these values would turn them on; set acls.enabled to false, or to true with ACLs for all clients, and repeat the protocols of the listeners (%s)" (get $old "listener.security.protocol.map")) }}
+{{- end }}
+
 {{- range $listener, $key := dict "INTERNAL" "interbroker" "CONTROLLER" "controller" }}
   {{- $was := get $old "listener.security.protocol.map" | regexFind (print $listener ":\\w+") }}
   {{- if and $was (ne $was (get $new "listener.security.protocol.map" | regexFind (print $listener ":\\w+"))) }}
-  {{- fail (printf "listeners.%s.protocol must stay %s, because old and new pods must talk to each other; %s" $key (splitList ":" $was | last) $together) }}
+  {{- fail (printf "listeners.%s.protocol must stay %s, because old and new pods must talk to each other (the running listeners are %s); %s" $key (splitList ":" $was | last) (get $old "listener.security.protocol.map") $together) }}
   {{- end }}
 {{- end }}
 
@@ -57,6 +69,11 @@ could not join the running ones, or would not find their data.
   {{- $advice := "repeat the values that run now, or set allowLessSecurity for this one upgrade" }}
   {{- if and (get $old "authorizer.class.name") (not (get $new "authorizer.class.name")) }}
   {{- fail (print "these values would turn the ACLs off; " $advice) }}
+  {{- end }}
+  {{- $first := first .Values.sasl.client.users }}
+  {{- $superUsers := get $old "super.users" | splitList ";" | concat .Values.acls.superUsers }}
+  {{- if and $old (eq (toString .Values.acls.enabled) "auto") (not (has (print "User:" $first) $superUsers)) }}
+  {{- fail (printf "these values would make %s a super user, as the first of sasl.client.users; set acls.enabled to true, and name the super users in acls.superUsers" $first) }}
   {{- end }}
   {{- range $listener := list "CLIENT" "EXTERNAL" }}
     {{- $was := get $old "listener.security.protocol.map" | regexFind (print $listener ":\\w+") }}
