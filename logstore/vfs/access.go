@@ -13,8 +13,8 @@ const (
 	DirMode  fs.FileMode = 0o700
 )
 
-// Restrict takes from other accounts their access to what exists at path, but not from the group of a shared directory.
-// If a directory belongs to another user or has the sticky bit, as the root of a volume or /tmp does, Restrict leaves it
+// Restrict takes from other accounts their access to the directory at path, but not from its group if it is shared.
+// If the directory belongs to another user or has the sticky bit, as the root of a volume or /tmp does, Restrict leaves it
 // as it is and restricts its entries. An error names what remains open. A file system without modes is left as it is.
 func Restrict(fsys FS, path string) error {
 	r, ok := fsys.(interface{ Restrict(path string) error })

@@ -61,13 +61,6 @@ func (o osFS) Restrict(path string) error {
 	if err != nil {
 		return err
 	}
-	if !info.IsDir() {
-		parent, err := os.Stat(filepath.Dir(path))
-		if err != nil {
-			return err
-		}
-		return restrictMode(path, info, sharedBits(parent))
-	}
 	shared := sharedBits(info)
 	if info.Mode()&fs.ModeSticky == 0 && restrictMode(path, info, shared) == nil {
 		return nil
