@@ -42,8 +42,9 @@ const BlockBytes = 1 << 20
 const (
 	ledgerMagic, pageMagic, auxMagic = "MLDG", "MPAG", "MAUX"
 
-	formatVersion = 1
-	headBytes     = 6
+	ledgerVersion, pageVersion, auxVersion = 2, 1, 1
+
+	headBytes = 6
 )
 
 // ErrDamaged means that an object's bytes are not those that were stored. Test with errors.Is.
@@ -56,16 +57,18 @@ func Checksum(data []byte) uint32 { return crc32.Checksum(data, castagnoli) }
 
 // Encode returns the ledger's object.
 func (l *Ledger) Encode() []byte {
-	return encode(ledgerMagic, l.Version, l.Start, l.End, l.Deleted, count(l.Epochs), l.Epochs, count(l.Trims), l.Trims,
+	return encode(ledgerMagic, ledgerVersion, l.Version, l.Start, l.End, l.Deleted, count(l.Epochs), l.Epochs, count(l.Trims), l.Trims,
 		count(l.Pages), l.Pages, count(l.Entries), l.Entries, count(l.LateAborts), l.LateAborts)
 }
 
 // Decode decodes the ledger that is stored under v.
 func Decode(v Version, data []byte) (*Ledger, error) {
-	d, l := newDecoder(ledgerMagic, data), new(Ledger)
+	d, l := newDecoder(ledgerMagic, ledgerVersion, data), new(Ledger)
 	d.read(&l.Version, &l.Start, &l.End, &l.Deleted)
 	l.Epochs, l.Trims, l.Pages, l.Entries = readList[Epoch](d), readList[Trim](d), readList[Entry](d), readList[Entry](d)
-	l.LateAborts = readList[LateAbort](d)
+	if !d.lacksLateAborts() {
+		l.LateAborts = readList[LateAbort](d)
+	}
 	end, ordered := endOfOrdered(0, l.Pages)
 	end, alsoOrdered := endOfOrdered(end, l.Entries)
 	err := d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End && l.hasValidNumbers())
@@ -77,12 +80,12 @@ func Decode(v Version, data []byte) (*Ledger, error) {
 
 // EncodePage returns the object of a page.
 func EncodePage(entries []Entry) []byte {
-	return encode(pageMagic, count(entries), entries)
+	return encode(pageMagic, pageVersion, count(entries), entries)
 }
 
 // DecodePage decodes the object of the given page.
 func DecodePage(page Entry, data []byte) ([]Entry, error) {
-	d := newDecoder(pageMagic, data)
+	d := newDecoder(pageMagic, pageVersion, data)
 	entries := readList[Entry](d)
 	end, ordered := endOfOrdered(page.Base, entries)
 	return entries, d.finish(ordered && len(entries) > 0 && len(entries) <= PageEntries && end == page.End)
@@ -90,12 +93,12 @@ func DecodePage(page Entry, data []byte) ([]Entry, error) {
 
 // Encode returns the object.
 func (a *Aux) Encode() []byte {
-	return encode(auxMagic, a.Entry, count(a.Blocks), a.Blocks, count(a.Aborted), a.Aborted, count(a.Producers), a.Producers)
+	return encode(auxMagic, auxVersion, a.Entry, count(a.Blocks), a.Blocks, count(a.Aborted), a.Aborted, count(a.Producers), a.Producers)
 }
 
 // DecodeAux decodes the Aux of the segment e.
 func DecodeAux(e Entry, data []byte) (*Aux, error) {
-	d, a := newDecoder(auxMagic, data), new(Aux)
+	d, a := newDecoder(auxMagic, auxVersion, data), new(Aux)
 	d.read(&a.Entry)
 	a.Blocks, a.Aborted, a.Producers = readList[Block](d), readList[producer.AbortedTxn](d), readList[byte](d)
 	fits, last := a.Entry.ID == e.ID && a.Entry.Base == e.Base && a.Entry.End >= e.End, Block{End: e.Base}
@@ -154,8 +157,8 @@ func endOfOrdered(from int64, entries []Entry) (end int64, ordered bool) {
 func count[T any](list []T) uint32 { return uint32(len(list)) }
 
 // encode writes the fields of structs in their order, big-endian and without padding.
-func encode(magic string, values ...any) []byte {
-	b := binary.BigEndian.AppendUint16([]byte(magic), formatVersion)
+func encode(magic string, version uint16, values ...any) []byte {
+	b := binary.BigEndian.AppendUint16([]byte(magic), version)
 	for _, v := range values {
 		var err error
 		if b, err = binary.Append(b, binary.BigEndian, v); err != nil {
@@ -167,11 +170,12 @@ func encode(magic string, values ...any) []byte {
 
 // decoder reads an object. After the first error it reads nothing.
 type decoder struct {
-	rest []byte
-	err  error
+	version uint16
+	rest    []byte
+	err     error
 }
 
-func newDecoder(magic string, data []byte) *decoder {
+func newDecoder(magic string, newest uint16, data []byte) *decoder {
 	n := len(data) - crc32.Size
 	switch {
 	case n < headBytes || string(data[:len(magic)]) != magic:
@@ -179,10 +183,11 @@ func newDecoder(magic string, data []byte) *decoder {
 	case Checksum(data[:n]) != binary.BigEndian.Uint32(data[n:]):
 		return &decoder{err: fmt.Errorf("%w: its checksum is wrong", ErrDamaged)}
 	}
-	if v := binary.BigEndian.Uint16(data[len(magic):]); v != formatVersion {
-		return &decoder{err: fmt.Errorf("the object has format version %d, and this release reads only up to %d; use a newer release", v, formatVersion)}
+	v := binary.BigEndian.Uint16(data[len(magic):])
+	if v < firstVersion || v > newest {
+		return &decoder{err: fmt.Errorf("the object has format version %d, and this release reads only up to %d; use a newer release", v, newest)}
 	}
-	return &decoder{rest: data[headBytes:n]}
+	return &decoder{version: v, rest: data[headBytes:n]}
 }
 
 var errShort = fmt.Errorf("%w: it ends too early", ErrDamaged)

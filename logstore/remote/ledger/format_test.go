@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -61,9 +62,34 @@ func withChecksum(data []byte) []byte {
 
 func TestNewerFormatIsNotCalledDamaged(t *testing.T) {
 	data := goldenLedger.Encode()
-	data[headBytes-1] = formatVersion + 1
-	if _, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) {
+	data[headBytes-1] = ledgerVersion + 1
+	if _, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) || strings.Contains(err.Error(), "delete") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// Release 0.3.0 wrote version 1 with the list of late aborts, and the earlier ones without it.
+func TestBothLayoutsOfVersionOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		want     *Ledger
+		version  byte
+		cutBytes int
+	}{
+		"no list":                {goldenLedger, 1, 4},
+		"an empty list":          {goldenLedger, 1, 0},
+		"a late abort":           {goldenLate, 1, 0},
+		"half of a count":        {nil, 1, 2},
+		"version 2 needs a list": {nil, 2, 4},
+	} {
+		data := goldenLedger.Encode()
+		if c.want != nil {
+			data = c.want.Encode()
+		}
+		data[headBytes-1] = c.version
+		got, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4-c.cutBytes]))
+		if c.want == nil && !errors.Is(err, ErrDamaged) || c.want != nil && (err != nil || !cmp.Equal(c.want, got)) {
+			t.Errorf("%s: got %+v, %v", name, got, err)
+		}
 	}
 }
 
