@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/journal"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
+	"github.com/moldau-broker/moldau/logstore/internal/sidefiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -67,7 +68,7 @@ func (r *DirReader) WasCleanShutdown() bool { return r.Has(checkpoint.CleanShutd
 // It assumes so if the journal cannot be read.
 func (r *DirReader) HasServed() bool {
 	exists, condition, _ := journal.Peek(r.fs, r.dir, lastStart.key())
-	return exists || condition == journal.Corrupt
+	return exists || condition == journal.Corrupt || r.Has(sidefiles.LastStartFile)
 }
 
 // MetaProperties returns the content of meta.properties.

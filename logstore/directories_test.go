@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -42,7 +43,7 @@ func TestLoadUnusualDirectories(t *testing.T) {
 	}
 	fsys.AddRule(vfs.FaultRule{Op: vfs.OpStat, Path: "linked-0", Err: os.ErrNotExist})
 	s = mustOpen(t, Options{Dir: dir, FS: fsys})
-	if _, _, err := s.scanPartitionDirs(); err == nil {
+	if err := s.Load(t.Context(), nil); !errors.Is(err, os.ErrNotExist) {
 		t.Error("a link without its target is ignored")
 	}
 	closeWithoutFlush(t, s)

@@ -28,6 +28,9 @@ func (s *Store) openJournal(kafkaHasRun bool) error {
 	if condition == journal.Corrupt {
 		s.logger.Warn("journal is corrupt and will be rebuilt; the logs are recovered from their own files", slog.String("path", path))
 	}
+	if condition == journal.Missing {
+		return s.importSideFiles()
+	}
 	if !kafkaHasRun {
 		return nil
 	}

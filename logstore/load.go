@@ -44,9 +44,14 @@ func loadLog(l *Log, dir recovery.Listing, clean bool, p checkpointOffsets) erro
 		Listing: dir, Seals: readSeals(s.journal, id, journal.Seal), Replacement: readReplacement(s.journal, id),
 		Start: p.start, RecoveryPoint: p.flushed, FirstEpochStart: math.MaxInt64,
 		IsClean: clean, MayHaveLostWrites: !clean && !s.sameBoot, MayBeCompacted: l.MayBeCompacted(), AllowsNoHoles: l.topic == metadataTopic,
-		HasLostSeals: s.hasLostJournal,
-		Keep:         evidence.Keep, OnKept: func(name string) { evidence.Expire(name, s.now()) }, Drop: l.removeTrailingSegments, OnLostEnd: l.setLostEnd,
+		Keep: evidence.Keep, OnKept: func(name string) { evidence.Expire(name, s.now()) }, Drop: l.removeTrailingSegments, OnLostEnd: l.setLostEnd,
 	}}
+	if s.hasLostJournal { // The disk may have changed the transaction indexes, too.
+		ld.NeedsReindex = (*segment.Segment).HasAbortedTxns
+	}
+	if err := ld.importSideFiles(); err != nil {
+		return err
+	}
 	if idle := s.idleLog(id); idle.describes(dir) {
 		ld.idle = idle
 		if clean {

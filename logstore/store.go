@@ -153,6 +153,8 @@ type Store struct {
 		loaded   bool // Load has succeeded.
 		closed   bool
 
+		sideFiles []logSideFiles // See upgrade.go.
+
 		// topicByLowerKey has the topics of logs by their keys in lower case. It is nil unless ignoresCase is set.
 		topicByLowerKey map[partitionKey]string
 	}

@@ -46,7 +46,11 @@ const progressInterval = 10 * time.Second
 func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, PartitionDirAction)) error {
 	began := s.now()
 	s.loadBegun = true
-	found, rebuilds, err := s.scanPartitionDirs()
+	entries, err := s.fs.ReadDir(s.dir)
+	if err != nil {
+		return err
+	}
+	found, rebuilds, err := s.scanPartitionDirs(entries)
 	if err != nil {
 		return err
 	}
@@ -71,6 +75,7 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 			return fmt.Errorf("complete the rebuild in %s: %w", f.path, err)
 		}
 	}
+	s.deleteSideFiles(entries)
 	s.logger.Info("logs loaded", slog.String("dir", s.dir), slog.Int("logs", len(s.Logs())),
 		slog.Bool("clean", s.clean), slog.Int64("took_ms", s.now().Sub(began).Milliseconds()))
 	s.saveBootID()
@@ -86,11 +91,7 @@ func (s *Store) RemainingLogsToLoad() int64 { return s.logsToLoad.Load() }
 
 // scanPartitionDirs returns the partitions and the rebuilds in the data directory. It also schedules the deletion of
 // directories that have the suffix -delete.
-func (s *Store) scanPartitionDirs() (found []partitionKey, rebuilds []rebuildFolder, err error) {
-	entries, err := s.fs.ReadDir(s.dir)
-	if err != nil {
-		return nil, nil, err
-	}
+func (s *Store) scanPartitionDirs(entries []fs.DirEntry) (found []partitionKey, rebuilds []rebuildFolder, err error) {
 	for _, e := range entries {
 		if e.Name() == "lost+found" {
 			if files, _ := s.fs.ReadDir(s.pathInDataDir(e.Name())); len(files) > 0 {

@@ -38,8 +38,8 @@ type Loader struct {
 	IsClean           bool // The last shutdown was clean.
 	MayHaveLostWrites bool // The machine may have lost its power.
 	MayBeCompacted    bool
-	// HasLostSeals says that the journal was lost, so the disk may have changed the transaction indexes, too. They are derived again.
-	HasLostSeals bool
+	// NeedsReindex reports whether the indexes of a segment without a seal must be derived again. It may be nil.
+	NeedsReindex func(*segment.Segment) bool
 	// AllowsNoHoles makes any invalid batch end the log. It is for the metadata log, whose owner keeps copies itself.
 	AllowsNoHoles bool
 	// Rules has what the journal has announced about batches behind the seals. Recover sets the other fields.
@@ -190,7 +190,7 @@ func (ld *Loader) check(segs []*segment.Segment, i int, rules segment.Rules) (is
 		}
 		return isUnfinished, reason, err
 	}
-	if ld.HasLostSeals && seg.HasAbortedTxns() {
+	if ld.NeedsReindex != nil && ld.NeedsReindex(seg) {
 		return true, nil, nil
 	}
 	if reason = seg.SanityCheckIndexes(isLast || !ld.IsClean); reason != nil {

@@ -66,7 +66,7 @@ func TestSyncedEndFile(t *testing.T) {
 	now := kraft.EpochEndOffset{Epoch: 7, End: 42}
 	for text, want := range map[string]kraft.EpochEndOffset{
 		string(encodeSyncedEnd(now)):       now,
-		"00000000000000000042 4ee7e60b\n":  {Epoch: -1, End: -1}, // The epoch is missing.
+		"00000000000000000042 4ee7e60b\n":  {Epoch: -1, End: 42}, // Of release 0.1.0.
 		"1" + string(encodeSyncedEnd(now)): {Epoch: -1, End: -1},
 		"":                                 {Epoch: -1, End: -1},
 	} {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
@@ -30,10 +31,12 @@ func encodeSyncedEnd(at kraft.EpochEndOffset) []byte {
 	return fmt.Appendf(digits, " %08x\n", crc32.ChecksumIEEE(digits))
 }
 
-// decodeSyncedEnd returns -1 for both numbers if the text is damaged.
-func decodeSyncedEnd(text string) (at kraft.EpochEndOffset) {
-	if _, err := fmt.Sscanf(text, "%d %d", &at.End, &at.Epoch); err != nil || text != string(encodeSyncedEnd(at)) {
-		return kraft.EpochEndOffset{Epoch: -1, End: -1}
+// decodeSyncedEnd returns -1 for both numbers if the text is damaged. Early builds of release 0.1.0 wrote no epoch.
+func decodeSyncedEnd(text string) kraft.EpochEndOffset {
+	at := kraft.EpochEndOffset{Epoch: -1, End: -1}
+	digits, _, _ := strings.CutLast(text, " ")
+	if text == fmt.Sprintf("%s %08x\n", digits, crc32.ChecksumIEEE([]byte(digits))) {
+		_, _ = fmt.Sscanf(digits, "%d %d", &at.End, &at.Epoch) // What is missing stays -1.
 	}
 	return at
 }
