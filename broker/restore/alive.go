@@ -120,7 +120,7 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 // patience returns two and a half times the longest time between two cuts of a busy cluster. last may be nil.
 func (s search) patience(last *catalog.Cut) time.Duration {
 	interval := cmp.Or(s.interval, defaultInterval)
-	if last != nil {
+	if last != nil && last.IntervalMs > 0 { // Release 0.1.0 did not store it.
 		interval = time.Duration(min(last.IntervalMs, maxInterval.Milliseconds())) * time.Millisecond
 	}
 	if last != nil && !last.Name.Whole {

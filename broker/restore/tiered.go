@@ -37,6 +37,11 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 		return t, nil
 	}
 	h := remote.History{Start: p.LogStart, End: p.Start, Epoch: p.TieredEpoch, MaxEpoch: p.LeaderEpoch}
+	if !p.Tiered {
+		if h, err = t.historyOfFirstRelease(ctx, h); err != nil {
+			return t, err
+		}
+	}
 	own := t.folder
 	own.Generation = func() int32 { return generation }
 	err = s.Retry(ctx, func() (err error) {

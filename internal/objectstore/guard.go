@@ -15,7 +15,9 @@ import (
 // ClusterKey is the key of the object that says to which cluster a store belongs.
 const ClusterKey = "cluster"
 
-const clusterPrefix = "moldau store 1\ncluster.id="
+const storeVersion = 1
+
+var clusterPrefix = fmt.Sprintf("moldau store %d\ncluster.id=", storeVersion)
 
 func clusterObject(id string) []byte { return []byte(clusterPrefix + id + "\n") }
 
@@ -44,7 +46,11 @@ func Owner(ctx context.Context, s Store) (clusterID string, err error) {
 	if id, whole := strings.CutSuffix(id, "\n"); ok && whole && id != "" && len(id) <= MaxKeyBytes && id == Printable(id) {
 		return id, nil
 	}
-	return "", fmt.Errorf("the object %q is corrupt, or is not from this release of Moldau", ClusterKey)
+	var version int
+	if _, err := fmt.Sscanf(string(data), "moldau store %d\n", &version); err == nil && version > storeVersion {
+		return "", fmt.Errorf("the store has format version %d, and this release reads only up to %d; use a newer release", version, storeVersion)
+	}
+	return "", fmt.Errorf("the object %q is corrupt, or is not from Moldau", ClusterKey)
 }
 
 // GuardConfig configures a [Guard].

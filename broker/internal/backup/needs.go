@@ -37,6 +37,7 @@ type Needs struct {
 // needed is what some cuts need. It is immutable.
 type needed struct {
 	listed time.Time
+	all    bool // A cut does not say what it needs.
 	lowest map[catalog.ID]int64
 	topics map[[16]byte]bool
 }
@@ -58,8 +59,8 @@ func (n *Needs) answer(since time.Time) *needed {
 // Lowest implements tiering.Options.Needed.
 func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool) {
 	k := n.answer(since)
-	if k == nil {
-		return 0, false
+	if k == nil || k.all {
+		return 0, k != nil
 	}
 	if lowest, ok = k.lowest[catalog.ID{Topic: topicID, Index: partition}]; !ok {
 		lowest = math.MaxInt64
@@ -70,7 +71,7 @@ func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowe
 // MayNeedTopic reports whether a cut may need tiered records of a topic that was deleted before the given time.
 func (n *Needs) MayNeedTopic(topicID [16]byte, since time.Time) bool {
 	k := n.answer(since)
-	if k != nil && !k.topics[topicID] {
+	if k != nil && !k.all && !k.topics[topicID] {
 		return false
 	}
 	n.wanted.Store(true)
@@ -151,10 +152,14 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 			switch full, err := n.reader.Load(ctx, listing, name); {
 			case err == nil:
 				n.read[name] = needsOf(full)
-			case !errors.Is(err, objectstore.ErrNotFound): // A sweep deletes a full cut after those that build on it.
-				return nil, fmt.Errorf("%w; delete that restore point if it is corrupt", err)
+			case errors.Is(err, objectstore.ErrNotFound): // A sweep deletes a full cut after those that build on it.
+			case errors.Is(err, catalog.ErrDamaged):
+				return nil, fmt.Errorf("%w; if that lasts, delete that restore point", err)
+			default:
+				return nil, err
 			}
 		}
+		sum.all = sum.all || n.read[name].all
 		for id, offset := range n.read[name].lowest {
 			if lowest, ok := sum.lowest[id]; !ok || offset < lowest {
 				sum.lowest[id], sum.topics[id.Topic] = offset, true
@@ -165,7 +170,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 }
 
 func needsOf(full *catalog.Cut) needed {
-	k := needed{lowest: map[catalog.ID]int64{}}
+	k := needed{all: !full.NamesTieredNeeds(), lowest: map[catalog.ID]int64{}}
 	for id, p := range full.Partitions {
 		if p.Tiered {
 			k.lowest[id] = p.LogStart

@@ -168,7 +168,9 @@ func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Ex
 	sweep := catalog.NewSweep(l, e)
 	for _, name := range sweep.Full {
 		full, err := r.Load(ctx, l, name)
-		if err != nil {
+		if errors.Is(err, catalog.ErrNewerFormat) {
+			return g, err
+		} else if err != nil {
 			return g, fmt.Errorf("%w; nothing is deleted until that restore point has expired, or you delete it", err)
 		}
 		sweep.Keep(full)

@@ -216,7 +216,7 @@ func (l Listing) Chain(cut Name) []Name {
 	return chain
 }
 
-// RestoreNote is the content of the object of a Restore.
+// RestoreNote is the content of the object of a Restore. Release 0.1.0 left the object empty, which stands for the zero value.
 type RestoreNote struct {
 	ClusterID string // Of the restored cluster.
 	StartOver bool   // The restore has abandoned an earlier one.
@@ -232,5 +232,5 @@ func (n RestoreNote) Encode() []byte {
 func DecodeRestoreNote(text []byte) (n RestoreNote, ok bool) {
 	id, rest, _ := strings.Cut(string(text), " ")
 	n = RestoreNote{id, strings.HasPrefix(rest, "true")}
-	return n, string(n.Encode()) == string(text)
+	return n, len(text) == 0 || string(n.Encode()) == string(text)
 }

@@ -73,8 +73,11 @@ func (p *place) read(ctx context.Context, key string) (*State, error) {
 		return nil, err
 	}
 	s, ok := decodeState(text)
+	if s != nil && s.Version > stateVersion {
+		return nil, fmt.Errorf("a newer release has written the file %s at the destination; use that release", key)
+	}
 	if !ok || s.Finished.IsZero() != (key != successKey) {
-		return nil, fmt.Errorf("the destination has a file %s that is corrupt, or that another program or a later release has written; choose an empty destination", key)
+		return nil, fmt.Errorf("the destination has a file %s that is corrupt, or that another program has written; choose an empty destination", key)
 	}
 	return s, nil
 }
