@@ -78,7 +78,7 @@ func TestUpgradeSurvivesACrashAtEachStep(t *testing.T) {
 func TestUpgradeKeepsTheSideFilesWhileTheJournalCannotBeWritten(t *testing.T) {
 	disk := newOldTieredLog(t, map[string]string{"t-0/.moldau_tiered": oldTieredFile(1, "2", "0\n0\n")})
 	faults := vfs.NewFaultFS(disk)
-	faults.AddRule(vfs.FaultRule{Op: vfs.OpOpen, Path: JournalFile + ".tmp", Err: syscall.ENOSPC})
+	faults.AddRule(vfs.FaultRule{Op: vfs.OpOpen, Path: JournalFile + ".tmp", Times: -1, Err: syscall.ENOSPC})
 	for _, fsys := range []vfs.FS{faults, disk.SimulateCrash(nil, vfs.CrashKeepAll)} {
 		if _, l := openLog(t, fsys, tieredConfig); l.StartOffset() != 2 {
 			t.Errorf("the log starts at %d", l.StartOffset())

@@ -22,5 +22,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # A test compares the samples of the stored formats with the commits that added them.
       - uses: ./.github/actions/setup
       - run: .ci/run

@@ -26,8 +26,8 @@ var goldenSettings = []string{
 }
 
 // TestWriteGoldenDirectories is a step of a release (docs/internals/releases.md). It writes the directories of a
-// single node that has stopped, and of three nodes that were killed. TestGoldenDirectories in
-// broker/internal/tests/nodetest expects what fillGoldenCluster has written.
+// single node that has stopped, and of three nodes that were killed. TestDataDirectories in
+// broker/internal/tests/releasetest expects what fillGoldenCluster has written.
 func TestWriteGoldenDirectories(t *testing.T) {
 	if *goldenArchive == "" || *goldenKafka != "" {
 		t.Skip("needs -golden")
@@ -52,11 +52,14 @@ func TestWriteGoldenDirectories(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Kill(t)
 	}
+	writeArchive(t, *goldenArchive, all)
+}
 
-	file, err := os.Create(*goldenArchive)
+func writeArchive(t *testing.T, path, dir string) {
+	file, err := os.Create(path)
 	requireSuccess(t, err)
 	archive := zip.NewWriter(file)
-	requireSuccess(t, archive.AddFS(os.DirFS(all)), archive.Close(), file.Close())
+	requireSuccess(t, archive.AddFS(os.DirFS(dir)), archive.Close(), file.Close())
 }
 
 func requireSuccess(t *testing.T, errs ...error) {
@@ -66,15 +69,26 @@ func requireSuccess(t *testing.T, errs ...error) {
 	}
 }
 
+func newGoldenClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(addr), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50*time.Millisecond))...)
+	requireSuccess(t, err)
+	t.Cleanup(cl.Close)
+	return cl
+}
+
+// grantAlice creates a user who may read one topic.
+func grantAlice(t *testing.T, admin *kadm.Client, topic string) {
+	users, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "golden"}})
+	requireSuccess(t, err, users.Error())
+	acls, err := admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
+	requireSuccess(t, err)
+	requireSuccess(t, acls[0].Err)
+}
+
 func fillGoldenCluster(t *testing.T, addr string, replicas int16) {
 	ctx, cancel := context.WithTimeout(t.Context(), HealIn)
 	defer cancel()
-	newClient := func(opts ...kgo.Opt) *kgo.Client {
-		cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(addr), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50*time.Millisecond))...)
-		requireSuccess(t, err)
-		t.Cleanup(cl.Close)
-		return cl
-	}
+	newClient := func(opts ...kgo.Opt) *kgo.Client { return newGoldenClient(t, addr, opts...) }
 	produce := func(cl *kgo.Client, topic string, from, to int) {
 		for i := from; i < to; i++ {
 			requireSuccess(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Key: fmt.Append(nil, i%3), Value: fmt.Append(nil, i)}).FirstErr())
@@ -96,11 +110,7 @@ func fillGoldenCluster(t *testing.T, addr string, replicas int16) {
 	}, "table")
 	requireSuccess(t, err)
 
-	users, err := admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "golden"}})
-	requireSuccess(t, err, users.Error())
-	acls, err := admin.CreateACLs(ctx, kadm.NewACLs().Allow("User:alice").Topics("lines").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
-	requireSuccess(t, err)
-	requireSuccess(t, acls[0].Err)
+	grantAlice(t, admin, "lines")
 
 	produce(plain, "lines", 0, 10)
 	for group, opts := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {

@@ -3,6 +3,8 @@ package nodetest
 import (
 	"archive/zip"
 	"bytes"
+	"context"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -252,4 +254,22 @@ func TestControllersAtNewAddressesSayWhy(t *testing.T) {
 			t.Errorf("the log is:\n%s", log)
 		}
 	})
+}
+
+// readUntilQuiet returns the values that a new client reads from a topic, until none arrives for a while.
+func (n *testCluster) readUntilQuiet(topic string, opts ...kgo.Opt) (values []string, err error) {
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers("node-1:9092"), kgo.Dialer(n.net.Dial), kgo.ConsumeTopics(topic)}, opts...)...)
+	mustSucceed(n.t, err)
+	defer cl.Close()
+	for {
+		ctx, cancel := context.WithTimeout(n.t.Context(), 15*time.Second)
+		fetches := cl.PollFetches(ctx)
+		cancel()
+		if err := fetches.Err0(); errors.Is(err, context.DeadlineExceeded) {
+			return values, nil
+		} else if err != nil {
+			return values, err
+		}
+		fetches.EachRecord(func(r *kgo.Record) { values = append(values, string(r.Value)) })
+	}
 }

@@ -79,7 +79,7 @@ func TestVerifyDirectoriesOfOtherPrograms(t *testing.T) {
 	const root = "../../../../"
 	sources := map[string]fs.FS{"Kafka 4.2": os.DirFS(root + "logstore/testdata/kafka-4.2")}
 	for name, path := range map[string]string{
-		"Kafka 4.4": "logstore/testdata/kafka-4.4.zip", "Moldau": "broker/internal/tests/nodetest/testdata/release-0.3.0.zip",
+		"Kafka 4.4": "logstore/testdata/kafka-4.4.zip", "Moldau": "broker/internal/tests/releasetest/testdata/release-0.3.0.zip",
 	} {
 		archive, err := zip.OpenReader(root + path)
 		mustNotFail(t, err)

@@ -1,0 +1,20 @@
+package mirror
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+func TestFrozenFormats(t *testing.T) {
+	formattest.CheckFrozenJSON[plan.Spec](t, "mirror-spec", 1)
+	formattest.CheckFrozenJSON[plan.Topic](t, "mirror-topic", 1)
+	formattest.CheckFrozenJSON[plan.Group](t, "mirror-group", 1)
+	formattest.CheckFrozenJSON[[]client.ACL](t, "mirror-acls", 1)
+	formattest.CheckFrozenJSON[[]plan.Doubt](t, "mirror-doubts", 1)
+	formattest.CheckFrozenJSON[[]string](t, "mirror-own-ids", 1)
+	formattest.CheckFrozen(t, "mirror-keys", 1, fmt.Appendln(nil, specKind, topicKind, groupKind, doubtsKind, aclsKind, adoptedKind, ownIDsKind), nil)
+}
