@@ -221,7 +221,7 @@ var purePackages = []string{
 	"broker/internal/control/formation", "broker/internal/control/lifecycle", "broker/internal/replica/state", "broker/internal/replica/fetchsession",
 	"broker/internal/control/quorum/kraft",
 	"broker/internal/share/inflight",
-	"broker/internal/clock/doubt",
+	"broker/internal/clock/skew",
 	"broker/internal/logdir/policy",
 	"broker/internal/replica/repair",
 	"broker/internal/backup/catalog",

@@ -1,5 +1,5 @@
 // Package clock is the wall clock by which a node deletes what is old. It reads the machine's clocks, and stores their
-// jumps. Package doubt decides how far the clock can be trusted.
+// jumps. Package skew decides how far the clock can be trusted.
 package clock
 
 import (
@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/clock/doubt"
+	"github.com/moldau-broker/moldau/broker/internal/clock/skew"
 	"github.com/moldau-broker/moldau/internal/tagged/clocks"
 	"github.com/moldau-broker/moldau/logstore"
 )
@@ -20,12 +20,12 @@ type Clock struct {
 	wall   func() time.Time
 	logger *slog.Logger
 	began  time.Time // By the monotonic clock.
-	stored []doubt.Jump
+	stored []skew.Jump
 
 	mu struct {
 		sync.Mutex
 
-		state    *doubt.State
+		state    *skew.State
 		agreedAt time.Time // When the clock last had no lead, by the monotonic clock.
 	}
 }
@@ -33,12 +33,12 @@ type Clock struct {
 // New returns a clock that reads wall, which is time.Now on a real node.
 func New(wall func() time.Time, logger *slog.Logger) *Clock {
 	c := &Clock{wall: wall, logger: logger, began: time.Now()}
-	c.mu.state, c.mu.agreedAt = doubt.New(wall()), c.began
+	c.mu.state, c.mu.agreedAt = skew.New(wall()), c.began
 	return c
 }
 
 // read calls use with a state that has seen the present time. So no deletion can come between a jump and its detection.
-func (c *Clock) read(use func(*doubt.State)) {
+func (c *Clock) read(use func(*skew.State)) {
 	c.mu.Lock()
 	jump := c.mu.state.Observe(c.wall(), time.Since(c.began))
 	use(c.mu.state)
@@ -53,19 +53,19 @@ func (c *Clock) Now() time.Time { return c.wall() }
 
 // Trusted implements logstore.Clock.
 func (c *Clock) Trusted(age time.Duration) (now time.Time) {
-	c.read(func(s *doubt.State) { now = s.Trusted(age) })
+	c.read(func(s *skew.State) { now = s.Trusted(age) })
 	return now
 }
 
 // Latest implements logstore.Clock.
 func (c *Clock) Latest(reading time.Time) (latest time.Time) {
-	c.read(func(s *doubt.State) { latest = s.Latest(reading) })
+	c.read(func(s *skew.State) { latest = s.Latest(reading) })
 	return latest
 }
 
 // Compare takes the clocks of the other nodes, from a response that has just arrived.
 func (c *Clock) Compare(o clocks.Others) {
-	c.read(func(s *doubt.State) {
+	c.read(func(s *skew.State) {
 		had := s.Lead()
 		if s.Compare(o); had == 0 || s.Lead() == 0 {
 			c.mu.agreedAt = time.Now()
@@ -78,7 +78,7 @@ const patience = time.Minute
 
 // LastingLead returns how far the clock has been ahead of all other nodes for some time, or behind them if it is negative.
 func (c *Clock) LastingLead() (lead time.Duration) {
-	c.read(func(s *doubt.State) {
+	c.read(func(s *skew.State) {
 		if time.Since(c.mu.agreedAt) > patience {
 			lead = s.Lead()
 		}
@@ -89,7 +89,7 @@ func (c *Clock) LastingLead() (lead time.Duration) {
 // storedJumps is the value of logstore.ClockJumps.
 type storedJumps struct {
 	Version int          `json:"version"`
-	Jumps   []doubt.Jump `json:"jumps"`
+	Jumps   []skew.Jump `json:"jumps"`
 }
 
 const formatVersion = 1
@@ -99,7 +99,7 @@ func (c *Clock) Load(store *logstore.Store) {
 	var v storedJumps
 	if value, _ := store.Fact(logstore.ClockJumps); json.Unmarshal(value, &v) == nil && v.Version == formatVersion {
 		c.stored = v.Jumps
-		c.read(func(s *doubt.State) { s.Restore(v.Jumps) })
+		c.read(func(s *skew.State) { s.Restore(v.Jumps) })
 	}
 }
 
@@ -116,7 +116,7 @@ func (c *Clock) Run(ctx context.Context, store *logstore.Store) {
 		case <-tick.C:
 		}
 		v := storedJumps{Version: formatVersion}
-		if c.read(func(s *doubt.State) { v.Jumps = s.Jumps() }); slices.Equal(v.Jumps, c.stored) {
+		if c.read(func(s *skew.State) { v.Jumps = s.Jumps() }); slices.Equal(v.Jumps, c.stored) {
 			continue
 		}
 		if value, err := json.Marshal(v); err == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/clock"
-	"github.com/moldau-broker/moldau/broker/internal/clock/doubt"
+	"github.com/moldau-broker/moldau/broker/internal/clock/skew"
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -256,7 +256,7 @@ func (m *Membership) sendControllerRequest(ctx context.Context, req kmsg.Request
 		return lifecycle.RequestFailed{Err: err, Hopeless: hopeless}
 	}
 	// A process that was frozen would take the other clocks for slow.
-	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok && heartbeat.ErrorCode == 0 && time.Since(sent) < doubt.Tolerance/2 {
+	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok && heartbeat.ErrorCode == 0 && time.Since(sent) < skew.Tolerance/2 {
 		others, _ := clocks.OthersField.Get(&heartbeat.UnknownTags) // Apache Kafka knows of no other clock.
 		m.clock.Compare(others)
 	}

@@ -1,4 +1,4 @@
-package doubt
+package skew
 
 import (
 	"testing"
@@ -102,7 +102,7 @@ func TestLatestCorrectsAClockThatWasBehind(t *testing.T) {
 	}
 }
 
-// However the clock jumps while the process runs, none of its readings expires early, and a steady clock ends each doubt.
+// However the clock jumps while the process runs, none of its readings expires early, and a steady clock ends each delay.
 func TestJumpsExpireNothingEarly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m, age := newMachine(0), time.Duration(rapid.IntRange(1, 200).Draw(t, "age"))*time.Hour
@@ -120,7 +120,7 @@ func TestJumpsExpireNothingEarly(t *testing.T) {
 			}
 		}
 		if m.pass(age + time.Second); !m.Trusted(age).Equal(m.wall()) || len(m.Jumps()) > maxJumps {
-			t.Fatalf("a doubt of %v remains, with %d jumps", m.wall().Sub(m.Trusted(age)), len(m.Jumps()))
+			t.Fatalf("a delay of %v remains, with %d jumps", m.wall().Sub(m.Trusted(age)), len(m.Jumps()))
 		}
 	})
 }

@@ -1,12 +1,12 @@
-// Package doubt decides how far a node may trust its wall clock when it deletes something by age. It is pure.
+// Package skew decides how far a node may trust its wall clock when it deletes something by age. It is pure.
 //
 // There is one rule: time counts toward an age only if something besides the wall clock has seen it pass. While the
 // process runs, the monotonic clock is that witness, so a jump forward does not count. For the time before the
 // process began, the clocks of the other nodes are the witness. A cluster of one node has none, and believes its clock.
 //
-// A doubt only delays a deletion. The delay of a jump ends when the age in question has really passed since the jump.
+// A wrong clock only delays a deletion. The delay of a jump ends when the age in question has really passed since the jump.
 // docs/internals/adr/0042-ages.md has the reasons.
-package doubt
+package skew
 
 import (
 	"slices"
