@@ -30,11 +30,6 @@ func (s *Store) trusted(now time.Time, age time.Duration) time.Time {
 	return now
 }
 
-// timeForProducers returns the time by which idle producers expire.
-func (l *Log) timeForProducers(now time.Time) time.Time {
-	return l.Store().trusted(now, l.config.Load().ProducerIDExpiry)
-}
-
 // withSkippedTime makes a timestamp older by the time that a test has skipped since.
 func (s *Store) withSkippedTime(t time.Time) time.Time { return t.Add(-s.opt.SkippedSince(t)) }
 

@@ -140,12 +140,19 @@ func TestNothingExpiresByATimeThatIsNotTrusted(t *testing.T) {
 }
 
 func TestProducerWithOldTimestampsOutlivesItsRetries(t *testing.T) {
-	s, l := openLog(t, vfs.NewMemFS(), Config{})
-	defer closeStore(t, s)
-	mustAppend(t, l, producerBatch(5, 0, 0, 1, false, t0.AddDate(0, -1, 0)))
-	for check, want := range []int{1, 0} {
-		if err := s.RunMaintenance(t0.Add(time.Duration(check) * 10 * time.Minute)); err != nil || len(l.ProducerStates()) != want {
-			t.Errorf("check %d leaves %d producers, want %d: %v", check, len(l.ProducerStates()), want, err)
+	for _, restarts := range []bool{false, true} {
+		fs := vfs.NewMemFS()
+		s, l := openLog(t, fs, Config{})
+		mustAppend(t, l, producerBatch(5, 0, 0, 1, false, t0.AddDate(0, -1, 0)))
+		if restarts {
+			closeStore(t, s)
+			s, l = openLog(t, fs, Config{})
 		}
+		for check, want := range []int{1, 0} {
+			if err := s.RunMaintenance(t0.Add(time.Duration(check) * 10 * time.Minute)); err != nil || len(l.ProducerStates()) != want {
+				t.Errorf("restart %t: check %d leaves %d producers, want %d: %v", restarts, check, len(l.ProducerStates()), want, err)
+			}
+		}
+		closeStore(t, s)
 	}
 }

@@ -181,7 +181,7 @@ func (ld *logLoader) replay(segs []*segment.Segment, scanned []recovery.Scanned)
 		}
 		return nil, nil
 	}
-	r := l.snapshots.NewReplay(ld.Now, segs, max(ld.Start, segs[0].BaseOffset()))
+	r := l.snapshots.NewReplay(segs, max(ld.Start, segs[0].BaseOffset()))
 	l.sync.names.recordChange() // The crashed process may have left unsynced changes, too.
 	for _, seg := range scanned {
 		i := (&logState{segments: segs}).segmentIndexOf(seg.BaseOffset())
@@ -319,7 +319,7 @@ func (ld *logLoader) loadProducers(st *logState, replayed *producer.StateManager
 	}
 	if ld.idle != nil && len(ld.idle.snapshot) > 0 && l.snapshots.Newest() == end {
 		entries, err := producer.DecodeSnapshot(ld.idle.snapshot)
-		l.mu.producers.LoadSnapshot(entries, end, l.timeForProducers(ld.Now).UnixMilli())
+		l.mu.producers.LoadSnapshot(entries, end)
 		l.loadedEnd.Store(end)
 		return err
 	}
@@ -340,7 +340,7 @@ func (ld *logLoader) loadProducers(st *logState, replayed *producer.StateManager
 		replayed.SetAppliedEndOffset(end)
 		l.mu.producers = replayed
 		l.loadedEnd.Store(end)
-	} else if err := l.loadProducerState(st, end, ld.Now); err != nil {
+	} else if err := l.loadProducerState(st, end); err != nil {
 		return err
 	}
 	if st.activeSegment().TxnDoubt() != nil {

@@ -68,7 +68,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.ApplyRetention(now) })
 	every(s.opt.ProducerExpiryInterval, &s.upkeep.producers, func() error {
 		for _, l := range s.allLogs() {
-			nowMs := l.timeForProducers(now).UnixMilli()
+			nowMs := s.trusted(now, l.config.Load().ProducerIDExpiry).UnixMilli()
 			l.mu.Lock()
 			l.mu.producers.ExpireIdleProducersBelow(nowMs, l.mu.checkedEnd)
 			l.mu.checkedEnd = l.EndOffset()

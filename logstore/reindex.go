@@ -27,15 +27,14 @@ func (l *Log) reindexLocked() error {
 	}
 	l.writer.touched = true
 	defer sealer{l}.record(todo...)
-	now := l.store.now()
-	r := l.snapshots.NewReplay(now, st.segments, st.start)
+	r := l.snapshots.NewReplay(st.segments, st.start)
 	for _, seg := range todo {
 		if err := l.reindexInUse(r, st.segmentIndexOf(seg.BaseOffset())); err != nil {
 			return l.wrapIOError("rebuild the indexes", err)
 		}
 	}
 	if wasInDoubt {
-		return l.reloadProducerState(now, st.end.Offset)
+		return l.reloadProducerState(st.end.Offset)
 	}
 	return nil
 }

@@ -215,7 +215,7 @@ func (l salvagedLog) FinishLocked() error {
 type salvagedSnapshot struct{ snapshotAccess }
 
 func (s salvagedSnapshot) ProducerStatesLocked(offset int64) ([]producer.SnapshotEntry, error) {
-	state, _, err := s.log.snapshots.Rebuild(s.log.store.now(), s.st.list(), offset)
+	state, _, err := s.log.snapshots.Rebuild(s.st.list(), offset)
 	if err != nil {
 		return nil, err
 	}

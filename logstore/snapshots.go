@@ -34,11 +34,11 @@ func (l *Log) takeProducerSnapshot(offset int64) error {
 // snapshot at or below that offset, and replays the batches after the snapshot. If the snapshot is
 // damaged, it deletes it and uses the previous one. It does not simply start with an empty state,
 // because the log would then accept duplicate batches.
-func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
+func (l *Log) loadProducerState(st *logState, end int64) error {
 	if err := l.snapshots.Delete(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
-	p, doubtFrom, err := l.snapshots.Rebuild(l.timeForProducers(now), st.list(), end)
+	p, doubtFrom, err := l.snapshots.Rebuild(st.list(), end)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 	l.loadedEnd.Store(end)
 	l.mu.Lock()
 	p.CopyVerificationGuardCounter(l.mu.producers)
-	l.mu.producers = p
+	l.mu.producers, l.mu.checkedEnd = p, min(l.mu.checkedEnd, end)
 	l.mu.Unlock()
 	return nil
 }
@@ -71,9 +71,9 @@ func (l *Log) isBelowLoadedEnd(st *logState) bool {
 }
 
 // reloadProducerState rebuilds the producer state after the log was truncated to the given end offset.
-func (l *Log) reloadProducerState(now time.Time, end int64) error {
+func (l *Log) reloadProducerState(end int64) error {
 	st := l.state.Load()
-	if err := l.loadProducerState(st, end, now); err != nil {
+	if err := l.loadProducerState(st, end); err != nil {
 		return err
 	}
 	l.publishLocked(func(*logState) {})

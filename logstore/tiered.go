@@ -86,7 +86,7 @@ func (t Tiered) ProducerSnapshotAt(offset int64) ([]byte, error) {
 	if err := l.checkWritableLocked(); err != nil {
 		return nil, err
 	}
-	p, doubtFrom, err := l.snapshots.Rebuild(l.store.now(), l.state.Load().list(), offset)
+	p, doubtFrom, err := l.snapshots.Rebuild(l.state.Load().list(), offset)
 	if err != nil {
 		return nil, l.wrapIOError("read", err)
 	} else if doubtFrom != snapshots.NoDoubt {
@@ -127,7 +127,7 @@ func (t Tiered) ContinueFromBucket(start, end int64, epochs []EpochEntry, produc
 	}
 	l.sync.flushed.Store(end) // An empty segment has nothing to sync.
 	l.mu.Lock()
-	l.mu.producers.LoadSnapshot(entries, end, l.timeForProducers(now).UnixMilli())
+	l.mu.producers.LoadSnapshot(entries, end)
 	l.mu.epochsDirty = l.mu.epochsDirty || l.config.Load().keepsKafkaFiles()
 	l.mu.Unlock()
 	return nil
@@ -135,7 +135,7 @@ func (t Tiered) ContinueFromBucket(start, end int64, epochs []EpochEntry, produc
 
 // ReopenTxns durably replaces the producers of a log that has lost them. open are the transactions that the bucket has as open
 // at the offset end. It does nothing and returns false unless the disk is empty at that offset.
-func (t Tiered) ReopenTxns(now time.Time, end int64, open []producer.SnapshotEntry) (bool, error) {
+func (t Tiered) ReopenTxns(end int64, open []producer.SnapshotEntry) (bool, error) {
 	l := t.log
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -145,7 +145,7 @@ func (t Tiered) ReopenTxns(now time.Time, end int64, open []producer.SnapshotEnt
 	if err := l.snapshots.AddDurably(end, producer.EncodeSnapshot(open)); err != nil {
 		return false, l.wrapIOError("write", err)
 	}
-	if err := l.reloadProducerState(now, end); err != nil {
+	if err := l.reloadProducerState(end); err != nil {
 		return false, l.markFailed(err)
 	}
 	return true, nil

@@ -127,7 +127,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64, cut s
 	if err := l.finishLocked(l.rewindCheckpoints); err != nil {
 		return err
 	}
-	if err := l.reloadProducerState(now, to); err != nil {
+	if err := l.reloadProducerState(to); err != nil {
 		return err
 	}
 	if err := l.afterHoleIsGoneLocked(); l.Err() != nil { // After any other error, NeedsRewrite stays true.

@@ -359,6 +359,6 @@ func (w *modelTester) reloadFromSnapshot(t *rapid.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.s.LoadSnapshot(entries, w.end, 0)
+	w.s.LoadSnapshot(entries, w.end)
 	w.h.loaded = len(w.h.events)
 }

@@ -81,7 +81,7 @@ func TestSnapshotOfState(t *testing.T) {
 	}
 
 	loaded := New(time.Hour)
-	loaded.LoadSnapshot(entries, 104, 0)
+	loaded.LoadSnapshot(entries, 104)
 	if err := loaded.checkInvariants(); err != nil {
 		t.Error(err)
 	}
@@ -100,7 +100,8 @@ func TestSnapshotOfState(t *testing.T) {
 		t.Errorf("the batch before it again: %+v", v)
 	}
 
-	loaded.LoadSnapshot(entries, 104, time.Hour.Milliseconds()+6)
+	loaded.LoadSnapshot(entries, 104)
+	loaded.ExpireIdleProducers(time.Hour.Milliseconds() + 6)
 	if got := loaded.ListProducers(); len(got) != 2 || got[0].ProducerID != 8 || got[1].ProducerID != 1000 {
 		t.Errorf("expired producers came back: %+v", got)
 	}
@@ -201,7 +202,7 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("encoded again (-want +got):\n%s", diff)
 		}
 		s := New(expiry)
-		s.LoadSnapshot(entries, 1<<62, 0)
+		s.LoadSnapshot(entries, 1<<62)
 		again, err := DecodeSnapshot(s.EncodeSnapshot())
 		if err != nil || len(again) > len(entries) {
 			t.Fatalf("a loaded state does not save: %v", err)

@@ -400,14 +400,11 @@ func (s *StateManager) Reset(end int64) {
 }
 
 // LoadSnapshot replaces the state of all producers with the entries of a snapshot. The parameter
-// end is the snapshot's offset. Like Kafka, LoadSnapshot drops producers that have expired at time
-// nowMs.
-func (s *StateManager) LoadSnapshot(entries []SnapshotEntry, end, nowMs int64) {
+// end is the snapshot's offset. Unlike Kafka, it keeps producers with old timestamps, because one may have
+// written just before a restart, and is about to repeat that batch.
+func (s *StateManager) LoadSnapshot(entries []SnapshotEntry, end int64) {
 	s.Reset(end)
 	for _, d := range entries {
-		if s.isProducerExpired(d.TxnFirst, d.TimestampMs, nowMs) {
-			continue
-		}
 		e := s.getOrCreateEntry(d.ProducerID)
 		e.epoch, e.timestampMs, e.coordinatorEpoch = d.Epoch, d.TimestampMs, d.CoordinatorEpoch
 		if d.LastOffset >= 0 {

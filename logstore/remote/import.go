@@ -134,7 +134,7 @@ func (m *importer) resume(ctx context.Context, l *ledger.Ledger, from int64) err
 		if err != nil {
 			return m.folder.describe(e.AuxKey(), err)
 		}
-		m.producers.LoadSnapshot(entries, l.End, time.Now().UnixMilli())
+		m.producers.LoadSnapshot(entries, l.End)
 	}
 	// Two logs are equal up to a batch that has the same offset and epoch in both.
 	last := batchStream{fetch: m.Fetch, next: l.End - 1}
@@ -211,7 +211,7 @@ func applyBatch(producers *producer.StateManager, h batch.Batch) (*producer.Comp
 func (m *importer) addLaterAborts(ctx context.Context, s *importedSegment) error {
 	open := slices.DeleteFunc(m.producers.ListProducers(), func(p producer.SnapshotEntry) bool { return p.TxnFirst < 0 })
 	ahead, producers := m.batches, producer.New(m.ProducerExpiry)
-	producers.LoadSnapshot(open, ahead.next, 0)
+	producers.LoadSnapshot(open, ahead.next)
 	for _, p := range open {
 		for _, known := m.ends[p.TxnFirst]; !known; _, known = m.ends[p.TxnFirst] {
 			if ahead.next >= m.HighWatermark {

@@ -49,7 +49,7 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *ledger.Ledger, end int64, ret
 		return nil, err
 	}
 	state := producer.New(math.MaxInt64)
-	state.LoadSnapshot(producers, e.Base, 0)
+	state.LoadSnapshot(producers, e.Base)
 	for _, block := range aux.Blocks[:blockAt(aux, end-1)+1] {
 		var data []byte
 		if err := retry(ctx, func() (err error) { data, err = f.Block(ctx, e, block); return err }); err != nil {

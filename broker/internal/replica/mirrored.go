@@ -334,7 +334,7 @@ func (s *mirrorState) reopenForgottenTxns(ctx context.Context) error {
 	}
 	defer p.tiered.OnTxnsReopened()
 	return m.change(func() error {
-		if ok, err := logstore.TieredOf(p.log).ReopenTxns(time.Now(), local, open); ok || err != nil {
+		if ok, err := logstore.TieredOf(p.log).ReopenTxns(local, open); ok || err != nil {
 			return cmp.Or(err, own)
 		}
 		return describe(open[0])

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/internal/verify"
@@ -18,7 +17,7 @@ const NoDoubt = math.MaxInt64
 // Rebuild returns the producer state as of the offset "end". It loads the newest valid
 // producer snapshot at or below that offset, and replays the batches after the snapshot. doubtFrom is NoDoubt unless
 // they have a corrupt range; see segment.TxnDoubt.
-func (f *Files) Rebuild(now time.Time, list segment.List, end int64) (_ *producer.StateManager, doubtFrom int64, _ error) {
+func (f *Files) Rebuild(list segment.List, end int64) (_ *producer.StateManager, doubtFrom int64, _ error) {
 	p := producer.New(f.log.ProducerIDExpiry())
 	p.Reset(min(list.FirstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
 	at := len(f.offsets)
@@ -31,7 +30,7 @@ func (f *Files) Rebuild(now time.Time, list segment.List, end int64) (_ *produce
 		offset := f.offsets[at-1]
 		entries, err := f.Read(offset)
 		if err == nil {
-			p.LoadSnapshot(entries, offset, now.UnixMilli())
+			p.LoadSnapshot(entries, offset)
 			isLoaded = true
 			break
 		}

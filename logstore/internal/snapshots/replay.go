@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"syscall"
-	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -26,7 +25,6 @@ type Replay struct {
 	Visit func(batch.Batch)
 
 	files *Files
-	now   time.Time
 	segs  []*segment.Segment
 	start int64 // The log start offset. Corrupt ranges below it do not count.
 
@@ -36,8 +34,8 @@ type Replay struct {
 }
 
 // NewReplay returns a replay for the segments of a log that begins at the offset start.
-func (f *Files) NewReplay(now time.Time, segs []*segment.Segment, start int64) *Replay {
-	return &Replay{files: f, now: now, segs: segs, start: start}
+func (f *Files) NewReplay(segs []*segment.Segment, start int64) *Replay {
+	return &Replay{files: f, segs: segs, start: start}
 }
 
 // State returns the producer state behind the last replayed segment, or nil if that is in doubt.
@@ -110,7 +108,7 @@ func (r *Replay) moveTo(i int) error {
 		if i > 0 {
 			before.End = segment.LogPosition{Offset: base, Segment: r.segs[i-1].BaseOffset(), Position: r.segs[i-1].Size()}
 		}
-		r.state, r.doubtFrom, err = r.files.Rebuild(r.now, before, base)
+		r.state, r.doubtFrom, err = r.files.Rebuild(before, base)
 	}
 	switch {
 	case err != nil:

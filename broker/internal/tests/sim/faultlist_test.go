@@ -124,7 +124,7 @@ var faults = []injectedBug{
 		{"broker/internal/control/lifecycle/machine.go", "m.state == Starting && resp.IsCaughtUp", "m.state == Starting && (FAULT || resp.IsCaughtUp)"},
 	}},
 	{"producer state survives a truncation", []sourceEdit{
-		{"logstore/snapshots.go", "if err := l.loadProducerState(st, end, now); err != nil {", "if FAULT { return nil }; CODE"},
+		{"logstore/snapshots.go", "if err := l.loadProducerState(st, end); err != nil {", "if FAULT { return nil }; CODE"},
 	}},
 	{"the recovery point stays above a truncation", []sourceEdit{
 		{"logstore/flush.go", "l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))", "if !FAULT { CODE }"},
