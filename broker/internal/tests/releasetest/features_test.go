@@ -6,6 +6,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/s3"
 )
 
@@ -24,6 +25,9 @@ func TestFeatures(t *testing.T) {
 		stop()
 		w.start(n.cfg)
 		n.expectStoredState()
+		used, err := vfs.ReadFile(n.cfg.FS, n.cfg.Dir+"/.moldau_remote")
+		w.must(err)
+		w.expect("the note of the store", w.text(folder+"/data/.moldau_remote"), string(used))
 		w.expectNoAlarm("corrupt-0", "topic=corrupt") // The release has left the batch that it gave up in its segment.
 	})
 }
