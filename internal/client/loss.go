@@ -200,7 +200,10 @@ func (cl *Client) countCut(ctx context.Context, partitions []TopicPartition, c c
 	case cutBySize:
 		before = cl.estimateOffsetsBySize(ctx, partitions, c)
 	}
-	isEstimate := c.kind == cutBySize && len(before) > 0
+	isEstimate := c.kind == cutBySize && len(before) == len(partitions)
+	if c.kind == cutBySize && !isEstimate {
+		c.cause = "the topic gets a lower " + config.RetentionBytes + ", and its size is not known"
+	}
 	for _, p := range partitions {
 		if _, ok := before[p]; !ok {
 			before[p] = -1
