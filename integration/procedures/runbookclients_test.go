@@ -47,7 +47,7 @@ func playOpenTransaction(p *player) {
 	p.must(producer.BeginTransaction())
 	p.must(producer.ProduceSync(p.t.Context(), &kgo.Record{Topic: "orders", Value: []byte("open")}).FirstErr())
 	p.run("printf 'newest\\nnewest\\n' | moldau produce orders -b $B")
-	p.wantOutput(p.run("moldau consume orders -b $B --read-committed"), `\n100\n$`)
+	p.wantOutput(p.run("moldau consume orders -b $B"), `\n100\nnote: an open transaction holds back up to 3 records.*\n$`)
 
 	p.set("ID=" + p.wantOutput(p.runStep(" list"), `(?m)^(\w+)\s.*Ongoing`)[1])
 	p.wantOutput(p.runStep(" describe"), "orders-0")
