@@ -151,7 +151,7 @@ func TestValues(t *testing.T) {
 	}
 	// A rollback takes the ACLs back, and keeps a topic that the older list lacks.
 	n.wantSamePods(func() {
-		n.run(`upgrade --set 'provisioning.delete={acls,topics},provisioning.keep.topics={ledger}'
+		n.run(`upgrade --set 'provisioning.delete={acls,topics},provisioning.keep.topics={ledger},provisioning.deleteRecords=true'
 			good=$(kubectl get configmap moldau -o jsonpath='{.data.revision}')
 			upgrade --set-json 'provisioning={"topics": [{"name": "newer"}], "acls": [{"principal": "User:*", "topic": "*", "operations": ["all"]}], "delete": []}'
 			helm rollback moldau $good --wait`)

@@ -115,6 +115,7 @@ provisioning:
   acls: [] # {principal: "User:shop", topic: orders, operations: [read, write]}
   quotas: [] # {user: shop, config: {producer_byte_rate: 10MiB}}
   delete: [] # The kinds of which the job deletes all that is not listed: topics, settings, users, acls, quotas.
+  deleteRecords: false # Let the job delete topics, and change settings that delete records. Otherwise it logs their count and fails.
   keep: {} # Never delete these: {topics: ["app-*"], users: [admin]}. The chart adds the users of "sasl".
 
 # The nodes. Each is a controller and a broker.

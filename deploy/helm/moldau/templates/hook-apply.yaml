@@ -27,6 +27,7 @@
 {{- if omit $job.file "keep" }}
 {{- $command := list "moldau" "apply" "-f" "/etc/moldau/job/file" }}
 {{- with $job.delete }}{{ $command = append $command (print "--delete=" (join "," .)) }}{{ end }}
+{{- if $wanted.deleteRecords }}{{ $command = append $command "--apply" }}{{ end }}
 {{- /* The command compares passwords by a login, which needs SASL. */}}
 {{- if and $users (not (contains "SASL" $.Values.listeners.interbroker.protocol)) }}{{ $command = append $command "--set-passwords" }}{{ end }}
 {{- /* The retries cover the first start of the brokers, and a pod that restarts. */}}
