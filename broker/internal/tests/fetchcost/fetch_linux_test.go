@@ -22,7 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit"
 )
 
-// shape is a row of the table in docs/evidence/tail.md.
+// shape is a row of the table in docs/evidence/speed.md.
 type shape struct {
 	usesTLS    bool
 	partitions int32

@@ -11,9 +11,8 @@ import (
 var runFaults = flag.Bool("security.faults", false, "build tests with planted vulnerabilities, and expect them to find each")
 
 // TestPlantedFaults injects each vulnerability of the faults list into the source code. It checks
-// that the matching test passes without the vulnerability and fails with it, and logs the table rows
-// for docs/evidence/vulnerabilities.md. Without the flag -security.faults, it checks only that
-// the code to replace still exists.
+// that the matching test passes without the vulnerability and fails with it, and logs a table row for
+// each. Without the flag -security.faults, it checks only that the code to replace still exists.
 func TestPlantedFaults(t *testing.T) {
 	sources := planted.NewFaultInjector(t, "../../../..")
 	for _, f := range faults {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -79,24 +80,24 @@ func (f comparisonResults) renderMarkdown() string {
 	return b.String()
 }
 
+// writeGoalResults lists only the missed targets, because the other tables have the figures of those that are met.
 func (f comparisonResults) writeGoalResults(b *strings.Builder) {
-	b.WriteString("## Targets\n\n| workload | target | found | |\n|---|---|---|---|\n")
-	line := func(v performanceGoalResult) {
-		mark := "met"
-		if !v.ok {
-			mark = "**missed**"
-		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", v.what, v.promise, v.found, mark)
-	}
+	var results []performanceGoalResult
 	for _, r := range f.rows {
-		for _, v := range r.checkPerformanceGoals() {
-			line(v)
-		}
+		results = append(results, r.checkPerformanceGoals()...)
 	}
 	if s := f.atRest[nameOurs]; s != nil {
-		for _, v := range s.checkPerformanceGoals() {
-			line(v)
-		}
+		results = append(results, s.checkPerformanceGoals()...)
+	}
+	total := len(results)
+	missed := slices.DeleteFunc(results, func(v performanceGoalResult) bool { return v.ok })
+	fmt.Fprintf(b, "## Targets\n\nMoldau meets %d of its %d targets.\n\n", total-len(missed), total)
+	if len(missed) == 0 {
+		return
+	}
+	b.WriteString("| workload | target | found | |\n|---|---|---|---|\n")
+	for _, v := range missed {
+		fmt.Fprintf(b, "| %s | %s | %s | **missed** |\n", v.what, v.promise, v.found)
 	}
 	b.WriteString("\n")
 }

@@ -187,7 +187,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| produce <x> | CPU ≤ 1.5 × floor | 1.25 × | met |",
+		"Moldau meets 3 of its 4 targets.",
 		"| start to first answer | < 30ms | 31ms | **missed** |",
 		"| produce <x> | moldau | 1.25 | 1.25 CPU s/GiB |",
 		"Apache Kafka (2 of 3 runs failed) | failed: two lines", "![", notesMark + notes,
