@@ -1,9 +1,11 @@
 package procedures
 
 import (
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/integration"
@@ -36,6 +38,21 @@ func playGroupAhead(p *player) {
 	p.wantOutput(p.runStep("groups describe"), "is ahead of orders-0")
 	p.runStep("reset-offsets", "BEFORE=2h")
 	p.wantOutput(p.runStep("groups describe"), `orders +0 +0 +100 +100\b`)
+}
+
+func playTooManyGroups(p *player) {
+	p.startOne("moldau.coordinator.memory.bytes=500") // One group fills it.
+	p.fillOrders("")
+	p.commit(10)
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, 10, -1)
+	if err := p.Admin.CommitAllOffsets(p.t.Context(), "shipping", offsets); !errors.Is(err, kerr.GroupMaxSizeReached) {
+		p.t.Fatalf("a second group gets %v", err)
+	}
+	p.wantOutput(p.runStep("groups list"), "billing")
+	p.runStep("kafka-transactions.sh")
+	p.runStep("groups delete")
+	p.must(p.Admin.CommitAllOffsets(p.t.Context(), "shipping", offsets))
 }
 
 func playOpenTransaction(p *player) {
