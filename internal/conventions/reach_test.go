@@ -73,7 +73,7 @@ var brokertestModules = []string{
 	// Kafka's protocol and compression.
 	"github.com/twmb/franz-go", "github.com/twmb/franz-go/pkg/kmsg", "github.com/klauspost/compress", "github.com/pierrec/lz4/v4",
 	// Settings, and the state of the coordinators.
-	"github.com/magiconair/properties", "github.com/tidwall/btree", "github.com/zeebo/xxh3",
+	"github.com/magiconair/properties", "golang.org/x/text", "github.com/tidwall/btree", "github.com/zeebo/xxh3",
 	// Keystores and OAuth.
 	"github.com/pavlo-v-chernykh/keystore-go/v4", "github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12",
 	"github.com/go-jose/go-jose/v4", "golang.org/x/crypto",
