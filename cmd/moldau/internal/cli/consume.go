@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,6 +43,7 @@ func consumeCommand(a *app) *cobra.Command {
 
 The records of aborted transactions are left out. An open transaction holds back all records after its first one,
 and the command says so. --read-uncommitted prints them all. A group commits only the records that were written.
+If records are deleted before they are read, the command names their offsets. Without --follow, it then exits with 1.
 
 --format json prints each record as one line of JSON, which ` + "`moldau produce --format json`" + ` reads back.
 Otherwise, --output gives the layout, as in franz-go and kcl. It may contain
@@ -102,6 +104,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	r := newTopicReader(topic, layout, f, cmd)
+	opts = append(opts, kgo.WithLogger(&r.gaps))
 	if r.decoding.filter, err = serde.ParseFieldFilter(f.where); err != nil {
 		return usageErrorf("--where: %w", err)
 	}
@@ -115,11 +118,12 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	}
 	r.decoding.decoder, r.decoding.warnings, r.decoding.unseen = serde.NewDecoder(topic, registry, a.timeout), cmd.ErrOrStderr(), r.decoding.filter.Fields()
 	if f.group != "" {
-		reset, err := parseGroupStartOffset(f.from)
+		start, err := parseGroupStartOffset(f.from)
 		if err != nil {
 			return err
 		}
-		opts = append(opts, kgo.ConsumerGroup(f.group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(reset), kgo.DisableAutoCommit())
+		opts = append(opts, kgo.ConsumerGroup(f.group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+		opts = append(opts, kgo.ConsumeStartOffset(start), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())) // After a gap, skip no more.
 		opts = append(opts, r.rebalanceCallbackOptions()...)
 	}
 	if f.group == "" || !f.follow {
@@ -207,6 +211,10 @@ func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFla
 			if p := r.Partition.Partition; len(f.partitions) == 0 || slices.Contains(f.partitions, p) {
 				if starts[p] = r.To; r.From > r.To {
 					ends[p] = r.From
+				}
+				// This is no failure, because people write --from 0 for the beginning.
+				if asked, err := strconv.ParseUint(f.from, 10, 63); err == nil && int64(asked) < r.To {
+					fmt.Fprintln(cmd.ErrOrStderr(), client.Gap{TopicPartition: r.Partition, From: int64(asked), End: r.To})
 				}
 			}
 		}

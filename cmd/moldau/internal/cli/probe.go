@@ -31,7 +31,9 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 	for p, offset := range next {
 		at, waiting, err := r.checkPartitionForUnreadRecords(ctx, cl.Broker(int(topic.Partitions[p].Leader)), topic.ID, p, offset)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
-			at, err = logStartOffset(ctx, adm, r.topic, p)
+			if at, err = logStartOffset(ctx, adm, r.topic, p); err == nil {
+				r.addGap(p, offset, at)
+			}
 		}
 		if err == nil && at > offset {
 			r.setNextOffset(p, at)

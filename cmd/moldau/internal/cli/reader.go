@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/recordtext"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // topicReader prints the records of a topic. It stops at the given end offsets, or keeps reading if
@@ -35,6 +36,9 @@ type topicReader struct {
 	written    map[int32]*kgo.Record // The last record of each partition that the output has taken.
 	ends       map[int32]int64       // End offset per partition; nil means read forever.
 	held       heldBackWatch
+	logStarts  map[int32]int64 // Of a group that reads up to ends.
+	gaps       client.GapWatch
+	skipped    int64 // The offsets in all gaps.
 
 	// mu guards the fields that the consumer group's rebalance callbacks change.
 	mu struct {
@@ -66,6 +70,8 @@ func (r *topicReader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
 		r.assignPartitions(starts)
+	} else {
+		r.logStarts = starts
 	}
 }
 
@@ -101,9 +107,10 @@ func (r *topicReader) rebalanceCallbackOptions() []kgo.Opt {
 			switch exact := offset.EpochOffset().Offset; exact {
 			case -1: // The group has no offset and starts at the end.
 			case -2:
-				starts[p] = 0
+				starts[p] = r.logStarts[p]
 			default:
-				starts[p] = exact
+				starts[p] = max(exact, r.logStarts[p])
+				r.addGap(p, exact, starts[p]) // If the log is empty, the reader ends before its first fetch.
 			}
 		}
 		r.assignPartitions(starts)
@@ -170,6 +177,7 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 		poll, cancel := context.WithTimeout(ctx, time.Second)
 		fs := cl.PollFetches(poll)
 		cancel()
+		r.reportGaps(ctx, cl, fs)
 		if ctx.Err() != nil && r.ends != nil {
 			return errors.New("interrupted before the end of the topic")
 		} else if ctx.Err() != nil {
@@ -195,7 +203,37 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 			return r.timeoutError(patience)
 		}
 	}
+	if r.ends == nil {
+		return nil
+	}
+	if !r.hasReachedLimit() {
+		r.reportGaps(ctx, cl, nil)
+	}
+	if r.skipped > 0 {
+		return fmt.Errorf("the output lacks up to %s that the topic has deleted", units.Count(r.skipped, "record"))
+	}
 	return nil
+}
+
+func (r *topicReader) addGap(partition int32, from, end int64) {
+	r.gaps.Add(client.Gap{TopicPartition: client.TopicPartition{Topic: r.topic, Partition: partition}, From: from, End: end})
+}
+
+// reportGaps warns of the deleted records before the end offsets. A group commits past them, so that it fails only once.
+func (r *topicReader) reportGaps(ctx context.Context, cl *kgo.Client, polled kgo.Fetches) {
+	for _, g := range r.gaps.Take(ctx, cl, polled) {
+		if r.ends != nil {
+			g.End = min(g.End, max(r.ends[g.Partition], r.logStarts[g.Partition]))
+		}
+		if g.From >= g.End {
+			continue
+		}
+		fmt.Fprintln(r.notes, g)
+		r.skipped += g.End - g.From
+		if last := r.written[g.Partition]; last == nil || last.Offset < g.End {
+			r.written[g.Partition] = &kgo.Record{Topic: r.topic, Partition: g.Partition, Offset: g.End - 1, LeaderEpoch: -1}
+		}
+	}
 }
 
 // firstFetchError returns the first error of a poll, or nil. It ignores the timeout of an empty poll.

@@ -159,8 +159,8 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 					tc.spoil(t, mb)
 					began := time.Now()
 					got, err := runConsumeCommand(t, mb, slices.Concat([]string{"orders"}, tc.args, group)...)
-					if err != nil {
-						t.Fatal(err)
+					if isDeleted := tc.want == nil; (err != nil) != isDeleted || isDeleted && !strings.Contains(err.Error(), "lacks up to 6 records") {
+						t.Fatalf("got the error %v", err)
 					}
 					checkPrintedLines(t, got, tc.want)
 					if took := time.Since(began); took > 15*time.Second {

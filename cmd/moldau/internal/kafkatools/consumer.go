@@ -131,6 +131,7 @@ type consoleConsumerTool struct {
 	max      int64 // -1 for no limit.
 	format   messageFormatter
 	count    int64
+	gaps     client.GapWatch
 	logger   string // The Java class that log lines name.
 	// acknowledgement is what a share consumer does with printed records. It is 0 for other consumers.
 	acknowledgement kgo.AckStatus
@@ -277,7 +278,7 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 		return newClientCreationException(noConsumer)
 	}
 	// As Java's retry.backoff.ms. With the default of 5 s, a short --timeout-ms would end before the client has found a new leader.
-	opts = append(opts, kgo.MetadataMinAge(100*time.Millisecond))
+	opts = append(opts, kgo.MetadataMinAge(100*time.Millisecond), kgo.WithLogger(&c.gaps))
 	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
@@ -308,6 +309,9 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 		}
 		fetches := cl.PollFetches(wait)
 		cancel()
+		for _, gap := range c.gaps.Take(ctx, cl, fetches) {
+			fmt.Fprintln(c.e.Err, gap)
+		}
 		if ctx.Err() != nil {
 			return nil
 		}

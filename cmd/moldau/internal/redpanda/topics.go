@@ -254,13 +254,17 @@ func (r *rpk) consumeCommand() *cobra.Command {
 			if err := cmp.Or(startErr, formatErr); err != nil {
 				return err
 			}
-			cl, err := r.newClient(kgo.ConsumeTopics(topics...), kgo.ConsumeResetOffset(start))
+			var gaps client.GapWatch
+			cl, err := r.newClient(kgo.ConsumeTopics(topics...), kgo.ConsumeResetOffset(start), kgo.WithLogger(&gaps))
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
 			for left := most; most <= 0 || left > 0; {
 				fetches := cl.PollRecords(cmd.Context(), left)
+				for _, gap := range gaps.Take(cmd.Context(), cl, fetches) {
+					fmt.Fprintln(cmd.ErrOrStderr(), gap)
+				}
 				if cmd.Context().Err() != nil {
 					return nil
 				}
