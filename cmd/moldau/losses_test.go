@@ -33,11 +33,11 @@ func TestSettingsThatDeleteRecordsArePreviewed(t *testing.T) {
 		"topics alter kept --set retention.ms=60000":               "records of kept: up to 3 records",
 		"topics alter kept -p 2 --set retention.ms=1d":             "records of kept: up to 2 records",
 		"topics alter kept --unset retention.ms":                   "up to 1 record, because they are beyond retention.ms (5d)",
-		"topics alter kept --set retention.bytes=1500":             "records of kept: about 2 records",
+		"topics alter kept --set retention.bytes=1500":             "records of kept: up to 3 records",
 		"topics alter kept --set cleanup.policy=compact":           "up to 3 records, because compaction",
 		"configs alter --topic table --unset cleanup.policy":       "records of table: up to 1 record",
 		"configs alter --broker all --set log.retention.ms=1d":     "records of plain: up to 2 records",
-		"configs alter --broker 1 --set log.retention.bytes=0":     "records of kept: about 3 records",
+		"configs alter --broker 1 --set log.retention.bytes=0":     "records of kept: up to 3 records",
 		"configs alter --broker all -c log.cleanup.policy=compact": "records of plain: up to 3 records",
 	} {
 		sh.expect("", line, cli.ExitUsage, want, "add --apply", "!records of empty")

@@ -20,8 +20,6 @@ type Loss struct {
 	// Records counts offsets, so it is an upper bound: compaction and transactions leave offsets without a record, and
 	// retention deletes only whole segments.
 	Records int64 `json:"records"`
-	// IsEstimate is true if Records comes from the average size of a record.
-	IsEstimate bool `json:"is_estimate,omitempty"`
 	// Uncounted is the number of partitions whose leader has not answered.
 	Uncounted int    `json:"uncounted_partitions,omitempty"`
 	Cause     string `json:"cause,omitempty"` // Of a change of settings.
@@ -33,9 +31,6 @@ func (l Loss) IsZero() bool { return l.Records == 0 && l.Uncounted == 0 }
 // String returns words such as "up to 7 records, because retention.ms becomes 1h".
 func (l Loss) String() string {
 	text := "up to " + units.Count(l.Records, "record")
-	if l.IsEstimate {
-		text = "about " + units.Count(l.Records, "record")
-	}
 	if l.Uncounted > 0 {
 		text += ", and an unknown number in " + units.Count(l.Uncounted, "unreachable partition")
 	}
@@ -198,11 +193,7 @@ func (cl *Client) countCut(ctx context.Context, partitions []TopicPartition, c c
 	case cutRemote:
 		before = cl.lookUpOffsets(ctx, partitions, earliestLocalOffset)
 	case cutBySize:
-		before = cl.estimateOffsetsBySize(ctx, partitions, c)
-	}
-	isEstimate := c.kind == cutBySize && len(before) == len(partitions)
-	if c.kind == cutBySize && !isEstimate {
-		c.cause = "the topic gets a lower " + config.RetentionBytes + ", and its size is not known"
+		before = cl.findPartitionsWithinSize(ctx, partitions, c)
 	}
 	for _, p := range partitions {
 		if _, ok := before[p]; !ok {
@@ -210,12 +201,13 @@ func (cl *Client) countCut(ctx context.Context, partitions []TopicPartition, c c
 		}
 	}
 	l := cl.LossBefore(ctx, before)[partitions[0].Topic]
-	l.Cause, l.IsEstimate = c.cause, isEstimate
+	l.Cause = c.cause
 	return l
 }
 
-// estimateOffsetsBySize returns the offset from which each partition fits a size. It leaves out partitions of unknown size.
-func (cl *Client) estimateOffsetsBySize(ctx context.Context, partitions []TopicPartition, c cut) map[TopicPartition]int64 {
+// findPartitionsWithinSize returns the offset 0 for each partition that certainly fits a size. Any record of another
+// partition may go, because no request tells where its bytes are, and one record can hold most of them.
+func (cl *Client) findPartitionsWithinSize(ctx context.Context, partitions []TopicPartition, c cut) map[TopicPartition]int64 {
 	var asked kadm.TopicsSet
 	for _, p := range partitions {
 		asked.Add(p.Topic, p.Partition)
@@ -228,16 +220,14 @@ func (cl *Client) estimateOffsetsBySize(ctx context.Context, partitions []TopicP
 			sizes[at] = max(sizes[at], p.Size)
 		})
 	})
-	first := int64(Earliest)
+	var starts, localStarts map[TopicPartition]int64
 	if c.isTiered { // A size is that of the records on the disk.
-		first = earliestLocalOffset
+		starts, localStarts = cl.lookUpOffsets(ctx, partitions, Earliest), cl.lookUpOffsets(ctx, partitions, earliestLocalOffset)
 	}
-	offsets, firsts := map[TopicPartition]int64{}, cl.lookUpOffsets(ctx, partitions, first)
-	for p, end := range cl.lookUpOffsets(ctx, partitions, Latest) {
-		start, hasStart := firsts[p]
-		if size, hasSize := sizes[p]; hasStart && hasSize && (!c.isTiered || end > start) {
-			kept := float64(end-start) * float64(c.limit) / float64(max(size, 1))
-			offsets[p] = end - int64(min(kept, float64(end)))
+	offsets := map[TopicPartition]int64{}
+	for p, size := range sizes {
+		if local, ok := localStarts[p]; size <= c.limit && (!c.isTiered || ok && local == starts[p]) {
+			offsets[p] = 0
 		}
 	}
 	return offsets

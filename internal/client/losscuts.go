@@ -57,12 +57,8 @@ func findCuts(topic string, current map[string]Setting, hosts map[int32]config.L
 		}
 	}
 	changed := changes[TopicResource(topic)]
-	// A broker also calls a value the default if it comes from log.retention.hours.
-	d, _ := config.LookupTopicSetting(config.RetentionMs)
-	isDefault := current[d.Name].IsDefault && current[d.Name].Value == d.Default
 	takesTimestamps := func(layers ...map[string]*string) bool {
-		// The default retention also waits for the age of the write. One that somebody has set looks only at timestamps.
-		return isDefault && (changed[config.RetentionMs] != nil ||
+		return isDefaultRetention(current[config.RetentionMs]) && (changed[config.RetentionMs] != nil ||
 			slices.ContainsFunc(layers, func(l map[string]*string) bool { return l["log."+config.RetentionMs] != nil }))
 	}
 	if len(hosts) == 0 {
@@ -85,6 +81,13 @@ func findCuts(topic string, current map[string]Setting, hosts map[int32]config.L
 		}
 	}
 	return cuts
+}
+
+// isDefaultRetention reports whether nobody has set retention.ms. The default retention also waits for the age of the write.
+// One that somebody has set looks only at timestamps.
+func isDefaultRetention(s Setting) bool {
+	d, _ := config.LookupTopicSetting(config.RetentionMs)
+	return s.IsDefault && s.Value == d.Default // A broker also calls a value the default if it comes from log.retention.hours.
 }
 
 func withChanges(settings map[string]string, changes map[string]*string) map[string]string {
@@ -130,13 +133,14 @@ func compareRetention(beforeLayers, afterLayers config.LayeredSettings, takesTim
 	isLower := func(before, after int64) bool { return after >= 0 && (before < 0 || after < before) }
 	describe := func(name string, limit int64) string {
 		readable, _ := FormatSettingValue(name, strconv.FormatInt(limit, 10))
-		return fmt.Sprintf("they are beyond %s (%s)", name, readable)
+		return fmt.Sprintf("%s (%s)", name, readable)
 	}
 	if isLower(before.ms, after.ms) || takesTimestamps && after.ms >= 0 {
-		cuts = append(cuts, cut{kind: cutByAge, limit: after.ms, cause: describe(config.RetentionMs, after.ms)})
+		cuts = append(cuts, cut{kind: cutByAge, limit: after.ms, cause: "they are beyond " + describe(config.RetentionMs, after.ms)})
 	}
 	if isLower(before.bytes, after.bytes) {
-		cuts = append(cuts, cut{kind: cutBySize, limit: after.bytes, isTiered: before.isTiered, cause: describe(config.RetentionBytes, after.bytes)})
+		cause := "the oldest records go until each partition fits " + describe(config.RetentionBytes, after.bytes)
+		cuts = append(cuts, cut{kind: cutBySize, limit: after.bytes, isTiered: before.isTiered, cause: cause})
 	}
 	if after.compacts && (!before.compacts || after.compactionLagMs < before.compactionLagMs) {
 		c := cut{cause: "compaction keeps only the last record of each key"}
