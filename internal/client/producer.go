@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -24,6 +26,8 @@ const (
 	MaxRecordBytes = 100 << 20
 	// defaultRoundBytes fits the default of max.message.bytes.
 	defaultRoundBytes = 1_000_000
+	// defaultMaxMessageBytes is the default of max.message.bytes.
+	defaultMaxMessageBytes = 1<<20 + 12
 	// cautiousRoundBytes is the default of batch.size in Kafka's producer.
 	cautiousRoundBytes = 16 << 10
 	// fieldOverheadBytes bounds the varints around a record, or around a header.
@@ -33,7 +37,7 @@ const (
 // ProducerOptions returns the options that the client of a Producer needs.
 func ProducerOptions() []kgo.Opt {
 	// franz-go has one limit for a batch and for a record. So it gets the highest, and the Producer bounds the batches.
-	return []kgo.Opt{kgo.ManualFlushing(), kgo.ProducerBatchMaxBytes(MaxRecordBytes), kgo.MaxBufferedRecords(defaultRoundBytes)}
+	return []kgo.Opt{kgo.ManualFlushing(), kgo.ProducerBatchMaxBytes(MaxRecordBytes), kgo.MaxBufferedRecords(defaultRoundBytes), kgo.WithLogger(new(retryWatch))}
 }
 
 // Outgoing is a record, and its place in the input: a line, or an old offset.
@@ -49,6 +53,17 @@ func (o Outgoing) maxEncodedSize() int {
 		size += fieldOverheadBytes + len(h.Key) + len(h.Value)
 	}
 	return size
+}
+
+// batchSize returns the size of an uncompressed batch with only this record.
+func (o Outgoing) batchSize() int {
+	var headers []batch.RecordHeader
+	for _, h := range o.Headers {
+		headers = append(headers, batch.RecordHeader{Key: []byte(h.Key), Value: h.Value})
+	}
+	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
+	b.Append(0, o.Key, o.Value, headers...)
+	return len(b.Build())
 }
 
 // RejectedError says why a topic does not take one record. Other records may still be allowed.
@@ -80,11 +95,16 @@ type Producer struct {
 	OnStored func(Outgoing)
 	// OnRejected is called for each record that the topic does not allow. An error ends Run.
 	OnRejected func(Outgoing, *RejectedError) error
+	// OnWarning is called if a record was stored with a doubtful timestamp, once for each doubt. It may be nil.
+	OnWarning func(text string)
 
 	// Sent, Stored and Rejected count records. Sent is set when Run returns, and includes those that wait for their round.
 	Sent, Stored, Rejected int64
 
 	reasons map[*kerr.Error]*RejectedError
+	ages    ageWatch
+	// unackedLimit is the largest batch that is sent with acks=0. It is 0 with other acks.
+	unackedLimit int
 }
 
 // ErrRejected is the error of a Run that has stored all records but those that it has passed to OnRejected.
@@ -94,10 +114,6 @@ var ErrRejected = errors.New("rejected")
 // records before it. Run reads records on another goroutine, and does not wait for a read that blocks.
 func (p *Producer) Run(ctx context.Context, records iter.Seq2[Outgoing, error]) error {
 	p.BatchBytes, p.reasons = min(cmp.Or(p.BatchBytes, defaultRoundBytes), defaultRoundBytes), map[*kerr.Error]*RejectedError{}
-	if p.Client.Raw.OptValue(kgo.RequiredAcks) == kgo.NoAck() { // No broker will say that a batch is too large.
-		limit, _ := p.Client.readBatchLimit(ctx, p.Topic)
-		p.BatchBytes = min(p.BatchBytes, cmp.Or(limit, cautiousRoundBytes))
-	}
 	q := newRecordQueue()
 	defer func() { p.Sent = q.close(context.Canceled) }()
 	defer context.AfterFunc(ctx, func() { q.close(ctx.Err()) })()
@@ -114,7 +130,9 @@ func (p *Producer) Run(ctx context.Context, records iter.Seq2[Outgoing, error]) 
 		}
 		// The first record goes alone. Until the client knows the partitions, it may send a batch before the round is whole.
 		if p.Stored+p.Rejected == 0 {
+			p.limitUnackedBatches(ctx)
 			err, round = p.send(ctx, round[:1]), round[1:]
+			p.limitUnackedBatches(ctx) // The first record may have created the topic.
 		}
 		if err == nil {
 			err = p.send(ctx, round)
@@ -123,6 +141,16 @@ func (p *Producer) Run(ctx context.Context, records iter.Seq2[Outgoing, error]) 
 			return err
 		}
 	}
+}
+
+// limitUnackedBatches reads the topic's limit if acks is 0. A broker then answers a batch that is too large by closing the
+// connection, which also loses the batches behind it.
+func (p *Producer) limitUnackedBatches(ctx context.Context) {
+	if p.Client.Raw.OptValue(kgo.RequiredAcks) != kgo.NoAck() {
+		return
+	}
+	limit, _ := p.Client.readBatchLimit(ctx, p.Topic)
+	p.BatchBytes, p.unackedLimit = min(p.BatchBytes, cmp.Or(limit, cautiousRoundBytes)), cmp.Or(limit, defaultMaxMessageBytes)
 }
 
 // send sends records in rounds of at most BatchBytes.
@@ -141,6 +169,11 @@ func (p *Producer) send(ctx context.Context, records []Outgoing) error {
 }
 
 func (p *Producer) sendRound(ctx context.Context, round []Outgoing) (failure error) {
+	if p.unackedLimit > 0 && len(round) == 1 && round[0].batchSize() > p.unackedLimit {
+		p.Rejected++
+		return p.OnRejected(round[0], &RejectedError{kerr.MessageTooLarge, fmt.Sprintf(
+			"the record was not sent, because it is larger than %s=%d; with acks=1, the broker decides after compression", config.MaxMessageBytes, p.unackedLimit)})
+	}
 	failed, err := p.exchange(ctx, round)
 	if err != nil {
 		return err
@@ -153,6 +186,7 @@ func (p *Producer) sendRound(ctx context.Context, round []Outgoing) (failure err
 			if p.Stored++; p.OnStored != nil {
 				p.OnStored(o)
 			}
+			p.warnOfAge(ctx, o)
 		} else if rejection := asRejection(err); rejection != nil {
 			again, code = append(again, o), rejection
 			againBytes, largest = againBytes+o.maxEncodedSize(), max(largest, o.maxEncodedSize())
@@ -179,6 +213,8 @@ func (p *Producer) sendRound(ctx context.Context, round []Outgoing) (failure err
 func (p *Producer) exchange(ctx context.Context, round []Outgoing) (map[*kgo.Record]error, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
+	retries, _ := p.Client.Raw.OptValue(kgo.WithLogger).(*retryWatch)
+	retries.first.Store(nil)
 	failed := map[*kgo.Record]error{}
 	var waiting sync.WaitGroup
 	waiting.Add(len(round))
@@ -193,10 +229,29 @@ func (p *Producer) exchange(ctx context.Context, round []Outgoing) (map[*kgo.Rec
 		p.Client.Raw.Produce(ctx, o.Record, promise)
 	}
 	if err := p.Client.Raw.Flush(ctx); err != nil {
+		if cause := retries.first.Load(); cause != nil && errors.Is(err, context.DeadlineExceeded) {
+			return nil, fmt.Errorf("a record was not acknowledged within %v, after the broker answered %s", p.Timeout, *cause)
+		}
 		return nil, err
 	}
 	waiting.Wait() // Flush does not wait for a record that has failed before it was buffered.
 	return failed, nil
+}
+
+// retryWatch keeps the first error for which franz-go has sent a batch again. franz-go tells it only to its logger.
+type retryWatch struct{ first atomic.Pointer[string] }
+
+var retriedError = regexp.MustCompile(`retrying@[^(]*\((.*?)\)}`)
+
+func (*retryWatch) Level() kgo.LogLevel { return kgo.LogLevelDebug }
+
+func (w *retryWatch) Log(_ kgo.LogLevel, message string, fields ...any) {
+	if message != "produced" {
+		return
+	}
+	if m := retriedError.FindStringSubmatch(logField[string](fields, "to")); m != nil {
+		w.first.CompareAndSwap(nil, &m[1])
+	}
 }
 
 // asRejection returns the code of an error that one record, or the size of its batch, can cause. Otherwise it returns nil.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"slices"
 	"strings"
@@ -51,7 +52,8 @@ func produceCommand(a *app) *cobra.Command {
 			"With --key-separator the part of a line before the first separator is the key.\n" +
 			"--input reads what `moldau consume --output` has printed with the same layout.\n\n" +
 			"The exit code is 0 only if the broker has acknowledged every record. If the topic rejects a record, the\n" +
-			"command names its line, and sends the others.\n\n" +
+			"command names its line, and sends the others. With --acks 0 nothing is acknowledged, so records can be lost\n" +
+			"although the exit code is 0.\n\n" +
 			"With --format json, each line is an object with the keys value, key, headers, partition and timestamp.\n" +
 			"Only value is required. This copies a topic with its partitions and times, to a topic that has as many partitions:\n" +
 			"  moldau consume orders --format json | moldau produce orders-copy --format json\n" +
@@ -159,7 +161,8 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		}
 		return f.uncommitted
 	}}
-	in.OnWarning = func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text) }
+	notes := log.New(cmd.ErrOrStderr(), "", 0) // It has a lock, and the input is read on another goroutine.
+	in.OnWarning = func(text string) { notes.Println("warning:", text) }
 	if f.file != "-" {
 		file, err := os.Open(f.file)
 		if err != nil {
@@ -179,13 +182,13 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	defer cl.Close()
 
 	stderr, progress := cmd.ErrOrStderr(), produceProgress{began: time.Now()}
-	p := &client.Producer{Client: cl, Topic: topic, Timeout: a.timeout}
+	p := &client.Producer{Client: cl, Topic: topic, Timeout: a.timeout, OnWarning: in.OnWarning}
 	if !f.quiet && isTerminal(stderr) {
 		p.OnStored = func(client.Outgoing) { progress.show(stderr, p.Stored) }
 	}
 	p.OnRejected = func(o client.Outgoing, why *client.RejectedError) error {
 		if progress.clear(stderr); p.Rejected <= maxRejectionWarnings {
-			fmt.Fprintf(stderr, "line %d: %v\n", o.Place, why)
+			notes.Printf("line %d: %v", o.Place, why)
 		}
 		return nil
 	}
@@ -197,7 +200,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	switch {
 	case f.quiet:
 	case f.acks == "0":
-		fmt.Fprintf(stderr, "%s sent, without waiting for acknowledgements\n", units.Count(p.Sent, "record"))
+		fmt.Fprintf(stderr, "%s sent, without waiting for acknowledgements\n", units.Count(p.Sent-p.Rejected, "record"))
 	default:
 		fmt.Fprintf(stderr, "%s sent, %d acknowledged\n", units.Count(p.Sent, "record"), p.Stored)
 	}
@@ -245,7 +248,7 @@ func (p *produceProgress) clear(w io.Writer) {
 
 // isTerminal reports whether w is a terminal.
 func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := w.(interface{ Stat() (os.FileInfo, error) })
 	if !ok {
 		return false
 	}

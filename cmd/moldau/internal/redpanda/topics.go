@@ -233,6 +233,7 @@ func newProducer(cmd *cobra.Command, cl *kgo.Client, topic string) *client.Produ
 		OnStored: func(o client.Outgoing) {
 			fmt.Fprintf(cmd.OutOrStdout(), "Produced to partition %d at offset %d with timestamp %d.\n", o.Partition, o.Offset, o.Timestamp.UnixMilli())
 		},
+		OnWarning: func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text) },
 		OnRejected: func(o client.Outgoing, why *client.RejectedError) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "line %d: %v\n", o.Place, why)
 			return nil
