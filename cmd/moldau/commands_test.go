@@ -228,7 +228,7 @@ func TestProfilesAndCompletion(t *testing.T) {
 	sh.expect("", "topics list", 0, "scratch")
 	sh.expect("", "topics list --profile prod", 0, "orders")
 	for _, line := range []string{"kafka-topics --profile prod --create --topic made", "kafka-features --profile=prod describe", "kafka-cluster cluster-id --profile prod"} {
-		if name, args, _ := strings.Cut(line, " "); runKafkaTool(t.Context(), name, strings.Fields(args)) != 0 {
+		if name, args, _ := strings.Cut(line, " "); runKafkaTool(t.Context(), name, strings.Fields(args), os.Stdout) != 0 {
 			t.Errorf("%s has failed", line)
 		}
 	}

@@ -12,8 +12,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
@@ -31,11 +33,39 @@ func run(argv []string) int {
 	environment.TrimVariables()
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	defer stop()
+	out := &checkedOutput{file: os.Stdout}
+	code := runWithOutput(ctx, argv, out)
+	if err := out.failure.Load(); err != nil && code == 0 {
+		fmt.Fprintln(os.Stderr, "moldau: the output is incomplete:", *err)
+		return cli.ExitFailed
+	}
+	return code
+}
+
+// checkedOutput remembers the first write that has failed, so that a command need not check each one. Any goroutine may use it.
+type checkedOutput struct {
+	file    *os.File
+	failure atomic.Pointer[error]
+}
+
+func (o *checkedOutput) Write(p []byte) (int, error) {
+	n, err := o.file.Write(p)
+	if err != nil {
+		o.failure.CompareAndSwap(nil, new(err))
+	}
+	return n, err
+}
+
+// Stat lets commands recognize a terminal.
+func (o *checkedOutput) Stat() (os.FileInfo, error) { return o.file.Stat() }
+
+func runWithOutput(ctx context.Context, argv []string, out io.Writer) int {
 	if name, args, ok := parseKafkaToolInvocation(argv); ok {
-		return runKafkaTool(ctx, name, args)
+		return runKafkaTool(ctx, name, args, out)
 	}
 	cmd, args := commandForProgram(argv)
 	cmd.SetArgs(args)
+	cmd.SetOut(out)
 	if err := cmd.ExecuteContext(ctx); err != nil {
 		if write, ok := errors.AsType[*os.PathError](err); ok && errors.Is(write, syscall.EPIPE) {
 			return 128 + int(syscall.SIGPIPE) // As if that signal had ended it, which is usual and silent after `| head`.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -78,14 +79,14 @@ func parseKafkaToolInvocation(argv []string) (name string, args []string, ok boo
 }
 
 // runKafkaTool runs one of Kafka's tools and returns its exit code.
-func runKafkaTool(ctx context.Context, name string, args []string) int {
+func runKafkaTool(ctx context.Context, name string, args []string, out io.Writer) int {
 	args, login, err := cli.ApplyProfileToTool(args)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "moldau:", err)
 		return cli.ExitCode(err)
 	}
 	return kafkatools.Run(ctx, &kafkatools.Env{
-		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Login: login,
+		In: os.Stdin, Out: out, Err: os.Stderr, Login: login,
 		Serve: func(ctx context.Context, file string, overrides map[string]string) error {
 			f := serveFlags{configFile: file, logLevel: "info", logFormat: os.Getenv("MOLDAU_LOG_FORMAT")}
 			f.testAPI.defineFlags() // Reads the environment variables.

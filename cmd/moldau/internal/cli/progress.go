@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -32,12 +31,7 @@ type progressBar struct {
 }
 
 func newProgressBar(w io.Writer) *progressBar {
-	b := &progressBar{w: w}
-	if f, ok := w.(*os.File); ok {
-		info, err := f.Stat()
-		b.isTerminal = err == nil && info.Mode()&os.ModeCharDevice != 0
-	}
-	return b
+	return &progressBar{w: w, isTerminal: isTerminal(w)}
 }
 
 func (b *progressBar) update(p operator.Progress) {
