@@ -97,6 +97,9 @@ func (t *consumerGroupTool) reportFailure(groupType string, err error) error {
 	}
 	fmt.Fprintf(e.Out, "\nError: Executing %s group command failed due to %s\n", groupType, message)
 	fmt.Fprintln(e.Err, trace)
+	if t.o.has("from-file") { // Kafka's tool exits with 0, so a script would take the offsets for restored.
+		return &exitError{1}
+	}
 	return nil
 }
 
