@@ -99,6 +99,7 @@ func (in Input) JSON() Records {
 		text = bytes.TrimRight(text, " \t")
 		return wasOpen && string(text) != "}" || string(text) == "{"
 	}
+	hasWarned := false
 	return parseEach(in.joinLines(isOpen), blameLine(func(line Line) (*kgo.Record, error) {
 		if line.isBlank() {
 			return nil, errNoRecord
@@ -106,12 +107,17 @@ func (in Input) JSON() Records {
 		if bytes.HasPrefix(bytes.TrimSpace(line.Text), []byte("[")) {
 			return nil, errors.New("it begins a JSON array; write one object on each line, as jq -c '.[]' does")
 		}
-		row := Row{Partition: -1}
+		row := Row{Partition: -1, Offset: -1}
 		if err := unmarshalStrictly(line.Text, &row); err != nil {
 			return nil, fmt.Errorf(`%w; write one JSON object on each line, like {"key": "7", "value": "tea"}`, err)
 		}
-		if row.Value == nil { // A tombstone deletes its key, so it must not come from a slip.
+		switch isFromRpk := row.Topic != "" && row.Offset >= 0 && row.Timestamp != nil; {
+		case row.Value != nil:
+		case !isFromRpk: // A tombstone deletes its key, so it must not come from a slip.
 			return nil, errors.New(`it has no "value", which is null for a tombstone`)
+		case !hasWarned:
+			hasWarned = true
+			in.OnWarning(fmt.Sprintf(`line %d: a record of rpk without "value" is sent as a tombstone; older versions of rpk also leave out an empty value`, line.Number))
 		}
 		return in.toRecord(row)
 	}))

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -251,7 +252,7 @@ func (r *rpk) consumeCommand() *cobra.Command {
 		Use: "consume TOPIC...", Short: "Print records", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, topics []string) error {
 			start, startErr := parseOffset(from)
-			write, formatErr := newRecordWriter(cmd.OutOrStdout(), format, pretty)
+			write, formatErr := newRecordWriter(cmd.OutOrStdout(), cmd.ErrOrStderr(), format, pretty)
 			if err := cmp.Or(startErr, formatErr); err != nil {
 				return err
 			}
@@ -304,7 +305,7 @@ func parseOffset(text string) (kgo.Offset, error) {
 	}
 }
 
-func newRecordWriter(out io.Writer, format string, pretty bool) (func(*kgo.Record) error, error) {
+func newRecordWriter(out, warnings io.Writer, format string, pretty bool) (func(*kgo.Record) error, error) {
 	if format != "json" {
 		layout, err := kgo.NewRecordFormatter(format)
 		return func(r *kgo.Record) error { _, err := out.Write(layout.AppendRecord(nil, r)); return err }, err
@@ -317,19 +318,43 @@ func newRecordWriter(out io.Writer, format string, pretty bool) (func(*kgo.Recor
 	if pretty {
 		encoder.SetIndent("", "  ")
 	}
+	hasWarned := map[string]bool{}
 	return func(r *kgo.Record) error {
+		if what := findLossInJSON(r); what != "" && !hasWarned[what] {
+			hasWarned[what] = true
+			fmt.Fprintf(warnings, "warning: rpk's JSON cannot carry %s, as at offset %d in partition %d of %s; "+
+				"for an exact copy, use moldau consume --format json\n", what, r.Offset, r.Partition, r.Topic)
+		}
 		var headers []header
 		for _, h := range r.Headers {
 			headers = append(headers, header{h.Key, string(h.Value)})
 		}
+		var value *string // Redpanda's rpk leaves out the value of a tombstone.
+		if r.Value != nil {
+			value = new(string(r.Value))
+		}
 		return encoder.Encode(struct {
 			Topic     string   `json:"topic"`
 			Key       string   `json:"key,omitempty"`
-			Value     string   `json:"value"`
+			Value     *string  `json:"value,omitempty"`
 			Headers   []header `json:"headers,omitempty"`
 			Timestamp int64    `json:"timestamp"`
 			Partition int32    `json:"partition"`
 			Offset    int64    `json:"offset"`
-		}{r.Topic, string(r.Key), string(r.Value), headers, r.Timestamp.UnixMilli(), r.Partition, r.Offset})
+		}{r.Topic, string(r.Key), value, headers, r.Timestamp.UnixMilli(), r.Partition, r.Offset})
 	}, nil
+}
+
+// findLossInJSON returns what rpk's JSON changes in a record, or "".
+func findLossInJSON(r *kgo.Record) string {
+	isBinary := func(h kgo.RecordHeader) bool { return !utf8.ValidString(h.Key) || !utf8.Valid(h.Value) }
+	switch {
+	case !utf8.Valid(r.Key) || !utf8.Valid(r.Value) || slices.ContainsFunc(r.Headers, isBinary):
+		return "bytes that are not UTF-8"
+	case r.Key != nil && len(r.Key) == 0:
+		return "an empty key"
+	case slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Value == nil }):
+		return "a null header"
+	}
+	return ""
 }
