@@ -34,11 +34,14 @@ type Row struct {
 }
 
 // Pair is the key and the value of a record, or of a header. Each is null or a string, unless its encoding is Schema.
+// One that was decoded from Protobuf has the full name of its message.
 type Pair struct {
 	Key           json.RawMessage `json:"key"`
 	KeyEncoding   Encoding        `json:"key_encoding,omitempty"`
+	KeyMessage    string          `json:"key_message,omitempty"`
 	Value         json.RawMessage `json:"value"`
 	ValueEncoding Encoding        `json:"value_encoding,omitempty"`
+	ValueMessage  string          `json:"value_message,omitempty"`
 }
 
 // AppendJSON appends the row as one line.
@@ -75,20 +78,21 @@ func toJSON(data []byte, decoded bool) (json.RawMessage, Encoding) {
 	return bytes.TrimSpace(marshalPlainly(nil, data)), Base64
 }
 
-func newPair(key, value []byte, decoded [2]bool) (p Pair) {
-	p.Key, p.KeyEncoding = toJSON(key, decoded[serde.Key])
-	p.Value, p.ValueEncoding = toJSON(value, decoded[serde.Value])
+func newPair(key, value []byte, decoded [2]serde.Decoded) (p Pair) {
+	p.Key, p.KeyEncoding = toJSON(key, decoded[serde.Key].JSON != nil)
+	p.Value, p.ValueEncoding = toJSON(value, decoded[serde.Value].JSON != nil)
+	p.KeyMessage, p.ValueMessage = decoded[serde.Key].Message, decoded[serde.Value].Message
 	return p
 }
 
-// AppendJSONLine appends a record as one line. decoded says, by serde.Part, which parts a schema has turned into JSON.
-func AppendJSONLine(dst []byte, r *kgo.Record, decoded [2]bool) []byte {
+// AppendJSONLine appends a record as one line. decoded has, by serde.Part, the parts that a schema has turned into JSON.
+func AppendJSONLine(dst []byte, r *kgo.Record, decoded [2]serde.Decoded) []byte {
 	row := Row{
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: strconv.AppendInt(nil, r.Timestamp.UnixMilli(), 10),
 		Pair: newPair(r.Key, r.Value, decoded), Headers: []Pair{},
 	}
 	for _, h := range r.Headers {
-		row.Headers = append(row.Headers, newPair(append([]byte{}, h.Key...), h.Value, [2]bool{}))
+		row.Headers = append(row.Headers, newPair(append([]byte{}, h.Key...), h.Value, [2]serde.Decoded{}))
 	}
 	return row.AppendJSON(dst)
 }
@@ -147,12 +151,12 @@ func (in Input) toRecord(row Row) (*kgo.Record, error) {
 		return nil, errNoRecord
 	}
 	at, timeErr := parseTimestamp(row.Timestamp)
-	key, keyIsNew, keyErr := in.fromJSON(row.Key, row.KeyEncoding, serde.Key)
-	value, valueIsNew, valueErr := in.fromJSON(row.Value, row.ValueEncoding, serde.Value)
+	key, keyIsNew, keyErr := in.fromJSON(row.Key, row.KeyEncoding, row.KeyMessage, serde.Key)
+	value, valueIsNew, valueErr := in.fromJSON(row.Value, row.ValueEncoding, row.ValueMessage, serde.Value)
 	r, err := &kgo.Record{Key: key, Value: value, Partition: row.Partition, Timestamp: at}, cmp.Or(timeErr, keyErr, valueErr)
 	for _, h := range row.Headers {
-		key, _, keyErr := Input{}.fromJSON(h.Key, h.KeyEncoding, serde.Key)
-		value, _, valueErr := Input{}.fromJSON(h.Value, h.ValueEncoding, serde.Value)
+		key, _, keyErr := Input{}.fromJSON(h.Key, h.KeyEncoding, "", serde.Key)
+		value, _, valueErr := Input{}.fromJSON(h.Value, h.ValueEncoding, "", serde.Value)
 		err = cmp.Or(err, keyErr, valueErr)
 		// An encoder puts its id before the bytes, and plain JSON has no id. Readers would prefer the old id in a header.
 		if name := string(key); (!keyIsNew || name != serde.Key.IDHeader()) && (!valueIsNew || name != serde.Value.IDHeader()) {
@@ -186,7 +190,7 @@ func parseTimestamp(raw json.RawMessage) (time.Time, error) {
 }
 
 // fromJSON returns the bytes of a key or a value. isNew says that they are not in their old schema any more.
-func (in Input) fromJSON(raw json.RawMessage, encoding Encoding, part serde.Part) (data []byte, isNew bool, err error) {
+func (in Input) fromJSON(raw json.RawMessage, encoding Encoding, message string, part serde.Part) (data []byte, isNew bool, err error) {
 	text, isString := unquote(raw)
 	switch data = raw; {
 	case encoding == Schema:
@@ -201,7 +205,11 @@ func (in Input) fromJSON(raw json.RawMessage, encoding Encoding, part serde.Part
 	}
 	switch wasDecoded := encoding == Schema || encoding == Decoded; {
 	case in.Encoders[part] != nil && (wasDecoded || encoding == ""):
-		data, err = encodeBySchema(data, in.Encoders[part], part)
+		encoder := in.Encoders[part].WithDefaultMessage(message)
+		if wasDecoded && encoder.GuessedMessage() != "" {
+			return nil, false, fmt.Errorf("the %v does not name its Protobuf message, and the schema has several; add --%[1]v-message, or export as JSON", part)
+		}
+		data, err = encodeBySchema(data, encoder, part)
 		return data, true, err
 	case wasDecoded && !in.PlainJSON:
 		return nil, false, fmt.Errorf("the %v was decoded by a schema; add --plain-json to send it as JSON text, or --%[1]v-subject to encode it again", part)

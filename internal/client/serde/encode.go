@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -18,6 +19,7 @@ type Encoder struct {
 	schema  *schema.Schema
 	id      schemaid.ID
 	message string
+	first   string // The first Protobuf message, if the schema has several.
 }
 
 // NewEncoder fetches a version of a subject, or the newest one for [schemas.Latest]. message names a Protobuf
@@ -40,7 +42,26 @@ func NewEncoder(ctx context.Context, registry *schemas.Client, subject string, v
 	if message != "" && !slices.ContainsFunc(parsed.Messages(), isNamed) {
 		return nil, fmt.Errorf("subject %q has no Protobuf message %q; it has %q", subject, message, parsed.Messages())
 	}
-	return &Encoder{parsed, schemaid.ID{Number: v.ID}, message}, nil
+	e := &Encoder{schema: parsed, id: schemaid.ID{Number: v.ID}, message: message}
+	if names := parsed.Messages(); len(names) > 1 {
+		e.first = names[0]
+	}
+	return e, nil
+}
+
+// WithDefaultMessage returns an encoder for a Protobuf message, unless NewEncoder was given one. Other schemas ignore it.
+func (e *Encoder) WithDefaultMessage(message string) *Encoder {
+	named := *e
+	named.message = cmp.Or(e.message, message)
+	return &named
+}
+
+// GuessedMessage returns the Protobuf message that Encode writes if the schema has several and none was named. Otherwise it is "".
+func (e *Encoder) GuessedMessage() string {
+	if e.message != "" {
+		return ""
+	}
+	return e.first
 }
 
 // Example returns JSON with the fields of the schema, or "".

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/internal/units"
 )
@@ -161,7 +162,7 @@ func asidePrintCommand(a *app) *cobra.Command {
 				out, escapes := bufio.NewWriter(cmd.OutOrStdout()), isTerminal(cmd.OutOrStdout())
 				err := a.readTail(cmd, cl, t, s, func(r *kgo.Record) error {
 					r.Topic, r.Partition = t.Topic, t.Partition
-					text := layout(out.AvailableBuffer(), r, [2]bool{})
+					text := layout(out.AvailableBuffer(), r, [2]serde.Decoded{})
 					if escapes {
 						text = appendForTerminal(nil, text)
 					}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client/recordtext"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 )
 
 // recordFormatFlags say how a command prints records.
@@ -17,8 +18,8 @@ func (f *recordFormatFlags) registerFlags(c *cobra.Command, layout string) {
 	c.Flags().StringVar(&f.layout, "output", layout, "the `layout` of each record as text")
 }
 
-// recordFormatter appends a record to dst. decoded says, by serde.Part, which parts a schema has turned into JSON.
-type recordFormatter func(dst []byte, r *kgo.Record, decoded [2]bool) []byte
+// recordFormatter appends a record to dst. decoded has, by serde.Part, the parts that a schema has turned into JSON.
+type recordFormatter func(dst []byte, r *kgo.Record, decoded [2]serde.Decoded) []byte
 
 func (f recordFormatFlags) newFormatter(cmd *cobra.Command) (recordFormatter, error) {
 	layout, err := kgo.NewRecordFormatter(f.layout)
@@ -32,5 +33,5 @@ func (f recordFormatFlags) newFormatter(cmd *cobra.Command) (recordFormatter, er
 	case !strings.Contains(f.layout, "%"):
 		return nil, usageErrorf(`--output %s has no field of a record; write a layout such as '%%k %%v\n', or use --format json`, f.layout)
 	}
-	return func(dst []byte, r *kgo.Record, _ [2]bool) []byte { return layout.AppendRecord(dst, r) }, nil
+	return func(dst []byte, r *kgo.Record, _ [2]serde.Decoded) []byte { return layout.AppendRecord(dst, r) }, nil
 }

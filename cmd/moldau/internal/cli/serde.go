@@ -103,7 +103,7 @@ const explainAfter = 1000
 
 // apply returns the record to print, or nil if the filter drops it. The record is valid until the next call. A key
 // or a value that cannot be decoded stays as it is, with a warning. If the registry fails, apply fails.
-func (d *recordDecoding) apply(ctx context.Context, rec *kgo.Record) (out *kgo.Record, decoded [2]bool, err error) {
+func (d *recordDecoding) apply(ctx context.Context, rec *kgo.Record) (out *kgo.Record, decoded [2]serde.Decoded, err error) {
 	if out = rec; d.decodes {
 		out = new(*rec)
 		for part, field := range [...]*[]byte{serde.Key: &out.Key, serde.Value: &out.Value} {
@@ -140,24 +140,24 @@ func decoderInput(rec *kgo.Record, part serde.Part, data []byte) serde.Input {
 	return in
 }
 
-func (d *recordDecoding) decode(ctx context.Context, rec *kgo.Record, part serde.Part, field *[]byte) (bool, error) {
+func (d *recordDecoding) decode(ctx context.Context, rec *kgo.Record, part serde.Part, field *[]byte) (none serde.Decoded, _ error) {
 	in := decoderInput(rec, part, *field)
 	if !d.decoder.Applies(in) {
-		return false, nil
+		return none, nil
 	}
 	decoded, err := d.decoder.Decode(ctx, d.buffers[part][:0], in)
 	if err == nil {
 		*field, d.buffers[part] = decoded.JSON, decoded.JSON
-		return true, nil
+		return decoded, nil
 	}
 	where := fmt.Sprintf("the %v at offset %d of partition %d", part, rec.Offset, rec.Partition)
 	if errors.Is(err, serde.ErrRegistry) {
-		return false, fmt.Errorf("decoding %s: %s%s", where, appendForTerminal(nil, []byte(err.Error())), cmp.Or(d.hint(err), "; check --registry"))
+		return none, fmt.Errorf("decoding %s: %s%s", where, appendForTerminal(nil, []byte(err.Error())), cmp.Or(d.hint(err), "; check --registry"))
 	}
 	if d.failures++; d.failures <= maxDecodeWarnings {
 		fmt.Fprintf(d.warnings, "warning: %s is not decoded, because %.500s\n", where, appendForTerminal(nil, []byte(err.Error())))
 	}
-	return false, nil
+	return none, nil
 }
 
 func (d *recordDecoding) warnOfUnseenFields() {
@@ -192,7 +192,7 @@ func (f *subjectFlags) registerFlags(c *cobra.Command, part serde.Part) {
 	name := part.String()
 	c.Flags().StringVar(&f.subject, name+"-subject", "", "read each "+name+" as JSON, and encode it by the schema of this `subject`")
 	c.Flags().IntVar(&f.version, name+"-version", schemas.Latest, "the `version` of --"+name+"-subject; -1 is the newest")
-	c.Flags().StringVar(&f.message, name+"-message", "", "the `name` of the Protobuf message in --"+name+"-subject; default: the first")
+	c.Flags().StringVar(&f.message, name+"-message", "", "the `name` of the Protobuf message in --"+name+"-subject; default: the one that the record names, or the first")
 }
 
 // newEncoders returns the encoder of the keys and that of the values. Each is nil if its part has no subject.
@@ -223,6 +223,9 @@ func (a *app) newEncoders(cmd *cobra.Command, f produceFlags, headers []kgo.Reco
 			return encoders, &NotFoundError{err.Error()}
 		} else if err != nil {
 			return encoders, fmt.Errorf("%w%s", err, a.registryHint(cmd, err))
+		}
+		if guess := encoders[part].GuessedMessage(); guess != "" && f.format == "text" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: each %v is sent as %s, the first of several messages in %s; choose one with --%[1]v-message\n", part, guess, s.subject)
 		}
 	}
 	return encoders, nil

@@ -50,6 +50,12 @@ func NewExportedRecord(r Record, formats Filter) recordtext.Row {
 func newExportedPair(key, value KeyOrValue, formats Filter) (p recordtext.Pair) {
 	p.Key, p.KeyEncoding = key.encodeForExport(formats.KeyFormat)
 	p.Value, p.ValueEncoding = value.encodeForExport(formats.ValueFormat)
+	if key.IsDecoded() {
+		p.KeyMessage = key.Decoded.Message
+	}
+	if value.IsDecoded() {
+		p.ValueMessage = value.Decoded.Message
+	}
 	return p
 }
 
