@@ -103,6 +103,7 @@ var errNoHeader = errors.New("the CSV has no header row with the column value; i
 type csvParser struct {
 	separator rune
 	columns   []string // Nil until the header.
+	header    string   // The text of the header.
 	isPadded  bool     // A space follows each separator.
 	warn      func(text string)
 	buffered  bufio.Reader
@@ -118,7 +119,14 @@ func (in Input) CSV() Records {
 		if hasText = hasText || !line.isBlank(); p.columns == nil {
 			return nil, p.parseHeader(line)
 		}
-		row, err := p.parseRow(line.Text)
+		if text, hasMark := bytes.CutPrefix(line.Text, []byte("\ufeff")); hasMark { // Another file may begin here.
+			next := &csvParser{warn: p.warn}
+			if err := next.parseHeader(Line{1, text}); next.columns != nil || !errors.Is(err, errNoRecord) {
+				p = next
+				return nil, err
+			}
+		}
+		row, err := p.parseRow(line)
 		if err != nil {
 			return nil, err
 		}
@@ -171,7 +179,7 @@ func (p *csvParser) parseHeader(line Line) error {
 				p.warn(fmt.Sprintf("the column %.40q is left out, because a record has only %s", name, csvColumns))
 			}
 		}
-		p.columns = names
+		p.columns, p.header = names, string(line.Text)
 		return errNoRecord
 	}
 	if line.Number > maxTitleLines {
@@ -180,11 +188,11 @@ func (p *csvParser) parseHeader(line Line) error {
 	return errNoRecord
 }
 
-func (p *csvParser) parseRow(text []byte) (row Row, _ error) {
-	if len(bytes.Trim(text, " "+string(p.separator))) == 0 {
+func (p *csvParser) parseRow(line Line) (row Row, _ error) {
+	if len(bytes.Trim(line.Text, " "+string(p.separator))) == 0 {
 		return row, errNoRecord
 	}
-	list, err := p.split(text)
+	list, err := p.split(line.Text)
 	if err != nil {
 		return row, err
 	}
@@ -201,8 +209,11 @@ func (p *csvParser) parseRow(text []byte) (row Row, _ error) {
 		return row, errNoRecord
 	case slices.ContainsFunc(p.columns[min(len(list), len(p.columns)):], func(name string) bool { return name == "key" || name == "value" }):
 		return row, fmt.Errorf("it has only %d of %d cells", len(list), len(p.columns))
-	case len(list) > 1 && slices.EqualFunc(list, p.columns, strings.EqualFold): // Two exports were joined.
+	case len(list) > 1 && string(line.Text) == p.header: // Two files were joined.
+		p.warn(fmt.Sprintf("line %d repeats the header, and is left out; to send it, change the quotes around a cell", line.Number))
 		return row, errNoRecord
+	case slices.EqualFunc(list, p.columns, strings.EqualFold):
+		p.warn(fmt.Sprintf("line %d looks like the header, and is sent as a record", line.Number))
 	}
 	word := func(name string) string { return strings.TrimSpace(cells[name]) }
 	row = Row{Partition: -1, Timestamp: Quote(word("timestamp")), Transaction: strings.ToLower(word("transaction")), Problem: word("problem")}

@@ -28,7 +28,7 @@ type Input struct {
 	PlainJSON bool
 	// OnUncommitted is called for each record that an export marks as aborted or pending, and reports whether to send it.
 	OnUncommitted func() bool
-	// OnWarning is called before the first record of a CSV, for each column that is left out.
+	// OnWarning is called if JSON or CSV may not be read as it was meant, such as for a column that is left out.
 	OnWarning func(text string)
 }
 
