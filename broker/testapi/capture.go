@@ -29,7 +29,8 @@ type capturedRequest struct {
 	Peer     string       `json:"peer" doc:"The client's address, which is different for each connection."`
 	Node     int          `json:"node"`
 	Body     any          `json:"body" doc:"The request; null if its JSON has more than 256 KiB."`
-	Records  []jsonRecord `json:"records,omitzero" doc:"The records of a Produce request, as text."`
+	Records  []jsonRecord `json:"records,omitzero" doc:"The records of a Produce request."`
+	Encoding string       `json:"encoding,omitzero" doc:"base64 if one of the records is not UTF-8. Otherwise they are text."`
 	Held     bool         `json:"held"`
 
 	hold *heldRequestHandle // Nil if the request is only observed.
@@ -69,7 +70,12 @@ func (c *requestRecorder) add(r *testcluster.Request, hold *heldRequestHandle) {
 	}
 	if produce, ok := r.Body.(*kmsg.ProduceRequest); ok {
 		if records, err := testcluster.DecodeProducedRecords(produce, maxCapturedBodyBytes); err == nil {
-			captured.Records = recordEncodingInput{}.encodeRecords(records).Records
+			list, err := recordEncodingInput{}.encodeRecords(records)
+			if err != nil {
+				captured.Encoding = "base64"
+				list, _ = recordEncodingInput{captured.Encoding}.encodeRecords(records) // Base64 carries all bytes.
+			}
+			captured.Records = list.Records
 		}
 	}
 	c.mu.Lock()

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
@@ -14,6 +16,9 @@ import (
 
 // maxRecordsBytes limits the keys, values and headers in one response.
 const maxRecordsBytes = 64 << 20
+
+// maxRecords limits the records in one response.
+const maxRecords = 100_000
 
 type jsonRecord struct {
 	Partition   int32           `json:"partition" default:"0" min:"0"`
@@ -35,7 +40,7 @@ type recordList struct {
 }
 
 type recordEncodingInput struct {
-	Encoding string `json:"encoding" default:"text" enum:"text,base64" doc:"How keys, values and header values are written. Bytes that are not UTF-8 need base64."`
+	Encoding string `json:"encoding" default:"text" enum:"text,base64" doc:"How keys, values and header values are written. With text, reading bytes that are not UTF-8 is an error."`
 }
 
 func (e recordEncodingInput) decodeRecords(in []jsonRecord) (out []testcluster.Record, err error) {
@@ -70,7 +75,7 @@ func (e recordEncodingInput) decodeRecords(in []jsonRecord) (out []testcluster.R
 	return out, nil
 }
 
-func (e recordEncodingInput) encodeRecords(in []testcluster.Record) recordList {
+func (e recordEncodingInput) encodeRecords(in []testcluster.Record) (recordList, error) {
 	encode := func(data []byte) *string {
 		switch {
 		case data == nil:
@@ -81,13 +86,17 @@ func (e recordEncodingInput) encodeRecords(in []testcluster.Record) recordList {
 		return new(string(data))
 	}
 	out := make([]jsonRecord, len(in))
+	isBinary := func(h testcluster.Header) bool { return !utf8.Valid(h.Value) }
 	for i, r := range in {
+		if e.Encoding != "base64" && (!utf8.Valid(r.Key) || !utf8.Valid(r.Value) || slices.ContainsFunc(r.Headers, isBinary)) {
+			return recordList{}, fmt.Errorf("the record at offset %d of partition %d is not UTF-8; set encoding to base64", r.Offset, r.Partition)
+		}
 		out[i] = jsonRecord{r.Partition, r.Offset, new(r.Time.UnixMilli()), encode(r.Key), encode(r.Value), []jsonHeader{}, nil}
 		for _, h := range r.Headers {
 			out[i].Headers = append(out[i].Headers, jsonHeader{h.Key, encode(h.Value)})
 		}
 	}
-	return recordList{out}
+	return recordList{out}, nil
 }
 
 type topicNameInput struct {
@@ -157,17 +166,28 @@ type readRecordsInput struct {
 	Partition  *int32 `json:"partition,omitzero" min:"0" doc:"Default: all partitions."`
 	FromOffset int64  `json:"fromOffset" default:"0" min:"0" doc:"The first offset in each partition."`
 	Isolation  string `json:"isolation" default:"read_uncommitted" enum:"read_uncommitted,read_committed" doc:"Like a consumer's isolation.level."`
-	Limit      int    `json:"limit" default:"100000" min:"1" max:"100000" doc:"The most records to return."`
+	Limit      int    `json:"limit,omitzero" min:"1" max:"100000" doc:"The most records to return. Without it, more than 100000 records are an error."`
 }
 
 func (in readRecordsInput) toQuery() testcluster.RecordQuery {
 	return testcluster.RecordQuery{
 		Topic: in.Topic, Partition: in.Partition, FromOffset: in.FromOffset, CommittedOnly: in.Isolation == "read_committed",
-		MaxRecords: in.Limit, MaxBytes: maxRecordsBytes,
+		MaxRecords: cmp.Or(in.Limit, maxRecords+1), MaxBytes: maxRecordsBytes,
 	}
 }
 
 func (c operationContext) readRecords(in readRecordsInput) (recordList, error) {
 	records, err := c.cluster.ReadRecords(c.ctx, in.toQuery())
-	return in.encodeRecords(records), err
+	if err != nil {
+		return recordList{}, err
+	}
+	return in.toRecordList(records)
+}
+
+// toRecordList leaves records out only if the request has set a limit.
+func (in readRecordsInput) toRecordList(records []testcluster.Record) (recordList, error) {
+	if in.Limit == 0 && len(records) > maxRecords {
+		return recordList{}, fmt.Errorf("topic %s has more than %d records; set limit, and read the rest by partition and fromOffset", in.Topic, maxRecords)
+	}
+	return in.encodeRecords(records[:min(len(records), cmp.Or(in.Limit, maxRecords))])
 }

@@ -1,6 +1,7 @@
 package testapi
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -30,13 +31,15 @@ type waitForRecordsInput struct {
 
 func (c operationContext) waitForRecords(in waitForRecordsInput) (recordList, error) {
 	query := in.toQuery()
-	query.MaxRecords = max(in.Limit, in.Count)
+	query.MaxRecords = max(query.MaxRecords, in.Count)
 	records, err := c.cluster.WaitForRecords(c.ctx, in.timeout(), query, in.Count)
-	list := in.encodeRecords(records[:min(len(records), in.Limit)])
+	list, listErr := in.toRecordList(records)
 	if timeout, ok := errors.AsType[*testcluster.TimeoutError](err); ok && timeout.Seen != nil {
-		timeout.Seen = list
+		if timeout.Seen = list; listErr != nil {
+			timeout.Seen = nil
+		}
 	}
-	return list, err
+	return list, cmp.Or(err, listErr)
 }
 
 type groupIDInput struct {

@@ -20,7 +20,7 @@ export interface MoldauOptions {
 }
 
 export interface EncodingOptions {
-  /** The encoding of keys, values and header values. Bytes that are not UTF-8 need `base64`. Default: `text`. */
+  /** The encoding of keys, values and header values. Reading bytes that are not UTF-8 fails without `base64`. Default: `text`. */
   encoding?: "text" | "base64";
 }
 
