@@ -129,7 +129,7 @@ func TestUsersHaveOnlyTheirOwnRights(t *testing.T) {
 			bob.get(path).expect(http.StatusForbidden, "Your ACLs", "!order-")
 		}
 		bob.post("actions/create-acl", acl+"read").expect(http.StatusForbidden)
-		bob.post("actions/produce", "topic=orders").expect(http.StatusForbidden)
+		bob.post("actions/produce", "topic=orders&value=tea").expect(http.StatusForbidden)
 		admin.submitAction("create-acl", acl+"read")
 		bob.get("topics/orders").expectText("order-119")
 		admin.submitAction("delete-acl", acl+"read").expectText("!allow read", "allow describe")

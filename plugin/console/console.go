@@ -28,6 +28,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"mime"
 	"net/http"
 	"slices"
 	"strings"
@@ -347,8 +348,13 @@ func runInSlot(ctx context.Context, pool *slots.Pool, client string, work func()
 	return err
 }
 
-// parseForm fills r.Form. It refuses a body that is too large, and fields that are not UTF-8, which only a script can send.
+// parseForm fills r.Form. It refuses a body that is too large. It also refuses what only a script can send: fields that are
+// not UTF-8, and another media type, which ParseForm takes for an empty form.
 func parseForm(r *http.Request) error {
+	const formType = "application/x-www-form-urlencoded"
+	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); r.Method == http.MethodPost && r.ContentLength != 0 && mediaType != formType {
+		return newHTTPError(http.StatusUnsupportedMediaType, "Nothing was changed. Send the form as %s.", formType)
+	}
 	err := r.ParseForm()
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return newHTTPError(http.StatusRequestEntityTooLarge, "A form has at most %d MiB. Use the command line for more.", maxFormBytes>>20)

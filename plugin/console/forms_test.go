@@ -112,5 +112,10 @@ func TestFormsThatNoBrowserSends(t *testing.T) {
 		b := openConsole(t, c, readWrite)
 		b.post("actions/set-user", "user=bob&password=caf%E9").expect(http.StatusBadRequest)
 		b.post("actions/produce", "topic=orders&value="+strings.Repeat("x", 4<<20)).expect(http.StatusRequestEntityTooLarge)
+		b.post("actions/produce?topic=orders", `{"value":"tea"}`).expect(http.StatusBadRequest)
+		for _, mediaType := range []string{"multipart/form-data; boundary=x", "application/json", ""} {
+			b.header.Set("Content-Type", mediaType)
+			b.post("actions/set-config?topic=orders&setting=retention.ms", "value=-1").expect(http.StatusUnsupportedMediaType)
+		}
 	}, ordersTopic)
 }

@@ -70,7 +70,7 @@ func TestPagesDuringAnOutage(t *testing.T) {
 						expect(http.StatusServiceUnavailable, "Nothing was changed")
 				}
 				for p := range 3 {
-					timed(func() response { return b.post("actions/produce", fmt.Sprint("topic=orders&partition=", p)) })
+					timed(func() response { return b.post("actions/produce", fmt.Sprint("topic=orders&value=tea&partition=", p)) })
 				}
 				timed(func() response {
 					return b.post("actions/reset-offsets", "offsets=orders+0+0&id="+groupOfNode["Node 1"])

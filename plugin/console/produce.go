@@ -168,6 +168,9 @@ func produceRecord(v *userRequest) (string, error) {
 	record := &kgo.Record{Topic: v.formValue("topic")}
 	form := v.newProduceForm(record.Topic, v.request.Form.Has(messageField(serde.Value)))
 	v.keepFormOnError(form, topicParents(record.Topic, "")...)
+	if !v.request.Form.Has("key") && !v.request.Form.Has("value") { // A browser also sends empty fields.
+		return "", newHTTPError(http.StatusBadRequest, "Nothing was written, because the form has neither the field key nor the field value.")
+	}
 	partition, partitionErr := v.parseIntParam("partition", 32)
 	headers, err := v.parseNameValueLines("headers")
 	if err = cmp.Or(err, partitionErr); err != nil {
