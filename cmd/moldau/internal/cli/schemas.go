@@ -227,6 +227,19 @@ func (f *schemaFileFlags) registerFlags(c *cobra.Command) {
 	c.Flags().StringArrayVar(&f.references, "reference", nil, "a schema that this one uses, as `NAME=SUBJECT[@VERSION]` (may be repeated)")
 }
 
+// addTypeHint explains the refusal of a file that only its extension has made a JSON Schema, because people also save Avro as .json.
+func (f *schemaFileFlags) addTypeHint(v schemas.Version, err error) error {
+	if f.language != "" || v.Type != schema.JSON {
+		return err
+	}
+	return fmt.Errorf("%w; a .json file is read as JSON Schema, so add --type avro if it is an Avro schema", err)
+}
+
+// isRefusedSchema reports whether the registry has found a schema invalid or incompatible.
+func isRefusedSchema(err error) bool {
+	return schemas.StatusOf(err) == http.StatusUnprocessableEntity || schemas.StatusOf(err) == http.StatusConflict
+}
+
 // read reads a file, or standard input for "-".
 func (f *schemaFileFlags) read(cmd *cobra.Command, path string) (v schemas.Version, err error) {
 	byEnding := map[string]schema.Type{".avsc": schema.Avro, ".proto": schema.Protobuf, ".json": schema.JSON}
@@ -273,11 +286,14 @@ func schemasRegisterCommand(a *schemasApp) *cobra.Command {
 				return err
 			}
 			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
-				if v, err = cl.Register(ctx, args[0], v, normalize); err != nil {
+				stored, err := cl.Register(ctx, args[0], v, normalize)
+				if isRefusedSchema(err) {
+					return file.addTypeHint(v, err)
+				} else if err != nil {
 					return err
 				}
 				t := newTable("SUBJECT", "VERSION", "ID")
-				t.addRow(args[0], v.Version, v.ID)
+				t.addRow(args[0], stored.Version, stored.ID)
 				return a.printTable(cmd, t)
 			})
 		},
@@ -305,7 +321,9 @@ func schemasCompareCommand(a *schemasApp) *cobra.Command {
 			}
 			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
 				compatible, reasons, err := cl.Check(ctx, args[0], number, v)
-				if err != nil {
+				if isRefusedSchema(err) {
+					return file.addTypeHint(v, err)
+				} else if err != nil {
 					return err
 				}
 				if a.format == "json" {
@@ -314,7 +332,7 @@ func schemasCompareCommand(a *schemasApp) *cobra.Command {
 					_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is compatible with %s\n", args[1], args[0])
 				}
 				if !compatible {
-					return errors.New(strings.Join(append([]string{args[1] + " is not compatible with " + args[0] + ":"}, reasons...), "\n  "))
+					return file.addTypeHint(v, errors.New(strings.Join(append([]string{args[1] + " is not compatible with " + args[0] + ":"}, reasons...), "\n  ")))
 				}
 				return err
 			})
