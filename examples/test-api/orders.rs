@@ -8,8 +8,9 @@ use std::net::TcpStream;
 fn call(method: &str, path: &str, json: &str) -> String {
     let admin = std::env::var("MOLDAU_ADMIN").unwrap_or("127.0.0.1:9464".into());
     let mut stream = TcpStream::connect(admin).expect("is `moldau serve --test-api` running?");
-    let length = json.len();
-    write!(stream, "{method} /test/v1/{path} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{json}").unwrap();
+    let token = std::env::var("MOLDAU_TEST_API_TOKEN").unwrap_or_default(); // Only a container needs one.
+    let headers = format!("Authorization: Bearer {token}\r\nContent-Length: {}", json.len());
+    write!(stream, "{method} /test/v1/{path} HTTP/1.0\r\n{headers}\r\n\r\n{json}").unwrap();
     let response = std::io::read_to_string(stream).unwrap();
     assert!(response.starts_with("HTTP/1.0 200"), "{response}");
     response.split_once("\r\n\r\n").unwrap().1.into()

@@ -52,11 +52,13 @@ func TestExampleRust(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "orders")
 	matchOutput(t, newCommand(t, "rustc", "--edition", "2021", "--test", "-o", binary, examples+"orders.rs"), "")
 	url := regexp.MustCompile(`http://(\S+)/test/v1`)
+	token := rand.Text()
 	c := startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(url.String()).AsRegexp()),
+		testcontainers.WithEnv(map[string]string{"MOLDAU_TEST_API_TOKEN": token}),
 		testcontainers.WithCmd("moldau", "serve", "--test-api", "--listen", "127.0.0.1:0", "--set", "moldau.admin.listener=127.0.0.1:0"),
 		testcontainers.WithHostConfigModifier(func(host *container.HostConfig) { host.NetworkMode = "host" }))
 	cmd := newCommand(t, binary)
-	cmd.Env = append(cmd.Environ(), "MOLDAU_ADMIN="+url.FindStringSubmatch(logOf(t, c))[1])
+	cmd.Env = append(cmd.Environ(), "MOLDAU_ADMIN="+url.FindStringSubmatch(logOf(t, c))[1], "MOLDAU_TEST_API_TOKEN="+token)
 	matchOutput(t, cmd, " 2 passed")
 }
 
