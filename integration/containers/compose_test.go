@@ -114,7 +114,10 @@ func newComposeProject(t *testing.T, file string) *composeProject {
 	port := freePort(t)
 	p := &composeProject{
 		name: "moldau" + port, addr: "localhost:" + port,
-		env: []string{"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName()},
+		env: []string{
+			"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName(),
+			"MOLDAU_CONSOLE_PASSWORD=" + password, "S3_SECRET=" + password,
+		},
 	}
 	for _, node := range []string{"", "_2", "_3"} {
 		p.env = append(p.env, "CONSOLE_PORT"+node+"="+freePort(t), "REGISTRY_PORT"+node+"="+freePort(t))
@@ -210,7 +213,7 @@ func (p *composeProject) exec(t *testing.T, line string) (stdout string, err err
 func (p *composeProject) checkConsole(t *testing.T, service string) {
 	t.Helper()
 	url := regexp.MustCompile(`http://\S+/console`).FindString(p.mustRun(t, "logs", "--no-color", service))
-	page, err := exec.CommandContext(t.Context(), "curl", "-fsSL", "-u", ":moldau", url+"/topics").CombinedOutput()
+	page, err := exec.CommandContext(t.Context(), "curl", "-fsSL", "-u", ":"+password, url+"/topics").CombinedOutput()
 	if !bytes.Contains(page, []byte("numbers")) {
 		t.Errorf("the console at %q has no topic numbers: %v\n%s", url, err, page)
 	}

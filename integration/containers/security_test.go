@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// password is the password of the user alice and of the keystores. node/roundtrip.js uses the same
+// password is that of the user alice, the keystores and the console. node/roundtrip.js uses the same
 // value.
 const password = "hunter2"
 
