@@ -1,6 +1,8 @@
 package containers
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -40,6 +42,68 @@ func TestComposeCluster(t *testing.T) {
 			consume(t, p.addr, "numbers", 200)
 		})
 	}
+}
+
+// TestThreeContainersSurviveEachVolumeByDefault destroys the volume of each node in turn. No acknowledged record and no
+// committed offset may be lost, although neither the files nor the requests name a replication factor.
+func TestThreeContainersSurviveEachVolumeByDefault(t *testing.T) {
+	for name, newProject := range map[string]func(*testing.T) *composeProject{
+		"cluster.yml": func(t *testing.T) *composeProject { return newComposeProject(t, "cluster.yml") },
+		"ZooKeeper":   func(t *testing.T) *composeProject { return newZooKeeperProject(t, "addresses.yml") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const b = " -b kafka-1:19092,kafka-2:19092,kafka-3:19092"
+			p := newProject(t)
+			p.mustRun(t, "up", "-d")
+			p.waitForOutput(t, "moldau cluster"+b, "3 brokers")
+			p.mustExec(t, "moldau topics create orders -p 3"+b)
+
+			var written []string
+			wantRead := func(flags string, want []string) {
+				t.Helper()
+				got := strings.Fields(p.mustExec(t, "moldau consume orders"+flags+b))
+				if slices.Sort(got); !slices.Equal(got, want) {
+					t.Fatalf("consume%s has read %v, want %v", flags, got, want)
+				}
+			}
+			writeAndRead := func() {
+				t.Helper()
+				for partition := range 3 {
+					value := fmt.Sprintf("%02d", len(written))
+					p.mustExec(t, fmt.Sprintf("echo %s | moldau produce orders -p %d%s", value, partition, b))
+					written = append(written, value)
+				}
+				wantRead(" --group billing", written[len(written)-3:])
+				wantRead("", written)
+			}
+
+			writeAndRead()
+			for _, id := range []string{"1", "2", "3"} {
+				p.destroyWithVolume(t, "kafka-"+id)
+				writeAndRead()
+				p.mustRun(t, "up", "-d", "--no-deps", "kafka-"+id)
+				eventually(t, "a cluster without problems and risks", func() bool {
+					out, err := p.exec(t, "moldau cluster status"+b)
+					if strings.Contains(out, "has a new disk and does not vote") {
+						_, _ = p.exec(t, "moldau cluster replace "+id+" --apply"+b) // The next status shows the result.
+					}
+					return err == nil && strings.Count(out, " up ") == 3
+				})
+				writeAndRead()
+			}
+		})
+	}
+}
+
+// destroyWithVolume kills the container of a service, and removes it and the volume with its data.
+func (p *composeProject) destroyWithVolume(t *testing.T, service string) {
+	t.Helper()
+	id := strings.TrimSpace(p.mustRun(t, "ps", "-q", service))
+	runDocker(t, "exec", id, "test", "-f", "/var/lib/kafka/data/meta.properties")
+	volume := runDocker(t, "inspect", "-f", `{{range .Mounts}}{{if eq .Destination "/var/lib/kafka/data"}}{{.Name}}{{end}}{{end}}`, id)
+	runDocker(t, "rm", "-fv", id)
+	runDocker(t, "volume", "rm", "-f", strings.TrimSpace(volume)) // A volume with a name outlives its container.
 }
 
 // waitForOutput repeats a shell command until the command succeeds and its output contains want.

@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -90,6 +91,62 @@ func TestVolume(t *testing.T) {
 			if _, err := docker.VolumeRemove(ctx, volume.Volume.Name, client.VolumeRemoveOptions{}); err != nil {
 				t.Error(err)
 			}
+		})
+	}
+}
+
+// TestNoEmptyStartBesideData checks that a new container exits if it would miss the data on its volume, and that the
+// setting in its message brings the records back.
+func TestNoEmptyStartBesideData(t *testing.T) {
+	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { docker.Close() })
+	for name, tc := range map[string]struct {
+		target string
+		env    map[string]string // Only the first container has it.
+		data   string
+	}{
+		"another host name":    {"/kafka", nil, "/kafka/kafka-logs-old"},
+		"a forgotten variable": {"/data", map[string]string{"KAFKA_LOG_DIRS": "/data/kafka"}, "/data/kafka"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			volume, err := docker.VolumeCreate(t.Context(), client.VolumeCreateOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() {
+				if _, err := docker.VolumeRemove(context.Background(), volume.Volume.Name, client.VolumeRemoveOptions{}); err != nil {
+					t.Error(err)
+				}
+			})
+			start := func(hostname string, env map[string]string, until wait.Strategy) testcontainers.Container {
+				return startContainer(t, testcontainers.WithWaitStrategy(until), testcontainers.WithEnv(env),
+					testcontainers.WithConfigModifier(func(cfg *container.Config) { cfg.Hostname = hostname }),
+					testcontainers.WithHostConfigModifier(func(cfg *container.HostConfig) {
+						cfg.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: volume.Volume.Name, Target: tc.target}}
+					}))
+			}
+			c := start("old", tc.env, wait.ForLog(ready).AsRegexp())
+			produce(t, containerIP(t, c)+":9092", "numbers", 0, 100)
+			if err := c.Terminate(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+
+			for range 2 { // A refused start must leave nothing that lets the next one pass.
+				c = start("new", nil, wait.ForExit())
+				state, err := c.State(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if log, says := logOf(t, c), "set KAFKA_LOG_DIRS="+tc.data+"."; state.ExitCode == 0 || !strings.Contains(log, says) {
+					t.Fatalf("exit code %d, want another; the log is\n%s\nwithout %q", state.ExitCode, log, says)
+				}
+			}
+
+			c = start("new", map[string]string{"KAFKA_LOG_DIRS": tc.data}, wait.ForLog(ready).AsRegexp())
+			consume(t, containerIP(t, c)+":9092", "numbers", 100)
 		})
 	}
 }
