@@ -101,8 +101,8 @@ func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
 // keepsSetting reports whether the restored cluster gets a dynamic setting. It gets none of a broker that it lacks. Nor does it get
 // those that name the addresses, keys or disks of one machine, because each node may be on another one now.
 func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
-	// All replicas get the same log, and it may have records from before the restart.
-	if (controller.ConfigResource{Kind: controller.ConfigResourceType(c.ResourceType), Name: c.ResourceName}).HasRestarts() {
+	// All replicas get the same log, and it may have records from before the restart. The restore chooses the replicas of young topics, too.
+	if r := (controller.ConfigResource{Kind: controller.ConfigResourceType(c.ResourceType), Name: c.ResourceName}); r.HasRestarts() || r.HasCreationTime() {
 		return false
 	}
 	id, err := strconv.ParseInt(c.ResourceName, 10, 32)

@@ -42,7 +42,7 @@ type Config struct {
 	NumPartitions     int32
 	ReplicationFactor int16
 	// MinInsyncReplicas is the cluster-wide min.insync.replicas that is set when a new cluster
-	// is created. By default it is 1, and rises to 2 when the cluster has three brokers.
+	// is created. By default it is 1, until raiseMinISR replaces it.
 	MinInsyncReplicas int
 	// NoTopicDeletion makes the controller reject DeleteTopics requests, like
 	// delete.topic.enable=false in Kafka.

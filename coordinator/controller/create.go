@@ -4,12 +4,10 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -34,22 +32,24 @@ func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) 
 	if refusal := s.checkPartitionLimit(wanted); refusal != nil {
 		return nil, fillCreateTopicsErrorResponse(req, resp, refusal)
 	}
-	raised, cluster := s.raiseMinISR(len(s.expectedBrokers(s.cfg.Voters()))), s.defaultBrokerConfig()
+	raised, cluster := s.raiseMinISR(), s.defaultBrokerConfig()
 	if raised != nil {
 		cluster = map[string]string{}
 		maps.Copy(cluster, s.defaultBrokerConfig())
-		cluster[minInsyncReplicas] = strconv.Itoa(config.SafeMinISR)
+		cluster[minInsyncReplicas] = *raised.Value
 	}
-	var recs []metadata.Record
+	var recs, young []metadata.Record
 	for _, t := range wanted {
 		r, rt, refusal := s.createTopic(st, t, cluster)
 		if refusal != nil {
 			rt = newCreateTopicErrorResult(t.Topic, refusal)
+		} else {
+			young = append(young, s.noteYoungTopic(st, t, rt.TopicID)...)
 		}
 		recs = append(recs, r...)
 		resp.Topics = append(resp.Topics, rt)
 	}
-	if len(recs) > maxRecords {
+	if len(recs) > maxRecords { // Only the records that Kafka writes count.
 		return nil, fillCreateTopicsErrorResponse(req, resp, errTooManyRecords)
 	}
 	for _, t := range req.Topics {
@@ -65,7 +65,10 @@ func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) 
 	if req.ValidateOnly || len(recs) == 0 {
 		return nil, resp
 	}
-	return append(raised, recs...), resp
+	if raised != nil {
+		recs = slices.Insert(recs, 0, metadata.Record(raised))
+	}
+	return append(recs, young...), resp
 }
 
 func (s *Shard) checkPartitionLimit(topics []*kmsg.CreateTopicsRequestTopic) *APIError {
@@ -135,9 +138,6 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	}
 	st.newTopics = append(st.newTopics, t.Topic)
 	id := s.newTopicID(st.Rand)
-	if s.takesDefaultReplicas(t) {
-		s.noteYoungTopic(st, id)
-	}
 	rt.Topic, rt.TopicID = t.Topic, id
 	if st.describable == nil || st.describable(t.Topic) {
 		rt.NumPartitions, rt.ReplicationFactor = int32(len(parts)), int16(len(parts[0].Replicas))

@@ -23,7 +23,7 @@ func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterP
 		return recs, resp
 	}
 	mayResize := req.Version < 1 || req.AllowReplicationFactorChange
-	var recs []metadata.Record
+	var recs, forgotten []metadata.Record
 	for _, rt := range req.Topics {
 		ot := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		ot.Topic = rt.Topic
@@ -36,6 +36,9 @@ func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterP
 			op.Partition, op.ErrorCode, op.ErrorMessage = rp.Partition, refusal.code(), refusal.messageOrNil()
 			ot.Partitions = append(ot.Partitions, op)
 		}
+		if slices.ContainsFunc(ot.Partitions, func(p kmsg.AlterPartitionAssignmentsResponseTopicPartition) bool { return p.ErrorCode == 0 }) {
+			forgotten = append(forgotten, s.forgetYoungTopic(rt.Topic)...)
+		}
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if len(recs) > maxRecords {
@@ -43,7 +46,7 @@ func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterP
 		resp.ErrorCode, resp.ErrorMessage, resp.Topics = refusal.code(), refusal.messageOrNil(), nil
 		return nil, resp
 	}
-	return recs, resp
+	return append(recs, forgotten...), resp
 }
 
 func (s *Shard) reassignPartition(st *handlerContext, topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *APIError) {
@@ -66,7 +69,6 @@ func (s *Shard) reassignPartition(st *handlerContext, topic string, partition in
 	if refusal != nil {
 		return nil, refusal
 	}
-	delete(s.youngTopics, t.ID) // From now on, the operator chooses its replicas.
 	if r := c.toRecord(); r != nil {
 		return r, nil
 	}

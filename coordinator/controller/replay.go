@@ -300,6 +300,7 @@ func (mr *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord
 		mr.collisions.Delete(key + t.Name)
 	}
 	mr.removeRestarts(t)
+	mr.configs.Delete(configKey(creationResource(t.ID)))
 	mr.changes.markTopicDeleted(t)
 	resource := ConfigResource{KindTopic, t.Name}
 	if _, ok := mr.configs.Delete(configKey(resource)); ok {
@@ -359,7 +360,7 @@ func (mr *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 	}
 	if resource.HasRestarts() {
 		mr.markRestartsChanged(resource)
-	} else {
+	} else if !resource.HasCreationTime() { // Only the active controller reads it.
 		mr.changes.markConfigChanged(resource)
 	}
 }

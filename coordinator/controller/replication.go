@@ -1,9 +1,10 @@
 package controller
 
 import (
-	"maps"
+	"encoding/hex"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,7 +21,8 @@ import (
 const (
 	// FeatureBrokerRole means that a controller is also a broker.
 	FeatureBrokerRole = "moldau.broker.role"
-	// FeatureSafeMinISR means that a broker's own settings do not contradict config.SafeMinISR.
+	// FeatureSafeMinISR has the min.insync.replicas of a broker's own settings as its highest version, or 1 if they have none.
+	// A broker whose settings say 1 leaves the feature out, as Apache Kafka does.
 	FeatureSafeMinISR = "moldau.safe.min.isr"
 )
 
@@ -34,6 +36,28 @@ const (
 // youngTopicAge is how long a topic with the default replication factor waits for the brokers that start after its creation.
 // An older topic may be large, so an operator decides when it is copied.
 const youngTopicAge = 10 * time.Minute
+
+// A topic that has taken the default replication factor in a cluster of fewer than three brokers has its time of creation as the
+// setting of a broker name that no node can have. The setting stays until the topic is reassigned or deleted.
+const (
+	creationPrefix = "-6."
+	creationKey    = "moldau.created.ms"
+)
+
+func creationResource(topic [16]byte) ConfigResource {
+	return ConfigResource{KindBroker, creationPrefix + hex.EncodeToString(topic[:])}
+}
+
+// HasCreationTime reports whether a resource only says since when a topic waits for more brokers.
+func (r ConfigResource) HasCreationTime() bool {
+	return r.Kind == KindBroker && strings.HasPrefix(r.Name, creationPrefix)
+}
+
+func creationRecord(topic [16]byte, created time.Time) *metadata.ConfigRecord {
+	return &metadata.ConfigRecord{
+		ResourceType: int8(KindBroker), ResourceName: creationResource(topic).Name, Name: creationKey, Value: new(strconv.FormatInt(created.UnixMilli(), 10)),
+	}
+}
 
 // expectedBrokers returns the brokers that can take a replica now or later. Those that are shutting down, and the voters
 // that have not registered as brokers yet, count as fenced.
@@ -81,20 +105,39 @@ func (s *Shard) takesDefaultReplicas(t *kmsg.CreateTopicsRequestTopic) bool {
 	return len(t.ReplicaAssignment) == 0 && (isAsked || t.ReplicationFactor == -1 && s.cfg.ReplicationFactor == 0)
 }
 
-// raiseMinISR returns the record that gives a cluster with so many brokers the safe min.insync.replicas, if nobody has chosen
-// another. The eligible leader replicas stay, because a higher minimum lets no leader commit without them.
-func (s *Shard) raiseMinISR(brokers int) []metadata.Record {
-	stored := s.defaultBrokerConfig()[minInsyncReplicas]
-	if brokers < config.SafeReplicas || stored != "" && stored != "1" || s.hasChosenMinISR() ||
-		s.cfg.MinInsyncReplicas != 0 && s.cfg.MinInsyncReplicas != config.SafeMinISR {
-		return nil
-	}
-	for b := range btreeValues(s.brokers) {
-		if b.Features[FeatureSafeMinISR].Max < 1 {
-			return nil
+// countKnownBrokers counts the registered brokers, and the voters that have said that they are brokers, too.
+func (s *Shard) countKnownBrokers() int {
+	n := s.brokers.Len()
+	for _, id := range s.cfg.Voters() {
+		_, isBroker := s.brokers.Get(id)
+		if c, ok := s.controllers.Get(id); ok && !isBroker && c.Features[FeatureBrokerRole].Max >= 1 {
+			n++
 		}
 	}
-	return []metadata.Record{minISRConfigRecord(new(strconv.Itoa(config.SafeMinISR)), "")}
+	return n
+}
+
+// raiseMinISR returns the record that replaces a cluster-wide min.insync.replicas of 1 that nobody has chosen, or nil. The new
+// value is the highest in the settings of this controller and the brokers. If they have none, three brokers get the safe one.
+// Nothing lowers it again, so a voter that may be no broker does not count.
+// The eligible leader replicas stay, because a higher minimum lets no leader commit without them.
+func (s *Shard) raiseMinISR() *metadata.ConfigRecord {
+	stored := s.defaultBrokerConfig()[minInsyncReplicas]
+	if stored != "" && stored != "1" || s.hasChosenMinISR() {
+		return nil
+	}
+	highest, mayWantOne := s.cfg.MinInsyncReplicas, s.cfg.MinInsyncReplicas == 1
+	for b := range btreeValues(s.brokers) {
+		own := int(b.Features[FeatureSafeMinISR].Max)
+		highest, mayWantOne = max(highest, own), mayWantOne || own == 0
+	}
+	if highest <= 1 && !mayWantOne && s.countKnownBrokers() >= config.SafeReplicas {
+		highest = config.SafeMinISR
+	}
+	if highest <= 1 || mayWantOne && stored == "" { // Without a stored value, each broker applies its own.
+		return nil
+	}
+	return &metadata.ConfigRecord{ResourceType: int8(KindBroker), Name: minInsyncReplicas, Value: new(strconv.Itoa(highest))}
 }
 
 func (s *Shard) hasChosenMinISR() bool {
@@ -119,35 +162,39 @@ func (s *Shard) noteChosenMinISR(changes []metadata.Record) []metadata.Record {
 // youngTopicsTimerKey is the key of the timer that calls fitYoungTopics.
 type youngTopicsTimerKey struct{}
 
-// noteYoungTopic remembers a topic with the default replication factor, if the cluster may still be starting. Dedicated
+// noteYoungTopic returns the record that lets a new topic follow the brokers, if the cluster may still be starting. Dedicated
 // controllers, and brokers that meet in ZooKeeper, cannot know how many brokers will come.
-func (s *Shard) noteYoungTopic(st *handlerContext, id [16]byte) {
-	if s.brokers.Len() >= config.SafeReplicas {
-		return
+func (s *Shard) noteYoungTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic, id [16]byte) []metadata.Record {
+	if !s.takesDefaultReplicas(t) || s.brokers.Len() >= config.SafeReplicas {
+		return nil
 	}
-	if len(s.youngTopics) == 0 {
-		st.setTimer(youngTopicsTimerKey{}, st.Now.Add(youngTopicAge))
-	}
-	s.youngTopics[id] = st.Now
+	return []metadata.Record{creationRecord(id, st.Now)}
 }
 
-// reviewYoungTopics is called when the expected brokers may change.
-func (s *Shard) reviewYoungTopics(st *handlerContext) {
-	if len(s.youngTopics) > 0 {
-		st.setTimer(youngTopicsTimerKey{}, st.Now)
+// forgetYoungTopic returns the record that leaves the replicas of a topic to the operator.
+func (s *Shard) forgetYoungTopic(name string) []metadata.Record {
+	t, ok := s.topics.Get(name)
+	if !ok || s.resourceConfig(creationResource(t.ID)) == nil {
+		return nil
 	}
+	return []metadata.Record{&metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: creationResource(t.ID).Name, Name: creationKey}}
 }
+
+// isYoung reports whether a topic follows the brokers. Its time of creation may come from a clock that was ahead.
+func (s *Shard) isYoung(t *Topic, now time.Time) bool {
+	created, err := strconv.ParseInt(s.resourceConfig(creationResource(t.ID))[creationKey], 10, 64)
+	return err == nil && now.Sub(time.UnixMilli(created)).Abs() < youngTopicAge
+}
+
+// reviewYoungTopics is called when the expected brokers may have changed.
+func (s *Shard) reviewYoungTopics(st *handlerContext) { st.setTimer(youngTopicsTimerKey{}, st.Now) }
 
 // fitYoungTopics gives the young topics replicas on the brokers that have come since their creation. It takes away
 // those on a voter that has turned out to be no broker.
 func (s *Shard) fitYoungTopics(st *handlerContext) (recs []metadata.Record) {
-	maps.DeleteFunc(s.youngTopics, func(_ [16]byte, created time.Time) bool { return st.Now.Sub(created) >= youngTopicAge })
-	if len(s.youngTopics) == 0 {
-		return nil
-	}
-	next, expected := st.Now.Add(youngTopicAge), s.expectedBrokers(s.cfg.Voters())
+	expected := s.expectedBrokers(s.cfg.Voters())
 	for t := range btreeValues(s.topics) {
-		if _, isYoung := s.youngTopics[t.ID]; !isYoung {
+		if !s.isYoung(t, st.Now) {
 			continue
 		}
 		for _, p := range t.Partitions {
@@ -157,15 +204,14 @@ func (s *Shard) fitYoungTopics(st *handlerContext) (recs []metadata.Record) {
 				continue
 			}
 			if len(recs) == maxPartitionChanges {
-				next = st.Now
-				break
+				s.reviewYoungTopics(st)
+				return recs
 			}
 			c := s.newPartitionChange(t, p, s.minISR(t))
 			c.replicas, c.adding = target, sliceDifference(slices.Concat(p.Adding, added), removed)
 			recs = append(recs, c.toRecord())
 		}
 	}
-	st.setTimer(youngTopicsTimerKey{}, next)
 	return recs
 }
 

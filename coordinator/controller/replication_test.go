@@ -11,10 +11,13 @@ import (
 )
 
 // startPlainBrokers starts brokers whose settings say nothing of min.insync.replicas.
-func (c *cluster) startPlainBrokers(ids ...int32) {
+func (c *cluster) startPlainBrokers(ids ...int32) { c.startBrokersWithMinISR(1, ids...) }
+
+// startBrokersWithMinISR starts brokers that register a version of FeatureSafeMinISR.
+func (c *cluster) startBrokersWithMinISR(version int16, ids ...int32) {
 	for _, id := range ids {
 		req := registrationRequest(id, 1)
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: FeatureSafeMinISR, MaxSupportedVersion: 1})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: FeatureSafeMinISR, MaxSupportedVersion: version})
 		c.epochs[id] = mustSend[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
 		c.heartbeat(id)
 		c.AdvanceClock(0)
@@ -67,7 +70,16 @@ func TestDefaultReplication(t *testing.T) {
 			c.startControllers(true, three...)
 			c.startPlainBrokers(1)
 		}},
-		"a voter has never started": {voters: three, prepare: func(c *cluster) { c.startPlainBrokers(1, 2) }, replicas: three, minISR: "2"},
+		"a voter has never started": {voters: three, prepare: func(c *cluster) { c.startPlainBrokers(1, 2) }, replicas: three, minISR: "1"},
+		"the brokers' own minimum":  {prepare: func(c *cluster) { c.startBrokersWithMinISR(3, three...) }, replicas: three, minISR: "3"},
+		"that of the first broker":  {prepare: func(c *cluster) { c.startBrokersWithMinISR(2, 1) }, replicas: []int32{1}, minISR: "2"},
+		"that of only one broker": {
+			prepare: func(c *cluster) { c.startBroker(1); c.startBrokersWithMinISR(2, 2) }, replicas: []int32{1, 2}, minISR: "2",
+		},
+		"the cluster's setting hides that of the brokers": {replicas: three, minISR: "1", prepare: func(c *cluster) {
+			c.alterConfigs(KindBroker, "", configEdit{key: minInsyncReplicas, value: "1"})
+			c.startBrokersWithMinISR(3, three...)
+		}},
 		"a voter is only a controller": {voters: three, replicas: []int32{1, 2}, minISR: "1", prepare: func(c *cluster) {
 			c.startControllers(false, 3)
 			c.startPlainBrokers(1, 2)
@@ -118,10 +130,13 @@ func TestYoungTopicFollowsTheBrokers(t *testing.T) {
 		between func(*cluster)
 		want    []int32
 	}{
-		"by default":            {-1, func(*cluster) {}, []int32{1, 2, 3}},
-		"not if one was chosen": {1, func(*cluster) {}, []int32{1}},
-		"not after a move":      {-1, func(c *cluster) { c.reassign("t", 0, []int32{1}) }, []int32{1}},
-		"not when it is old":    {-1, func(c *cluster) { c.AdvanceClock(youngTopicAge); c.heartbeat(1) }, []int32{1}},
+		"by default":                      {-1, func(*cluster) {}, []int32{1, 2, 3}},
+		"after a failover":                {-1, func(c *cluster) { c.Failover() }, []int32{1, 2, 3}},
+		"not after a move and a failover": {-1, func(c *cluster) { c.reassign("t", 0, []int32{1}); c.Failover() }, []int32{1}},
+		"not if a failover finds it old":  {-1, func(c *cluster) { c.AdvanceClock(youngTopicAge); c.Failover(); c.heartbeat(1) }, []int32{1}},
+		"not if one was chosen":           {1, func(*cluster) {}, []int32{1}},
+		"not after a move":                {-1, func(c *cluster) { c.reassign("t", 0, []int32{1}) }, []int32{1}},
+		"not when it is old":              {-1, func(c *cluster) { c.AdvanceClock(youngTopicAge); c.heartbeat(1) }, []int32{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 0)
@@ -142,7 +157,19 @@ func TestYoungTopicLeavesAVoterThatIsNoBroker(t *testing.T) {
 	c.startPlainBrokers(1, 2)
 	c.createTopics(newTopic("t", 1, -1))
 	c.startControllers(false, 3)
-	c.wantReplication([]int32{1, 2}, "2")
+	c.wantReplication([]int32{1, 2}, "1")
+}
+
+func TestYoungTopicLeavesNoSettings(t *testing.T) {
+	c := newCluster(t, 1)
+	before, listed := c.shard().configs.Len(), slices.Collect(c.image().ConfigResources())
+	c.createTopics(newTopic("t", 1, -1))
+	if im := c.image(); !slices.Equal(slices.Collect(im.ConfigResources()), listed) || len(im.DeltaFromPreviousImage().Configs) > 0 {
+		t.Errorf("the image shows the settings of %v", slices.Collect(im.ConfigResources()))
+	}
+	if c.deleteTopic("t"); c.shard().configs.Len() != before {
+		t.Error("the deleted topic is still in the metadata")
+	}
 }
 
 // The last broker of a rolling upgrade brings the higher minimum, while its only replicas wait for it.

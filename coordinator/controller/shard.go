@@ -31,7 +31,6 @@ type Shard struct {
 	sessions      map[int32]*brokerSession      // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
 	recoveries    map[partitionKey]*recovery
-	youngTopics   map[[16]byte]time.Time       // When each was created; see noteYoungTopic.
 	tokenIDs      map[[sha256.Size]byte]string // See tokenIDsByHMAC.
 	committed     int64                        // The offset after the last committed record.
 	permitWatch   permitWatch
@@ -65,7 +64,6 @@ func New(cfg Config) *Shard {
 		sessions:         map[int32]*brokerSession{},
 		registrations:    map[int32]pendingRegistration{},
 		recoveries:       map[partitionKey]*recovery{},
-		youngTopics:      map[[16]byte]time.Time{},
 		published:        -1,
 	}
 }
@@ -285,6 +283,7 @@ func (s *Shard) ReplayTxnMarker(int64, int16, bool) {}
 func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	st := &handlerContext{CallContext: call}
 	s.startSessions(st)
+	s.reviewYoungTopics(st)
 	if s.cfg.BalanceInterval > 0 {
 		st.setTimer(leaderBalanceTimerKey{}, call.Now.Add(s.cfg.BalanceInterval))
 	}

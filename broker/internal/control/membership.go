@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,7 +22,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 	"github.com/moldau-broker/moldau/internal/tagged/clocks"
-	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -96,8 +96,9 @@ func brokerRegistrationRequest(
 		req.Features = append(req.Features, f)
 	}
 	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
-	if own := s.Controller.MinInsyncReplicas; own == 0 || own == config.SafeMinISR {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureSafeMinISR, MaxSupportedVersion: 1})
+	if own := s.Controller.MinInsyncReplicas; own != 1 {
+		version := int16(min(max(own, 1), math.MaxInt16))
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureSafeMinISR, MaxSupportedVersion: version})
 	}
 	if slices.ContainsFunc(dir.Set.Online(), func(d *logdir.Dir) bool { return d.Store.IgnoresCase() }) {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureIgnoresCase, MaxSupportedVersion: 1})

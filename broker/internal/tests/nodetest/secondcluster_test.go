@@ -25,6 +25,7 @@ func (n *testCluster) runNodeAlone() {
 func TestEmptyMajorityWaitsForTheNodeWithData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
+		n.extra["min.insync.replicas"] = "3"
 		n.runNodeAlone()
 		n.extra["min.insync.replicas"] = "2"
 		n.launch(2, "broker,controller")
