@@ -56,16 +56,13 @@ type serveFlags struct {
 	onReady func(context.Context, *slog.Logger) // Called when the broker is ready, unless it is nil.
 }
 
-// defaultDataDir is the data directory if no setting names one.
-const defaultDataDir = "moldau-data"
-
 func serveCommand() *cobra.Command {
 	var f serveFlags
 	cmd := &cobra.Command{
 		Use:   "serve [server.properties]",
 		Short: "Run a broker",
 		Long: "Run a broker until SIGTERM, SIGINT or SIGHUP.\n\n" +
-			"Without flags it listens on localhost:9092 and keeps its data in ./" + defaultDataDir + ".\n" +
+			"Without flags it listens on localhost:9092 and keeps its data in ./" + config.DefaultDataDir + ".\n" +
 			"It formats an empty data directory as a cluster of one node. The other settings are\n" +
 			"those of the files that Kafka ships; with a settings file they are Kafka's documented\n" +
 			"defaults. `moldau settings` lists all settings.\n\n" +
@@ -317,7 +314,7 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	}
 	f.warnings = append(f.warnings, warnings...)
 	if cfg.Dir == "" && cfg.Settings["log.dirs"] == "" && cfg.Settings["log.dir"] == "" {
-		cfg.Dir = defaultDataDir
+		cfg.Dir = config.DefaultDataDir
 	}
 	return cfg, nil
 }

@@ -54,8 +54,9 @@ func logSettings() []*SettingDefinition {
 		},
 		{Name: "log.cleanup.policy", Type: List, Default: "delete", Class: Works, Update: ClusterWide, check: listValidator(true, "compact", "delete")},
 		{
-			Name: "log.dir", Type: List, Default: "/tmp/kafka-logs", Class: Works,
-			Doc: "The data directory, when log.dirs is not set.",
+			Name: "log.dir", Type: List, Default: DefaultDataDir, Class: Works,
+			Doc: "The data directory, when log.dirs is not set. The default is in the working directory. A container prefers a volume, " +
+				"and kafka-server-start and kafka-storage prefer a formatted /tmp/kafka-logs.",
 		},
 		{
 			Name: "log.dir.failure.timeout.ms", Type: Long, Default: "30000", Class: Works, check: minValidator(1),
@@ -230,3 +231,6 @@ func logSettings() []*SettingDefinition {
 		{Name: "unclean.leader.election.enable", Type: Boolean, Default: "false", Class: Works, Update: ClusterWide},
 	}
 }
+
+// DefaultDataDir is the data directory if no setting names one. Kafka's is below /tmp, which many systems clean.
+const DefaultDataDir = "moldau-data"

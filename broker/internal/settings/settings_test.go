@@ -113,3 +113,13 @@ func TestParse(t *testing.T) {
 		})
 	}
 }
+
+func TestDefaultDirectoryIsNotTemporary(t *testing.T) {
+	s, err := Parse(nil, "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.Dir != "moldau-data" {
+		t.Errorf("the default directory is %s", s.Dir)
+	}
+}

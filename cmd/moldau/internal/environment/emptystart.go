@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -23,33 +24,108 @@ type machine struct {
 	hostname    string
 }
 
+func thisMachine() machine {
+	src := ConfigSources{Environ: os.Environ(), ReadFile: textfile.ReadFile}
+	return machine{os.DirFS("/"), src.showsContainer(), os.Getenv("HOSTNAME")}
+}
+
 // CheckEmptyStart returns an error if a node would format its directories although its data is probably elsewhere.
 // It finds nothing on other systems than Linux.
 func CheckEmptyStart(cfg broker.Config) error {
-	dirs := config.SplitList(cmp.Or(cfg.Dir, cfg.Settings["log.dirs"], cfg.Settings["log.dir"]))
-	for i, dir := range dirs {
-		dirs[i], _ = filepath.Abs(dir) // The start reports a directory that it cannot find.
+	dirs := config.SplitList(cmp.Or(cfg.Dir, cfg.Settings["log.dirs"], cfg.Settings["log.dir"]) + "," + cfg.Settings["metadata.log.dir"])
+	return thisMachine().checkEmptyStart(absolutePaths(dirs), cfg.Settings)
+}
+
+// CheckFormat is CheckEmptyStart for a command that also formats empty directories beside formatted ones.
+func CheckFormat(dirs []string, settings map[string]string) error {
+	return thisMachine().checkFormat(absolutePaths(dirs), settings)
+}
+
+// DefaultToolDir returns the data directory of Kafka's tools if no setting names one.
+func DefaultToolDir() string {
+	workDir, _ := os.Getwd() // Formatting reports a directory that it cannot find.
+	return thisMachine().defaultToolDir(filepath.ToSlash(workDir))
+}
+
+func (m machine) defaultToolDir(workDir string) string {
+	const kafkas = "/tmp/kafka-logs"
+	switch {
+	case m.isFormatted(path.Join("/", workDir, config.DefaultDataDir)):
+	case m.isFormatted(kafkas):
+		return kafkas
+	case m.isContainer:
+		mounts := m.mounts()
+		if dir, _ := chooseDataDir(mounts, m.hostname); dir != imageVolume || slices.Contains(mounts, dir) {
+			return dir
+		}
 	}
-	return machine{os.DirFS("/"), os.Getenv("MOLDAU_IN_CONTAINER") == "true", os.Getenv("HOSTNAME")}.checkEmptyStart(dirs, cfg.Settings)
+	return config.DefaultDataDir
+}
+
+func absolutePaths(dirs []string) (all []string) {
+	for _, dir := range dirs {
+		if abs, err := filepath.Abs(dir); err == nil { // The start reports a directory that it cannot find.
+			all = append(all, abs)
+		}
+	}
+	return all
 }
 
 func (m machine) checkEmptyStart(dirs []string, settings map[string]string) error {
-	table, err := m.read("/proc/self/mountinfo")
-	if err != nil || slices.ContainsFunc(dirs, func(dir string) bool { _, err := m.read(dir + "/meta.properties"); return err == nil }) {
+	if slices.ContainsFunc(dirs, m.isFormatted) {
 		return nil
 	}
-	mounts := parseMountPoints(string(table))
-	for _, dir := range dirs {
-		if m.isContainer {
+	return m.checkFormat(dirs, settings)
+}
+
+func (m machine) checkFormat(dirs []string, settings map[string]string) (err error) {
+	mounts, empty := m.mounts(), slices.DeleteFunc(slices.Clone(dirs), m.isFormatted)
+	if len(mounts) == 0 {
+		return nil
+	}
+	for _, dir := range empty {
+		err = cmp.Or(err, m.checkIsMounted(dir, mounts))
+		if m.isContainer && len(empty) == len(dirs) {
 			err = cmp.Or(err, m.checkVolumes(dir, mounts, settings))
-		} else {
-			err = cmp.Or(err, m.checkIsMounted(dir, mounts))
 		}
 	}
 	return err
 }
 
 func (m machine) read(name string) ([]byte, error) { return fs.ReadFile(m.root, path.Clean(name)[1:]) }
+
+func (m machine) isFormatted(dir string) bool {
+	_, err := m.read(dir + "/meta.properties")
+	return err == nil
+}
+
+func (m machine) mounts() []string {
+	table, _ := m.read("/proc/self/mountinfo") // Only Linux has it.
+	return parseMountPoints(string(table))
+}
+
+// maxLinks is the number of symbolic links that Linux follows in one path.
+const maxLinks = 40
+
+// resolve returns an absolute path without its symbolic links, as the kernel lists mount points. Unlike filepath.EvalSymlinks,
+// it follows a link whose target is missing, because the target may be on a disk that is not mounted.
+func (m machine) resolve(name string) string {
+	resolved, rest := "/", strings.Split(name, "/")
+	for links := 0; len(rest) > 0; {
+		next := path.Join(resolved, rest[0])
+		rest = rest[1:]
+		target, err := fs.ReadLink(m.root, next[1:])
+		if err != nil || links == maxLinks {
+			resolved = next
+			continue
+		}
+		if links++; path.IsAbs(target) {
+			resolved = "/"
+		}
+		rest = append(strings.Split(target, "/"), rest...)
+	}
+	return resolved
+}
 
 func isInside(dir, mount string) bool { return strings.HasPrefix(dir+"/", mount+"/") }
 
@@ -58,12 +134,10 @@ func (m machine) checkIsMounted(dir string, mounts []string) error {
 	table, _ := m.read("/etc/fstab") // Without it, no disk is expected.
 	for line := range strings.Lines(string(table)) {
 		fields := strings.Fields(line)
-		if len(fields) < 2 || strings.HasPrefix(fields[0], "#") {
+		if len(fields) < 2 || strings.HasPrefix(fields[0], "#") || !path.IsAbs(fields[1]) {
 			continue
 		}
-		point := path.Clean(unescapeMountPoint(fields[1]))
-		// The kernel lists the target of a link, and not its name.
-		if info, err := fs.Lstat(m.root, strings.TrimPrefix(point, "/")); err == nil && info.IsDir() && isInside(dir, point) && !slices.Contains(mounts, point) {
+		if point := m.resolve(unescapeMountPoint(fields[1])); isInside(m.resolve(dir), point) && !slices.Contains(mounts, point) {
 			return fmt.Errorf("data directory %s is empty, and /etc/fstab has a disk for %s that is not mounted. "+
 				"Mount it. To start without that disk, take it out of /etc/fstab, or choose another directory", dir, point)
 		}
@@ -73,10 +147,10 @@ func (m machine) checkIsMounted(dir string, mounts []string) error {
 
 // checkVolumes looks for the data of this node on the volumes of a container. Several nodes may share a volume.
 func (m machine) checkVolumes(dir string, mounts []string, settings map[string]string) error {
-	mounts = slices.DeleteFunc(mounts, func(mount string) bool {
+	mounts = slices.DeleteFunc(slices.Clone(mounts), func(mount string) bool {
 		return mount == "/" || slices.ContainsFunc([]string{"/proc", "/sys", "/dev"}, func(system string) bool { return isInside(mount, system) })
 	})
-	if usual, _ := chooseDataDir(mounts, m.hostname); dir != usual && slices.ContainsFunc(mounts, func(mount string) bool { return isInside(dir, mount) }) {
+	if usual, _ := chooseDataDir(mounts, m.hostname); dir != usual && slices.ContainsFunc(mounts, func(mount string) bool { return isInside(m.resolve(dir), mount) }) {
 		return nil // The user has named a directory on a volume.
 	}
 	id := strings.TrimSpace(cmp.Or(settings["node.id"], settings["broker.id"]))
@@ -92,7 +166,7 @@ func (m machine) checkVolumes(dir string, mounts []string, settings map[string]s
 				}
 				if found := "/" + path.Dir(file); isOwn {
 					return fmt.Errorf("data directory %s is empty, but a volume has Kafka data in %s. To use that data, set KAFKA_LOG_DIRS=%[2]s. "+
-						"To start empty, remove the volume, or set KAFKA_LOG_DIRS to a new directory on a volume", dir, found)
+						"To start empty, leave that volume out, or set KAFKA_LOG_DIRS to a new directory on a volume. In a settings file, that is log.dirs", dir, found)
 				}
 			}
 		}

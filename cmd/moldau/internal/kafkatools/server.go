@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 )
 
 var serverOptions = []optionSpec{{name: "override", arity: argument, help: "property=value, overrides the file; may be repeated."}}
@@ -45,7 +47,7 @@ func runKafkaServerStart(ctx context.Context, e *Env, args []string) error {
 	overrides := properties{}.withOverrides(o.allValues("override"))
 	merged := settings.withOverrides(o.allValues("override"))
 	if merged["log.dirs"] == "" && merged["log.dir"] == "" {
-		overrides["log.dir"] = "/tmp/kafka-logs" // Use Kafka's default, which differs from the default of "moldau serve".
+		overrides["log.dir"] = environment.DefaultToolDir()
 	}
 	if err := e.Serve(ctx, args[0], overrides); err != nil {
 		return exitWithMessage(e, "moldau: %v", err)

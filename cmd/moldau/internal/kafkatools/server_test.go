@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 )
 
 // testEnv returns an Env with the given standard input, and the buffer that collects its standard
@@ -21,7 +23,7 @@ func testEnv(stdin string) (*Env, *bytes.Buffer) {
 }
 
 // TestServerStart checks that kafka-server-start starts the broker with the given file and overrides.
-// If neither sets a log directory, the tool must use Kafka's default, /tmp/kafka-logs.
+// If neither sets a log directory, the tool must use the same default as kafka-storage.
 func TestServerStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "server.properties")
 	if err := os.WriteFile(file, []byte("node.id=3\n"), 0o644); err != nil {
@@ -33,9 +35,9 @@ func TestServerStart(t *testing.T) {
 		want   map[string]string
 		code   int
 	}{
-		"a file":               {args: []string{file}, want: map[string]string{"log.dir": "/tmp/kafka-logs"}},
+		"a file":               {args: []string{file}, want: map[string]string{"log.dir": environment.DefaultToolDir()}},
 		"overrides":            {args: []string{file, "--override", "log.dirs=/data", "--override=a=b=c"}, want: map[string]string{"log.dirs": "/data", "a": "b=c"}},
-		"the broker's refusal": {args: []string{file}, served: errors.New("no"), want: map[string]string{"log.dir": "/tmp/kafka-logs"}, code: 1},
+		"the broker's refusal": {args: []string{file}, served: errors.New("no"), want: map[string]string{"log.dir": environment.DefaultToolDir()}, code: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e, errs := testEnv("")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/offline"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -67,6 +68,9 @@ func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 			settings[name] = resolved[name]
 		}
 	}
+	if settings["log.dirs"] == "" && settings["log.dir"] == "" {
+		settings["log.dir"] = environment.DefaultToolDir()
+	}
 	dirs := configuredDataDirs(settings)
 	// A node that has formatted its first directory by itself may lack the settings and options that Kafka requires.
 	addsDisk := p.has("--ignore-formatted") && slices.ContainsFunc(dirs, isFormatted) && slices.ContainsFunc(dirs, func(dir string) bool { return !isFormatted(dir) })
@@ -114,8 +118,7 @@ func isFormatted(dir string) bool {
 
 // configuredDataDirs returns the data directories in the settings, sorted.
 func configuredDataDirs(settings properties) []string {
-	usual, _ := config.LookupBrokerSetting("log.dir")
-	dirs := config.SplitList(cmp.Or(settings["log.dirs"], settings["log.dir"], usual.Default))
+	dirs := config.SplitList(cmp.Or(settings["log.dirs"], settings["log.dir"]))
 	if dir := settings["metadata.log.dir"]; dir != "" {
 		dirs = append(dirs, dir)
 	}
@@ -240,6 +243,9 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 	if len(unformatted) == 0 {
 		fmt.Fprintln(e.Out, "All of the log directories are already formatted.")
 		return nil
+	}
+	if err := environment.CheckFormat(dirs, settings); err != nil {
+		return exitWithMessage(e, "%v", err)
 	}
 	return formatEmptyDirs(e, p, broker.Config{Settings: settings, ClusterID: id}, unformatted, first, users)
 }
