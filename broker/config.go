@@ -84,6 +84,9 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 	dir := datadir.Options{
 		FS: c.FS, Logger: c.Logger, ClusterID: c.ClusterID, KeepClusterID: c.KeepClusterID, Features: c.InitialFeatureLevels,
 	}
+	if c.ListenFunc == nil { // Another network has its own names.
+		dir.Resolve = listen.Resolve
+	}
 	if o.Options, err = dir.WithSettings(c.Settings, c.Dir, c.Listen); err != nil {
 		return o, err
 	}

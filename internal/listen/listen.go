@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 )
 
 // portAttempts is how many ports are tried for port 0. The port that the system chooses for the first address may be in
@@ -37,6 +38,14 @@ func All(network, address string) (net.Listener, error) {
 		return nil, &net.OpError{Op: "listen", Net: network, Err: err}
 	}
 	return bind.bindAll(ips, port)
+}
+
+// Resolve returns the addresses of a host name, or nothing if no answer comes within two seconds.
+func Resolve(name string) []netip.Addr {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name) // The name of a node that has not started may be unknown.
+	return addresses
 }
 
 // binder opens one socket.

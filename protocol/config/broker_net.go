@@ -35,7 +35,7 @@ func networkSettings() []*SettingDefinition {
 		{
 			Name: "listeners", Type: List, Default: "PLAINTEXT://localhost:9092", Class: Works, FileOnly: true, Update: PerBroker,
 			Doc: "The addresses to bind, as NAME://HOST:PORT; an empty host binds every interface. The default is PLAINTEXT://:9092 " +
-				"with --from-environment in a container, or if the settings advertise or name an address that is not loopback.",
+				"with --from-environment in a container, or if the settings advertise or name a host that is not only loopback.",
 		},
 		{
 			Name: "max.connection.creation.rate", Type: Int, Default: "2147483647", Class: Works, Update: ClusterWide,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -34,6 +35,8 @@ type Options struct {
 	Features      map[string]int16 // The feature levels of a new cluster that differ from the defaults.
 	Fatal         func(error)      // See logdir.Options.
 	MustStay      func() bool      // See logdir.Options.
+	// Resolve is for settings.ParseResolving. It may be nil.
+	Resolve func(name string) []netip.Addr
 }
 
 // WithSettings returns the options with parsed settings (see settings.Parse), and with defaults for FS and Logger.
@@ -42,7 +45,7 @@ func (o Options) WithSettings(values map[string]string, dir, listen string) (_ O
 		o.FS = vfs.OS
 	}
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	o.Settings, err = settings.Parse(values, dir, listen)
+	o.Settings, err = settings.ParseResolving(values, dir, listen, o.Resolve)
 	return o, err
 }
 

@@ -363,6 +363,9 @@ func (n *Node) announce(context.Context) error {
 	if n.Settings.LoopbackByDefault {
 		n.Logger.Info("only this machine can connect; to serve other machines, set listeners=PLAINTEXT://:9092 and see docs/guide/security.md")
 	}
+	if n.Settings.OpenByDefault {
+		n.Logger.Warn("all interfaces are served, because the settings name another machine and have no listeners; set listeners and see docs/guide/security.md")
+	}
 	id := n.Settings.NodeID
 	say := func(line, logger string) {
 		n.Logger.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.

@@ -162,3 +162,13 @@ func TestAdvertisedAddress(t *testing.T) {
 		})
 	}
 }
+
+func TestAdvertisedLoopbackNameOpensNoInterface(t *testing.T) {
+	s, err := Parse(map[string]string{"advertised.listeners": "PLAINTEXT://kafka.localhost:9092"}, "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := s.Static["listeners"]; got != "PLAINTEXT://localhost:9092" {
+		t.Errorf("the node listens on %s", got)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,8 +36,8 @@ type Settings struct {
 	Quorum  Quorum
 
 	Listeners []Listener // For clients and other brokers.
-	// LoopbackByDefault means that the settings have no listeners, and that only this machine can connect.
-	LoopbackByDefault bool
+	// LoopbackByDefault and OpenByDefault say whether a node without the setting listeners serves only this machine, or all interfaces.
+	LoopbackByDefault, OpenByDefault bool
 	// ControllerListeners serve other nodes. A single-node cluster may have none.
 	ControllerListeners []Listener
 	InterBrokerListener string   // The name of the listener on which brokers reach each other.
@@ -114,6 +115,11 @@ type parser struct{ *Settings }
 // Parse checks settings that have Kafka's names, and adds the defaults. It returns the first error. If dir
 // or listen is not empty, it replaces log.dirs or the listeners.
 func Parse(properties map[string]string, dir, listen string) (*Settings, error) {
+	return ParseResolving(properties, dir, listen, nil)
+}
+
+// ParseResolving is Parse for a node on the machine's own network. It passes resolve to config.DefaultListenerHost.
+func ParseResolving(properties map[string]string, dir, listen string, resolve func(name string) []netip.Addr) (*Settings, error) {
 	s := parser{&Settings{Static: map[string]string{}, zooKeeper: properties["zookeeper.connect"] != ""}}
 	given, err := config.ResolveProviderReferences(properties)
 	if err != nil {
@@ -142,8 +148,8 @@ func Parse(properties map[string]string, dir, listen string) (*Settings, error) 
 		}
 	}
 	if _, set := s.Static["listeners"]; !set {
-		host := config.DefaultListenerHost(given)
-		s.Static["listeners"], s.LoopbackByDefault = "PLAINTEXT://"+host+":9092", host != ""
+		host := config.DefaultListenerHost(given, resolve)
+		s.Static["listeners"], s.LoopbackByDefault, s.OpenByDefault = "PLAINTEXT://"+host+":9092", host != "", host == ""
 	}
 	for name, value := range defaultSettings() {
 		if _, ok := s.Static[name]; !ok {

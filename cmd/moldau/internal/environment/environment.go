@@ -13,6 +13,7 @@ package environment
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -41,6 +42,8 @@ type ConfigSources struct {
 	Mounts []string
 	// ReadFile reads settings, passwords and certificates, like textfile.ReadFile.
 	ReadFile func(path string) ([]byte, error)
+	// Resolve is like listen.Resolve. It may be nil.
+	Resolve func(name string) []netip.Addr
 }
 
 // StartupConfig is the broker's startup configuration, derived from a container's environment
@@ -92,7 +95,12 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 		start.Settings = map[string]string{}
 	}
 	maps.Copy(start.Settings, named)
-	if src.addDefaultListeners(start.Settings) {
+	switch host, isDefault := src.addDefaultListeners(start.Settings); {
+	case !isDefault || !src.OutsideContainer:
+	case host == "":
+		start.Warnings = append(start.Warnings, "all interfaces are served, because the settings name another machine and have no listeners; set "+
+			prefix+"LISTENERS and see docs/guide/security.md")
+	default:
 		start.Warnings = append(start.Warnings, "only this machine can connect, because this is no container; to serve other machines, set "+
 			prefix+"LISTENERS="+SetListenerHostsToWildcard(start.Settings["listeners"]))
 	}

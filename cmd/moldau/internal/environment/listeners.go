@@ -10,26 +10,26 @@ import (
 )
 
 // addDefaultListeners fills in the "listeners" setting if it is missing. The broker then listens on the ports of
-// advertised.listeners, or otherwise on port 9092. It reports whether only this machine can reach these listeners.
-func (src ConfigSources) addDefaultListeners(settings map[string]string) (onLoopback bool) {
+// advertised.listeners, or otherwise on port 9092. It returns their host, and whether the setting was missing.
+func (src ConfigSources) addDefaultListeners(settings map[string]string) (host string, isDefault bool) {
 	hasListeners := settings["listeners"] != ""
 	convertLegacyAdvertisedAddress(settings)
 	if hasListeners {
-		return false
+		return "", false
 	}
 	settings["listeners"] = cmp.Or(settings["listeners"], SetListenerHostsToWildcard(settings["advertised.listeners"]), "PLAINTEXT://:"+cmp.Or(settings["port"], "9092"))
-	host := src.defaultHost(settings)
+	host = src.defaultHost(settings)
 	if host != "" {
 		settings["listeners"] = hostPart.ReplaceAllString(settings["listeners"], "://"+host+":")
 	}
-	return host != ""
+	return host, true
 }
 
 // defaultHost returns the host of a listener for which the user has given no address. In a container it is empty,
 // for all interfaces, because a published port forwards to the container's own address.
 func (src ConfigSources) defaultHost(settings map[string]string) string {
 	if src.OutsideContainer {
-		return config.DefaultListenerHost(settings)
+		return config.DefaultListenerHost(settings, src.Resolve)
 	}
 	return ""
 }

@@ -26,6 +26,9 @@ func TestDefaultListenersOutsideAContainer(t *testing.T) {
 		if says := strings.Contains(strings.Join(start.Warnings, ""), "set KAFKA_LISTENERS="); says != strings.Contains(want.listeners, "localhost") {
 			t.Errorf("%q: the warnings are %q", variables, start.Warnings)
 		}
+		if says := strings.Contains(strings.Join(start.Warnings, ""), "all interfaces are served"); says != strings.Contains(variables, "host-") {
+			t.Errorf("%q: the warnings are %q", variables, start.Warnings)
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -74,7 +75,7 @@ func chooseDataDir(mounts []string, hostname string) (dir string, warnings []str
 // container. If base is not empty, it is the path of a settings file to read instead of the
 // mounted file.
 func ReadContainerConfig(base string) (ConfigSources, error) {
-	src := ConfigSources{Environ: os.Environ(), ReadFile: textfile.ReadFile}
+	src := ConfigSources{Environ: os.Environ(), ReadFile: textfile.ReadFile, Resolve: listen.Resolve}
 	src.OutsideContainer = !src.showsContainer()
 	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
 	// default data directory is used.
