@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"iter"
 	"log/slog"
+	"path/filepath"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
@@ -23,7 +26,7 @@ const scrubInterval = time.Hour
 func (p *Plane) WriteSnapshots(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
-	w := snapshotWriter{settings: p.settings.Metadata, quorum: p.Quorum, log: p.metadataLog, images: p.images, logger: p.log, scrubbed: time.Now()}
+	w := snapshotWriter{settings: p.settings.Metadata, dir: p.dir, quorum: p.Quorum, log: p.metadataLog, images: p.images, logger: p.log, scrubbed: time.Now()}
 	for failing := false; ; {
 		select {
 		case <-tick.C:
@@ -56,6 +59,7 @@ func (p *Plane) StartScrub() {
 // snapshotWriter decides when a snapshot is due, and writes it. Only one goroutine may use it.
 type snapshotWriter struct {
 	settings settings.Metadata
+	dir      *datadir.Dir
 	quorum   *quorum.Node
 	log      *logstore.Log
 	images   *Images
@@ -70,6 +74,10 @@ type snapshotWriter struct {
 
 // step does what is due. failing says that the last step has failed.
 func (w *snapshotWriter) step(ctx context.Context, now time.Time, failing bool) (err error) {
+	// Without its disk, the log would look corrupt, and the repair would write below the mount point.
+	if _, err := w.dir.FS.Stat(filepath.Join(w.dir.Path, "meta.properties")); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the data directory is gone; if its disk was unmounted, stop the node and mount it: %w", err)
+	}
 	if !w.quorum.NeedsRepair() {
 		err = w.writeIfDue(ctx, now)
 	}
