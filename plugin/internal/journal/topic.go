@@ -244,14 +244,19 @@ func (t *Topic) appendAt(ctx context.Context, p Partition, offset int64, b batch
 // create creates the topic. With validateOnly it only asks the controller, which knows of a topic before the
 // brokers do. The error is kerr.TopicAlreadyExists if there is one.
 func (t *Topic) create(ctx context.Context, validateOnly bool) error {
-	replicas := t.Cluster.Replicas
-	if t.Cluster.IsExternal {
-		resp, err := t.Metadata(ctx, t.Name)
-		if err != nil {
-			return err
-		}
-		replicas = int16(min(int(replicas), len(resp.Brokers)))
+	err := t.createWithReplicas(ctx, t.Cluster.Replicas, validateOnly)
+	if !t.Cluster.IsExternal || !errors.Is(err, kerr.InvalidReplicationFactor) {
+		return err
 	}
+	// The controller is asked first, because it also counts the brokers that are down.
+	resp, err := t.Metadata(ctx, t.Name)
+	if err != nil {
+		return err
+	}
+	return t.createWithReplicas(ctx, int16(min(int(t.Cluster.Replicas), len(resp.Brokers))), validateOnly)
+}
+
+func (t *Topic) createWithReplicas(ctx context.Context, replicas int16, validateOnly bool) error {
 	wanted := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: 1, ReplicationFactor: replicas}
 	if t.Cluster.DefaultReplicas {
 		wanted.UnknownTags.Set(tagged.DefaultReplicas, nil)

@@ -244,9 +244,14 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 			settings[name] = &value
 		}
 		settings[config.MessageTimestampBeforeMs] = new(r.sourceMark())
-		brokers, err := admin.ListBrokers(ctx)
-		if err == nil {
-			_, err = admin.CreateTopic(ctx, r.Partitions, int16(min(int(r.Replicas), len(brokers))), settings, r.name)
+		// Only the controller can count the brokers, because clients do not see those that are down.
+		replicas := r.Replicas
+		if replicas < config.SafeReplicas {
+			replicas = -1
+		}
+		_, err := admin.CreateTopic(ctx, r.Partitions, replicas, settings, r.name)
+		if replicas != -1 && errors.Is(err, kerr.InvalidReplicationFactor) {
+			_, err = admin.CreateTopic(ctx, r.Partitions, -1, settings, r.name)
 		}
 		if errors.Is(err, kerr.TopicAlreadyExists) {
 			return nil, fmt.Errorf("the topic %s exists, and a restore never overwrites data; choose another name with --as, "+

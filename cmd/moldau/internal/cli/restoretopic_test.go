@@ -259,3 +259,27 @@ func TestRestoreTopicGivesGroupsTheirOffsets(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreTopicCountsABrokerThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork())
+		c.Kill(3)
+		<-time.After(30 * time.Second)
+		cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addr()), kgo.Dialer(c.Dial))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		for name, original := range map[string]int16{"one": 1, "three": 3, "five": 5} {
+			r := &topicRestore{Topic: &restore.Topic{Partitions: 1, Replicas: original}, name: name, client: cl}
+			if _, err := r.createOrResume(t.Context(), time.Minute); err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(time.Second)
+			topics, err := kadm.NewClient(cl).ListTopics(t.Context(), name)
+			if got := topics[name].Partitions[0].Replicas; err != nil || len(got) != 3 {
+				t.Errorf("a topic that had %s replicas has %v: %v", name, got, err)
+			}
+		}
+	})
+}
