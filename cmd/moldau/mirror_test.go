@@ -150,3 +150,21 @@ func TestRegistryIsReadOnlyWhileItsTopicIsAMirror(t *testing.T) {
 	m.want("mirror promote old --apply", 0)
 	wantCommand(t, "schemas register second"+second+here, 0, `\b2\b`)
 }
+
+func TestPromotionCountsWhatRetentionDeletes(t *testing.T) {
+	for setting, deletes := range map[string]bool{"log.retention.hours=168": true, "num.partitions=1": false} {
+		t.Run(setting, func(t *testing.T) {
+			m := &mirrorPair{t: t, old: brokertest.Start(t, brokertest.Topic("orders", 1)), dir: t.TempDir()}
+			m.new = brokertest.Start(t, brokertest.With(mirror.Plugin()), brokertest.Config("internal.moldau.mirror.interval.ms=100", setting,
+				"moldau.mirror.sources=old:"+m.write("old.properties", "bootstrap.servers="+m.old.Addr())))
+			m.old.Produce("orders", brokertest.Record{Time: time.Now().AddDate(0, -1, 0)}, brokertest.Record{Time: time.Now()})
+			m.want("mirror start old --topics orders --apply", 0)
+			m.awaitStatus(`orders +1 +0 +\d+ +copying`)
+			for _, line := range []string{"mirror promote old", "mirror promote old --source-is-lost"} {
+				if out := m.want(line, cli.ExitUsage); strings.Contains(out, "deletes from orders up to 1 record") != deletes {
+					t.Errorf("%s prints:\n%s", line, out)
+				}
+			}
+		})
+	}
+}

@@ -109,11 +109,26 @@ func NewSettingChanges(changes []kadm.AlterConfig, resources ...Resource) Settin
 
 // LossOfSettings returns what changes of the settings of topics or brokers delete within the next minutes, sorted by
 // topic. It leaves out the topics that lose nothing, and sends no request if no setting can delete records.
-func (cl *Client) LossOfSettings(ctx context.Context, changes SettingChanges) (losses []Loss, _ error) {
+func (cl *Client) LossOfSettings(ctx context.Context, changes SettingChanges) ([]Loss, error) {
 	topics, needsBrokers := changes.findAffectedTopics()
 	if topics != nil && len(topics) == 0 {
 		return nil, nil
 	}
+	return cl.countWorstCuts(ctx, topics, needsBrokers, func(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings) []cut {
+		return findCuts(topic, current, hosts, changes)
+	})
+}
+
+// LossByAge is like LossOfSettings for the records whose timestamps are already beyond retention.ms, as those of a mirror can be.
+func (cl *Client) LossByAge(ctx context.Context, topics []string) ([]Loss, error) {
+	return cl.countWorstCuts(ctx, append([]string{}, topics...), false, findAgeCuts)
+}
+
+// A cutFinder gets the settings of a topic, and those of the brokers with its replicas, as far as they could be read.
+type cutFinder func(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings) []cut
+
+// countWorstCuts returns the largest loss of each topic. nil stands for all topics.
+func (cl *Client) countWorstCuts(ctx context.Context, topics []string, needsBrokers bool, find cutFinder) (losses []Loss, _ error) {
 	m, err := cl.ReadMetadata(ctx, AnyBroker, topics)
 	if err != nil {
 		return nil, err
@@ -151,7 +166,7 @@ func (cl *Client) LossOfSettings(ctx context.Context, changes SettingChanges) (l
 			continue
 		}
 		var worst Loss
-		for _, c := range findCuts(*t.Topic, settings[TopicResource(*t.Topic)], hosts, changes) {
+		for _, c := range find(*t.Topic, settings[TopicResource(*t.Topic)], hosts) {
 			if l := cl.countCut(ctx, partitions, c); cmp.Or(cmp.Compare(l.Records, worst.Records), l.Uncounted-worst.Uncounted) > 0 {
 				worst = l
 			}

@@ -154,3 +154,12 @@ func compareRetention(beforeLayers, afterLayers config.LayeredSettings, takesTim
 	}
 	return cuts
 }
+
+// findAgeCuts is a cutFinder for the retention time that a topic has now.
+func findAgeCuts(_ string, current map[string]Setting, _ map[int32]config.LayeredSettings) []cut {
+	layers := config.LayeredSettings{Topic: map[string]string{}}
+	for name, s := range current {
+		layers.Topic[name] = s.Value
+	}
+	return compareRetention(layers, layers, true)
+}

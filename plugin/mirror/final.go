@@ -266,6 +266,25 @@ func (c *command) warnOfSizes(ctx context.Context, topics []string) {
 	}
 }
 
+// warnOfAges counts the records that retention.ms deletes after a promotion. The source may keep them, because its
+// default retention also counts from the write.
+func (c *command) warnOfAges(ctx context.Context, topics []string) {
+	w := c.world()
+	topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.hasDefaultRetention(w, name) })
+	if len(topics) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, countTime)
+	defer cancel()
+	losses, err := c.local.LossByAge(ctx, topics)
+	if err != nil {
+		c.note("it is not known whether retention deletes records after the promotion: %v", err)
+	}
+	for _, l := range losses {
+		c.note("WARNING: after the promotion, retention deletes from %s %v; to keep them, first raise its retention.ms, at the source if that runs", l.Topic, l)
+	}
+}
+
 // findLarger returns the partitions of which a replica has more bytes on disk than a limit. A negative one is none.
 func (c *command) findLarger(ctx context.Context, topics []string, limit func(plan.LocalTopic) int64) (map[client.TopicPartition]bool, error) {
 	var set kadm.TopicsSet

@@ -26,6 +26,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	groups := c.recallGroups(ctx, w, reports, topics)
 	c.warnOfMirror(ctx, topics)
 	c.warnOfTombstones(reports, topics)
+	c.warnOfAges(ctx, topics)
 	c.noteMovedGroups(c.groups.Moved())
 	defer c.ageReply(time.Now())
 	if all := c.warnOfPartitions(ctx, w, topics, groups); groups.hasOffsets {

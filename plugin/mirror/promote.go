@@ -23,6 +23,8 @@ const (
 	quietTime = time.Second
 	// catchUpTime is how long a promotion waits for the last records and markers.
 	catchUpTime = 10 * time.Second
+	// countTime is how long counting the records that retention deletes may delay a promotion.
+	countTime = 3 * time.Second
 )
 
 // promote turns mirrors into ordinary topics. Only the removal of a link does that, so the command can be killed at any
@@ -318,6 +320,7 @@ func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topi
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
 	c.warnOfSizes(ctx, topics)
+	c.warnOfAges(ctx, topics)
 	c.warnOfTombstones(c.askLeaders(ctx, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
 	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
