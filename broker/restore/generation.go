@@ -115,7 +115,7 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	next := slices.Max(append(undone, newest)) + 1
 	if a := r.resumed; a != nil {
 		if a.Generation < newest || slices.Contains(undone, a.Generation) {
-			return 0, errors.New("this restore was undone, or another has begun since; empty the data directories, and restore again")
+			return 0, errors.New("this restore was undone, or another has begun since; move the data directories away, and restore again")
 		}
 		r.mayHaveVoted = a.MayHaveVoted
 		return a.Generation, nil
@@ -136,11 +136,11 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	case r.StartOver || last.hasRun || newest == 0:
 	case sameCut && last.hadNode: // It may have voted since, and the store would not show that.
 		return 0, fmt.Errorf("node %d was restored from this restore point before. If only this node has lost its disk, "+
-			"start it empty after the others. Otherwise empty the directories of all nodes, and restore them with "+
+			"start it empty after the others. Otherwise move the directories of all nodes away, and restore them with "+
 			"--start-over, this one first", r.settings.NodeID)
 	default:
 		return 0, fmt.Errorf("a restore from the restore point %v has begun, and all nodes must use the same restore "+
-			"point and the same --brokers; use those, or add --start-over and empty the directories of all nodes that it "+
+			"point and the same --brokers; use those, or add --start-over and move away the directories of all nodes that it "+
 			"has filled", last.from)
 	}
 	return next, nil
@@ -178,7 +178,7 @@ func (r *nodeRestore) checkNoRival(ctx context.Context) (note catalog.RestoreNot
 		return note, err
 	}
 	if slices.Contains(undone, r.generation) {
-		return note, fmt.Errorf("generation %d was undone meanwhile; empty the data directories, and run moldau restore undo %[1]d --apply once more", r.generation)
+		return note, fmt.Errorf("generation %d was undone meanwhile; move the data directories away, and run moldau restore undo %[1]d --apply once more", r.generation)
 	}
 	now, err := r.List(ctx, "")
 	if err != nil {

@@ -77,7 +77,7 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 			return fmt.Errorf("the undo is not finished: %w; run the same command again to continue", err)
 		}
 	}
-	fmt.Fprintf(out, "Generation %d has been undone. Empty the data directories of its nodes.\n", o.Generation)
+	fmt.Fprintf(out, "Generation %d has been undone. Move the data directories of its nodes away.\n", o.Generation)
 	return nil
 }
 

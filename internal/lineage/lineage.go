@@ -89,15 +89,20 @@ func CheckNoMix(a, b Member) error {
 
 func (e *MixError) Error() string {
 	a, b := Of(e.A.ClusterID), Of(e.B.ClusterID)
-	mend := fmt.Sprintf("To keep the older one, empty the restored directories and run moldau restore undo %d; a "+
+	mend := fmt.Sprintf("To keep the older one, move the restored directories away and run moldau restore undo %d; a "+
 		"single lost node needs no restore, but moldau cluster replace. To keep the restored one, move the older "+
 		"directories away, because they may have newer records, and restore those nodes from the same restore point, "+
 		"or start them empty while the others run", max(a.Generation, b.Generation))
 	switch {
 	case a.Drill || b.Drill:
-		mend = "Give the test restore addresses and directories of its own, or empty its directories; a single lost node needs no restore, but moldau cluster replace"
+		mend = "Give the test restore addresses and directories of its own, or move its directories away; a single lost node needs no restore, but moldau cluster replace"
 	case a.Generation == b.Generation:
-		mend = "Empty the directories of all nodes, and restore them with the same --restore-point and --brokers, and with --start-over"
+		mend = "Move the directories of all nodes away, and restore them with the same --restore-point and --brokers, and with --start-over"
 	}
 	return fmt.Sprintf("%s belongs to %s, and %s to %s; generations never mix. %s", e.A.Name, describe(e.A.ClusterID), e.B.Name, describe(e.B.ClusterID), mend)
 }
+
+// OtherClusterAdvice is for a node whose controllers belong to an unrelated cluster. The node cannot tell which side is wrong.
+const OtherClusterAdvice = "keep this node's data, which may be the only copy of its records. If a controller has started on an empty disk, " +
+	"stop it and give it its data back. If these are the wrong controllers, correct controller.quorum.voters or controller.quorum.bootstrap.servers. " +
+	"Only if this node should join the other cluster, move its data directories away"

@@ -28,7 +28,7 @@ var ErrForeign = errors.New("the store belongs to another cluster")
 var ErrReadOnly = errors.New("this cluster was restored with --read-only, and does not write to the store")
 
 // ErrUndone means that `moldau restore undo` has given the store back to an older generation.
-var ErrUndone = errors.New("the restore of this cluster was undone, so it cannot use the store; stop it, and empty its directories")
+var ErrUndone = errors.New("the restore of this cluster was undone, so it cannot use the store; stop it, and move its directories away")
 
 // UndoneFolder has an empty object for each generation that was undone.
 const UndoneFolder = "undone/generations/"

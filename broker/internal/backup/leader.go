@@ -276,7 +276,7 @@ func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, 
 }
 
 var errStranger = errors.New("the store has the backup of an earlier cluster with this id, and this cluster started " +
-	"with empty disks; stop it, empty its directories and run moldau restore, or give moldau.remote.url another " +
+	"with empty disks; stop it, move its directories away and run moldau restore, or give moldau.remote.url another " +
 	"prefix")
 
 var errNotTakenOver = errors.New("this cluster was restored from another store, and the store of moldau.remote.url has the backup of an older " +

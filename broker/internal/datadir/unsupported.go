@@ -138,7 +138,7 @@ func (d *directory) checkBootstrapRecords() error {
 			continue
 		}
 		if err := trial.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(r, 0)}); err != nil {
-			return &UnsupportedError{fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Path, err)}
+			return &UnsupportedError{fmt.Errorf("data directory %s was formatted for another release: %w, or move the directory away and format a new one", d.Path, err)}
 		}
 	}
 	return nil

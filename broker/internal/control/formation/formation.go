@@ -128,8 +128,8 @@ func CheckNoSecondCluster(self int32, clusterID string, servers []string, answer
 		}
 		return &BootstrapConflictError{
 			fmt.Sprintf("there are two clusters: this node is the only voter of cluster %s, and the controller at %s %s", clusterID, server, found),
-			"to keep this node's data, stop the other nodes, empty their data directories, start this node first and then the others; " +
-				"to keep their data, empty the data directory of this node",
+			"to keep this node's data, stop the other nodes, move their data directories away, start this node first and then the others; " +
+				"to keep their data, move the data directory of this node away",
 		}
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/lineage"
 )
 
 // catchUpPoll is the heartbeat interval while a starting broker catches up with the metadata log. The
@@ -221,19 +223,18 @@ func (m *StateMachine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRe
 	id := m.cfg.Registration.BrokerID
 	switch {
 	case errors.Is(err, kerr.InconsistentClusterID):
-		out.Failure = fmt.Errorf("broker %d belongs to cluster %s, but its controllers belong to another cluster: "+
-			"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this broker an empty data directory",
-			id, m.cfg.Registration.ClusterID)
+		out.Failure = fmt.Errorf("broker %d belongs to cluster %s, but its controllers belong to another cluster: %s",
+			id, m.cfg.Registration.ClusterID, lineage.OtherClusterAdvice)
 	case errors.Is(err, kerr.LogDirNotFound):
 		out.Failure = fmt.Errorf("the cluster was restored from a backup, but broker %d was not, and it has the only "+
-			"replica of some partitions: empty its data directories, and run moldau restore here with the same "+
+			"replica of some partitions: move its data directories away, and run moldau restore here with the same "+
 			"--restore-point and --brokers as on the other nodes", id)
 	case errors.Is(err, kerr.DuplicateBrokerRegistration):
 		m.scheduleRetry(now, fmt.Errorf("another running broker has node.id %d, or this broker restarted before its old "+
 			"session ended: retrying the registration", id), out)
 	case errors.Is(err, kerr.InvalidRegistration):
 		m.scheduleRetry(now, fmt.Errorf("another broker may have the same directory.id in its meta.properties: "+
-			"if this data directory is a copy of another node's, give this broker an empty one: %w", err), out)
+			"if this data directory is a copy of another node's, move it away: %w", err), out)
 	case errors.Is(err, kerr.UnsupportedVersion):
 		m.scheduleRetry(now, fmt.Errorf("the cluster uses a feature level that this release does not support "+
 			"(kafka-features describe lists them); retrying the registration: %w", err), out)

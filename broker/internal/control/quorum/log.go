@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -18,7 +19,7 @@ import (
 type UnrecoverableLogError struct{ Dir, Reason string }
 
 func (e *UnrecoverableLogError) Error() string {
-	return fmt.Sprintf("metadata log %s is lost: %s; restore the directory from a backup, or start with an empty data directory", e.Dir, e.Reason)
+	return fmt.Sprintf("metadata log %s is lost: %s; keep the data directory, which may have the only copy of its records, and see %s", e.Dir, e.Reason, runbook.MetadataDamaged.URL())
 }
 
 // recoverLogState returns a description of the metadata log and its snapshots. It first completes any

@@ -121,12 +121,11 @@ func (e *ClusterIDMismatchError) Error() string {
 	}
 	var ifRestored string
 	if e.Theirs == "" { // It may have stopped for the same reason, just before the question.
-		ifRestored = ". If one of the two comes from a restore, empty nothing yet: generations never mix. " +
+		ifRestored = ". If one of the two comes from a restore, move nothing yet: generations never mix. " +
 			"Start that controller, and then this node, which will tell how to keep either of them"
 	}
-	return fmt.Sprintf("the controller at %s:%d belongs to another cluster than this node, whose cluster id is %s (%s): "+
-		"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this node an empty data directory%s",
-		e.At.Host, e.At.Port, e.ClusterID, e.Dir, ifRestored)
+	return fmt.Sprintf("the controller at %s:%d belongs to another cluster than this node, whose cluster id is %s (%s): %s%s",
+		e.At.Host, e.At.Port, e.ClusterID, e.Dir, lineage.OtherClusterAdvice, ifRestored)
 }
 
 // askClusterID returns the cluster id of a controller, or "" if it does not tell.

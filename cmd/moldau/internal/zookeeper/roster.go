@@ -88,8 +88,8 @@ func decide(s situation) (decision, error) {
 	r := s.knownRoster()
 	if own := s.self.Cluster; own != "" && own != r.Cluster {
 		return decision{}, refusal(fmt.Sprintf("there are two clusters: this broker has the data of cluster %s, but ZooKeeper names cluster %s "+
-			"with the brokers %v. No data was changed. To keep this broker's data, stop all brokers, empty the data directories of those of %[2]s, "+
-			"replace ZooKeeper by an empty one, and start this broker first. To keep the other cluster, empty this broker's data directory",
+			"with the brokers %v. No data was changed. To keep this broker's data, stop all brokers, move away the data directories of those of %[2]s, "+
+			"replace ZooKeeper by an empty one, and start this broker first. To keep the other cluster, move this broker's data directory away",
 			own, r.Cluster, r.ids()))
 	}
 	id := s.self.ID

@@ -61,7 +61,7 @@ func loadState(dir string) (state, error) {
 		return st, nil
 	}
 	if err := cmp.Or(err, json.Unmarshal(data, &st)); err != nil {
-		return st, fmt.Errorf("%s cannot be read: %w; restore it, or empty the data directory so that the broker copies its replicas again", path, err)
+		return st, fmt.Errorf("%s cannot be read: %w; restore it, or move the data directory away so that the broker copies what other brokers have", path, err)
 	}
 	return st, nil
 }
