@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
@@ -11,6 +12,9 @@ import (
 // ErrStale means that the log has changed under a View or a job, so that the result no longer fits. The call has
 // changed nothing, and the caller may begin again.
 var ErrStale = logerr.ErrStale
+
+// CorruptFileError says why a checkpoint or meta.properties cannot be decoded.
+type CorruptFileError = checkpoint.CorruptFileError
 
 // OffsetOutOfRangeError means that an offset is outside the log.
 type OffsetOutOfRangeError struct {

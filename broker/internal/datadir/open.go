@@ -146,7 +146,9 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, clock logstore.Clo
 		return quorum.KeepSignOfDamage(d.FS, d.metadataPath(), d.scan) // The mark of a clean stop may be the only one.
 	}
 	store, err := logstore.Open(opts)
-	if err != nil {
+	if corrupt, ok := errors.AsType[*logstore.CorruptFileError](err); ok && filepath.Base(corrupt.Path) == "meta.properties" {
+		return &MetaPropertiesError{d.Path, "is damaged (" + corrupt.Reason + ")"}
+	} else if err != nil {
 		return err
 	}
 	meta, formatted := store.MetaProperties()
