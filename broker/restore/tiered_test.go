@@ -333,13 +333,20 @@ func loseTieredMarker(t *testing.T, store *objectstore.Mem, plain []string, reco
 	return c
 }
 
+// abortAfterLoss starts the node of loseTieredMarker, accepts the loss of the coordinator's log, and waits until the transaction is aborted.
+func abortAfterLoss(c *cluster) {
+	c.start()
+	_, err := c.admin.ElectLeaders(c.t.Context(), kadm.ElectLiveReplica, nil)
+	must(c.t, err)
+	letPass(20 * time.Minute)
+}
+
 func TestEachCutHasItsOwnEndOfATieredTransaction(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := loseTieredMarker(t, store, nil, "k=0")
 		committed := restore.Choice{At: time.Now()}
 		waitForCut()
-		old.start()
-		letPass(20 * time.Minute)
+		abortAfterLoss(old)
 		old.expect("t", "")
 		old.stop(nil)
 		aborted := restore.Choice{At: time.Now()}
@@ -424,8 +431,7 @@ func TestCutDecidesATransactionThatWasUploadedAgain(t *testing.T) {
 				old, last := loseTieredMarker(t, store, tc.plain, "k=a", "k=b"), len(tc.plain)+1
 				committed := restore.Choice{At: time.Now()}
 				waitForCut()
-				old.start()
-				letPass(20 * time.Minute)
+				abortAfterLoss(old)
 				old.stop(nil)
 				aborted := restore.Choice{At: time.Now()}
 				waitForCut()

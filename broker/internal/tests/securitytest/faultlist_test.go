@@ -24,7 +24,7 @@ const (
 var faults = []fault{
 	{
 		"huge length before login (CVE-2022-34917)", "the size limit before login is ignored",
-		"protocol/limits.go", "!authenticated", "!FAULT && CODE",
+		"protocol/limits.go", "most = int64(l.Unauthenticated)", "if !FAULT { CODE }",
 		serverDir, "TestRequestLimits",
 	},
 	{
