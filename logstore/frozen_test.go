@@ -27,12 +27,26 @@ func TestFrozenFormats(t *testing.T) {
 		kind  journal.Kind
 		value []byte
 	}{
-		{journal.TopicID, testID[:]}, {journal.Tiered, formattest.Filled[tiered.State]().Encode()}, {journal.LastStart, start},
-		{journal.Seal, formattest.Filled[segment.Seal]().Encode()}, {journal.Horizon, horizon}, {journal.StartOffset, encodeOffset(5)},
+		{journal.TopicID, testID[:]},
+		{journal.Tiered, formattest.Filled[tiered.State]().Encode()},
+		{journal.LastStart, start},
+		{journal.Seal, formattest.Filled[segment.Seal]().Encode()},
+		{journal.Horizon, horizon},
+		{journal.StartOffset, encodeOffset(5)},
 		{journal.Idle, (&idleLog{1, true, []byte{2}, []uint32{fingerprint("name", formattest.Filled[recovery.FileStat]())}}).encode()},
-		{journal.FlushedTopics, nil}, {journal.MayBeShort, nil}, {journal.AwaitsLogs, nil}, {journal.ScrubProgress, nil}, {journal.CleanStop, nil},
-		{journal.NewSeal, nil}, {journal.Replaced, nil}, {journal.Epochs, nil}, {journal.GapEnd, nil}, {journal.Compacted, nil},
-		{journal.LostEnd, nil}, {journal.LocalStart, nil}, {journal.Unverified, nil},
+		{journal.FlushedTopics, nil},
+		{journal.MayBeShort, nil},
+		{journal.AwaitsLogs, nil},
+		{journal.ScrubProgress, nil},
+		{journal.CleanStop, nil},
+		{journal.NewSeal, nil},
+		{journal.Replaced, nil},
+		{journal.Epochs, nil},
+		{journal.GapEnd, nil},
+		{journal.Compacted, nil},
+		{journal.LostEnd, nil},
+		{journal.LocalStart, nil},
+		{journal.Unverified, nil},
 	} {
 		b.Set(l.journalKey(e.kind, int64(i)), e.value)
 	}

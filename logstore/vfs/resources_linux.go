@@ -11,12 +11,12 @@ import (
 )
 
 // Resources is for ResourcesAt.
-func (f osFS) Resources(name string) (r Resources) {
+func (o osFS) Resources(name string) (r Resources) {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) == nil {
 		r.MemoryBytes = lowerByControlGroup(os.DirFS("/"), clampToInt64(uint64(info.Totalram)*uint64(info.Unit))) //nolint:unconvert // The type depends on the platform.
 	}
-	r.Inodes = f.Inodes(name).Total
+	r.Inodes = o.Inodes(name).Total
 	return r
 }
 

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"

@@ -88,7 +88,7 @@ func (c *Clock) LastingLead() (lead time.Duration) {
 
 // storedJumps is the value of logstore.ClockJumps.
 type storedJumps struct {
-	Version int          `json:"version"`
+	Version int         `json:"version"`
 	Jumps   []skew.Jump `json:"jumps"`
 }
 
