@@ -218,8 +218,8 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	if len(recs) == 0 && !isAwaited {
 		recs, next = s.changeBrokerState(st, current, s.nextBrokerState(current, b, ses, req), b)
 	}
-	if raised := s.raiseMinISR(); raised != nil && next != controlShutdown {
-		recs = append(recs, raised)
+	if next != controlShutdown {
+		recs = append(recs, s.reviewMinISR()...)
 	}
 	ses.offset = req.CurrentMetadataOffset
 	s.noteHeartbeat(st, b, b.Fenced && next == controlUnfenced)

@@ -32,11 +32,12 @@ func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) 
 	if refusal := s.checkPartitionLimit(wanted); refusal != nil {
 		return nil, fillCreateTopicsErrorResponse(req, resp, refusal)
 	}
-	raised, cluster := s.raiseMinISR(), s.defaultBrokerConfig()
-	if raised != nil {
+	cluster := s.defaultBrokerConfig()
+	minISR, raised := s.raiseMinISRForNewTopics()
+	if minISR != nil {
 		cluster = map[string]string{}
 		maps.Copy(cluster, s.defaultBrokerConfig())
-		cluster[minInsyncReplicas] = *raised.Value
+		cluster[minInsyncReplicas] = *minISR
 	}
 	var recs, young []metadata.Record
 	for _, t := range wanted {
@@ -65,10 +66,7 @@ func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) 
 	if req.ValidateOnly || len(recs) == 0 {
 		return nil, resp
 	}
-	if raised != nil {
-		recs = slices.Insert(recs, 0, metadata.Record(raised))
-	}
-	return append(recs, young...), resp
+	return slices.Concat(raised, recs, young), resp
 }
 
 func (s *Shard) checkPartitionLimit(topics []*kmsg.CreateTopicsRequestTopic) *APIError {

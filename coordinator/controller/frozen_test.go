@@ -24,6 +24,7 @@ func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozen(t, "metadata-restored", 1, restored, nil)
 	c := creationRecord([16]byte{0: 1, 15: 0xff}, time.UnixMilli(1767225600000))
 	formattest.CheckFrozen(t, "metadata-topic-creation", 1, fmt.Appendln(nil, c.ResourceType, c.ResourceName, c.Name, *c.Value), nil)
+	formattest.CheckFrozen(t, "metadata-min-isr-notes", 1, fmt.Appendln(nil, chosenResource, chosenKey, assumedKey), nil)
 	formattest.CheckFrozen(t, "mirror-link", 1, []byte(formattest.Filled[config.MirrorLink]().String()), nil)
 	tags := fmt.Appendln(nil, tagged.CleanEpochs, tagged.Lossless, tagged.LossEpoch, tagged.MirrorOrigin, tagged.ShareInitOffset)
 	formattest.CheckFrozen(t, "stored-tags", 1, tags, nil)

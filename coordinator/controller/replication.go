@@ -28,10 +28,21 @@ const (
 
 // chosenResource is a broker id that no node can have. It has chosenKey if a user has set min.insync.replicas=1 for the
 // cluster. The cluster's own setting cannot tell, because its first controller also stores the default there.
+// It has assumedKey while the safe value rests on a voter that has never started, and may be no broker.
 const (
 	chosenResource = "-5"
 	chosenKey      = "moldau.chosen.min.insync.replicas"
+	assumedKey     = "moldau.assumed.min.insync.replicas"
 )
+
+func (s *Shard) hasMinISRNote(key string) bool {
+	return s.resourceConfig(ConfigResource{KindBroker, chosenResource})[key] != ""
+}
+
+// minISRNote returns the record that sets a key of chosenResource, or deletes it if value is nil.
+func minISRNote(key string, value *string) *metadata.ConfigRecord {
+	return &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: chosenResource, Name: key, Value: value}
+}
 
 // youngTopicAge is how long a topic with the default replication factor waits for the brokers that start after its creation.
 // An older topic may be large, so an operator decides when it is copied.
@@ -119,11 +130,10 @@ func (s *Shard) countKnownBrokers() int {
 
 // raiseMinISR returns the record that replaces a cluster-wide min.insync.replicas of 1 that nobody has chosen, or nil. The new
 // value is the highest in the settings of this controller and the brokers. If they have none, three brokers get the safe one.
-// Nothing lowers it again, so a voter that may be no broker does not count.
 // The eligible leader replicas stay, because a higher minimum lets no leader commit without them.
-func (s *Shard) raiseMinISR() *metadata.ConfigRecord {
+func (s *Shard) raiseMinISR(brokers int) *metadata.ConfigRecord {
 	stored := s.defaultBrokerConfig()[minInsyncReplicas]
-	if stored != "" && stored != "1" || s.hasChosenMinISR() {
+	if stored != "" && stored != "1" || s.hasMinISRNote(chosenKey) {
 		return nil
 	}
 	highest, mayWantOne := s.cfg.MinInsyncReplicas, s.cfg.MinInsyncReplicas == 1
@@ -131,7 +141,7 @@ func (s *Shard) raiseMinISR() *metadata.ConfigRecord {
 		own := int(b.Features[FeatureSafeMinISR].Max)
 		highest, mayWantOne = max(highest, own), mayWantOne || own == 0
 	}
-	if highest <= 1 && !mayWantOne && s.countKnownBrokers() >= config.SafeReplicas {
+	if highest <= 1 && !mayWantOne && brokers >= config.SafeReplicas {
 		highest = config.SafeMinISR
 	}
 	if highest <= 1 || mayWantOne && stored == "" { // Without a stored value, each broker applies its own.
@@ -140,23 +150,57 @@ func (s *Shard) raiseMinISR() *metadata.ConfigRecord {
 	return &metadata.ConfigRecord{ResourceType: int8(KindBroker), Name: minInsyncReplicas, Value: new(strconv.Itoa(highest))}
 }
 
-func (s *Shard) hasChosenMinISR() bool {
-	return s.resourceConfig(ConfigResource{KindBroker, chosenResource})[chosenKey] != ""
+// raiseMinISRForNewTopics is raiseMinISR, but also counts the voters that have never started, so that no topic begins unprotected.
+// It returns the new value, and the records that store it.
+func (s *Shard) raiseMinISRForNewTopics() (value *string, recs []metadata.Record) {
+	if r := s.raiseMinISR(s.countKnownBrokers()); r != nil {
+		return r.Value, []metadata.Record{r}
+	}
+	if r := s.raiseMinISR(len(s.expectedBrokers(s.cfg.Voters()))); r != nil {
+		return r.Value, []metadata.Record{r, minISRNote(assumedKey, r.Value)}
+	}
+	return nil, nil
+}
+
+// reviewMinISR returns the records that fit min.insync.replicas to the nodes that are known by now. It lowers only an assumed value.
+func (s *Shard) reviewMinISR() []metadata.Record {
+	if !s.hasMinISRNote(assumedKey) {
+		if r := s.raiseMinISR(s.countKnownBrokers()); r != nil {
+			return []metadata.Record{r}
+		}
+		return nil
+	}
+	recs := []metadata.Record{minISRNote(assumedKey, nil)}
+	if s.countKnownBrokers() >= config.SafeReplicas {
+		return recs
+	}
+	for _, id := range s.cfg.Voters() {
+		_, isBroker := s.brokers.Get(id)
+		if _, isController := s.controllers.Get(id); !isBroker && !isController {
+			return nil
+		}
+	}
+	recs = append(recs, minISRConfigRecord(new("1"), ""))
+	return append(recs, s.clearELR(recs)...)
 }
 
 // noteChosenMinISR returns the records that keep chosenResource true after a user's changes of settings.
-func (s *Shard) noteChosenMinISR(changes []metadata.Record) []metadata.Record {
+func (s *Shard) noteChosenMinISR(changes []metadata.Record) (notes []metadata.Record) {
 	for _, r := range changes {
 		c, ok := r.(*metadata.ConfigRecord)
-		switch {
-		case !ok || c.Name != minInsyncReplicas || ConfigResourceType(c.ResourceType) != KindBroker || c.ResourceName != "":
-		case c.Value != nil && *c.Value == "1":
-			return []metadata.Record{&metadata.ConfigRecord{ResourceType: c.ResourceType, ResourceName: chosenResource, Name: chosenKey, Value: c.Value}}
-		case s.hasChosenMinISR():
-			return []metadata.Record{&metadata.ConfigRecord{ResourceType: c.ResourceType, ResourceName: chosenResource, Name: chosenKey}}
+		if !ok || c.Name != minInsyncReplicas || ConfigResourceType(c.ResourceType) != KindBroker || c.ResourceName != "" {
+			continue
+		}
+		if s.hasMinISRNote(assumedKey) {
+			notes = append(notes, minISRNote(assumedKey, nil))
+		}
+		if c.Value != nil && *c.Value == "1" {
+			notes = append(notes, minISRNote(chosenKey, c.Value))
+		} else if s.hasMinISRNote(chosenKey) {
+			notes = append(notes, minISRNote(chosenKey, nil))
 		}
 	}
-	return nil
+	return notes
 }
 
 // youngTopicsTimerKey is the key of the timer that calls fitYoungTopics.

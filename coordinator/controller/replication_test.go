@@ -70,7 +70,7 @@ func TestDefaultReplication(t *testing.T) {
 			c.startControllers(true, three...)
 			c.startPlainBrokers(1)
 		}},
-		"a voter has never started": {voters: three, prepare: func(c *cluster) { c.startPlainBrokers(1, 2) }, replicas: three, minISR: "1"},
+		"a voter has never started": {voters: three, prepare: func(c *cluster) { c.startPlainBrokers(1, 2) }, replicas: three, minISR: "2"},
 		"the brokers' own minimum":  {prepare: func(c *cluster) { c.startBrokersWithMinISR(3, three...) }, replicas: three, minISR: "3"},
 		"that of the first broker":  {prepare: func(c *cluster) { c.startBrokersWithMinISR(2, 1) }, replicas: []int32{1}, minISR: "2"},
 		"that of only one broker": {
@@ -153,11 +153,26 @@ func TestYoungTopicFollowsTheBrokers(t *testing.T) {
 }
 
 func TestYoungTopicLeavesAVoterThatIsNoBroker(t *testing.T) {
-	c := newCluster(t, 0, func(cfg *Config) { cfg.Voters = func() []int32 { return []int32{1, 2, 3} } })
-	c.startPlainBrokers(1, 2)
-	c.createTopics(newTopic("t", 1, -1))
-	c.startControllers(false, 3)
-	c.wantReplication([]int32{1, 2}, "1")
+	for name, tc := range map[string]struct {
+		between func(*cluster)
+		minISR  string
+	}{
+		"the assumed minimum goes":     {func(*cluster) {}, "1"},
+		"also after a failover":        {func(c *cluster) { c.Failover() }, "1"},
+		"the user's own minimum stays": {func(c *cluster) { c.alterConfigs(KindBroker, "", configEdit{key: minInsyncReplicas, value: "2"}) }, "2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 0, func(cfg *Config) { cfg.Voters = func() []int32 { return []int32{1, 2, 3} } })
+			c.startPlainBrokers(1, 2)
+			c.createTopics(newTopic("t", 1, -1))
+			c.heartbeat(1)
+			c.wantReplication([]int32{1, 2, 3}, "2")
+			tc.between(c)
+			c.startControllers(false, 3)
+			c.heartbeat(1)
+			c.wantReplication([]int32{1, 2}, tc.minISR)
+		})
+	}
 }
 
 func TestYoungTopicLeavesNoSettings(t *testing.T) {
