@@ -4,6 +4,7 @@ Usage: judge.py REPORT EXPECTED
 
 REPORT is JUnit XML or the output of "go test -json". A line of EXPECTED is "TEST # REASON", and its first line
 is "passed: N", the least number of tests that must pass. That number notices a run that has ended early.
+A line must name exactly one test, so that it excuses no other with the same title.
 """
 
 import json
@@ -47,9 +48,13 @@ def main(report, expected):
     unexpected = sorted({name for name, outcome in results if outcome == "failed"} - may_fail)
     for name in unexpected:
         print("FAIL", name)
+    names = Counter(name for name, _ in results)
+    unclear = sorted(name for name in may_fail if names[name] != 1)
+    for name in unclear:
+        print(f"FAIL {names[name]} tests are named {name}")
     if counts["passed"] < least:
         print(f"FAIL at least {least} tests must pass")
-    return 1 if unexpected or counts["passed"] < least else 0
+    return 1 if unexpected or unclear or counts["passed"] < least else 0
 
 
 if __name__ == "__main__":

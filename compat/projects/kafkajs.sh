@@ -11,8 +11,8 @@ prepare() {
 
 run_tests() {
 	swap_image docker-compose.2_4.yml confluentinc/cp-kafka 5.4.2
-	# This is "yarn test" without its linter.
-	JEST_JUNIT_OUTPUT_DIR=$out JEST_JUNIT_OUTPUT_NAME=report DO_NOT_STOP=1 \
+	# This is "yarn test" without its linter. Some tests share a title, so the report names their files, too.
+	JEST_JUNIT_OUTPUT_DIR=$out JEST_JUNIT_OUTPUT_NAME=report JEST_JUNIT_TITLE='{filename}: {classname} {title}' DO_NOT_STOP=1 \
 		./scripts/testWithKafka.sh 'yarn jest --ci --maxWorkers=4 --no-watchman --forceExit'
 }
 
