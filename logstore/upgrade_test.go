@@ -56,7 +56,8 @@ func TestUpgradeSurvivesACrashAtEachStep(t *testing.T) {
 			got = append(got, fmt.Sprint(exists, string(value)))
 		}
 		want := []any{
-			Start{7, [16]byte{1}, map[[16]byte]int64{{2}: 5}}, int64(2), int64(6), int64(9), int32(1), false, true,
+			Start{7, [16]byte{1}, map[[16]byte]int64{{2}: 5}},
+			int64(2), int64(6), int64(9), int32(1), false, true,
 			`true{"by_default":true}`, "true", "true", "true{}",
 		}
 		if diff := cmp.Diff(want, got); diff != "" {

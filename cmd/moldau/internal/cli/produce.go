@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -161,8 +161,13 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		}
 		return f.uncommitted
 	}}
-	notes := log.New(cmd.ErrOrStderr(), "", 0) // It has a lock, and the input is read on another goroutine.
-	in.OnWarning = func(text string) { notes.Println("warning:", text) }
+	var noting sync.Mutex // The input is read on another goroutine.
+	note := func(format string, args ...any) {
+		noting.Lock()
+		defer noting.Unlock()
+		fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
+	}
+	in.OnWarning = func(text string) { note("warning: %s", text) }
 	if f.file != "-" {
 		file, err := os.Open(f.file)
 		if err != nil {
@@ -188,7 +193,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	}
 	p.OnRejected = func(o client.Outgoing, why *client.RejectedError) error {
 		if progress.clear(stderr); p.Rejected <= maxRejectionWarnings {
-			notes.Printf("line %d: %v", o.Place, why)
+			note("line %d: %v", o.Place, why)
 		}
 		return nil
 	}
