@@ -342,7 +342,9 @@ func (w *world) newCluster(name string, nodes int, settings ...string) *cluster 
 
 func (w *world) start(name string, nodes int, settings ...string) *cluster {
 	w.t.Helper()
-	return w.newCluster(name, nodes, settings...).start()
+	c := w.newCluster(name, nodes, settings...).start()
+	synctest.Wait() // The cleaner's first pass comes at once, and must not meet the test's first records.
+	return c
 }
 
 func (c *cluster) selectNodes(ids []int) (nodes []*node) {
