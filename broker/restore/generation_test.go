@@ -77,6 +77,13 @@ func (c *cluster) loseNode(id int) vfs.FS {
 	return old
 }
 
+// acceptLosses lets the partitions whose only copy is gone go on empty, as an operator would.
+func (c *cluster) acceptLosses() {
+	letPass(5 * time.Second) // The brokers report their logs.
+	_, err := c.admin.ElectLeaders(c.t.Context(), kadm.ElectLiveReplica, nil)
+	must(c.t, err)
+}
+
 // tryRestore restores a node. If that is refused, it checks that no file and no object has changed.
 func (c *cluster) tryRestore(id int, o restore.Options) error {
 	c.t.Helper()

@@ -335,9 +335,7 @@ func loseTieredMarker(t *testing.T, store *objectstore.Mem, plain []string, reco
 
 // abortAfterLoss starts the node of loseTieredMarker, accepts the loss of the coordinator's log, and waits until the transaction is aborted.
 func abortAfterLoss(c *cluster) {
-	c.start()
-	_, err := c.admin.ElectLeaders(c.t.Context(), kadm.ElectLiveReplica, nil)
-	must(c.t, err)
+	c.start().acceptLosses()
 	letPass(20 * time.Minute)
 }
 

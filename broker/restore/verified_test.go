@@ -145,7 +145,7 @@ func TestCutOutlivesANewDisk(t *testing.T) {
 			cuts = append(cuts, tier(c, slices.Repeat([]string{fmt.Sprint("k=", life)}, life+1)...))
 			c.stopNode(id, broker.ErrAbort)
 			c.nodes[id-1].FS = vfs.NewMemFS()
-			c.start()
+			c.start().acceptLosses()
 			waitForCut()
 		}
 		c.stop(broker.ErrAbort)
