@@ -13,6 +13,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -145,7 +146,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 					t.Errorf("verify after close: %v", err)
 				}
 			}
-			s = openGoldenStore(t, m, math.MaxInt64)
+			s = openGoldenStore(t, m, expiry)
 			for _, l := range s.allLogs() {
 				compareGolden(t, l, want[l.name()], "reopened "+left)
 				compareIndexes(t, m, l, want[l.name()])
@@ -205,7 +206,13 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		check("leader epochs", epochs, want.LeaderEpochs)
 	}
 	if l.topic != metadataTopic {
-		check("producers", l.ProducerStates(), goldenProducers(want))
+		// Kafka drops the expired producers of a snapshot when it loads it. We leave them to the periodic check.
+		ofKafka, expired := goldenProducers(want), time.Now().Add(-l.config.Load().ProducerIDExpiry)
+		ours := slices.DeleteFunc(l.ProducerStates(), func(p producer.SnapshotEntry) bool {
+			isKept := func(q producer.SnapshotEntry) bool { return q.ProducerID == p.ProducerID }
+			return p.TxnFirst < 0 && p.TimestampMs < expired.UnixMilli() && !slices.ContainsFunc(ofKafka, isKept)
+		})
+		check("producers", ours, ofKafka)
 	}
 	check("batches", readAsGoldenBatches(t, l), readableGoldenBatches(want))
 	var segments, wantSegments [][2]int64
