@@ -20,7 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file finds out whether a cluster still runs. A busy one stores cuts, and an idle one may answer on the network.
+// This file finds out whether a cluster still runs. A busy one stores restore points, and an idle one may answer on the network.
 
 // ErrStillRuns means that a command would take the store away from a cluster that runs.
 var ErrStillRuns = errors.New("still runs")
@@ -71,7 +71,7 @@ func (r *nodeRestore) checkOldClusterIsGone(ctx context.Context) error {
 type search struct {
 	*source
 	dial     func(ctx context.Context, network, address string) (net.Conn, error) // Nil for the real network.
-	interval time.Duration                                                        // Of the backup, if the newest cut does not say; 0 for the default.
+	interval time.Duration                                                        // Of the backup, if the newest restore point does not say; 0 for the default.
 	out      io.Writer
 }
 
@@ -88,7 +88,7 @@ const (
 func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) {
 	name, _ := s.listing.Newest(func(catalog.Name) bool { return true })
 	last, im, err := s.load(ctx, name)
-	if err != nil && !errors.Is(err, catalog.ErrDamaged) { // The operator may restore an older cut because of damage.
+	if err != nil && !errors.Is(err, catalog.ErrDamaged) { // The operator may restore an older restore point because of damage.
 		return "", err
 	}
 	if sign, err := s.askBrokers(ctx, from, last, im); sign != "" || err != nil {
@@ -97,7 +97,7 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 	newest, patience := s.listing.Generation(), s.patience(last)
 	fmt.Fprintf(s.out, "Waiting %v to check that the original cluster is no longer writing to the store.\n", patience)
 	known := map[catalog.Name]bool{}
-	for _, n := range s.listing.Cuts {
+	for _, n := range s.listing.Points {
 		known[n] = true
 	}
 	const looks = 5
@@ -117,20 +117,20 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 	return s.askBrokers(ctx, from, last, im) // Nodes that have kept their disks may have started together with this command.
 }
 
-// patience returns two and a half times the longest time between two cuts of a busy cluster. last may be nil.
-func (s search) patience(last *catalog.Cut) time.Duration {
+// patience returns two and a half times the longest time between two restore points of a busy cluster. last may be nil.
+func (s search) patience(last *catalog.RestorePoint) time.Duration {
 	interval := cmp.Or(s.interval, defaultInterval)
 	if last != nil && last.IntervalMs > 0 { // Release 0.1.0 did not store it.
 		interval = time.Duration(min(last.IntervalMs, maxInterval.Milliseconds())) * time.Millisecond
 	}
-	if last != nil && !last.Name.Whole {
-		interval *= 2 // During a long upload, the leader stores a cut in about each fourth interval.
+	if last != nil && !last.Name.Consistent {
+		interval *= 2 // During a long upload, the leader stores a restore point in about each fourth interval.
 	}
 	return (min(max(interval, time.Second), maxInterval) * 5 / 2).Round(100 * time.Millisecond)
 }
 
-// askBrokers asks at the addresses of the newest cut, unless that is nil.
-func (s search) askBrokers(ctx context.Context, from int32, last *catalog.Cut, im *controller.Image) (string, error) {
+// askBrokers asks at the addresses of the newest restore point, unless that is nil.
+func (s search) askBrokers(ctx context.Context, from int32, last *catalog.RestorePoint, im *controller.Image) (string, error) {
 	if im == nil {
 		return "", nil
 	}

@@ -65,10 +65,10 @@ func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 	return missing
 }
 
-// begin marks the directory, and stops the backup of the old cluster, whose sweeps could delete the cut. The disks come
+// begin marks the directory, and stops the backup of the old cluster, whose sweeps could delete the restore point. The disks come
 // first, because begin can take its files back if a disk or the store refuses.
 func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
-	text, err := json.Marshal(attempt{r.cut.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers, r.mayHaveVoted})
+	text, err := json.Marshal(attempt{r.point.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers, r.mayHaveVoted})
 	if err != nil {
 		return err
 	}

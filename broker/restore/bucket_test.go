@@ -30,7 +30,7 @@ func TestRestoreReadsEachPackOnce(t *testing.T) {
 				records = append(records, &kgo.Record{Topic: "t", Partition: p, Key: []byte("k")})
 			}
 			must(t, old.kafka.ProduceSync(t.Context(), records...).FirstErr())
-			waitForCut()
+			waitForRestorePoint()
 		}
 		old.stop(broker.ErrAbort)
 		var gets atomic.Int64
@@ -95,7 +95,7 @@ func TestEncryptedBackupWithATieredTopic(t *testing.T) {
 			expectText(t, err, "it needs the key")
 			testcluster.Harness(&old.nodes[0]).Remote = wrong
 			old.start()
-			waitForCut()
+			waitForRestorePoint()
 			expectText(t, old.backupState().Trouble, "it needs the key")
 			old.stop(broker.ErrAbort)
 		}

@@ -83,15 +83,15 @@ func checkImage(im *controller.Image) error {
 
 // checkRoomForGaps refuses numbers that would overflow if the restore raises them by its gaps.
 func (r *nodeRestore) checkRoomForGaps(context.Context) error {
-	highest := int64(r.cut.Name.Generation) * epochGap
+	highest := int64(r.point.Name.Generation) * epochGap
 	for t := range r.old.Topics() {
 		for _, p := range t.Partitions {
-			highest = max(highest, int64(p.LeaderEpoch), int64(p.PartitionEpoch), int64(r.cut.Partitions[idOf(t, p)].LeaderEpoch))
+			highest = max(highest, int64(p.LeaderEpoch), int64(p.PartitionEpoch), int64(r.point.Partitions[idOf(t, p)].LeaderEpoch))
 		}
 	}
 	if r.gaps() < 1 || highest+(int64(r.gaps())+1)*epochGap > math.MaxInt32 || r.old.NextProducerID() > batch.MirrorProducerStep/2 {
 		return fmt.Errorf("generation %d after the restore point %v has run out of epochs or producer ids; look under %s for objects that no cluster or restore has written",
-			r.generation, r.cut.Name, catalog.CutsFolder)
+			r.generation, r.point.Name, catalog.PointsFolder)
 	}
 	return nil
 }
@@ -117,13 +117,13 @@ func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 	return nil
 }
 
-// checkPacks refuses a cut whose packs are missing or too short. It checks those of all nodes, so that none begins in vain.
+// checkPacks refuses a restore point whose packs are missing or too short. It checks those of all nodes, so that none begins in vain.
 func (r *nodeRestore) checkPacks(ctx context.Context) error {
-	if r.SkipDamaged {
+	if r.SkipCorrupt {
 		return nil
 	}
 	needed := map[string]int64{}
-	for _, p := range r.cut.Partitions {
+	for _, p := range r.point.Partitions {
 		for _, e := range p.Extents {
 			if e.Size > 0 {
 				needed[e.Pack] = max(needed[e.Pack], e.Position+e.Size)
@@ -141,7 +141,7 @@ func (r *nodeRestore) checkPacks(ctx context.Context) error {
 	})
 	if err == nil && len(needed) > 0 {
 		return fmt.Errorf("the restore point %v cannot be restored, because %d objects are missing or too short, such as "+
-			"%s%s; moldau remote verify lists them all. Recover them if you can. %s", r.cut.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))), waysAroundDamage)
+			"%s%s; moldau remote verify lists them all. Recover them if you can. %s", r.point.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))), waysAroundDamage)
 	}
 	return err
 }

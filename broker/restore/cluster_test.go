@@ -107,7 +107,7 @@ func (c *cluster) startNode(id int) *testcluster.Broker {
 	return r
 }
 
-// stop stops all nodes. With broker.ErrAbort they take no last cut.
+// stop stops all nodes. With broker.ErrAbort they take no last restore point.
 func (c *cluster) stop(cause error) {
 	for i := range c.runs {
 		c.stopNode(i+1, cause)
@@ -210,7 +210,7 @@ func (c *cluster) restoreNode(ctx context.Context, id int, o restore.Options) (s
 	return out.String(), err
 }
 
-// restore restores all nodes from the cut that a preview names, and returns the last report.
+// restore restores all nodes from the restore point that a preview names, and returns the last report.
 func (c *cluster) restore(o restore.Options) (report string) {
 	c.t.Helper()
 	o.Cut, o.Apply = c.preview(o), true
@@ -222,7 +222,7 @@ func (c *cluster) restore(o restore.Options) (report string) {
 	return report
 }
 
-// preview returns the name of the cut that a restore would take.
+// preview returns the name of the restore point that a restore would take.
 func (c *cluster) preview(o restore.Options) string {
 	c.t.Helper()
 	report, err := c.restoreNode(c.t.Context(), 1, o)
@@ -231,8 +231,8 @@ func (c *cluster) preview(o restore.Options) string {
 	return words[len(words)-2]
 }
 
-// waitForCut waits as long as the backup may lose.
-func waitForCut() { time.Sleep(20 * time.Second) }
+// waitForRestorePoint waits as long as the backup may lose.
+func waitForRestorePoint() { time.Sleep(20 * time.Second) }
 
 // letPass advances the clock of the bubble.
 func letPass(d time.Duration) { time.Sleep(d) }

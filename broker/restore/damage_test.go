@@ -52,16 +52,16 @@ func TestRestoreGoesOnWithoutDamagedRecords(t *testing.T) {
 						tier(old, "k="+value+"-t")
 					}
 					old.produce(old.kafka, "orders", "k=1")
-					waitForCut()
+					waitForRestorePoint()
 					old.stop(broker.ErrAbort)
 					harmPacks(t, store, remove, "harmed-t", "harmed\x00") // A record without headers ends with a zero.
 					expectText(t, restore.Verify(t.Context(), store, restore.Choice{}, io.Discard), "--skip-corrupt")
 
 					c := newCluster(t, store, 3, shortRetention[:2]...)
-					o := restore.Options{Cut: c.preview(restore.Options{SkipDamaged: true}), ReadOnly: drill, Apply: true}
+					o := restore.Options{Cut: c.preview(restore.Options{SkipCorrupt: true}), ReadOnly: drill, Apply: true}
 					_, err := c.restoreNode(t.Context(), 1, o)
 					expectText(t, err, "--skip-corrupt")
-					o.SkipDamaged = true
+					o.SkipCorrupt = true
 					for id := 1; id <= 3; id++ {
 						report, err := c.restoreNode(t.Context(), id, o)
 						must(t, err)

@@ -20,27 +20,27 @@ import (
 // Collection says what CollectGarbage does.
 type Collection struct {
 	Keep time.Duration // How far back a restore must be able to go.
-	// DailyAndWeekly also deletes such cuts, if they are older than Keep.
+	// DailyAndWeekly also deletes such restore points, if they are older than Keep.
 	DailyAndWeekly bool
 	// Apply must be true to change anything.
 	Apply bool
 }
 
-// CollectGarbage lists or deletes the objects of the backup that no restore needs. The newest consistent cut always stays. It
+// CollectGarbage lists or deletes the objects of the backup that no restore needs. The newest consistent restore point always stays. It
 // also lists the folders of unknown tiered topics, and never deletes those.
 func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
 		return err
 	}
-	s.describeCuts(out)
+	s.describeRestorePoints(out)
 	oldest := time.Now().Add(-c.Keep)
 	expiry := catalog.Expiry{Spared: map[catalog.Name]bool{}}
-	for _, n := range s.listing.Cuts {
+	for _, n := range s.listing.Points {
 		if !s.times[n].Before(oldest) {
 			break
 		}
-		if expiry.Spared[n] = n.Keep != "" && !c.DailyAndWeekly; n.Whole && s.listing.Stored[n].Before(oldest) {
+		if expiry.Spared[n] = n.Keep != "" && !c.DailyAndWeekly; n.Consistent && s.listing.Stored[n].Before(oldest) {
 			expiry.Floor = n
 		}
 	}
@@ -48,10 +48,10 @@ func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, 
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "Not needed for a restore to %s or later: %s and %s (%s).\n", formatTime(oldest), units.Count(len(g.Cuts), "restore point"), units.Count(len(g.Packs), "pack"), units.FormatBytes(g.Bytes))
-	addFact(out, "garbage", map[string]any{"restore_points": len(g.Cuts), "packs": len(g.Packs), "bytes": g.Bytes})
+	fmt.Fprintf(out, "Not needed for a restore to %s or later: %s and %s (%s).\n", formatTime(oldest), units.Count(len(g.Points), "restore point"), units.Count(len(g.Packs), "pack"), units.FormatBytes(g.Bytes))
+	addFact(out, "garbage", map[string]any{"restore_points": len(g.Points), "packs": len(g.Packs), "bytes": g.Bytes})
 	switch {
-	case len(g.Cuts)+len(g.Packs) == 0:
+	case len(g.Points)+len(g.Packs) == 0:
 	case !c.Apply:
 		fmt.Fprintln(out, "Nothing was changed. To delete them, run this command again with --apply.")
 	default:
@@ -66,7 +66,7 @@ func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, 
 	return s.listUnknownTopics(ctx, out)
 }
 
-// checkClock fails if this machine's clock is ahead of the store's, because recent cuts would then look old.
+// checkClock fails if this machine's clock is ahead of the store's, because recent restore points would then look old.
 func (s *source) checkClock(ctx context.Context) error {
 	clockKey := fmt.Sprintf("backup/clock-%016x", rand.Uint64()) // An empty object that shows the store's time.
 	var found []objectstore.Object
@@ -90,7 +90,7 @@ type topicFolder struct {
 	written            time.Time
 }
 
-// listUnknownTopics prints the folders of topics that the newest cut lacks, and that no broker has marked as deleted.
+// listUnknownTopics prints the folders of topics that the newest restore point lacks, and that no broker has marked as deleted.
 // No cluster sweeps those, because they may belong to metadata that was lost.
 func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 	folders, err := s.listTopicFolders(ctx)
@@ -99,11 +99,11 @@ func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 	}
 	heading := "The store has no restore point that lists the existing topics. It has these folders of tiered topics:"
 	if newest, ok := s.listing.Newest(func(catalog.Name) bool { return true }); ok {
-		cut, _, err := s.load(ctx, newest)
+		point, _, err := s.load(ctx, newest)
 		if err != nil {
 			return err
 		}
-		for id := range cut.Partitions {
+		for id := range point.Partitions {
 			delete(folders, remote.TopicFolder(id.Topic))
 		}
 		heading = fmt.Sprintf("These folders belong to no topic of the newest restore point, which is from %s:", formatTime(s.times[newest]))

@@ -18,7 +18,7 @@ import (
 
 // idOfGeneration returns the cluster id that this restore has in the given generation.
 func (r *nodeRestore) idOfGeneration(generation int32) string {
-	return lineage.NewID(r.clusterID, generation, r.ReadOnly, fmt.Sprint(r.cut.Name, r.Brokers))
+	return lineage.NewID(r.clusterID, generation, r.ReadOnly, fmt.Sprint(r.point.Name, r.Brokers))
 }
 
 // readNote returns the note of the restore that has begun a generation, or zero.
@@ -55,14 +55,14 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 			last.from, last.hadNode = other.From, last.hadNode || other.Node == r.settings.NodeID
 		}
 	}
-	newest, hasCut := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == last.generation })
-	if last.hasRun = hasCut; last.from != r.cut.Name {
+	newest, hasPoint := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == last.generation })
+	if last.hasRun = hasPoint; last.from != r.point.Name {
 		return last, nil
 	}
 	switch {
-	case !hasCut && last.hadNode: // A cluster without a backup leaves no cut.
-		last.hasRun, err = r.hasLeaderClaimed(ctx, r.cut, last.generation)
-	case hasCut && !last.hadNode:
+	case !hasPoint && last.hadNode: // A cluster without a backup leaves no restore point.
+		last.hasRun, err = r.hasLeaderClaimed(ctx, r.point, last.generation)
+	case hasPoint && !last.hadNode:
 		last.hadNode, err = r.hasJoinedEmpty(ctx, newest)
 	}
 	if err != nil || last.hadNode {
@@ -74,7 +74,7 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 	return last, err
 }
 
-// hasJoinedEmpty reports whether a cut of the restored cluster shows that this node has registered there.
+// hasJoinedEmpty reports whether a restore point of the restored cluster shows that this node has registered there.
 // For a broker, only its registration as a broker counts.
 func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
 	_, im, err := r.load(ctx, name)
@@ -92,7 +92,7 @@ func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bo
 // chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
 func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
 	if r.ReadOnly { // All nodes of a drill must get the same number, whatever happens in the store meanwhile.
-		r.generation = r.cut.Name.Generation + 1
+		r.generation = r.point.Name.Generation + 1
 	} else if r.generation, err = r.chooseWritingGeneration(ctx); err != nil {
 		return err
 	}
@@ -121,11 +121,11 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 		return a.Generation, nil
 	}
 	last, err := r.findLastRestore(ctx)
-	sameCut := last.from == r.cut.Name
+	samePoint := last.from == r.point.Name
 	switch {
 	case err != nil:
 		return 0, err
-	case sameCut && last.hasRun && last.hadNode && !r.StartOver: // A script that runs at each start must not go back in time.
+	case samePoint && last.hasRun && last.hadNode && !r.StartOver: // A script that runs at each start must not go back in time.
 		return 0, fmt.Errorf("node %d was restored from this restore point before, or was started without it, and that "+
 			"cluster has run since. %s "+
 			"If all nodes are lost, choose a newer restore point, or add --start-over", r.settings.NodeID, lostNodesAdvice)
@@ -134,7 +134,7 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 		r.mayHaveVoted = last.hasRun && r.settings.Roles.Controller // A node that was refused as a broker leaves no trace.
 		return newest, nil
 	case r.StartOver || last.hasRun || newest == 0:
-	case sameCut && last.hadNode: // It may have voted since, and the store would not show that.
+	case samePoint && last.hadNode: // It may have voted since, and the store would not show that.
 		return 0, fmt.Errorf("node %d was restored from this restore point before. If only this node has lost its disk, "+
 			"start it empty after the others. Otherwise move the directories of all nodes away, and restore them with "+
 			"--start-over, this one first", r.settings.NodeID)
@@ -158,7 +158,7 @@ func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 	if note.ClusterID == "" {
 		note = catalog.RestoreNote{ClusterID: r.newID, StartOver: r.StartOver}
 	}
-	own := catalog.Restore{Generation: r.generation, From: r.cut.Name, Node: node}
+	own := catalog.Restore{Generation: r.generation, From: r.point.Name, Node: node}
 	if err := r.Retry(ctx, func() error { return objectstore.PutBytes(ctx, r.source.Store, own.Key(), note.Encode()) }); err != nil {
 		return fmt.Errorf("%w; a restore must write to the store, unless it has --read-only", err)
 	}
@@ -187,7 +187,7 @@ func (r *nodeRestore) checkNoRival(ctx context.Context) (note catalog.RestoreNot
 	note, err = r.readNote(ctx, now, r.generation)
 	isOther := err == nil && note.ClusterID != "" && note.ClusterID != r.newID
 	for _, other := range now.Restores {
-		if other.Generation > r.generation || other.Generation == r.generation && (other.From != r.cut.Name || isOther) {
+		if other.Generation > r.generation || other.Generation == r.generation && (other.From != r.point.Name || isOther) {
 			return note, fmt.Errorf("a restore from the restore point %v has begun at the same time; choose one restore "+
 				"point and one list of brokers, and restore all nodes with --start-over", other.From)
 		}

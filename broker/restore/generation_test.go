@@ -126,12 +126,12 @@ func (c *cluster) clusterID() string {
 	return m.Cluster
 }
 
-// startWithCut starts three nodes whose topic t has one record, and returns the options for that cut.
-func startWithCut(t *testing.T, store *objectstore.Mem, settings ...string) (*cluster, restore.Options) {
+// startWithPoint starts three nodes whose topic t has one record, and returns the options for that restore point.
+func startWithPoint(t *testing.T, store *objectstore.Mem, settings ...string) (*cluster, restore.Options) {
 	c := newCluster(t, store, 3, settings...).start()
 	c.createTopic("t", 1)
 	c.produce(c.kafka, "t", "a=1")
-	waitForCut()
+	waitForRestorePoint()
 	return c, restore.Options{Cut: newCluster(t, store, 3, settings...).preview(restore.Options{})}
 }
 
@@ -140,7 +140,7 @@ func TestRestoredNodeDoesNotRollALivingClusterBack(t *testing.T) {
 	for name, advice := range map[string]string{"takeover": "moldau restore undo 1", "drill": "Give the test restore addresses"} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-				c, o := startWithCut(t, store)
+				c, o := startWithPoint(t, store)
 				c.loseNode(3)
 				expectText(t, c.tryRestore(3, o), "run moldau cluster replace")
 				o.TakeOver, o.ReadOnly = name == "takeover", name == "drill"
@@ -151,7 +151,7 @@ func TestRestoredNodeDoesNotRollALivingClusterBack(t *testing.T) {
 				c.stop(nil) // Now the restored node comes first, and meets one old node at a time.
 				c.startNode(3)
 				c.startNode(2)
-				waitForCut()
+				waitForRestorePoint()
 				expectText(t, c.refusal(1), "the node runs")
 				c.expect("t", "0:a=1 1:b=2")
 				expectText(t, c.log, neverMix)
@@ -172,7 +172,7 @@ func TestDisksOfTwoGenerationsRefuseEachOther(t *testing.T) {
 		inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 			c := newCluster(t, store, 1, "log.dirs=/a,/b").start()
 			c.createTopic("t", 2)
-			waitForCut()
+			waitForRestorePoint()
 			old := c.loseNode(1)
 			moveDisk(t, old, c.nodes[0].FS, dir)
 			if c.tryRestore(1, restore.Options{}) == nil {
@@ -229,7 +229,7 @@ func TestEachConnectionBetweenBrokersNamesTheCluster(t *testing.T) {
 			}
 		}
 		fill(c.start())
-		if waitForCut(); named.Load() == 0 || unnamed.Load() > 0 {
+		if waitForRestorePoint(); named.Load() == 0 || unnamed.Load() > 0 {
 			t.Errorf("%d connections name the cluster, and %d do not", named.Load(), unnamed.Load())
 		}
 	})
@@ -237,7 +237,7 @@ func TestEachConnectionBetweenBrokersNamesTheCluster(t *testing.T) {
 
 func TestSettingsWithTheFirstClusterIDStillFit(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		c, o := startWithCut(t, store)
+		c, o := startWithPoint(t, store)
 		first := c.clusterID()
 		for i := range c.nodes {
 			c.loseNode(i + 1)
@@ -254,7 +254,7 @@ func TestSettingsWithTheFirstClusterIDStillFit(t *testing.T) {
 
 func TestNodeIsRestoredOnceInAGeneration(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old, o := startWithCut(t, store)
+		old, o := startWithPoint(t, store)
 		old.stop(nil)
 		c := newCluster(t, store, 3)
 		must(t, c.tryRestore(1, o))
@@ -272,7 +272,7 @@ func TestNodeIsRestoredOnceInAGeneration(t *testing.T) {
 		o.StartOver = true
 		must(t, errors.Join(c.tryRestore(2, o), c.tryRestore(3, o)))
 		c.start()
-		waitForCut()
+		waitForRestorePoint()
 		c.loseNode(1)
 		o.StartOver = false
 		expectText(t, c.tryRestore(1, o), "that cluster has run since")
@@ -283,7 +283,7 @@ func TestRestoreNoticesAClusterThatOnlyTheStoreShows(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 1).start()
 		old.createTopic("t", 1)
-		waitForCut()
+		waitForRestorePoint()
 		time.AfterFunc(5*time.Second, func() { old.kafka.Produce(context.Background(), &kgo.Record{Topic: "t"}, nil) })
 		err := newCluster(t, store, 1).tryRestore(1, restore.Options{})
 		if expectText(t, err, "it has just written the restore point"); !errors.Is(err, restore.ErrStillRuns) {
@@ -294,7 +294,7 @@ func TestRestoreNoticesAClusterThatOnlyTheStoreShows(t *testing.T) {
 
 func TestRestoreNoticesAnIdleClusterThatStartsMeanwhile(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		c, o := startWithCut(t, store)
+		c, o := startWithPoint(t, store)
 		c.stop(nil)
 		c.loseNode(3)
 		for _, n := range c.nodes[:2] {
@@ -311,18 +311,18 @@ func TestRestoreNoticesAnIdleClusterThatStartsMeanwhile(t *testing.T) {
 
 func TestEmptyClusterIsNotToldToUndoARestore(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old, o := startWithCut(t, store)
+		old, o := startWithPoint(t, store)
 		old.stop(nil)
 		newCluster(t, store, 3).restore(o)
 		empty := newCluster(t, store, 3).start() // The same voters give the first cluster id.
-		waitForCut()
+		waitForRestorePoint()
 		expectText(t, empty.backupState().Trouble, "started with empty disks")
 	})
 }
 
 func TestRestoreThatCannotFinishDoesNotBegin(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old, o := startWithCut(t, store)
+		old, o := startWithPoint(t, store)
 		old.stop(nil)
 		c := newCluster(t, store, 3, "log.dirs=/new/a,/new/b")
 		c.nodes[0].FS = fullDisk{c.nodes[0].FS}
@@ -347,7 +347,7 @@ func TestRestoreRejectsNamesThatCollideOnItsDisk(t *testing.T) {
 			old.createTopic(topic, 1)
 			old.produce(old.kafka, topic, "name="+topic)
 		}
-		waitForCut()
+		waitForRestorePoint()
 		old.stop(nil)
 		c := newCluster(t, store, 1)
 		disk := c.nodes[0].FS
@@ -411,11 +411,11 @@ func TestUndoGivesTheStoreBack(t *testing.T) {
 		}
 
 		mistake.start().produce(mistake.kafka, "t", "k=again") // It must not fence the old cluster again.
-		waitForCut()
+		waitForRestorePoint()
 		expectText(t, mistake.backupState().Trouble, "was undone")
 		mistake.stop(nil)
 		tier(old, "k=later")
-		waitForCut()
+		waitForRestorePoint()
 		if s := old.backupState(); s.IsLate() || s.Trouble != "" {
 			t.Errorf("a minute after the undo, the backup is %+v", s)
 		}
@@ -433,10 +433,10 @@ func TestUndoGivesTheStoreBack(t *testing.T) {
 
 func TestUndoKeepsTheOnlyBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old, o := startWithCut(t, store)
+		old, o := startWithPoint(t, store)
 		old.stop(nil)
 		newCluster(t, store, 3).restore(o)
-		for _, key := range keysBelow(store, catalog.CutsFolder+"0000-") {
+		for _, key := range keysBelow(store, catalog.PointsFolder+"0000-") {
 			must(t, store.Delete(t.Context(), key))
 		}
 		expectText(t, old.undo(1), "has the only backup")
@@ -460,7 +460,7 @@ func TestClusterComesBackOnOtherBrokers(t *testing.T) {
 					old.produce(old.kafka, topic, "k="+topic)
 					want[topic] = min(len(replicas), len(ids))
 				}
-				waitForCut()
+				waitForRestorePoint()
 				old.stop(broker.ErrAbort)
 
 				c, o := newClusterOf(t, store, ids), restore.Options{}
@@ -472,7 +472,7 @@ func TestClusterComesBackOnOtherBrokers(t *testing.T) {
 				}
 				c.restore(o)
 				c.start()
-				waitForCut()
+				waitForRestorePoint()
 				topics, err := c.admin.ListTopics(t.Context())
 				must(t, err)
 				for topic, replicas := range want {
@@ -487,10 +487,10 @@ func TestClusterComesBackOnOtherBrokers(t *testing.T) {
 	}
 }
 
-func TestVotersOfTheCutMustFit(t *testing.T) {
+func TestVotersOfTheRestorePointMustFit(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		dynamic := []string{"controller.quorum.voters=", "controller.quorum.bootstrap.servers=n1:9093,n2:9093,n3:9093"}
-		old, o := startWithCut(t, store, dynamic...)
+		old, o := startWithPoint(t, store, dynamic...)
 		old.stop(nil)
 		o.Brokers = []int32{1, 2, 7}
 		expectText(t, newClusterOf(t, store, []int{1, 2, 7}, dynamic...).tryRestore(1, o), "name the controllers in controller.quorum.voters")
@@ -522,14 +522,14 @@ func TestClusterComesBackWithNewPasswords(t *testing.T) {
 					_, err := old.admin.AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "fired", Mechanism: m}}, nil)
 					must(t, err)
 				}
-				waitForCut()
+				waitForRestorePoint()
 				old.stop(broker.ErrAbort)
 
 				c := newWith("new", settings...)
 				expectText(t, c.restore(restore.Options{}), `The users ["alice"`)
 				for range 2 { // The second start has only the stored passwords.
 					c.start()
-					waitForCut()
+					waitForRestorePoint()
 					c.expect("t", "0:a=1")
 					if users, err := c.admin.DescribeUserSCRAMs(t.Context()); err != nil || len(users) != 2 {
 						t.Errorf("the users are %v: %v", users, err)

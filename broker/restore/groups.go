@@ -12,7 +12,7 @@ import (
 
 const offsetsTopic = "__consumer_offsets"
 
-// GroupOffsets returns what the consumer groups had committed for the topic at the time of its cut, by group and
+// GroupOffsets returns what the consumer groups had committed for the topic at the time of its restore point, by group and
 // partition. No offset is beyond the end of its partition. It reads all of __consumer_offsets. Call it at most once.
 func (t *Topic) GroupOffsets(ctx context.Context) (map[string]map[int32]int64, error) {
 	groups := map[string]map[int32]int64{}

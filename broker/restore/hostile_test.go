@@ -26,7 +26,7 @@ import (
 // forgery is a backup of one tiered partition, as somebody with the right to write may make it. Its checksums are right.
 type forgery struct {
 	topic, partition, other []byte // Metadata records.
-	log                     string // The partition in the cut, as JSON. SIZE and CRC stand for those of the pack.
+	log                     string // The partition in the restore point, as JSON. SIZE and CRC stand for those of the pack.
 	pack, ledger            []byte // Without the checksum of the batch and of the ledger.
 }
 
@@ -68,16 +68,16 @@ func (f forgery) put(t *testing.T, store *objectstore.Mem) {
 		encode(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: forgedLevel}),
 		encode(&metadata.RegisterBrokerRecord{BrokerID: 1}), f.topic, f.partition, f.other,
 	})
-	name := catalog.Name{Ms: time.Now().Add(-time.Hour).UnixMilli(), Node: 1, Whole: true, Full: true}
+	name := catalog.Name{Ms: time.Now().Add(-time.Hour).UnixMilli(), Node: 1, Consistent: true, Full: true}
 	id, _ := catalog.ID{Topic: forgedID}.MarshalText()
-	var cut bytes.Buffer
-	zip := gzip.NewWriter(&cut)
+	var point bytes.Buffer
+	zip := gzip.NewWriter(&point)
 	fmt.Fprintf(zip, `{"version":1,"name":"%v","time":%q,"metadata":{"offset":9,"records":%s},"partitions":{"%s":%s}}`, name, time.UnixMilli(name.Ms).Format(time.RFC3339), records, id,
 		strings.NewReplacer("SIZE", fmt.Sprint(len(pack)), "CRC", fmt.Sprint(catalog.Checksum(pack))).Replace(f.log))
 	zip.Close()
 	sum := ledger.Checksum(f.ledger)
 	for key, data := range map[string][]byte{
-		objectstore.ClusterKey: []byte("moldau store 1\ncluster.id=AAAAAAAAAAAAAAAAAAAAAQ\n"), name.Key(): cut.Bytes(), catalog.PacksFolder + "p": pack,
+		objectstore.ClusterKey: []byte("moldau store 1\ncluster.id=AAAAAAAAAAAAAAAAAAAAAQ\n"), name.Key(): point.Bytes(), catalog.PacksFolder + "p": pack,
 		remote.FolderOf(store, forgedID, 0).Prefix + ledger.Version{Number: 9}.Key(): append(slices.Clone(f.ledger), byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)),
 	} {
 		must(t, objectstore.PutBytes(t.Context(), store, key, data))
@@ -104,7 +104,7 @@ func (f forgery) restore(t *testing.T) (err error) {
 	return err
 }
 
-func TestForgedCutIsRefused(t *testing.T) {
+func TestForgedRestorePointIsRefused(t *testing.T) {
 	must(t, soundForgery().restore(t))
 	named := func(name string) func(*forgery) {
 		return func(f *forgery) { f.topic = encode(&metadata.TopicRecord{Name: name, TopicID: forgedID}) }

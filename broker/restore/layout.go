@@ -17,10 +17,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// layout moves the replicas of a cut to other brokers. Its result depends only on the cut and the brokers, so that
+// layout moves the replicas of a restore point to other brokers. Its result depends only on the restore point and the brokers, so that
 // all nodes get the same.
 type layout struct {
-	cut     *catalog.Cut
+	point   *catalog.RestorePoint
 	brokers []int32 // Sorted. If it is empty, nothing moves.
 	// heirs has the new id of each old broker that stays, or whose place a new one takes.
 	heirs map[int32]int32
@@ -44,8 +44,8 @@ func holders(im *controller.Image) []int32 {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-func newLayout(cut *catalog.Cut, old *controller.Image, brokers []int32) *layout {
-	l := &layout{cut: cut, brokers: brokers, heirs: map[int32]int32{}, registered: map[int32]*controller.Broker{}, load: map[int32]int64{}}
+func newLayout(point *catalog.RestorePoint, old *controller.Image, brokers []int32) *layout {
+	l := &layout{point: point, brokers: brokers, heirs: map[int32]int32{}, registered: map[int32]*controller.Broker{}, load: map[int32]int64{}}
 	l.dropped = map[int32][]string{}
 	if len(brokers) == 0 {
 		return l
@@ -86,7 +86,7 @@ func newLayout(cut *catalog.Cut, old *controller.Image, brokers []int32) *layout
 
 // weight adds something to the bytes of a replica, so that small ones are spread, too.
 func (l *layout) weight(id catalog.ID) int64 {
-	return catalog.SizeOf(l.cut.Partitions[id].Extents) + 1<<20
+	return catalog.SizeOf(l.point.Partitions[id].Extents) + 1<<20
 }
 
 // placeBroker gives a registration to the broker's heir. It returns false if there is none.
@@ -195,10 +195,10 @@ func (r *nodeRestore) isAlone() bool {
 	return s.IsSingleNode() && s.Roles.Broker && !slices.ContainsFunc(brokers, func(id int32) bool { return id != s.NodeID })
 }
 
-// hasOnlyVoterAgain reports whether other brokers can reach this node as a controller, and the cut knows no other one.
+// hasOnlyVoterAgain reports whether other brokers can reach this node as a controller, and the restore point knows no other one.
 func (r *nodeRestore) hasOnlyVoterAgain() bool {
 	s := r.settings
-	return len(s.ControllerListeners) > 0 && len(r.cut.Metadata.Voters) <= 1 &&
+	return len(s.ControllerListeners) > 0 && len(r.point.Metadata.Voters) <= 1 &&
 		!slices.ContainsFunc(slices.Collect(r.old.Controllers()), func(c *controller.Controller) bool { return c.ID != s.NodeID })
 }
 
@@ -224,9 +224,9 @@ func (r *nodeRestore) checkBrokers(context.Context) error {
 	return nil
 }
 
-// checkVoters refuses to take the voters from the cut if they do not fit the restored cluster.
+// checkVoters refuses to take the voters from the restore point if they do not fit the restored cluster.
 func (r *nodeRestore) checkVoters(context.Context) error {
-	s, voters := r.settings, r.cut.Metadata.Voters
+	s, voters := r.settings, r.point.Metadata.Voters
 	if s.IsSingleNode() || len(s.Quorum.Voters) > 0 {
 		return nil
 	}

@@ -93,7 +93,7 @@ func TestBrokerWithAnOnlyReplicaWaitsForItsRestore(t *testing.T) {
 					}
 				}
 				expectText(t, c.refusal(id), "run moldau restore")
-				waitForCut()
+				waitForRestorePoint()
 				c.loseNode(id)
 				must(t, c.tryRestore(id, o))
 				if _, err := c.nodes[id-1].FS.Stat("/data/__cluster_metadata-0"); errors.Is(err, fs.ErrNotExist) != (id == 3) {
@@ -154,7 +154,7 @@ func TestPreviewNamesTheTopicsThatRetentionEmpties(t *testing.T) {
 		c := newTieringNode(t, store)
 		expectText(t, c.restore(restore.Options{}), "past their retention: old, old-tiered.")
 		c.start()
-		waitForCut()
+		waitForRestorePoint()
 		for topic, want := range map[string]string{"old": "", "old-tiered": "", "young": "0:k=0", "young-tiered": "0:k=0"} {
 			c.expect(topic, want)
 		}
@@ -165,7 +165,7 @@ func TestNewBrokerOfARestoredNodeSurvivesAPowerCut(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		const voters, listeners = "controller.quorum.voters=1@n1:9093", "PLAINTEXT://n1:9092,CONTROLLER://n1:9093"
 		old := newCluster(t, store, 1).start()
-		waitForCut()
+		waitForRestorePoint()
 		old.stop(nil)
 		c := newCluster(t, store, 1, voters)
 		c.nodes[0].Settings["listeners"] = listeners

@@ -13,11 +13,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
-// newestListed is how many of the newest cuts List always prints.
+// newestListed is how many of the newest restore points List always prints.
 const newestListed = 60
 
-// List prints the cuts to which a restore can go back, oldest first. Unless all is true, it prints only the newest ones,
-// the daily and weekly ones, and the last whole one of each hour. It reads no cut.
+// List prints the restore points to which a restore can go back, oldest first. Unless all is true, it prints only the newest ones,
+// the daily and weekly ones, and the last whole one of each hour. It reads no restore point.
 func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -26,15 +26,15 @@ func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer)
 	if _, err := s.choose(Choice{Loose: true}); err != nil {
 		return err
 	}
-	cuts := s.listing.Cuts
+	points := s.listing.Points
 	if !all {
-		cuts = s.sampleCuts()
+		points = s.samplePoints()
 	}
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "TIME\tAGE\tGENERATION\tKIND\tNAME")
 	facts := []map[string]any{}
-	for _, n := range cuts {
-		kind, at := map[bool]string{true: "consistent", false: "inconsistent"}[n.Whole], s.times[n]
+	for _, n := range points {
+		kind, at := map[bool]string{true: "consistent", false: "inconsistent"}[n.Consistent], s.times[n]
 		if n.Keep != "" {
 			kind = string(n.Keep)
 		}
@@ -48,15 +48,15 @@ func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer)
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	if s.describeCuts(out); len(cuts) < len(s.listing.Cuts) {
-		fmt.Fprintf(out, "Not shown: %s. Add --all to list them.\n", units.Count(len(s.listing.Cuts)-len(cuts), "restore point"))
+	if s.describeRestorePoints(out); len(points) < len(s.listing.Points) {
+		fmt.Fprintf(out, "Not shown: %s. Add --all to list them.\n", units.Count(len(s.listing.Points)-len(points), "restore point"))
 	}
 	fmt.Fprintln(out, "An idle cluster creates no new restore points, so an old one can still be up to date. Check with moldau cluster status.")
 	return nil
 }
 
-func (s *source) sampleCuts() []catalog.Name {
-	whole := slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return !n.Whole })
+func (s *source) samplePoints() []catalog.Name {
+	whole := slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return !n.Consistent })
 	var sample []catalog.Name
 	for i, n := range whole {
 		if i == 0 || i >= len(whole)-newestListed || n.Keep != "" || whole[i+1].Generation != n.Generation ||
@@ -67,7 +67,7 @@ func (s *source) sampleCuts() []catalog.Name {
 	return sample
 }
 
-// ListTopic prints each topic of a name that the backup has, with its last consistent cut. It reads all cuts.
+// ListTopic prints each topic of a name that the backup has, with its last consistent restore point. It reads all restore points.
 func ListTopic(ctx context.Context, store objectstore.Store, name string, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {

@@ -15,35 +15,35 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// A life is a topic from its creation to its deletion, as the cuts of one generation have it. A name has several
+// A life is a topic from its creation to its deletion, as the restore points of one generation have it. A name has several
 // lives if the topic was deleted and created again.
 type life struct {
 	id    [16]byte
-	first catalog.Name // The first cut that has it.
-	// last is the last consistent cut that has its records, and chosen is the last one that fits the choice. Both may be zero.
+	first catalog.Name // The first restore point that has it.
+	// last is the last consistent restore point that has its records, and chosen is the last one that fits the choice. Both may be zero.
 	last, chosen catalog.Name
 	partitions   int
 	offsets      int64 // In last.
 }
 
-// findLives reads all cuts, because a short life shows in only a few. It returns the oldest life first.
+// findLives reads all restore points, because a short life shows in only a few. It returns the oldest life first.
 func (s *source) findLives(ctx context.Context, c Choice, name string, out io.Writer) (lives []*life, err error) {
 	wanted, _ := s.choose(c)
 	for _, end := range s.listing.ChainEnds() {
 		var read catalog.Name
 		var seen *catalog.Metadata
 		var im *controller.Image
-		for cut, failed := range s.Walk(ctx, s.listing, end) {
-			if err = failed; err == nil && cut.Metadata != seen {
-				seen = cut.Metadata
+		for point, failed := range s.Walk(ctx, s.listing, end) {
+			if err = failed; err == nil && point.Metadata != seen {
+				seen = point.Metadata
 				im, err = buildImage(s.clusterID, seen.Records)
 			}
 			if err != nil {
 				break
 			}
-			read = cut.Name
+			read = point.Name
 			if t, ok := im.Topic(name); ok {
-				lives = noteLife(lives, cut, t, s.accepts(c, cut.Name))
+				lives = noteLife(lives, point, t, s.accepts(c, point.Name))
 			}
 		}
 		if err == nil {
@@ -59,9 +59,9 @@ func (s *source) findLives(ctx context.Context, c Choice, name string, out io.Wr
 	return lives, nil
 }
 
-// noteLife adds what a cut has of a topic. The chains of rival leaders overlap, so the cuts may come out of order.
-func noteLife(lives []*life, cut *catalog.Cut, t *controller.Topic, fits bool) []*life {
-	n := cut.Name
+// noteLife adds what a restore point has of a topic. The chains of rival leaders overlap, so the restore points may come out of order.
+func noteLife(lives []*life, point *catalog.RestorePoint, t *controller.Topic, fits bool) []*life {
+	n := point.Name
 	i := slices.IndexFunc(lives, func(l *life) bool { return l.id == t.ID && l.first.Generation == n.Generation })
 	if i < 0 {
 		i, lives = len(lives), append(lives, &life{id: t.ID, first: n})
@@ -70,16 +70,16 @@ func noteLife(lives []*life, cut *catalog.Cut, t *controller.Topic, fits bool) [
 	if n.Compare(l.first.Stamp) < 0 {
 		l.first = n
 	}
-	if isLeftOut(cut, t) {
+	if isLeftOut(point, t) {
 		return lives
 	}
 	if fits && n.Compare(l.chosen.Stamp) > 0 {
 		l.chosen = n
 	}
-	if n.Whole && n.Compare(l.last.Stamp) > 0 {
+	if n.Consistent && n.Compare(l.last.Stamp) > 0 {
 		l.last, l.partitions, l.offsets = n, len(t.Partitions), 0
 		for _, p := range t.Partitions {
-			log := cut.Partitions[idOf(t, p)]
+			log := point.Partitions[idOf(t, p)]
 			l.offsets += log.End() - log.LogStart
 		}
 	}
@@ -106,7 +106,7 @@ func (s *source) printLives(out io.Writer, lives []*life) {
 	_ = table.Flush() // The reports ignore errors of their writer.
 }
 
-// chooseLife returns the last cut that fits and has the topic. It does not choose among several topics of one name,
+// chooseLife returns the last restore point that fits and has the topic. It does not choose among several topics of one name,
 // unless the choice has a time.
 func (s *source) chooseLife(ctx context.Context, c Choice, name string, out io.Writer) (catalog.Name, error) {
 	lives, err := s.findLives(ctx, c, name, out)

@@ -40,7 +40,7 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 	if err := r.fs.RemoveAll(path); err != nil { // An earlier call may have left a part of it.
 		return err
 	}
-	before := quorum.LogScan{Highest: r.cut.Metadata.Offset + int64(r.gaps())*offsetGap, Epoch: r.generation * epochGap}
+	before := quorum.LogScan{Highest: r.point.Metadata.Offset + int64(r.gaps())*offsetGap, Epoch: r.generation * epochGap}
 	if !r.mayHaveVoted { // A controller without a metadata log copies the leader's before it votes again.
 		if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
 			return err
@@ -164,7 +164,7 @@ func (w *logWriter) appendPiece(log *logstore.Log, p replica, piece backup.Piece
 		return appendBatches(log, piece.Data)
 	case harmOf(piece.Err) == "":
 		return piece.Err
-	case !w.SkipDamaged:
+	case !w.SkipCorrupt:
 		return fmt.Errorf("%w: %w", errLostRecords, piece.Err)
 	}
 	w.progress.printf("LOST: the offsets %d to %d of %s-%d, because %s%s is %s.\n", p.LogStart, piece.End-1, p.topic.Name, p.index,
@@ -220,7 +220,7 @@ func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replic
 func appendBatches(log *logstore.Log, data []byte) error {
 	limit := int(min(log.Config().SegmentBytes/2, 1<<20))
 	for b, rest, err := batch.ParseFirstBatch(data); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
-		b.ClearDeleteHorizon() // The cut may have a value from before a compaction, and its tombstone from after it.
+		b.ClearDeleteHorizon() // The restore point may have a value from before a compaction, and its tombstone from after it.
 	}
 	for len(data) > 0 {
 		first, rest, err := batch.ParseFirstBatch(data)
@@ -244,7 +244,7 @@ func appendBatches(log *logstore.Log, data []byte) error {
 	return nil
 }
 
-// endLog aborts the open transactions and commits all records. What it appends depends only on the cut, so that the
+// endLog aborts the open transactions and commits all records. What it appends depends only on the restore point, so that the
 // replicas stay equal.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 	if log.EndOffset() < p.End() { // The last offsets have no batch, but groups may have committed them.
@@ -264,7 +264,7 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		}
 		fields := batch.DefaultHeaderFields(log.EndOffset(), p.epoch)
 		fields.ProducerID, fields.ProducerEpoch = producer.ProducerID, producer.Epoch
-		at := max(producer.TimestampMs, 0) // The cut's own time may be that of a wrong clock, and retention would go by it.
+		at := max(producer.TimestampMs, 0) // The restore point's own time may be that of a wrong clock, and retention would go by it.
 		if err := log.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(fields, false, max(producer.CoordinatorEpoch, 0), at)); err != nil {
 			return err
 		}

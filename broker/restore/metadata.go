@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Clients and nodes that have survived know numbers from after the cut. These gaps, once for each generation, lift the
+// Clients and nodes that have survived know numbers from after the restore point. These gaps, once for each generation, lift the
 // new numbers above them.
 const (
 	// epochGap makes clients accept the new leaders, and lets consumers notice that their position is gone (KIP-320).
@@ -55,11 +55,11 @@ type replica struct {
 	dir   *directory
 }
 
-// gaps returns how many generations lie between the cut and the restored cluster.
-func (r *nodeRestore) gaps() int32 { return r.generation - r.cut.Name.Generation }
+// gaps returns how many generations lie between the restore point and the restored cluster.
+func (r *nodeRestore) gaps() int32 { return r.generation - r.point.Name.Generation }
 
 func (r *nodeRestore) plan() (*plan, error) {
-	p := &plan{brokerEpoch: -1, layout: newLayout(r.cut, r.old, r.Brokers)}
+	p := &plan{brokerEpoch: -1, layout: newLayout(r.point, r.old, r.Brokers)}
 	records, err := r.restoredRecords(p.layout)
 	if err != nil {
 		return nil, err
@@ -77,9 +77,9 @@ func (r *nodeRestore) plan() (*plan, error) {
 	return p, nil
 }
 
-// restoredRecords returns the metadata of the cut as if all brokers had stopped cleanly, each with all records.
+// restoredRecords returns the metadata of the restore point as if all brokers had stopped cleanly, each with all records.
 func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err error) {
-	for _, value := range r.cut.Metadata.Records {
+	for _, value := range r.point.Metadata.Records {
 		record, err := metadata.DecodeRecord(value)
 		if err != nil {
 			return nil, err
@@ -132,10 +132,10 @@ func (r *nodeRestore) describeMirrors() {
 	}
 }
 
-// warnOfLaterMirrors names the topics that became mirrors after the cut, as in a change of sides. Both sides then take producers.
+// warnOfLaterMirrors names the topics that became mirrors after the restore point, as in a change of sides. Both sides then take producers.
 func (r *nodeRestore) warnOfLaterMirrors(ctx context.Context) {
 	newest, _ := r.listing.Newest(func(catalog.Name) bool { return true })
-	if newest == r.cut.Name {
+	if newest == r.point.Name {
 		return
 	}
 	_, later, err := r.load(ctx, newest)
@@ -168,8 +168,8 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 			p.Directories[i] = [16]byte{}
 		}
 	}
-	// A loose cut may have records of a leader that its metadata does not know yet.
-	p.LeaderEpoch = max(p.LeaderEpoch, r.cut.Partitions[catalog.ID{Topic: p.TopicID, Index: p.PartitionID}].LeaderEpoch) + r.gaps()*epochGap
+	// An inconsistent restore point may have records of a leader that its metadata does not know yet.
+	p.LeaderEpoch = max(p.LeaderEpoch, r.point.Partitions[catalog.ID{Topic: p.TopicID, Index: p.PartitionID}].LeaderEpoch) + r.gaps()*epochGap
 	p.PartitionEpoch += r.gaps() * epochGap
 	p.Leader, p.LeaderRecoveryState, p.CleanEpochs = metadata.NoLeader, metadata.Recovered, 0
 	p.ISR, p.ELR, p.LastKnownELR = p.Replicas[:1], nil, nil
@@ -181,8 +181,8 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 // planDirectories gives the directories the ids that the metadata knows for this node, as far as they go.
 func (r *nodeRestore) planDirectories(p *plan) {
 	s, own := r.settings, &directory{path: r.settings.Dir}
-	if !r.isAlone() && (s.IsSingleNode() || len(s.Quorum.Voters) == 0) { // Brokers may take the voters from the cut.
-		p.voters = &metadata.VotersRecord{Voters: r.cut.Metadata.Voters}
+	if !r.isAlone() && (s.IsSingleNode() || len(s.Quorum.Voters) == 0) { // Brokers may take the voters from the restore point.
+		p.voters = &metadata.VotersRecord{Voters: r.point.Metadata.Voters}
 		if i := slices.IndexFunc(p.voters.Voters, func(v metadata.VoterNode) bool { return v.ID == s.NodeID }); i >= 0 {
 			own.id = p.voters.Voters[i].DirectoryID
 		}
@@ -226,7 +226,7 @@ func (r *nodeRestore) planReplicas(p *plan) {
 			if i := slices.IndexFunc(dirs, func(d *directory) bool { return n < len(at.Directories) && d.id == at.Directories[n] }); i >= 0 {
 				dir = dirs[i]
 			}
-			backed := r.cut.Partitions[idOf(t, at)]
+			backed := r.point.Partitions[idOf(t, at)]
 			size := catalog.SizeOf(backed.Extents)
 			p.replicas, p.sizeBytes = append(p.replicas, replica{backed, t, at.ID, at.LeaderEpoch, dir}), p.sizeBytes+size
 			dir.sizeBytes += size + 1 // Empty replicas are spread, too.

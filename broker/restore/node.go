@@ -40,16 +40,16 @@ type Options struct {
 	Choice
 	// SingleNode gives all partitions to this node, with one replica.
 	SingleNode bool
-	// Brokers are the ids of all brokers of the restored cluster. Default: those of the cut.
+	// Brokers are the ids of all brokers of the restored cluster. Default: those of the restore point.
 	Brokers []int32
 	// ReadOnly makes a drill: neither the restore nor the restored cluster ever writes to the store.
 	ReadOnly bool
-	// StartOver abandons an earlier restore: one from another cut that has not run yet, or one from the same cut that has.
+	// StartOver abandons an earlier restore: one from another restore point that has not run yet, or one from the same restore point that has.
 	StartOver bool
 	// TakeOver restores although the old cluster may still run, and does not look for it.
 	TakeOver bool
-	// SkipDamaged gives up the records of a partition up to its last damaged or missing ones.
-	SkipDamaged bool
+	// SkipCorrupt gives up the records of a partition up to its last damaged or missing ones.
+	SkipCorrupt bool
 	// Apply must be true to change anything.
 	Apply bool
 }
@@ -59,7 +59,7 @@ var ErrNotEmpty = errors.New("the node already has data, and a restore never ove
 
 // attempt is the content of datadir.UnfinishedRestore.
 type attempt struct {
-	Cut                  string
+	Cut                  string `json:"Cut"`
 	Generation           int32
 	NodeID               int32
 	SingleNode, ReadOnly bool
@@ -76,8 +76,8 @@ type nodeRestore struct {
 	out      io.Writer
 
 	resumed      *attempt
-	cut          *catalog.Cut
-	old          *controller.Image // As the cut has it.
+	point        *catalog.RestorePoint
+	old          *controller.Image // As the restore point has it.
 	generation   int32
 	newID        string   // Of the restored cluster.
 	mayHaveVoted bool     // The node is a controller, and its generation runs already.
@@ -97,7 +97,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 		r.Brokers = []int32{r.settings.NodeID}
 	}
 	for _, step := range []func(context.Context) error{
-		r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.checkOwnStore, r.checkBrokers, r.checkVoters, r.chooseGeneration,
+		r.checkDirectories, r.openStore, r.chooseRestorePoint, r.checkNodeFits, r.checkOwnStore, r.checkBrokers, r.checkVoters, r.chooseGeneration,
 		r.checkRoomForGaps, r.checkTopicSettings, r.checkPacks,
 	} {
 		if err := step(ctx); err != nil {
@@ -113,14 +113,14 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	}
 	r.preview(ctx, plan)
 	if !o.Apply {
-		fmt.Fprintf(out, "\nNothing was changed. To restore, run this command %s with:\n  --restore-point %v --apply\n", r.where(), r.cut.Name)
+		fmt.Fprintf(out, "\nNothing was changed. To restore, run this command %s with:\n  --restore-point %v --apply\n", r.where(), r.point.Name)
 		return nil
 	}
 	if err := r.checkOldClusterIsGone(ctx); err != nil {
 		return err
 	}
 	if o.Cut == "" && r.resumed == nil && !r.isAlone() {
-		return fmt.Errorf("all nodes must use the same restore point; run this command on each node with --restore-point %v", r.cut.Name)
+		return fmt.Errorf("all nodes must use the same restore point; run this command on each node with --restore-point %v", r.point.Name)
 	}
 	if err := r.checkCanFinish(plan); err != nil {
 		return err
@@ -208,7 +208,7 @@ func (r *nodeRestore) storeAt(url string) (objectstore.Store, error) {
 	return store, nil
 }
 
-func (r *nodeRestore) chooseCut(ctx context.Context) error {
+func (r *nodeRestore) chooseRestorePoint(ctx context.Context) error {
 	choice := r.Choice
 	if r.resumed != nil {
 		choice.Cut = r.resumed.Cut
@@ -218,7 +218,7 @@ func (r *nodeRestore) chooseCut(ctx context.Context) error {
 		err = fmt.Errorf("%s has an unfinished restore from the restore point %v; resume it with --restore-point, or empty the data directories", r.settings.Dir, name)
 	}
 	if err == nil {
-		r.cut, r.old, err = r.load(ctx, name)
+		r.point, r.old, err = r.load(ctx, name)
 	}
 	return err
 }
@@ -227,7 +227,7 @@ func (r *nodeRestore) chooseCut(ctx context.Context) error {
 func (r *nodeRestore) checkNodeFits(context.Context) error {
 	s := r.settings
 	isTiered := false
-	for _, p := range r.cut.Partitions {
+	for _, p := range r.point.Partitions {
 		isTiered = isTiered || p.LogStart < p.Start
 	}
 	switch {
@@ -246,21 +246,21 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 
 // preview says what the restore will do, and what is lost.
 func (r *nodeRestore) preview(ctx context.Context, p *plan) {
-	r.describe(r.out, r.cut, r.old)
+	r.describe(r.out, r.point, r.old)
 	fmt.Fprintf(r.out, "Node %d will hold %s (%s).\n", r.settings.NodeID, units.Count(len(p.replicas), "replica"), units.FormatBytes(p.sizeBytes))
 	r.describeBrokers(p)
 	r.describeUsers()
 	r.describeMirrors()
 	r.warnOfLaterMirrors(ctx)
 	fmt.Fprintf(r.out, "The restored cluster gets the new cluster id %s, so its nodes cannot join the old cluster.\n\n", r.newID)
-	fmt.Fprintf(r.out, "LOST: everything written after %s. Transactions that were still open at that time are aborted.\n", formatTime(r.times[r.cut.Name]))
+	fmt.Fprintf(r.out, "LOST: everything written after %s. Transactions that were still open at that time are aborted.\n", formatTime(r.times[r.point.Name]))
 	r.listKnownLosses(ctx)
-	if r.SkipDamaged {
+	if r.SkipCorrupt {
 		fmt.Fprintln(r.out, "LOST: all records of a partition up to and including its last corrupt or missing ones. moldau remote verify lists them.")
 	}
 	r.warnOfRetention(ctx, p)
 	var err error
-	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out, nil); err != nil {
+	if r.previewed, err = r.listTieredLosses(ctx, r.point, r.old, r.out, nil); err != nil {
 		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)
 		r.unreadable = err
 	}
@@ -277,11 +277,11 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	}
 }
 
-// listKnownLosses compares the cut with the newest one, which may know of more records.
+// listKnownLosses compares the restore point with the newest one, which may know of more records.
 func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	const listed = 20
-	later, im := r.cut, r.old
-	if newest, _ := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == r.cut.Name.Generation }); newest != r.cut.Name {
+	later, im := r.point, r.old
+	if newest, _ := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == r.point.Name.Generation }); newest != r.point.Name {
 		var err error
 		if later, im, err = r.load(ctx, newest); err != nil {
 			fmt.Fprintf(r.out, "The store has later restore points, but the newest cannot be read: %v\n", err)
@@ -293,7 +293,7 @@ func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	for t := range im.Topics() {
 		var offsets int64
 		for _, p := range t.Partitions {
-			offsets += max(later.Partitions[idOf(t, p)].HighWatermark-r.cut.Partitions[idOf(t, p)].End(), 0)
+			offsets += max(later.Partitions[idOf(t, p)].HighWatermark-r.point.Partitions[idOf(t, p)].End(), 0)
 		}
 		if _, ok := r.old.TopicByID(t.ID); !ok {
 			lines = append(lines, fmt.Sprintf("the topic %s, with %s", t.Name, units.Count(offsets, "offset")))

@@ -84,8 +84,8 @@ type partial struct {
 
 	acked    map[string][]string // What the old cluster must have, by topic, as read returns it.
 	ends     map[string]int64
-	cut      restore.Choice
-	verified map[string][]string // What the cut has.
+	point    restore.Choice
+	verified map[string][]string // What the restore point has.
 	lost     map[int]bool        // The nodes that have lost a disk of the old cluster.
 	killed   bool                // A node has ended without a clean stop. On these disks, that looks like a power cut.
 	taken    bool                // A restore has taken the store over.
@@ -104,8 +104,8 @@ func playPartial(t *testing.T, store *objectstore.Mem, seed uint64, counts map[s
 	p.live("plain", "tiered")
 	p.createSingleReplicas()
 	time.Sleep(15 * time.Second)
-	p.cut.Cut, p.verified = newCluster(t, store, 3, p.settings...).preview(restore.Options{}), maps.Clone(p.acked)
-	must(t, restore.Verify(t.Context(), store, p.cut, io.Discard))
+	p.point.Cut, p.verified = newCluster(t, store, 3, p.settings...).preview(restore.Options{}), maps.Clone(p.acked)
+	must(t, restore.Verify(t.Context(), store, p.point, io.Discard))
 	p.createTopic("later", 1, "min.insync.replicas=2")
 	p.live("plain", "tiered", "later")
 
@@ -118,9 +118,9 @@ func playPartial(t *testing.T, store *objectstore.Mem, seed uint64, counts map[s
 		p.restoreAll()
 	}
 	p.stop(broker.ErrAbort)
-	p.note("", "a drill reads the verified cut")
+	p.note("", "a drill reads the verified restore point")
 	drill := newCluster(t, store, 1)
-	drill.restore(restore.Options{Choice: p.cut, SingleNode: true, ReadOnly: true})
+	drill.restore(restore.Options{Choice: p.point, SingleNode: true, ReadOnly: true})
 	expectTopics(drill.start(), p.verified)
 }
 
@@ -277,7 +277,7 @@ func (p *partial) serves(id int) bool {
 
 // restoreOne is an operator who reads no advice: after a refusal, he often adds the flag that overrides it.
 func (p *partial) restoreOne(id int) {
-	o, oldRuns := restore.Options{Choice: p.cut, ReadOnly: p.dice.IntN(4) == 0}, false
+	o, oldRuns := restore.Options{Choice: p.point, ReadOnly: p.dice.IntN(4) == 0}, false
 	for other := 1; other <= len(p.nodes); other++ {
 		oldRuns = oldRuns || p.serves(other) && !p.lost[other]
 	}
@@ -319,7 +319,7 @@ func (p *partial) hasMajority(clusterID string) bool {
 	return n >= 2
 }
 
-// checkWholeOrRefused checks that a node ends only with advice, and that restored nodes serve exactly the cut.
+// checkWholeOrRefused checks that a node ends only with advice, and that restored nodes serve exactly the restore point.
 func (p *partial) checkWholeOrRefused() {
 	seeds, running := map[string][]string{}, map[string]bool{}
 	for i, r := range p.runs {
@@ -412,7 +412,7 @@ func (p *partial) restoreAll() {
 	for id := 1; id <= len(p.nodes); id++ {
 		p.loseNode(id)
 	}
-	o := restore.Options{Choice: p.cut, StartOver: true}
+	o := restore.Options{Choice: p.point, StartOver: true}
 	for _, i := range p.dice.Perm(len(p.nodes)) {
 		must(p.t, p.tryRestore(i+1, o))
 	}

@@ -101,7 +101,7 @@ func TestRestoreDuringMergesAndRetention(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 1, "moldau.backup.interval.ms=1000", "moldau.backup.retention.ms=120000").start()
 		old.createTopic("t", 1)
-		var acked, cut atomic.Int64
+		var acked, broken atomic.Int64
 		var writing sync.WaitGroup
 		defer writing.Wait()
 		writing.Go(func() {
@@ -122,7 +122,7 @@ func TestRestoreDuringMergesAndRetention(t *testing.T) {
 					return objectstore.Fault{Delay: time.Second}
 				}
 				seen.Store(call, nil)
-				cut.Add(1)
+				broken.Add(1)
 				return objectstore.Fault{Delay: time.Second, Err: io.ErrUnexpectedEOF}
 			})
 			drill, least, packs := newCluster(t, slowStore, 1), acked.Load()-2, keysBelow(store, catalog.PacksFolder)
@@ -139,8 +139,8 @@ func TestRestoreDuringMergesAndRetention(t *testing.T) {
 			}
 			drill.stop(nil)
 		}
-		if synctest.Wait(); sweptMeanwhile == 0 || cut.Load() < 20 {
-			t.Errorf("%d packs were deleted during a restore, and %d downloads cut", sweptMeanwhile, cut.Load())
+		if synctest.Wait(); sweptMeanwhile == 0 || broken.Load() < 20 {
+			t.Errorf("%d packs were deleted during a restore, and %d downloads cut", sweptMeanwhile, broken.Load())
 		}
 	})
 }

@@ -108,7 +108,7 @@ func TestClusterComesBack(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 				old := newCluster(t, store, tc.before, tc.old...).start()
 				fill(old)
-				waitForCut()
+				waitForRestorePoint()
 				if s := old.backupState(); !s.Known || s.Age > 11*time.Second || s.Trouble != "" {
 					t.Errorf("the backup is %+v", s)
 				}
@@ -117,7 +117,7 @@ func TestClusterComesBack(t *testing.T) {
 				expectText(t, c.restore(restore.Options{SingleNode: tc.before != tc.after}), "Aborted the open transactions by writing 1 marker.")
 				expectFilled(c.start())
 
-				waitForCut() // The restored cluster has a backup of its own.
+				waitForRestorePoint() // The restored cluster has a backup of its own.
 				c.stop(broker.ErrAbort)
 				again := newCluster(t, store, 1)
 				expectText(t, again.restore(restore.Options{SingleNode: true}), "as generation 2")
@@ -131,7 +131,7 @@ func TestNodeThatWasNotRestoredDoesNotLead(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 3).start()
 		fill(old)
-		waitForCut()
+		waitForRestorePoint()
 		old.stop(broker.ErrAbort)
 		c := newCluster(t, store, 3)
 		o := restore.Options{Apply: true}
@@ -140,7 +140,7 @@ func TestNodeThatWasNotRestoredDoesNotLead(t *testing.T) {
 		o.Cut = c.preview(restore.Options{})
 		_, err = c.restoreNode(t.Context(), 2, o)
 		must(t, err)
-		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, Cut: strings.TrimPrefix(keysBelow(store, catalog.CutsFolder)[0], catalog.CutsFolder)})
+		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, Cut: strings.TrimPrefix(keysBelow(store, catalog.PointsFolder)[0], catalog.PointsFolder)})
 		expectText(t, err, "all nodes must use the same restore point")
 		_, err = c.restoreNode(t.Context(), 3, o)
 		must(t, err)
@@ -157,17 +157,17 @@ func TestRestoreAtATimeAndTheOldCluster(t *testing.T) {
 		old := newCluster(t, store, 1).start()
 		old.createTopic("t", 1)
 		old.produce(old.kafka, "t", "a=1")
-		waitForCut()
+		waitForRestorePoint()
 		at := restore.Choice{At: time.Now()}
-		waitForCut()
+		waitForRestorePoint()
 		old.produce(old.kafka, "t", "b=2", "c=3")
-		waitForCut()
+		waitForRestorePoint()
 
 		keys, puts := store.Keys(), store.Count(objectstore.OpPut)
 		drill := newCluster(t, store, 1)
 		expectText(t, drill.restore(restore.Options{Choice: at, ReadOnly: true}), "lost: 2 offsets of t")
 		drill.start().produce(drill.kafka, "t", "drill=1")
-		waitForCut()
+		waitForRestorePoint()
 		drill.expect("t", "0:a=1 1:drill=1")
 		if drill.stop(nil); !slices.Equal(keys, store.Keys()) || puts != store.Count(objectstore.OpPut) {
 			t.Errorf("the drill has written: %q", store.Keys())
@@ -176,7 +176,7 @@ func TestRestoreAtATimeAndTheOldCluster(t *testing.T) {
 		c := newCluster(t, store, 1)
 		expectText(t, c.restore(restore.Options{TakeOver: true}), "takes over the store")
 		old.produce(old.kafka, "t", "d=4")
-		waitForCut()
+		waitForRestorePoint()
 		expectText(t, old.backupState().Trouble, "restored elsewhere")
 		expectText(t, old.log, "restored elsewhere")
 		report, err := nodestate.NewRequest(nodestate.Request{}).RequestWith(t.Context(), old.kafka.Broker(1))
@@ -198,7 +198,7 @@ func TestStoreOutageAndIdleHour(t *testing.T) {
 			t.Errorf("the backup is %+v", s)
 		}
 		store.SetFaults(nil)
-		waitForCut()
+		waitForRestorePoint()
 		c.kafka.Close()
 		puts := store.Count(objectstore.OpPut)
 		time.Sleep(time.Hour)
@@ -207,7 +207,7 @@ func TestStoreOutageAndIdleHour(t *testing.T) {
 			t.Errorf("after an idle hour with %d PUTs the backup is %+v", store.Count(objectstore.OpPut)-puts, s)
 		}
 		c.produce(c.kafka, "t", "b=2")
-		c.stop(nil) // A clean stop takes a last cut.
+		c.stop(nil) // A clean stop takes a last restore point.
 		after := newCluster(t, store, 1)
 		after.restore(restore.Options{})
 		after.start().expect("t", "0:a=1 1:b=2")
@@ -219,8 +219,8 @@ func TestFailoverOfTheLeader(t *testing.T) {
 		c := newCluster(t, store, 3).start()
 		c.createTopic("t", 3)
 		c.produce(c.kafka, "t", "a=1")
-		waitForCut()
-		waitForCut() // While the brokers start, two may lead the backup. A round is then repeated, with its upload.
+		waitForRestorePoint()
+		waitForRestorePoint() // While the brokers start, two may lead the backup. A round is then repeated, with its upload.
 		first := keysBelow(store, catalog.PacksFolder)
 		c.stopNode(1, broker.ErrAbort)
 		c.produce(c.kafka, "t", "b=2")
@@ -274,7 +274,7 @@ func TestBucketStaysSmall(t *testing.T) {
 				store.SetFaults(nil)
 			}
 		}
-		waitForCut()
+		waitForRestorePoint()
 		expectText(t, c.log, "the store has lost objects")
 		var size int64
 		packs, _ := store.List(t.Context(), catalog.PacksFolder, "", 0)
@@ -302,7 +302,7 @@ func TestInterruptedRestoreGoesOn(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 1).start()
 		fill(old)
-		waitForCut()
+		waitForRestorePoint()
 		old.stop(broker.ErrAbort)
 		c, interruptions := newCluster(t, store, 1), 0
 		for limit := int64(1); ; limit++ {
@@ -347,11 +347,11 @@ func TestVerifyNamesEachMissingObject(t *testing.T) {
 		c.createTopic("t", 1)
 		for range 3 {
 			c.produce(c.kafka, "t", "a=1")
-			waitForCut()
+			waitForRestorePoint()
 		}
 		c.stop(broker.ErrAbort)
 		keys := keysBelow(store, "backup/")
-		newest := keysBelow(store, catalog.CutsFolder)
+		newest := keysBelow(store, catalog.PointsFolder)
 		for _, key := range keys {
 			data, _ := objectstore.GetAll(t.Context(), store, key)
 			missing, damaged := store.Clone(), store.Clone()
@@ -359,7 +359,7 @@ func TestVerifyNamesEachMissingObject(t *testing.T) {
 			must(t, errors.Join(missing.Delete(t.Context(), key), objectstore.PutBytes(t.Context(), damaged, key, data)))
 			for _, s := range []*objectstore.Mem{missing, damaged} {
 				var out strings.Builder
-				err := restore.Verify(t.Context(), s, restore.Choice{Cut: strings.TrimPrefix(newest[len(newest)-1], catalog.CutsFolder)}, &out)
+				err := restore.Verify(t.Context(), s, restore.Choice{Cut: strings.TrimPrefix(newest[len(newest)-1], catalog.PointsFolder)}, &out)
 				if err == nil {
 					t.Errorf("%s is not missed", key)
 				}
@@ -373,13 +373,13 @@ func TestDeletedTopicIsFound(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c := newCluster(t, store, 1).start()
 		fill(c)
-		waitForCut()
+		waitForRestorePoint()
 		_, err := c.admin.DeleteTopics(t.Context(), "txn", "plain")
 		must(t, err)
-		waitForCut()
+		waitForRestorePoint()
 		c.stop(nil)
-		c.start() // A new chain of cuts begins.
-		waitForCut()
+		c.start() // A new chain of restore points begins.
+		waitForRestorePoint()
 		for name, want := range map[string]string{"txn": "k=committed ", "plain": "b=2 c=3 "} {
 			topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, name, io.Discard)
 			must(t, err)
@@ -399,12 +399,12 @@ func TestEmptyClusterLeavesTheBackupAlone(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 3).start()
 		old.createTopic("t", 1)
-		letPass(time.Minute) // Two brokers may both lead the first round. It then takes two more until the newest cut has the topic.
+		letPass(time.Minute) // Two brokers may both lead the first round. It then takes two more until the newest restore point has the topic.
 		old.stop(broker.ErrAbort)
 		keys := store.Keys()
 		empty := newCluster(t, store, 3).start() // The same voters give the same cluster id.
 		empty.createTopic("t", 1)
-		waitForCut()
+		waitForRestorePoint()
 		if expectText(t, empty.backupState().Trouble, "run moldau restore"); !slices.Equal(keys, store.Keys()) {
 			t.Errorf("the store has %q instead of %q", store.Keys(), keys)
 		}
@@ -418,7 +418,7 @@ func TestTieredRecordsStayInTheStore(t *testing.T) {
 		old.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=5000", "segment.ms=1000")
 		for i := range 5 {
 			old.produce(old.kafka, "t", fmt.Sprintf("k=%d", i))
-			waitForCut()
+			waitForRestorePoint()
 		}
 		at := restore.Choice{At: time.Now()}
 		old.produce(old.kafka, "t", "k=lost")

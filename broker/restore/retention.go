@@ -46,21 +46,21 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 }
 
 // isAllBefore reports whether a partition has records, and all are from before a time. Records without a known time count
-// as those of the cut.
+// as those of the restore point.
 func (r *nodeRestore) isAllBefore(ctx context.Context, id catalog.ID, limitMs int64) bool {
-	log, cutMs, newest := r.cut.Partitions[id], r.times[r.cut.Name].UnixMilli(), int64(0)
+	log, pointMs, newest := r.point.Partitions[id], r.times[r.point.Name].UnixMilli(), int64(0)
 	for _, e := range log.Extents {
 		if e.Size > 0 {
-			newest = max(newest, cmp.Or(e.NewestMs, cutMs))
+			newest = max(newest, cmp.Or(e.NewestMs, pointMs))
 		}
 	}
 	if newest >= limitMs {
 		return false
 	}
 	// The preview names a ledger that cannot be read.
-	if t, err := r.openTiered(ctx, r.cut.Name.Generation, id, log); err == nil && t.start < t.end {
+	if t, err := r.openTiered(ctx, r.point.Name.Generation, id, log); err == nil && t.start < t.end {
 		for _, e := range append(t.within(t.ledger.Pages), t.within(t.ledger.Entries)...) {
-			newest = max(newest, cmp.Or(max(e.MaxTimestampMs, 0), cutMs))
+			newest = max(newest, cmp.Or(max(e.MaxTimestampMs, 0), pointMs))
 		}
 	}
 	return newest > 0 && newest < limitMs

@@ -28,7 +28,7 @@ func createTopicLedByThirdNode(c *cluster) {
 func TestNewBrokerDoesNotCreateASecondStore(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c := newCluster(t, store, 3, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0").start()
-		waitForCut()
+		waitForRestorePoint()
 		c.stopNode(3, nil)
 		mountPoint := objectstore.NewMem()
 		testcluster.Harness(&c.nodes[2]).Remote = mountPoint
@@ -47,7 +47,7 @@ func TestNewBrokerDoesNotCreateASecondStore(t *testing.T) {
 func TestBrokerWithAnotherStoreIsFoundOut(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c := newCluster(t, store, 3, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0", "auto.leader.rebalance.enable=false").start()
-		waitForCut()
+		waitForRestorePoint()
 		c.stopNode(3, nil)
 		testcluster.Harness(&c.nodes[2]).Remote = objectstore.NewMem()
 		c.nodes[2].Settings["moldau.remote.url"] = "s3://other"

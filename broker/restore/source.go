@@ -1,8 +1,8 @@
 // Package restore brings a cluster or a topic back from the backup in an object store, and checks that backup. It is
 // what `moldau restore` and `moldau remote` do, and its functions write their reports for a person. It is not stable.
 //
-// [Node] fills the empty directories of one node. All nodes do that from the same cut, without talking to each other,
-// and get the same bytes. Begin with node.go. metadata.go and logs.go say how a restored cluster differs from its cut.
+// [Node] fills the empty directories of one node. All nodes do that from the same restore point, without talking to each other,
+// and get the same bytes. Begin with node.go. metadata.go and logs.go say how a restored cluster differs from its restore point.
 package restore
 
 import (
@@ -23,20 +23,20 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Choice selects a cut. The zero value is the newest whole one.
+// Choice selects a restore point. The zero value is the newest whole one.
 type Choice struct {
-	Cut string    // The name of a cut. It overrides the other fields.
-	At  time.Time // If not zero, only cuts up to this time count.
-	// Loose also accepts cuts that may have torn transactions, and groups that are ahead of their records.
+	Cut string    // The name of a restore point. It overrides the other fields.
+	At  time.Time // If not zero, only restore points up to this time count.
+	// Loose also accepts restore points that may have torn transactions, and groups that are ahead of their records.
 	Loose bool
 }
 
-// accepts reports whether a cut fits a choice.
+// accepts reports whether a restore point fits a choice.
 func (s *source) accepts(c Choice, n catalog.Name) bool {
 	if c.Cut != "" {
 		return n.String() == c.Cut
 	}
-	return (n.Whole || c.Loose) && (c.At.IsZero() || !s.times[n].After(c.At))
+	return (n.Consistent || c.Loose) && (c.At.IsZero() || !s.times[n].After(c.At))
 }
 
 // source is the backup in a store.
@@ -44,7 +44,7 @@ type source struct {
 	backup.Reader
 	clusterID string
 	listing   catalog.Listing
-	times     map[catalog.Name]time.Time // Of the cuts in the listing. Their names and contents may have the times of a wrong clock.
+	times     map[catalog.Name]time.Time // Of the restore points in the listing. Their names and contents may have the times of a wrong clock.
 }
 
 // A call to the store has tries for about a minute. parallel is the number of small reads at once.
@@ -68,34 +68,34 @@ func openSource(ctx context.Context, store objectstore.Store) (s *source, err er
 	return s, err
 }
 
-// choose returns the name of the newest cut that fits.
+// choose returns the name of the newest restore point that fits.
 func (s *source) choose(c Choice) (catalog.Name, error) {
 	name, ok := s.listing.Newest(func(n catalog.Name) bool { return s.accepts(c, n) })
-	cuts := s.listing.Cuts
+	points := s.listing.Points
 	switch {
 	case ok:
 		return name, nil
-	case len(cuts) == 0:
+	case len(points) == 0:
 		return name, errors.New("the store has no backup; did the cluster run with moldau.backup.enable=true?")
 	case c.Cut != "":
 		return name, fmt.Errorf("the store has no restore point %s; it may have expired", c.Cut)
-	case !c.At.IsZero() && s.times[cuts[0]].After(c.At):
-		return name, fmt.Errorf("the store has no restore point from before %s; the oldest is from %s", formatTime(c.At), formatTime(s.times[cuts[0]]))
+	case !c.At.IsZero() && s.times[points[0]].After(c.At):
+		return name, fmt.Errorf("the store has no restore point from before %s; the oldest is from %s", formatTime(c.At), formatTime(s.times[points[0]]))
 	}
 	return name, errors.New("the store has no consistent restore point for that time; --allow-inconsistent accepts one in which transactions may be incomplete")
 }
 
-// load reads a cut and its metadata.
-func (s *source) load(ctx context.Context, name catalog.Name) (*catalog.Cut, *controller.Image, error) {
-	cut, err := s.Load(ctx, s.listing, name)
+// load reads a restore point and its metadata.
+func (s *source) load(ctx context.Context, name catalog.Name) (*catalog.RestorePoint, *controller.Image, error) {
+	point, err := s.Load(ctx, s.listing, name)
 	if errors.Is(err, catalog.ErrDamaged) {
 		return nil, nil, fmt.Errorf("%w; choose a restore point from before that object with --at", err)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	im, err := buildImage(s.clusterID, cut.Metadata.Records)
-	return cut, im, err
+	im, err := buildImage(s.clusterID, point.Metadata.Records)
+	return point, im, err
 }
 
 func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
@@ -115,38 +115,38 @@ func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
 	return im, nil
 }
 
-// describe says what a cut has.
-func (s *source) describe(out io.Writer, cut *catalog.Cut, im *controller.Image) {
+// describe says what a restore point has.
+func (s *source) describe(out io.Writer, point *catalog.RestorePoint, im *controller.Image) {
 	var size int64
-	for _, p := range cut.Partitions {
+	for _, p := range point.Partitions {
 		size += catalog.SizeOf(p.Extents)
 	}
-	addFact(out, "restore_point", cut.Name.String())
-	addFact(out, "time", formatTime(s.times[cut.Name]))
-	addFact(out, "consistent", cut.Name.Whole)
-	fmt.Fprintf(out, "Cluster %s, restore point %v\n", s.clusterID, cut.Name)
+	addFact(out, "restore_point", point.Name.String())
+	addFact(out, "time", formatTime(s.times[point.Name]))
+	addFact(out, "consistent", point.Name.Consistent)
+	fmt.Fprintf(out, "Cluster %s, restore point %v\n", s.clusterID, point.Name)
 	fmt.Fprintf(out, "It contains the cluster as of %s (%v ago): %s, %s, %s.\n",
-		formatTime(s.times[cut.Name]), time.Since(s.times[cut.Name]).Round(time.Second), units.Count(im.TopicCount(), "topic"), units.Count(len(cut.Partitions), "partition"), units.FormatBytes(size))
-	if s.times[cut.Name].Sub(cut.Time).Abs() > time.Minute {
+		formatTime(s.times[point.Name]), time.Since(s.times[point.Name]).Round(time.Second), units.Count(im.TopicCount(), "topic"), units.Count(len(point.Partitions), "partition"), units.FormatBytes(size))
+	if s.times[point.Name].Sub(point.Time).Abs() > time.Minute {
 		fmt.Fprintf(out, "WARNING: the clock of broker %d or of this machine is wrong, so that time is an estimate. The broker has noted %s.\n",
-			cut.Name.Node, formatTime(cut.Time))
+			point.Name.Node, formatTime(point.Time))
 	}
 	var leftOut []string
 	for t := range im.Topics() {
-		if isLeftOut(cut, t) {
+		if isLeftOut(point, t) {
 			leftOut = append(leftOut, t.Name)
 		}
 	}
 	if len(leftOut) > 0 {
 		fmt.Fprintf(out, "EXCLUDED by %s, and empty after a restore: %s\n", config.BackupExclude, strings.Join(leftOut, ", "))
 	}
-	if !cut.Name.Whole {
-		fmt.Fprintf(out, "WARNING: the restore point is inconsistent (%s). Transactions may be incomplete, and groups may be ahead of their records.\n", cut.Trouble)
+	if !point.Name.Consistent {
+		fmt.Fprintf(out, "WARNING: the restore point is inconsistent (%s). Transactions may be incomplete, and groups may be ahead of their records.\n", point.Trouble)
 	}
 }
 
-func isLeftOut(cut *catalog.Cut, t *controller.Topic) bool {
-	return slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return cut.Partitions[idOf(t, p)].LeftOut })
+func isLeftOut(point *catalog.RestorePoint, t *controller.Topic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return point.Partitions[idOf(t, p)].LeftOut })
 }
 
 func idOf(t *controller.Topic, p *controller.Partition) catalog.ID {

@@ -63,8 +63,8 @@ func TestRestoreWaitsForTheIntervalOfTheOldCluster(t *testing.T) {
 
 func TestTakeoverStopsAllUploadsOfTieredRecords(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old := startWithTieredTopic(t, store) // The cut has no tiered record, so the restore claims nothing.
-		waitForCut()
+		old := startWithTieredTopic(t, store) // The restore point has no tiered record, so the restore claims nothing.
+		waitForRestorePoint()
 		newTieringNode(t, store).restore(restore.Options{TakeOver: true})
 		expectOnDiskFrom := func(want int64) {
 			t.Helper()
@@ -99,19 +99,19 @@ func TestUndoNamesTheGenerationThatGetsTheStore(t *testing.T) {
 	})
 }
 
-func TestUndoWarnsIfNoCutHasHeldTheOldTieredRecords(t *testing.T) {
+func TestUndoWarnsIfNoRestorePointHasHeldTheOldTieredRecords(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 1, "moldau.backup.daily.retention.ms=604800000").start()
 		old.createTopic("t", 1)
-		waitForCut() // Otherwise the first cut, which is the daily one, may also be the last.
+		waitForRestorePoint() // Otherwise the first restore point, which is the daily one, may also be the last.
 		tier(old, "k=0")
 		old.stop(nil)
 		newCluster(t, store, 1).restore(restore.Options{})
 		const warning = "WARNING: the last restore points of the older cluster"
 		if report := previewUndo(t, store, 1); strings.Contains(report, warning) {
-			t.Errorf("all cuts are there, and the report is:\n%s", report)
+			t.Errorf("all restore points are there, and the report is:\n%s", report)
 		}
-		deleteKeys(t, store, keysBelow(store, catalog.CutsFolder+"0000-")[1:]...) // The first is the daily one.
+		deleteKeys(t, store, keysBelow(store, catalog.PointsFolder+"0000-")[1:]...) // The first is the daily one.
 		expectText(t, previewUndo(t, store, 1), warning)
 	})
 }

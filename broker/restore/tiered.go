@@ -19,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A cut has only what was on the disks. The older records of a tiered partition stay where they are, and its new leader
+// A restore point has only what was on the disks. The older records of a tiered partition stay where they are, and its new leader
 // takes their ledger over.
 
 // tieredPart is what the store still has of the records of a partition from LogStart to Start.
@@ -30,7 +30,7 @@ type tieredPart struct {
 	ledger     *ledger.Ledger
 }
 
-// openTiered reads the ledger of a partition as a cut of the given generation knows it.
+// openTiered reads the ledger of a partition as a restore point of the given generation knows it.
 func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID, p catalog.Partition) (t tieredPart, err error) {
 	t = tieredPart{source: s, folder: remote.FolderOf(s.Store, id.Topic, id.Index), start: p.Start, end: p.Start}
 	if p.LogStart == p.Start {
@@ -53,10 +53,10 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	return t, err
 }
 
-// hasLeaderClaimed reports whether a leader of the given generation has claimed a partition of the cut in the store.
-func (s *source) hasLeaderClaimed(ctx context.Context, cut *catalog.Cut, generation int32) (bool, error) {
+// hasLeaderClaimed reports whether a leader of the given generation has claimed a partition of the restore point in the store.
+func (s *source) hasLeaderClaimed(ctx context.Context, point *catalog.RestorePoint, generation int32) (bool, error) {
 	var claimed atomic.Bool
-	err := forEach(ctx, slices.Collect(maps.Keys(cut.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
+	err := forEach(ctx, slices.Collect(maps.Keys(point.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
 		prefix := remote.FolderOf(s.Store, id.Topic, id.Index).Prefix
 		return s.Retry(ctx, func() error {
 			objects, err := s.Store.List(ctx, prefix+ledger.Folder, "", 0)
@@ -76,10 +76,10 @@ func describeLoss(topic string, partition int32, from, start int64) string {
 	return fmt.Sprintf("LOST: the offsets %d to %d of %s-%d, because these tiered records are no longer in the store.", from, start-1, topic, partition)
 }
 
-// listTieredLosses prints a line for each partition of a cut whose tiered records are gone, and returns the lines. Tiered
+// listTieredLosses prints a line for each partition of a restore point whose tiered records are gone, and returns the lines. Tiered
 // segments may be terabytes, so it reads only their ledgers. Unless missing is nil, it also notes there which of the
 // other objects the store lacks.
-func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer, missing *findings) (losses []string, err error) {
+func (s *source) listTieredLosses(ctx context.Context, point *catalog.RestorePoint, im *controller.Image, out io.Writer, missing *findings) (losses []string, err error) {
 	type item struct {
 		id          catalog.ID
 		topic, loss string
@@ -91,8 +91,8 @@ func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *con
 		}
 	}
 	err = forEach(ctx, items, parallel, func(ctx context.Context, i *item) error {
-		p := cut.Partitions[i.id]
-		t, err := s.openTiered(ctx, cut.Name.Generation, i.id, p)
+		p := point.Partitions[i.id]
+		t, err := s.openTiered(ctx, point.Name.Generation, i.id, p)
 		if err == nil && t.start > p.LogStart {
 			i.loss = describeLoss(i.topic, i.id.Index, p.LogStart, t.start)
 		}
@@ -167,7 +167,7 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	if p.Start == 0 {
 		return nil
 	}
-	t, err := w.openTiered(ctx, w.cut.Name.Generation, catalog.ID{Topic: p.topic.ID, Index: p.index}, p.Partition)
+	t, err := w.openTiered(ctx, w.point.Name.Generation, catalog.ID{Topic: p.topic.ID, Index: p.index}, p.Partition)
 	if err != nil {
 		return err
 	}
@@ -190,18 +190,18 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 
 // maySkip reports whether the restore goes on after an error. One tiered object must not keep the cluster from coming back.
 func (w *logWriter) maySkip(ctx context.Context, err error) bool {
-	return harmOf(err) != "" || err != nil && w.SkipDamaged && ctx.Err() == nil
+	return harmOf(err) != "" || err != nil && w.SkipCorrupt && ctx.Err() == nil
 }
 
-// diskStart returns the offset at which a restored disk begins. That is t.end, unless a leader from after the cut has uploaded
+// diskStart returns the offset at which a restored disk begins. That is t.end, unless a leader from after the restore point has uploaded
 // the last segment. That leader may have ended transactions in another way, so the disk gets their segments, and uploads them again.
-func (t tieredPart) diskStart(ctx context.Context, cutEpoch int32) (int64, error) {
+func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, error) {
 	if t.ledger == nil {
 		return t.end, nil
 	}
 	first := t.end - 1
 	entries, err := t.entries(ctx, first)
-	if err != nil || len(entries) == 0 || entries[0].ID.Epoch <= cutEpoch {
+	if err != nil || len(entries) == 0 || entries[0].ID.Epoch <= pointEpoch {
 		return t.end, err
 	}
 	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, t.Retry)
@@ -237,7 +237,7 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 	if t.start == t.end {
 		return log.TruncateFully(t.end)
 	}
-	// The cut decides how these transactions end, and it may lack their markers. Other producers are fenced or begin a new sequence.
+	// The restore point decides how these transactions end, and it may lack their markers. Other producers are fenced or begin a new sequence.
 	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, w.Retry)
 	if w.maySkip(ctx, err) {
 		w.progress.printf("WARNING: the restore cannot tell which transactions of %s-%d are open at offset %d: %v\n", p.topic.Name, p.index, t.end, err)
@@ -254,7 +254,7 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 	return logstore.TieredOf(log).ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
 }
 
-// reopenLateAborts moves the transactions whose abort may be from after the cut out of the ledger, and adds them to the open
+// reopenLateAborts moves the transactions whose abort may be from after the restore point out of the ledger, and adds them to the open
 // ones. If the restored log aborts one, its leader lists it again. So the log must know it, also if no Aux does.
 func (t tieredPart) reopenLateAborts(open []producer.SnapshotEntry) []producer.SnapshotEntry {
 	for _, a := range t.ledger.TakeLateAbortsFrom(t.end) {

@@ -34,11 +34,11 @@ func startWithTieredTopic(t *testing.T, store *objectstore.Mem) *cluster {
 	return c
 }
 
-// tier writes records to the topic t, and returns a cut for which they are only in the store.
+// tier writes records to the topic t, and returns a restore point for which they are only in the store.
 func tier(c *cluster, records ...string) restore.Choice {
 	c.produce(c.kafka, "t", records...)
-	waitForCut()
-	return restore.Choice{At: time.Now().Add(-time.Second)} // A cluster that starts now must have no cut of that time.
+	waitForRestorePoint()
+	return restore.Choice{At: time.Now().Add(-time.Second)} // A cluster that starts now must have no restore point of that time.
 }
 
 // expectCopy checks the values that a restore of the topic t copies.
@@ -166,7 +166,7 @@ func TestVerifyGoesOnAfterALostPage(t *testing.T) {
 func TestTieredRecordsNeedTheStoreOfTheRestore(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := startWithTieredTopic(t, store)
-		waitForCut()
+		waitForRestorePoint()
 		untiered := restore.Choice{At: time.Now()}
 		tiered := tier(old, "k=0")
 		try := func(at restore.Choice, from string) error {
@@ -186,7 +186,7 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 		testcluster.Harness(&c.nodes[0]).Remote, c.nodes[0].Settings["moldau.remote.url"] = objectstore.NewMem(), "s3://empty"
 		c.start()
 		for range 6 {
-			waitForCut()
+			waitForRestorePoint()
 		}
 		s := c.backupState()
 		if expectText(t, s.Trouble, "would lack records of t-0: the offsets 0 to 1"); !s.IsLate() {
@@ -197,8 +197,8 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 		before.AddOffset("t", 0, 2, -1)
 		_, err := c.admin.DeleteRecords(t.Context(), before)
 		must(t, err)
-		waitForCut()
-		waitForCut()
+		waitForRestorePoint()
+		waitForRestorePoint()
 		if s := c.backupState(); s.IsLate() || s.Trouble != "" {
 			t.Errorf("the records are given up, and the state is: %v", s)
 		}
@@ -221,7 +221,7 @@ func TestDamagedLedgerIsNamedWithItsWayOut(t *testing.T) {
 		const wayOut = "or delete it"
 		c.start()
 		for range 6 {
-			waitForCut()
+			waitForRestorePoint()
 		}
 		s := c.backupState()
 		if expectText(t, s.Trouble, wayOut); !s.IsLate() {
@@ -260,7 +260,7 @@ func TestGarbageCollectionListsUnknownTopicsAndKeepsThem(t *testing.T) {
 	})
 }
 
-func TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords(t *testing.T) {
+func TestRestoredClusterWithoutARestorePointCountsAsRunIfItHasTieredRecords(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		settings := []string{"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0"}
 		old := newCluster(t, store, 3, settings...).start()
@@ -320,7 +320,7 @@ func loseTieredMarker(t *testing.T, store *objectstore.Mem, plain []string, reco
 		c.produce(producer, "t", r)
 	}
 	must(t, producer.EndTransaction(t.Context(), true))
-	waitForCut()
+	waitForRestorePoint()
 	c.stop(nil)
 	marker := fmt.Sprintf("t-0/%020d.log", len(plain)+len(records))
 	must(t, c.nodes[0].FS.Remove("/data/moldau-journal")) // With the seals, a salvage would write the marker again.
@@ -339,16 +339,16 @@ func abortAfterLoss(c *cluster) {
 	letPass(20 * time.Minute)
 }
 
-func TestEachCutHasItsOwnEndOfATieredTransaction(t *testing.T) {
+func TestEachRestorePointHasItsOwnEndOfATieredTransaction(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := loseTieredMarker(t, store, nil, "k=0")
 		committed := restore.Choice{At: time.Now()}
-		waitForCut()
+		waitForRestorePoint()
 		abortAfterLoss(old)
 		old.expect("t", "")
 		old.stop(nil)
 		aborted := restore.Choice{At: time.Now()}
-		waitForCut()
+		waitForRestorePoint()
 		expectCopy(t, store, committed, "0")
 		expectCopy(t, store, aborted, "")
 		for at, want := range map[restore.Choice]string{committed: "0:k=0", aborted: ""} {
@@ -393,7 +393,7 @@ func uploadAgain(c *cluster, last int) {
 	must(c.t, errors.Join(c.nodes[0].FS.Remove("/data/log-start-offset-checkpoint"), c.nodes[0].FS.Remove("/data/moldau-journal")))
 	must(c.t, c.store.Delete(c.t.Context(), segmentKey(c.t, c.store, last)))
 	c.start()
-	waitForCut()
+	waitForRestorePoint()
 	c.stop(nil)
 	segmentKey(c.t, c.store, last)
 }
@@ -415,7 +415,7 @@ func interruptAt(c *cluster, at restore.Choice, key string) {
 	expectText(c.t, err, "context canceled")
 }
 
-func TestCutDecidesATransactionThatWasUploadedAgain(t *testing.T) {
+func TestRestorePointDecidesATransactionThatWasUploadedAgain(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {
 		plain              []string
@@ -428,11 +428,11 @@ func TestCutDecidesATransactionThatWasUploadedAgain(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 				old, last := loseTieredMarker(t, store, tc.plain, "k=a", "k=b"), len(tc.plain)+1
 				committed := restore.Choice{At: time.Now()}
-				waitForCut()
+				waitForRestorePoint()
 				abortAfterLoss(old)
 				old.stop(nil)
 				aborted := restore.Choice{At: time.Now()}
-				waitForCut()
+				waitForRestorePoint()
 				uploadAgain(old, last)
 				for at, want := range map[restore.Choice]string{committed: tc.committed, aborted: tc.aborted} {
 					drill, c := newTieringNode(t, store.Clone()), newTieringNode(t, store.Clone())

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Topic is a topic as a cut has it. Any goroutine may call its methods, except GroupOffsets.
+// Topic is a topic as a restore point has it. Any goroutine may call its methods, except GroupOffsets.
 type Topic struct {
 	ID         [16]byte
 	Cut        string
@@ -35,14 +35,14 @@ type Topic struct {
 	source *source
 	logs   []catalog.Partition
 	tiered []tieredPart // For each of logs.
-	cut    catalog.Name
+	point  catalog.Name
 	small  smallExtents
-	// commits is __consumer_offsets in the same cut, or nil. Only GroupOffsets reads it.
+	// commits is __consumer_offsets in the same restore point, or nil. Only GroupOffsets reads it.
 	commits *Topic
 }
 
-// OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too. If
-// the name has had several topics, it prints them, and fails unless the choice has a time or a cut.
+// OpenTopic finds the newest restore point that fits the choice and has a topic of this name. So it finds a deleted topic, too. If
+// the name has had several topics, it prints them, and fails unless the choice has a time or a restore point.
 func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name string, out io.Writer) (*Topic, error) {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -55,32 +55,32 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 	if err != nil {
 		return nil, err
 	}
-	cut, im, err := s.load(ctx, chosen)
+	point, im, err := s.load(ctx, chosen)
 	if err != nil {
 		return nil, err
 	}
 	t, ok := im.Topic(name)
-	if !ok || isLeftOut(cut, t) {
+	if !ok || isLeftOut(point, t) {
 		return nil, fmt.Errorf("the restore point %v has no topic %s, or excludes it; see moldau backup list --topic %[2]s", chosen, name)
 	}
-	found := s.newTopic(cut, im, t)
+	found := s.newTopic(point, im, t)
 	if offsets, ok := im.Topic(offsetsTopic); ok {
-		found.commits = s.newTopic(cut, im, offsets)
+		found.commits = s.newTopic(point, im, offsets)
 	}
 	return found, found.openLedgers(ctx)
 }
 
 // newTopic returns a topic whose records can be read after openLedgers.
-func (s *source) newTopic(cut *catalog.Cut, im *controller.Image, t *controller.Topic) *Topic {
+func (s *source) newTopic(point *catalog.RestorePoint, im *controller.Image, t *controller.Topic) *Topic {
 	found := &Topic{
-		Cut: cut.Name.String(), Time: s.times[cut.Name], Whole: cut.Name.Whole, Partitions: int32(len(t.Partitions)),
+		Cut: point.Name.String(), Time: s.times[point.Name], Whole: point.Name.Consistent, Partitions: int32(len(t.Partitions)),
 		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: maps.Clone(im.ResourceConfig(controller.KindTopic, t.Name)),
-		ID: t.ID, name: t.Name, source: s, cut: cut.Name,
+		ID: t.ID, name: t.Name, source: s, point: point.Name,
 	}
 	found.WasMirror = found.Settings[config.Mirror] != ""
 	delete(found.Settings, config.Mirror) // Producers fill the restored topic.
 	for _, p := range t.Partitions {
-		log := cut.Partitions[idOf(t, p)]
+		log := point.Partitions[idOf(t, p)]
 		found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart
 	}
 	return found
@@ -95,7 +95,7 @@ func (t *Topic) Range(partition int32) (start, end int64) {
 func (t *Topic) openLedgers(ctx context.Context) error {
 	for i := range t.Partitions {
 		log := &t.logs[i]
-		part, err := t.source.openTiered(ctx, t.cut.Generation, catalog.ID{Topic: t.ID, Index: i}, *log)
+		part, err := t.source.openTiered(ctx, t.point.Generation, catalog.ID{Topic: t.ID, Index: i}, *log)
 		if err != nil {
 			return err
 		}

@@ -50,8 +50,8 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 	if err != nil {
 		return err
 	}
-	cuts, marks := s.keysOfGeneration(o.Generation)
-	fmt.Fprintf(out, "Generation %d has %s and %s, which will be moved to %s.\n", o.Generation, units.Count(len(cuts), "restore point"), units.Count(len(ledgers), "tiered storage metadata object"), asideFolder)
+	points, marks := s.keysOfGeneration(o.Generation)
+	fmt.Fprintf(out, "Generation %d has %s and %s, which will be moved to %s.\n", o.Generation, units.Count(len(points), "restore point"), units.Count(len(ledgers), "tiered storage metadata object"), asideFolder)
 	fmt.Fprintln(out, "LOST: everything written to the restored cluster. Its nodes can never use the store again.")
 	s.listDeletedRecords(ctx, ledgers, o.Generation, out)
 	s.warnOfUnheldRecords(o.Generation, out)
@@ -72,7 +72,7 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 		return err
 	}
 	// The marks go last, because they keep a new restore from beginning on a store that is half undone.
-	for _, keys := range [][]string{ledgers, {remote.GenerationKey(o.Generation)}, cuts, marks} {
+	for _, keys := range [][]string{ledgers, {remote.GenerationKey(o.Generation)}, points, marks} {
 		if err := forEach(ctx, keys, parallel, s.moveAside); err != nil {
 			return fmt.Errorf("the undo is not finished: %w; run the same command again to continue", err)
 		}
@@ -87,7 +87,7 @@ func (s *source) checkCanUndo(generation int32) error {
 		return errors.New("no restore has taken over this store")
 	case generation != newest:
 		return fmt.Errorf("the store belongs to generation %d, and only that one can be undone now", newest)
-	case !slices.ContainsFunc(s.listing.Cuts, func(n catalog.Name) bool { return n.Generation < generation }):
+	case !slices.ContainsFunc(s.listing.Points, func(n catalog.Name) bool { return n.Generation < generation }):
 		return fmt.Errorf("all restore points from before generation %d have expired, so it has the only backup and "+
 			"cannot be undone; give the older cluster another prefix in moldau.remote.url", generation)
 	}
@@ -97,21 +97,21 @@ func (s *source) checkCanUndo(generation int32) error {
 // describeNextOwner says which generation has the store without the given one.
 func (s *source) describeNextOwner(undone int32, out io.Writer) {
 	rest := catalog.Listing{
-		Cuts:     slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return n.Generation == undone }),
+		Points:   slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return n.Generation == undone }),
 		Restores: slices.DeleteFunc(slices.Clone(s.listing.Restores), func(r catalog.Restore) bool { return r.Generation == undone }),
 	}
 	switch owner := rest.Generation(); {
 	case owner == 0:
 		fmt.Fprintln(out, "The store returns to the original cluster, which resumes its backup within a minute.")
 	case owner < undone:
-		cuts, _ := s.keysOfGeneration(owner)
+		points, _ := s.keysOfGeneration(owner)
 		fmt.Fprintf(out, "The store returns to generation %d, which has %s. If that cluster is running, it "+
-			"resumes its backup within a minute. An older cluster resumes only after: moldau restore undo %[1]d\n", owner, units.Count(len(cuts), "restore point"))
+			"resumes its backup within a minute. An older cluster resumes only after: moldau restore undo %[1]d\n", owner, units.Count(len(points), "restore point"))
 	}
 }
 
-// warnOfUnheldRecords warns if the older cluster may have tiered records that no cut holds any more. A deleted topic leaves
-// no ledger from which listDeletedRecords could tell. Cuts expire in their order, except for the daily and weekly ones.
+// warnOfUnheldRecords warns if the older cluster may have tiered records that no restore point holds any more. A deleted topic leaves
+// no ledger from which listDeletedRecords could tell. Restore points expire in their order, except for the daily and weekly ones.
 func (s *source) warnOfUnheldRecords(undone int32, out io.Writer) {
 	if last, _ := s.listing.Newest(func(n catalog.Name) bool { return n.Generation < undone }); last.Keep != "" {
 		fmt.Fprintf(out, "WARNING: the last restore points of the older cluster may have expired, because its newest is "+
@@ -141,10 +141,10 @@ func (s *source) listKeys(ctx context.Context, prefix string) (keys []string, er
 	return keys, err
 }
 
-func (s *source) keysOfGeneration(generation int32) (cuts, marks []string) {
-	for _, n := range s.listing.Cuts {
+func (s *source) keysOfGeneration(generation int32) (points, marks []string) {
+	for _, n := range s.listing.Points {
 		if n.Generation == generation {
-			cuts = append(cuts, n.Key())
+			points = append(points, n.Key())
 		}
 	}
 	for _, r := range s.listing.Restores {
@@ -152,10 +152,10 @@ func (s *source) keysOfGeneration(generation int32) (cuts, marks []string) {
 			marks = append(marks, r.Key())
 		}
 	}
-	return cuts, marks
+	return points, marks
 }
 
-// listLedgers returns the keys of the ledgers and claims of a generation. It lists all topics, because no cut may know one.
+// listLedgers returns the keys of the ledgers and claims of a generation. It lists all topics, because no restore point may know one.
 func (s *source) listLedgers(ctx context.Context, generation int32) ([]string, error) {
 	keys, err := s.listKeys(ctx, remote.TopicsFolder)
 	return slices.DeleteFunc(keys, func(key string) bool {

@@ -18,9 +18,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// These tests check that a cut stays whole while it is in the store, and that it stays there for its retention.
+// These tests check that a restore point stays whole while it is in the store, and that it stays there for its retention.
 
-// shortRetention makes tiered records leave the disks at once, and cuts expire after two minutes.
+// shortRetention makes tiered records leave the disks at once, and restore points expire after two minutes.
 var shortRetention = []string{
 	"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0", "log.segment.delete.delay.ms=1000", "moldau.backup.retention.ms=120000",
 }
@@ -46,8 +46,8 @@ func (c *cluster) deleteTopic(topic string) {
 	c.kafka.PurgeTopicsFromClient(topic)
 }
 
-// startWithTieredCut returns a node that has two records of the topic t only in the store, and the cut of that time.
-func startWithTieredCut(t *testing.T, store *objectstore.Mem, settings ...string) (*cluster, restore.Choice) {
+// startWithTieredPoint returns a node that has two records of the topic t only in the store, and the restore point of that time.
+func startWithTieredPoint(t *testing.T, store *objectstore.Mem, settings ...string) (*cluster, restore.Choice) {
 	c := newCluster(t, store, 1, slices.Concat(shortRetention, settings)...).start()
 	c.createTopic("t", 1, "remote.storage.enable=true", "remote.log.delete.on.disable=true", "local.retention.ms=1000", "retention.ms=-1")
 	return c, restore.Choice{Cut: newCluster(t, store, 1).preview(restore.Options{Choice: tier(c, "k=0", "k=1"), ReadOnly: true})}
@@ -71,15 +71,15 @@ func TestRestoredClusterRepeatsNoDeletion(t *testing.T) {
 		for _, backup := range []string{"true", "false"} {
 			t.Run(name+", backup "+backup, func(t *testing.T) {
 				inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-					old, cut := startWithTieredCut(t, store)
+					old, point := startWithTieredPoint(t, store)
 					mistake(old)
-					waitForCut()
+					waitForRestorePoint()
 					old.stop(broker.ErrAbort)
 					letPass(time.Hour)
-					must(t, restore.Verify(t.Context(), store, cut, io.Discard))
+					must(t, restore.Verify(t.Context(), store, point, io.Discard))
 					for _, readOnly := range []bool{true, false} {
 						c := newCluster(t, store, 1, append(shortRetention, "moldau.backup.enable="+backup)...)
-						c.restore(restore.Options{Choice: cut, ReadOnly: readOnly})
+						c.restore(restore.Options{Choice: point, ReadOnly: readOnly})
 						c.start()
 						letPass(10 * time.Minute)
 						c.stop(nil) // It forgets what it has read.
@@ -92,24 +92,24 @@ func TestRestoredClusterRepeatsNoDeletion(t *testing.T) {
 	}
 }
 
-func TestTieredObjectsGoWithTheLastCutThatNeedsThem(t *testing.T) {
+func TestTieredObjectsGoWithTheLastRestorePointThatNeedsThem(t *testing.T) {
 	slow.Test(t)
 	for name, mistake := range mistakes {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-				c, cut := startWithTieredCut(t, store)
+				c, point := startWithTieredPoint(t, store)
 				c.stop(nil)
 				c.nodes[0].Settings["moldau.backup.enable"] = "false"
 				mistake(c.start())
 				letPass(20 * time.Minute)
-				expectCopy(t, store, cut, "0 1")
+				expectCopy(t, store, point, "0 1")
 				expectText(t, c.log, "or delete the folder backup/")
 
 				c.stop(nil)
 				c.nodes[0].Settings["moldau.backup.enable"] = "true"
 				c.start()
 				letPass(time.Minute)
-				expectCopy(t, store, cut, "0 1") // The time without a backup has not counted.
+				expectCopy(t, store, point, "0 1") // The time without a backup has not counted.
 				letPass(10 * time.Minute)
 				if n := countSegments(store); n > 0 {
 					t.Errorf("%d segments are left: %q", n, store.Keys())
@@ -121,7 +121,7 @@ func TestTieredObjectsGoWithTheLastCutThatNeedsThem(t *testing.T) {
 
 func TestIdleClusterErasesDeletedRecords(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		c, _ := startWithTieredCut(t, store, "moldau.backup.retention.ms=600000")
+		c, _ := startWithTieredPoint(t, store, "moldau.backup.retention.ms=600000")
 		c.deleteRecords("t", 2)
 		letPass(30 * time.Minute)
 		if n := countSegments(store) + len(keysBelow(store, catalog.PacksFolder)); n > 0 {
@@ -130,44 +130,44 @@ func TestIdleClusterErasesDeletedRecords(t *testing.T) {
 	})
 }
 
-func TestCutOutlivesANewDisk(t *testing.T) {
+func TestRestorePointOutlivesANewDisk(t *testing.T) {
 	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		settings := slices.Concat(shortRetention, []string{"moldau.backup.retention.ms=3600000"})
 		c := newCluster(t, store, 3, append(settings, "default.replication.factor=1")...).start()
 		c.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=1000")
-		waitForCut() // All brokers know the topic then, and only one leads the backup.
+		waitForRestorePoint() // All brokers know the topic then, and only one leads the backup.
 		topics, err := c.admin.ListTopics(t.Context(), "t")
 		must(t, err)
 		id := int(topics["t"].Partitions[0].Leader)
-		var cuts []restore.Choice
+		var points []restore.Choice
 		for life := range 3 {
-			cuts = append(cuts, tier(c, slices.Repeat([]string{fmt.Sprint("k=", life)}, life+1)...))
+			points = append(points, tier(c, slices.Repeat([]string{fmt.Sprint("k=", life)}, life+1)...))
 			c.stopNode(id, broker.ErrAbort)
 			c.nodes[id-1].FS = vfs.NewMemFS()
 			c.start().acceptLosses()
-			waitForCut()
+			waitForRestorePoint()
 		}
 		c.stop(broker.ErrAbort)
 		for life, want := range []string{"0", "1 1", "2 2 2"} {
-			must(t, restore.Verify(t.Context(), store, cuts[life], io.Discard))
-			expectCopy(t, store, cuts[life], want)
+			must(t, restore.Verify(t.Context(), store, points[life], io.Discard))
+			expectCopy(t, store, points[life], want)
 		}
 		for _, readOnly := range []bool{true, false} {
 			after := newCluster(t, store, 1, settings...)
-			after.restore(restore.Options{Choice: cuts[1], SingleNode: true, ReadOnly: readOnly})
+			after.restore(restore.Options{Choice: points[1], SingleNode: true, ReadOnly: readOnly})
 			tier(after.start(), "k=new")
 			after.expect("t", "0:k=1 1:k=1 2:k=new")
 			after.stop(nil)
 		}
-		expectCopy(t, store, cuts[2], "2 2 2")
+		expectCopy(t, store, points[2], "2 2 2")
 	})
 }
 
-func TestDailyCutKeepsItsRecords(t *testing.T) {
+func TestDailyRestorePointKeepsItsRecords(t *testing.T) {
 	slow.Test(t)
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		c, _ := startWithTieredCut(t, store)
+		c, _ := startWithTieredPoint(t, store)
 		c.createTopic("plain", 1)
 		c.createTopic("brief", 1, "retention.ms=600000")
 		c.produce(c.kafka, "brief", "a=1")
@@ -175,7 +175,7 @@ func TestDailyCutKeepsItsRecords(t *testing.T) {
 		c.stop(nil)
 		c.nodes[0].Settings["moldau.backup.daily.retention.ms"] = "1800000"
 		c.start()
-		waitForCut()
+		waitForRestorePoint()
 		daily := restore.Choice{At: time.Now()}
 		c.deleteRecords("t", 2)
 		c.deleteTopic("plain")
@@ -199,13 +199,13 @@ func TestDailyCutKeepsItsRecords(t *testing.T) {
 
 func TestTopicsThatAreLeftOut(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old, _ := startWithTieredCut(t, store, "moldau.backup.exclude.topics=log|t|_.*")
+		old, _ := startWithTieredPoint(t, store, "moldau.backup.exclude.topics=log|t|_.*")
 		for _, topic := range []string{"log", "logins"} {
 			old.createTopic(topic, 1)
 			old.produce(old.kafka, topic, "of-"+topic+"-topic=1")
 		}
 		must(t, old.admin.CommitAllOffsets(t.Context(), "group", kadm.Offsets{"log": {0: {Topic: "log", At: 1, LeaderEpoch: -1}}}))
-		waitForCut()
+		waitForRestorePoint()
 		old.stop(broker.ErrAbort)
 		expectText(t, old.log, "a tiered topic cannot be excluded from")
 		var packs []byte
@@ -243,7 +243,7 @@ func TestTopicWithSeveralLives(t *testing.T) {
 			}
 			if life == 1 {
 				c.stop(nil)
-				c.start() // A new chain of cuts begins.
+				c.start() // A new chain of restore points begins.
 			}
 		}
 		var refused, chosen, list strings.Builder
@@ -265,11 +265,11 @@ func TestTopicWithSeveralLives(t *testing.T) {
 	})
 }
 
-func TestListShowsEachHourAndTheNewestCuts(t *testing.T) {
+func TestListShowsEachHourAndTheNewestRestorePoints(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		must(t, objectstore.PutBytes(t.Context(), store, objectstore.ClusterKey, []byte("moldau store 1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")))
 		for range 4 * 60 { // The bubble begins at midnight.
-			name := catalog.Name{Ms: time.Now().UnixMilli(), Whole: true, Full: true}
+			name := catalog.Name{Ms: time.Now().UnixMilli(), Consistent: true, Full: true}
 			must(t, objectstore.PutBytes(t.Context(), store, name.Key(), nil))
 			letPass(time.Minute)
 		}
@@ -277,7 +277,7 @@ func TestListShowsEachHourAndTheNewestCuts(t *testing.T) {
 			var out strings.Builder
 			must(t, restore.List(t.Context(), store, all, &out))
 			if expectText(t, &out, "2000-01-01T00:59:00Z  3h1m0s"); strings.Count(out.String(), "-whole-full") != want {
-				t.Errorf("the list must have %d cuts:\n%s", want, &out)
+				t.Errorf("the list must have %d restore points:\n%s", want, &out)
 			}
 		}
 	})

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Verify reads all that a restore of a cut would read, and checks its checksums. Of tiered segments, which may be
+// Verify reads all that a restore of a restore point would read, and checks its checksums. Of tiered segments, which may be
 // terabytes, it checks that they exist and have their size. It names each object that is missing or damaged, and then
 // returns an error. It changes nothing.
 func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Writer) error {
@@ -30,18 +30,18 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 	if err != nil {
 		return err
 	}
-	s.describeCuts(out)
-	cut, im, err := s.load(ctx, name)
+	s.describeRestorePoints(out)
+	point, im, err := s.load(ctx, name)
 	if err != nil {
 		return err
 	}
-	s.describe(out, cut, im)
+	s.describe(out, point, im)
 	var logs [][]catalog.Extent
 	var partitions []string
 	var total int64
 	for t := range im.Topics() {
 		for _, p := range t.Partitions {
-			extents := cut.Partitions[idOf(t, p)].Extents
+			extents := point.Partitions[idOf(t, p)].Extents
 			logs, partitions, total = append(logs, extents), append(partitions, fmt.Sprintf("%s-%d", t.Name, p.ID)), total+catalog.SizeOf(extents)
 		}
 	}
@@ -64,15 +64,15 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 			"runs, delete the corrupt ones under %s: it uploads their records again within an hour. Otherwise restore "+
 			"with --skip-corrupt, or try an older restore point with --at", len(found.byKey), catalog.PacksFolder)
 	}
-	if err = errors.Join(err, s.verifyTiered(ctx, cut, im, out)); err == nil {
+	if err = errors.Join(err, s.verifyTiered(ctx, point, im, out)); err == nil {
 		fmt.Fprintln(out, "The restore point can be restored.")
 	}
 	return err
 }
 
-func (s *source) verifyTiered(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) error {
+func (s *source) verifyTiered(ctx context.Context, point *catalog.RestorePoint, im *controller.Image, out io.Writer) error {
 	found := new(findings)
-	lost, err := s.listTieredLosses(ctx, cut, im, out, found)
+	lost, err := s.listTieredLosses(ctx, point, im, out, found)
 	if len(lost) > 0 {
 		err = errors.Join(err, fmt.Errorf("a restore from the restore point would lack tiered records of %d partitions", len(lost)))
 	}
@@ -173,10 +173,10 @@ func (f *findings) print(out io.Writer) int {
 	return len(f.byKey)
 }
 
-func (s *source) describeCuts(out io.Writer) {
-	whole := slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return !n.Whole })
+func (s *source) describeRestorePoints(out io.Writer) {
+	whole := slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return !n.Consistent })
 	if len(whole) > 0 {
 		fmt.Fprintf(out, "The store has %s from %s to %s, and %s.\n", units.Count(len(whole), "consistent restore point"),
-			formatTime(s.times[whole[0]]), formatTime(s.times[whole[len(whole)-1]]), units.Count(len(s.listing.Cuts)-len(whole), "inconsistent restore point"))
+			formatTime(s.times[whole[0]]), formatTime(s.times[whole[len(whole)-1]]), units.Count(len(s.listing.Points)-len(whole), "inconsistent restore point"))
 	}
 }

@@ -24,10 +24,10 @@ func deleteKeys(t *testing.T, store *objectstore.Mem, keys ...string) {
 	}
 }
 
-// startWithChain returns an idle node whose topic t has two records, in a cut that builds on others.
+// startWithChain returns an idle node whose topic t has two records, in a restore point that builds on others.
 func startWithChain(t *testing.T, store *objectstore.Mem) *cluster {
 	c := newCluster(t, store, 1).start()
-	letPass(time.Second) // The first cut is stored now, so it never has a record.
+	letPass(time.Second) // The first restore point is stored now, so it never has a record.
 	c.createTopic("t", 1)
 	tier(c, "k=0")
 	tier(c, "k=1")
@@ -41,9 +41,9 @@ func TestBackupBeginsAgainAfterItsObjectsAreDeleted(t *testing.T) {
 			deleteKeys(c.t, c.store, keysBelow(c.store, "backup/")...)
 			c.createTopic("other", 1)
 		},
-		"only the full cut goes": func(c *cluster) { deleteKeys(c.t, c.store, keysBelow(c.store, catalog.CutsFolder)[0]) },
+		"only the full restore point goes": func(c *cluster) { deleteKeys(c.t, c.store, keysBelow(c.store, catalog.PointsFolder)[0]) },
 		"a slow deletion also takes the new packs": func(c *cluster) {
-			deleteKeys(c.t, c.store, keysBelow(c.store, catalog.CutsFolder)...)
+			deleteKeys(c.t, c.store, keysBelow(c.store, catalog.PointsFolder)...)
 			letPass(time.Minute)
 			deleteKeys(c.t, c.store, keysBelow(c.store, catalog.PacksFolder)...)
 		},
@@ -64,13 +64,13 @@ func TestBackupBeginsAgainAfterItsObjectsAreDeleted(t *testing.T) {
 	}
 }
 
-func TestDamagedCutIsReplaced(t *testing.T) {
+func TestDamagedRestorePointIsReplaced(t *testing.T) {
 	slow.Test(t)
-	for name, which := range map[string]int{"the full cut": 0, "a cut that builds on it": 1} {
+	for name, which := range map[string]int{"the full restore point": 0, "a restore point that builds on it": 1} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 				c := startWithChain(t, store)
-				key := keysBelow(store, catalog.CutsFolder)[which]
+				key := keysBelow(store, catalog.PointsFolder)[which]
 				data, err := objectstore.GetAll(t.Context(), store, key)
 				must(t, err)
 				data[len(data)/2] ^= 1
@@ -84,7 +84,7 @@ func TestDamagedCutIsReplaced(t *testing.T) {
 	}
 }
 
-func TestAgeCountsNoCutThatIsGone(t *testing.T) {
+func TestAgeCountsNoRestorePointThatIsGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c := startWithChain(t, store)
 		letPass(time.Minute)
@@ -92,7 +92,7 @@ func TestAgeCountsNoCutThatIsGone(t *testing.T) {
 			return map[objectstore.Op]objectstore.Fault{objectstore.OpPut: {Err: objectstore.ErrDenied}}[call.Op]
 		})
 		deleteKeys(t, store, keysBelow(store, "backup/")...)
-		if waitForCut(); c.backupState().Known || !c.backupState().IsLate() {
+		if waitForRestorePoint(); c.backupState().Known || !c.backupState().IsLate() {
 			t.Errorf("the backup is %+v", c.backupState())
 		}
 	})
@@ -106,15 +106,15 @@ func TestIdleClusterNoticesATakeover(t *testing.T) {
 		expectText(t, old.backupState().Trouble, "restored elsewhere")
 		expectText(t, old.log, "restored elsewhere")
 
-		// Its last cuts expire, and only the first one stays.
-		deleteKeys(t, store, append(keysBelow(store, catalog.CutsFolder+"0000-")[1:], keysBelow(store, catalog.PacksFolder)...)...)
+		// Its last restore points expire, and only the first one stays.
+		deleteKeys(t, store, append(keysBelow(store, catalog.PointsFolder+"0000-")[1:], keysBelow(store, catalog.PacksFolder)...)...)
 		must(t, old.undo(1))
 		tier(old, "k=2")
 		expectCopy(t, store, restore.Choice{}, "0 1 2")
 	})
 }
 
-func TestDeletedCutsDoNotEndATakeover(t *testing.T) {
+func TestDeletedRestorePointsDoNotEndATakeover(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old, c := startWithChain(t, store), newCluster(t, store, 1)
 		c.restore(restore.Options{TakeOver: true})
@@ -123,7 +123,7 @@ func TestDeletedCutsDoNotEndATakeover(t *testing.T) {
 		deleteKeys(t, store, keysBelow(store, "backup/")...)
 		letPass(time.Minute)
 		expectCopy(t, store, restore.Choice{}, "0 1 new")
-		if keys := keysBelow(store, catalog.CutsFolder+"0000-"); len(keys) > 0 {
+		if keys := keysBelow(store, catalog.PointsFolder+"0000-"); len(keys) > 0 {
 			t.Errorf("the old cluster has stored %q", keys)
 		}
 	})

@@ -43,7 +43,7 @@ func restoreCommand() *cobra.Command {
 	flags.BoolVar(&o.TakeOver, "take-over", false, "restore even if the old cluster is still running, which stops its backups and uploads")
 	flags.BoolVar(&o.ReadOnly, "read-only", false, "test restore: neither this command nor the restored cluster writes to the store")
 	flags.BoolVar(&o.StartOver, "start-over", false, "abandon an earlier restore; the command says when this is needed")
-	flags.BoolVar(&o.SkipDamaged, "skip-corrupt", false, "discard the records of a partition up to and including its last corrupt or missing ones")
+	flags.BoolVar(&o.SkipCorrupt, "skip-corrupt", false, "discard the records of a partition up to and including its last corrupt or missing ones")
 	flags.BoolVar(&ifEmpty, "if-empty", false, "do nothing and succeed if the node already has data (for init containers)")
 	flags.BoolVar(&o.Apply, "apply", false, "write the files")
 	cmd.AddCommand(cli.RestoreTopicCommand(), restoreUndoCommand())

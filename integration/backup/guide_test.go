@@ -216,17 +216,17 @@ func playGuide(t *testing.T, url string, interval time.Duration) {
 		must(t, os.RemoveAll(filepath.Join(p.dirs[i], "data")))
 	}
 	load.stop()
-	cut := p.run(0, p.next("moldau restore server.properties"), `--restore-point (\d{4}-([^-]+)\S+) --apply`)
-	cutTime, err := time.Parse("20060102T150405.000Z", cut[2])
+	point := p.run(0, p.next("moldau restore server.properties"), `--restore-point (\d{4}-([^-]+)\S+) --apply`)
+	pointTime, err := time.Parse("20060102T150405.000Z", point[2])
 	must(t, err)
-	t.Logf("the cut is %v older than the disaster", disaster.Sub(cutTime))
-	p.replace = append(p.replace, "RESTORE_POINT", cut[1])
+	t.Logf("the restore point is %v older than the disaster", disaster.Sub(pointTime))
+	p.replace = append(p.replace, "RESTORE_POINT", point[1])
 	restore := p.next("--restore-point RESTORE_POINT")
 	for node := range p.dirs {
 		p.run(node, restore, "has been restored")
 	}
 	p.startCluster()
-	orders := checkOrders(t, p.addrs, load.committedBefore(cutTime.Add(-time.Second)))
+	orders := checkOrders(t, p.addrs, load.committedBefore(pointTime.Add(-time.Second)))
 	if needed := load.committedBefore(disaster.Add(-20 * time.Second)); orders < needed {
 		t.Errorf("%d transactions were committed 20 s before the disaster, and %d are restored", needed, orders)
 	}
@@ -307,7 +307,7 @@ func startLoad(t *testing.T, addrs []string, first int) *load {
 	l.writer.Go(func() {
 		for n := first; writing.Err() == nil && writer.BeginTransaction() == nil; n++ {
 			for partition := range int32(partitions) {
-				<-time.After(10 * time.Millisecond) // Most cuts shall fall into a transaction.
+				<-time.After(10 * time.Millisecond) // Most restore points shall fall into a transaction.
 				if writer.ProduceSync(copying, &kgo.Record{Topic: "orders", Partition: partition, Value: []byte(strconv.Itoa(n))}).FirstErr() != nil {
 					return
 				}

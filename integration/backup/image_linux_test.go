@@ -107,11 +107,11 @@ func TestImageRestoresFiveNodesOnThree(t *testing.T) {
 	history, orders := produceRecords(t, old.addrs, "history", 5, records), produceRecords(t, old.addrs, "orders", partitions, 30)
 	old.waitFor("moldau tool kafka-get-offsets --topic history --time earliest-local --bootstrap-server "+old.addrs[0], fmt.Sprintf(`(history:\d:%d\n){5}`, records/5))
 	tiered := time.Now()
-	integration.WaitUntil(t, patience, "a cut has the tiered records only in the store", func() bool {
+	integration.WaitUntil(t, patience, "a restore point has the tiered records only in the store", func() bool {
 		at := old.run(0, fmt.Sprintf("moldau remote verify '%s' || true", url), `It contains the cluster as of (\S+) |$`)[1]
-		cut, _ := time.Parse(time.RFC3339, at)
-		produceRecords(t, old.addrs, "ticks", 1, 1) // An idle cluster takes no cut.
-		return cut.After(tiered)
+		point, _ := time.Parse(time.RFC3339, at)
+		produceRecords(t, old.addrs, "ticks", 1, 1) // An idle cluster takes no restore point.
+		return point.After(tiered)
 	})
 	old.waitFor(old.find("moldau remote check"), `The store works.*backup: the newest consistent backup is`)
 	kill()

@@ -257,7 +257,7 @@ func BenchmarkRestore(b *testing.B) {
 	cold, _ := fillColdTopic(b, cl, 128)
 	topic, records := fillTopic(b, cl, 1000, "", 1024)
 	filled := time.Now()
-	integration.WaitUntil(b, patience, "a cut has all records", func() bool {
+	integration.WaitUntil(b, patience, "a restore point has all records", func() bool {
 		<-time.After(time.Second)
 		since := time.Since(filled)
 		out, _ := exec.Command(integration.BinaryPath(b), "cluster", "status", "-b", old.Addr()).Output() // It has the age also if it warns.

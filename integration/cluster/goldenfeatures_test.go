@@ -302,8 +302,8 @@ func (n *featureNode) awaitBackup() {
 	n.createTopic(cl, "ticks", 1)
 	Retry(n.t, "a restore point", func(context.Context) error {
 		n.produce(cl, "ticks", 0, "tick") // An idle cluster stores none.
-		cuts, err := filepath.Glob(filepath.Join(n.root, "bucket", "backup", "cuts", "*-whole-*"))
-		if err != nil || len(cuts) == 0 || filepath.Base(cuts[len(cuts)-1]) < since {
+		points, err := filepath.Glob(filepath.Join(n.root, "bucket", "backup", "cuts", "*-whole-*"))
+		if err != nil || len(points) == 0 || filepath.Base(points[len(points)-1]) < since {
 			return errors.Join(errors.New("there is no new one"), err)
 		}
 		return nil

@@ -83,16 +83,16 @@ func (r *faultRun) awaitBackup(what string, fits func(backupStatus) bool) {
 	})
 }
 
-func (r *faultRun) awaitWholeCut() {
+func (r *faultRun) awaitConsistentRestorePoint() {
 	began := time.Now()
-	r.awaitBackup("a new consistent cut", func(s backupStatus) bool {
+	r.awaitBackup("a new consistent restore point", func(s backupStatus) bool {
 		return strings.HasPrefix(s.Summary, "the newest consistent backup") && s.AgeSeconds < time.Since(began).Seconds()
 	})
 }
 
 // takeStoreDown hides the object that marks the store, as an unmounted volume does. Meanwhile a leader is killed.
 func (r *faultRun) takeStoreDown(nodes []int) {
-	r.awaitWholeCut()
+	r.awaitConsistentRestorePoint()
 	mark, hidden := filepath.Join(r.store, "cluster"), r.store+".mark"
 	r.must(os.Rename(mark, hidden))
 	r.awaitBackup("the outage", func(s backupStatus) bool { return strings.Contains(s.Problem, "the store has lost its object") })
@@ -112,7 +112,7 @@ func (r *faultRun) checkStore() {
 	if tiered == 0 {
 		r.t.Error("no segment has left a leader's disk, so the run proves nothing about the store")
 	}
-	r.awaitWholeCut()
+	r.awaitConsistentRestorePoint()
 	out, err := exec.CommandContext(r.t.Context(), r.Nodes[0].Bin, "remote", "verify", "file://"+r.store).CombinedOutput()
 	if r.logf("%d partitions begin in the store\n%s", tiered, out); err != nil {
 		r.t.Errorf("moldau remote verify: %v", err)

@@ -19,7 +19,7 @@ func TestRestore(t *testing.T) {
 	// These lists are older than the topic, and must not delete it.
 	n.run("echo 'provisioning: {topics: [{name: older}], delete: [topics]}' >>saved-values.yaml")
 	before.stop()
-	// A backup has only what is older than its newest cut.
+	// A backup has only what is older than its newest restore point.
 	stopped := time.Now()
 	before.retry("the backup has all records", func(context.Context) error {
 		since := time.Since(stopped)

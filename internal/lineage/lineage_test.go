@@ -9,7 +9,7 @@ import (
 const first, stranger = "c2ltdWxhdGVkLWNsdXN0ZQ", "MkU3OEVBNTcwNTJENDM2Qg"
 
 func TestIDIsOneOfKafka(t *testing.T) {
-	id := NewID(first, MaxGeneration, true, "cut")
+	id := NewID(first, MaxGeneration, true, "restore point")
 	if raw, err := base64.RawURLEncoding.Strict().DecodeString(id); err != nil || len(raw) != 16 {
 		t.Errorf("%s has %d bytes: %v", id, len(raw), err)
 	}
@@ -19,20 +19,20 @@ func TestIDIsOneOfKafka(t *testing.T) {
 }
 
 func TestRelations(t *testing.T) {
-	one := NewID(first, 1, false, "cut")
+	one := NewID(first, 1, false, "restore point")
 	for name, tc := range map[string]struct {
 		id, other string
 		succeeds  bool
 		advice    string
 	}{
-		"the same cluster":         {one, one, false, ""},
-		"a restore":                {one, first, true, "restore undo 1"},
-		"the other way round":      {first, one, false, "restore undo 1"},
-		"a restore of a restore":   {NewID(one, 2, false, "cut"), first, true, "restore undo 2"},
-		"a drill":                  {NewID(first, 1, true, "cut"), first, true, "Give the test restore"},
-		"a drill of the same cut":  {NewID(first, 1, true, "cut"), one, false, "Give the test restore"},
-		"a restore of another cut": {NewID(first, 1, false, "other"), one, false, "--start-over"},
-		"a stranger":               {one, stranger, false, ""},
+		"the same cluster":                   {one, one, false, ""},
+		"a restore":                          {one, first, true, "restore undo 1"},
+		"the other way round":                {first, one, false, "restore undo 1"},
+		"a restore of a restore":             {NewID(one, 2, false, "restore point"), first, true, "restore undo 2"},
+		"a drill":                            {NewID(first, 1, true, "restore point"), first, true, "Give the test restore"},
+		"a drill of the same restore point":  {NewID(first, 1, true, "restore point"), one, false, "Give the test restore"},
+		"a restore of another restore point": {NewID(first, 1, false, "other"), one, false, "--start-over"},
+		"a stranger":                         {one, stranger, false, ""},
 	} {
 		err := CheckNoMix(Member{"a", tc.id}, Member{"b", tc.other})
 		if Succeeds(tc.id, tc.other) != tc.succeeds || (err == nil) != (tc.advice == "") || err != nil && !strings.Contains(err.Error(), tc.advice) {

@@ -20,7 +20,7 @@ type Sweep struct {
 	Generation int32
 	// Before is the time before which a topic must have been marked, by the store's clock.
 	Before time.Time
-	// IsNeeded reports whether a cut of a backup may need the topic, or the cluster has it again after a restore.
+	// IsNeeded reports whether a restore point of a backup may need the topic, or the cluster has it again after a restore.
 	IsNeeded func(topicID [16]byte) bool
 }
 

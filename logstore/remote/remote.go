@@ -25,7 +25,7 @@
 // # After a restore
 //
 // A restored cluster has a higher generation; see RaiseGeneration. The restore takes a partition over with
-// Folder.Claim, and copies the ledger of its cut (Folder.LedgerOf) to ledger.Handover. The first leader cuts that
+// Folder.Claim, and copies the ledger of its restore point (Folder.LedgerOf) to ledger.Handover. The first leader restore points that
 // ledger. The old cluster sees the claim in its next listing and stops. It goes on reading its own last ledger.
 // Objects of an older generation are deleted only if a ledger of the new one has named them.
 package remote
@@ -86,7 +86,7 @@ func (f Folder) NewestLedger(ctx context.Context) (*ledger.Ledger, error) {
 		if h, ok := f.History(); ok {
 			l, _, err := f.LedgerOf(ctx, h)
 			if err == nil {
-				l.TakeLateAbortsFrom(h.End) // A read takes those of the cut from the disk.
+				l.TakeLateAbortsFrom(h.End) // A read takes those of the restore point from the disk.
 			}
 			return l, err
 		}

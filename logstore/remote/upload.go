@@ -43,7 +43,7 @@ func (f Folder) Do(ctx context.Context, t ledger.Task, log *logstore.Log, now ti
 }
 
 // checkNotTakenOver keeps the records of an older generation on its disks. A restore claims only the partitions whose
-// tiered records its cut has.
+// tiered records its restore point has.
 func (f Folder) checkNotTakenOver(ctx context.Context, ours ledger.Term) error {
 	newest, err := NewestGeneration(ctx, f.Store)
 	if err == nil && newest > ours.Generation {

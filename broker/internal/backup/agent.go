@@ -31,11 +31,11 @@ type Config struct {
 	NodeID              int32
 	Store               objectstore.Store
 	Interval, Retention time.Duration // moldau.backup.interval.ms and moldau.backup.retention.ms.
-	// DailyRetention and WeeklyRetention are 0 without such cuts. Day is the time between two daily ones.
+	// DailyRetention and WeeklyRetention are 0 without such restore points. Day is the time between two daily ones.
 	DailyRetention, WeeklyRetention, Day time.Duration
 	// IsLeftOut reports whether the settings exclude a topic. It may be nil.
 	IsLeftOut func(topic string) bool
-	// WallClock gives the times in the names of the cuts. Nothing else depends on it.
+	// WallClock gives the times in the names of the restore points. Nothing else depends on it.
 	WallClock func() time.Time
 	Limits    catalog.Limits
 	// Parallel is how many calls to the store run at once. A broker needs memory for one more pack than that.
@@ -111,7 +111,7 @@ type request struct {
 	Budget time.Duration `json:",omitzero"` // After this time, the agent begins no more packs.
 
 	State backupstate.State `json:",omitzero"` // To announce.
-	Lost  bool              `json:",omitzero"` // The store has lost the cut that was announced before.
+	Lost  bool              `json:",omitzero"` // The store has lost the restore point that was announced before.
 }
 
 type reply struct {
@@ -138,7 +138,7 @@ type Agent struct {
 	}
 	mu struct {
 		sync.Mutex
-		whole     time.Time // When the cluster was last as the newest consistent cut has it, or the start.
+		whole     time.Time // When the cluster was last as the newest consistent restore point has it, or the start.
 		known     bool
 		trouble   string
 		announced time.Time
@@ -188,7 +188,7 @@ func encode(message any) []byte {
 	return data
 }
 
-// note runs a step of a round. After an error the round may go on, but its cut is not whole.
+// note runs a step of a round. After an error the round may go on, but its restore point is not whole.
 func (a *Agent) note(ctx context.Context, q request) (r reply, err error) {
 	if !a.round.TryLock() { // Only a rival leader sends a step before the last one has ended.
 		return r, errRival

@@ -9,22 +9,22 @@
 //  4. Records: note those of all other topics.
 //  5. Finish: note that of the schemas, end the hold, and return the notes.
 //
-// The leader then takes the metadata, has the brokers upload the batches up to the noted offsets, and stores a cut.
+// The leader then takes the metadata, has the brokers upload the batches up to the noted offsets, and stores a restore point.
 // Produce and fetch go on all the time. Only the markers wait, for a few round trips and at most holdLimit.
 //
-// A cut is whole if all holds have lasted, no leader has changed during the round, and no topic was deleted, purged or promoted. Then:
+// A restore point is whole if all holds have lasted, no leader has changed during the round, and no topic was deleted, purged or promoted. Then:
 //
-//   - Each transaction has all its records and all its markers in the cut, or no marker. A restore aborts the second kind.
+//   - Each transaction has all its records and all its markers in the restore point, or no marker. A restore aborts the second kind.
 //   - No offset of a group is ahead of its partition, of the output that was acknowledged before its commit, or behind
 //     records that were deleted after a later commit.
 //   - No table is ahead of its topic.
-//   - The cut has the schema of each record, and the topic of each partition.
+//   - The restore point has the schema of each record, and the topic of each partition.
 //
-// Otherwise the cut is stored as loose, so that the uploads are not wasted.
+// Otherwise the restore point is stored as loose, so that the uploads are not wasted.
 //
 // The store needs no conditional writes. Two brokers that both believe that they lead write objects of different names,
-// and each cut is right by itself.
+// and each restore point is right by itself.
 //
 // Package catalog decides what to upload and to delete. Begin with round.go, then agent.go and leader.go. store.go
-// reads cuts and deletes old objects. docs/internals/adr has the reasons.
+// reads restore points and deletes old objects. docs/internals/adr has the reasons.
 package backup

@@ -26,7 +26,7 @@ import (
 // need much longer than the request's budget. A store or a broker that does not answer fails earlier.
 const UploadTimeout = 10 * time.Minute
 
-// maxDiffs limits the cuts between two full ones, because a restore reads them all.
+// maxDiffs limits the restore points between two full ones, because a restore reads them all.
 const maxDiffs = 360
 
 // Leader runs the rounds while this broker is the live one with the lowest id. Only one goroutine at a time may call it.
@@ -34,15 +34,15 @@ type Leader struct {
 	cfg  Config
 	term *term // Nil until the leader has read the store, and after it has lost its role.
 
-	whole   time.Time // When the cluster was last as the newest consistent cut has it; zero if unknown.
-	failing time.Time // When the first round began that has not given a consistent cut yet; zero between good rounds.
+	whole   time.Time // When the cluster was last as the newest consistent restore point has it; zero if unknown.
+	failing time.Time // When the first round began that has not given a consistent restore point yet; zero between good rounds.
 	trouble string    // Of the last round.
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
 
-	// lost is true from when the store has lost objects of the newest cut until it has a consistent cut again.
+	// lost is true from when the store has lost objects of the newest restore point until it has a consistent restore point again.
 	lost bool
-	// metRival is true once another broker's cut has ended a round, until this broker loses its role.
+	// metRival is true once another broker's restore point has ended a round, until this broker loses its role.
 	metRival bool
 
 	keptIn  map[[16]byte]bool // The topics that leaveOut has warned of.
@@ -52,15 +52,15 @@ type Leader struct {
 	sweeper  sweeper
 }
 
-// term is what a leader knows as long as no other broker writes cuts.
+// term is what a leader knows as long as no other broker writes restore points.
 type term struct {
 	*catalog.Catalog
-	// head is the newest name that this leader has seen or tried to store. The next cut follows it.
+	// head is the newest name that this leader has seen or tried to store. The next restore point follows it.
 	head catalog.Name
-	// last is the cut named head, if this leader has stored it. If it is nil, the next cut is a full one.
-	last *catalog.Cut
-	full *catalog.Cut // The full cut that last builds on.
-	// chain has the objects of the cut that was last stored or read. While they are in the store, no sweep deletes the
+	// last is the restore point named head, if this leader has stored it. If it is nil, the next restore point is a full one.
+	last *catalog.RestorePoint
+	full *catalog.RestorePoint // The full restore point that last builds on.
+	// chain has the objects of the restore point that was last stored or read. While they are in the store, no sweep deletes the
 	// packs that the catalog names.
 	chain    []catalog.Name
 	metadata *catalog.Metadata
@@ -97,7 +97,7 @@ func (l *Leader) Run(ctx context.Context) {
 	}
 }
 
-// Round takes a cut if this broker leads the backup, and tells all brokers the result. It reports whether the store has
+// Round takes a restore point if this broker leads the backup, and tells all brokers the result. It reports whether the store has
 // all that the catalog has.
 func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
@@ -108,12 +108,12 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if l.failing.IsZero() {
 		l.failing = time.Now()
 	}
-	trouble, err := l.cut(ctx)
-	// Brokers that start together may each take a first cut, and an earlier leader may end its round late. That must not
+	trouble, err := l.point(ctx)
+	// Brokers that start together may each take a first restore point, and an earlier leader may end its round late. That must not
 	// cost an interval. A rival that comes again is a trouble.
-	if errors.Is(err, errRivalCut) && !l.metRival {
+	if errors.Is(err, errRivalPoint) && !l.metRival {
 		l.metRival = true
-		trouble, err = l.cut(ctx)
+		trouble, err = l.point(ctx)
 	}
 	if err != nil {
 		trouble = err.Error()
@@ -127,8 +127,8 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 	return err == nil
 }
 
-// cut runs a round. trouble says why its cut is loose. After an error, no cut was stored.
-func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
+// restore point runs a round. trouble says why its restore point is loose. After an error, no restore point was stored.
+func (l *Leader) point(ctx context.Context) (trouble string, err error) {
 	if l.term == nil {
 		if err := l.load(ctx); err != nil {
 			return "", err
@@ -149,7 +149,7 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 	l.term.Observe(m.wall, m.expected, m.notes, m.trouble)
 	l.term.setMetadata(m.image, l.cfg.Cluster)
 	for saved, jobs := time.Now(), l.term.Jobs(); len(jobs) > 0 && ctx.Err() == nil; jobs = l.term.Jobs() {
-		// A first upload may take hours. A loose cut now and then keeps it from beginning anew after a restart.
+		// A first upload may take hours. An inconsistent restore point now and then keeps it from beginning anew after a restart.
 		if time.Since(saved) > 3*l.cfg.Interval {
 			if trouble, err = l.save(ctx); err != nil {
 				return "", err
@@ -162,7 +162,7 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 	return l.save(ctx)
 }
 
-// nextStamp returns the stamp of the next cut, whose offsets were noted at the given time.
+// nextStamp returns the stamp of the next restore point, whose offsets were noted at the given time.
 func (t *term) nextStamp(noted time.Time) catalog.Stamp {
 	return catalog.Stamp{Generation: t.head.Generation, Ms: max(noted.UnixMilli(), t.head.Ms+1)}
 }
@@ -184,7 +184,7 @@ func (l *Leader) upload(ctx context.Context, jobs map[int32][]catalog.Job, stamp
 	}
 }
 
-// setMetadata takes a snapshot of an image. It keeps the old one if nothing has changed, so that no cut repeats it.
+// setMetadata takes a snapshot of an image. It keeps the old one if nothing has changed, so that no restore point repeats it.
 func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
 	voters := cluster.Voters()
 	sameVoters := t.metadata != nil && reflect.DeepEqual(voters, t.metadata.Voters)
@@ -200,7 +200,7 @@ func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
 	}
 }
 
-// load continues the newest cut of this generation that can be read.
+// load continues the newest restore point of this generation that can be read.
 func (l *Leader) load(ctx context.Context) error {
 	r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
 	listing, err := r.List(ctx, "")
@@ -208,17 +208,17 @@ func (l *Leader) load(ctx context.Context) error {
 		return err
 	}
 	generation := l.cfg.Cluster.Image().Restored().Generation
-	var owner int32 // The marks among the cuts may have been deleted.
+	var owner int32 // The marks among the restore points may have been deleted.
 	if err := r.Retry(ctx, func() (err error) { owner, err = remote.NewestGeneration(ctx, r.Store); return err }); err != nil {
 		return err
 	}
-	if owner = max(owner, listing.Generation()); owner < generation && len(listing.Cuts) > 0 {
+	if owner = max(owner, listing.Generation()); owner < generation && len(listing.Points) > 0 {
 		return errNotTakenOver
 	}
 	if err := checkGeneration(owner, generation); err != nil {
 		// A cluster on empty disks has the generation 0, too. It must not get the advice to undo the restore.
 		if newest, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && l.Replaced() == nil {
-			if cut, unread := r.Load(ctx, listing, newest); unread == nil && isStranger(cut, l.cfg.Cluster.Image()) {
+			if point, unread := r.Load(ctx, listing, newest); unread == nil && isStranger(point, l.cfg.Cluster.Image()) {
 				return errStranger
 			}
 		}
@@ -233,16 +233,16 @@ func (l *Leader) load(ctx context.Context) error {
 		if !ok {
 			break
 		}
-		cut, err := r.Load(ctx, listing, name)
-		if err == nil && isStranger(cut, l.cfg.Cluster.Image()) {
+		point, err := r.Load(ctx, listing, name)
+		if err == nil && isStranger(point, l.cfg.Cluster.Image()) {
 			return errStranger
 		}
 		if err == nil {
 			var since time.Time
-			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Generation == generation && n.Ms <= name.Ms }); ok {
+			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Consistent && n.Generation == generation && n.Ms <= name.Ms }); ok {
 				since = listing.Times(time.Now())[whole]
 			}
-			if t.Catalog, t.age, t.chain = catalog.New(cut), cut.Age, listing.Chain(name); since.After(l.whole) && since.Before(time.Now()) {
+			if t.Catalog, t.age, t.chain = catalog.New(point), point.Age, listing.Chain(name); since.After(l.whole) && since.Before(time.Now()) {
 				l.whole = since
 			}
 			break
@@ -263,7 +263,7 @@ func (l *Leader) load(ctx context.Context) error {
 	return nil
 }
 
-// inheritAge returns the age with which a restored cluster goes on. Without one, the old cuts only stay longer.
+// inheritAge returns the age with which a restored cluster goes on. Without one, the old restore points only stay longer.
 func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, error) {
 	o, err := r.readObject(ctx, name)
 	switch {
@@ -282,15 +282,15 @@ var errStranger = errors.New("the store has the backup of an earlier cluster wit
 var errNotTakenOver = errors.New("this cluster was restored from another store, and the store of moldau.remote.url has the backup of an older " +
 	"generation, which may still run; name the store from which it was restored, or another prefix")
 
-// isStranger reports whether a cut has topics, but shares neither a topic nor a disk with the cluster. Nodes that start
-// on empty disks after a disaster may derive the old cluster id. Their cuts would let the only copy of the records expire.
-func isStranger(cut *catalog.Cut, im *controller.Image) bool {
-	for id := range cut.Partitions {
+// isStranger reports whether a restore point has topics, but shares neither a topic nor a disk with the cluster. Nodes that start
+// on empty disks after a disaster may derive the old cluster id. Their restore points would let the only copy of the records expire.
+func isStranger(point *catalog.RestorePoint, im *controller.Image) bool {
+	for id := range point.Partitions {
 		if _, ok := im.TopicByID(id.Topic); ok {
 			return false
 		}
 	}
-	for _, value := range cut.Metadata.Records {
+	for _, value := range point.Metadata.Records {
 		record, _ := metadata.DecodeRecord(value) // A record that cannot be read proves nothing.
 		if then, ok := record.(*metadata.RegisterBrokerRecord); ok {
 			if now, ok := im.Broker(then.BrokerID); ok && slices.ContainsFunc(now.Dirs, func(d [16]byte) bool { return slices.Contains(then.LogDirs, d) }) {
@@ -298,7 +298,7 @@ func isStranger(cut *catalog.Cut, im *controller.Image) bool {
 			}
 		}
 	}
-	return len(cut.Partitions) > 0
+	return len(point.Partitions) > 0
 }
 
 // A ReplacedError means that the store belongs to a restored copy of this cluster.
@@ -319,50 +319,50 @@ func checkGeneration(newest, ours int32) error {
 	return nil
 }
 
-// save stores the catalog as a cut, unless the last cut says the same.
+// save stores the catalog as a restore point, unless the last restore point says the same.
 func (l *Leader) save(ctx context.Context) (trouble string, err error) {
-	if err := l.checkStore(ctx); err != nil { // Also without a new cut, because the age says that the last one is there.
+	if err := l.checkStore(ctx); err != nil { // Also without a new restore point, because the age says that the last one is there.
 		return "", err
 	}
 	l.leaveDamagedChain()
 	t := l.term
-	cut := t.Cut()
-	cut.IntervalMs = l.cfg.Interval.Milliseconds()
-	cut.Metadata, cut.Name = t.metadata, catalog.Name{Stamp: t.nextStamp(cut.Time), Node: l.cfg.NodeID, Whole: cut.Trouble == ""}
-	if ahead := cut.Name.Ms - cut.Time.UnixMilli(); ahead >= 1000 {
-		cut.Name.AheadMs = ahead
+	point := t.RestorePoint()
+	point.IntervalMs = l.cfg.Interval.Milliseconds()
+	point.Metadata, point.Name = t.metadata, catalog.Name{Stamp: t.nextStamp(point.Time), Node: l.cfg.NodeID, Consistent: point.Trouble == ""}
+	if ahead := point.Name.Ms - point.Time.UnixMilli(); ahead >= 1000 {
+		point.Name.AheadMs = ahead
 	}
-	if cut.Age, cut.Retention = t.ageAt(t.noted), l.cfg.retention(); cut.Name.Whole && l.lack == "" {
-		cut.Name.Keep, cut.Age = cut.Age.Due(cut.Retention, l.cfg.Day.Milliseconds())
+	if point.Age, point.Retention = t.ageAt(t.noted), l.cfg.retention(); point.Name.Consistent && l.lack == "" {
+		point.Name.Keep, point.Age = point.Age.Due(point.Retention, l.cfg.Day.Milliseconds())
 	}
-	mustBeFull := t.last == nil || cut.Name.Keep != "" || !t.full.Covers(cut)
-	fullIsDue := mustBeFull || cut.Age.RanMs-t.full.Age.RanMs > l.cfg.chore().Milliseconds()
-	// An idle cluster stores one more full cut, because the deleted records of the last one would otherwise stay for good.
-	if mustBeFull || !cut.SameAs(t.last) || cut.Name.Whole && !t.last.Name.Whole || fullIsDue && t.full.HasMoreThan(cut) {
+	mustBeFull := t.last == nil || point.Name.Keep != "" || !t.full.Covers(point)
+	fullIsDue := mustBeFull || point.Age.RanMs-t.full.Age.RanMs > l.cfg.chore().Milliseconds()
+	// An idle cluster stores one more full restore point, because the deleted records of the last one would otherwise stay for good.
+	if mustBeFull || !point.SameAs(t.last) || point.Name.Consistent && !t.last.Name.Consistent || fullIsDue && t.full.HasMoreThan(point) {
 		parent := t.last
 		if fullIsDue || len(t.chain) >= maxDiffs {
-			parent, cut.Name.Full, t.full = nil, true, cut
+			parent, point.Name.Full, t.full = nil, true, point
 		}
-		t.head, t.last = cut.Name, nil // A cut whose upload fails may exist or not, so it cannot be a parent.
-		if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {
+		t.head, t.last = point.Name, nil // A restore point whose upload fails may exist or not, so it cannot be a parent.
+		if err := l.cfg.put(ctx, point.Name.Key(), point.Encode(parent)); err != nil {
 			return "", err
 		}
-		if cut.Name.Full {
+		if point.Name.Full {
 			t.chain = nil
 		}
-		t.chain = append(t.chain, cut.Name)
-		t.last, t.age.NextDailyMs, t.age.NextWeeklyMs = cut, cut.Age.NextDailyMs, cut.Age.NextWeeklyMs
+		t.chain = append(t.chain, point.Name)
+		t.last, t.age.NextDailyMs, t.age.NextWeeklyMs = point, point.Age.NextDailyMs, point.Age.NextWeeklyMs
 	}
-	// A cut that lacks tiered records keeps its name, because its transactions are whole. But nobody may rely on it.
-	if cut.Name.Whole && l.lack == "" {
+	// A restore point that lacks tiered records keeps its name, because its transactions are whole. But nobody may rely on it.
+	if point.Name.Consistent && l.lack == "" {
 		l.whole, l.lost = t.noted, false
 	}
-	return cmp.Or(l.lack, cut.Trouble), nil
+	return cmp.Or(l.lack, point.Trouble), nil
 }
 
-var errRivalCut = errors.New("has also stored a restore point; if this repeats, a copy of this cluster is running from cloned disks")
+var errRivalPoint = errors.New("has also stored a restore point; if this repeats, a copy of this cluster is running from cloned disks")
 
-// checkStore ends the term if somebody else has stored a newer cut, or has deleted one that the term builds on. The packs
+// checkStore ends the term if somebody else has stored a newer restore point, or has deleted one that the term builds on. The packs
 // that the catalog names may then be gone. It makes one request.
 func (l *Leader) checkStore(ctx context.Context) error {
 	t := l.term
@@ -370,7 +370,7 @@ func (l *Leader) checkStore(ctx context.Context) error {
 	if len(t.chain) > 0 {
 		from = t.chain[0]
 	}
-	found, err := Reader{Store: l.cfg.Store, Tries: 3}.List(ctx, catalog.CutsFolder+from.Stamp.String())
+	found, err := Reader{Store: l.cfg.Store, Tries: 3}.List(ctx, catalog.PointsFolder+from.Stamp.String())
 	if err != nil {
 		return err
 	}
@@ -379,7 +379,7 @@ func (l *Leader) checkStore(ctx context.Context) error {
 	switch err = checkGeneration(found.Generation(), t.head.Generation); {
 	case err != nil:
 	case hasRival:
-		err = fmt.Errorf("broker %d %w", rival.Node, errRivalCut)
+		err = fmt.Errorf("broker %d %w", rival.Node, errRivalPoint)
 	case missing >= 0:
 		l.cfg.Logger.Error("the store has lost restore points; the records are being uploaded again. Check that no lifecycle rule or person deletes objects",
 			slog.String("first", t.chain[missing].Key()), runbook.BackupLate.Attr())

@@ -15,15 +15,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// Needs tells tiered storage which records the cuts in the store need. The cuts of all generations count, also if this
-// cluster has no backup. It reads only the full cuts, each once; see catalog.Cut.Covers. It makes no request until somebody asks.
+// Needs tells tiered storage which records the restore points in the store need. The restore points of all generations count, also if this
+// cluster has no backup. It reads only the full restore points, each once; see catalog.RestorePoint.Covers. It makes no request until somebody asks.
 //
 // Any goroutine may ask. Only one at a time may call Refresh.
 type Needs struct {
 	reader     Reader
 	generation func() int32
 	logger     *slog.Logger
-	// settle is longer than a round takes until it stores a cut. It is 0 if this cluster has no backup.
+	// settle is longer than a round takes until it stores a restore point. It is 0 if this cluster has no backup.
 	settle time.Duration
 
 	wanted atomic.Bool
@@ -34,20 +34,20 @@ type Needs struct {
 	warned string
 }
 
-// needed is what some cuts need. It is immutable.
+// needed is what some restore points need. It is immutable.
 type needed struct {
 	listed time.Time
-	all    bool // A cut does not say what it needs.
+	all    bool // A restore point does not say what it needs.
 	lowest map[catalog.ID]int64
 	topics map[[16]byte]bool
 }
 
-// NewNeeds returns the needs of the cuts in a store. retention is that of this cluster's backup, or 0.
+// NewNeeds returns the needs of the restore points in a store. retention is that of this cluster's backup, or 0.
 func NewNeeds(store objectstore.Store, retention time.Duration, generation func() int32, logger *slog.Logger) *Needs {
 	return &Needs{reader: Reader{Store: store, Tries: 1}, generation: generation, logger: logger, settle: (&Config{Retention: retention}).chore()}
 }
 
-// answer returns nil until a listing has all cuts whose rounds began before the given time.
+// answer returns nil until a listing has all restore points whose rounds began before the given time.
 func (n *Needs) answer(since time.Time) *needed {
 	if k := n.known.Load(); k != nil && k.listed.Sub(since) >= n.settle {
 		return k
@@ -68,7 +68,7 @@ func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowe
 	return lowest, true
 }
 
-// MayNeedTopic reports whether a cut may need tiered records of a topic that was deleted before the given time.
+// MayNeedTopic reports whether a restore point may need tiered records of a topic that was deleted before the given time.
 func (n *Needs) MayNeedTopic(topicID [16]byte, since time.Time) bool {
 	k := n.answer(since)
 	if k != nil && !k.all && !k.topics[topicID] {
@@ -92,7 +92,7 @@ func (n *Needs) Run(ctx context.Context) {
 	}
 }
 
-// Without a backup, cuts go only if the operator deletes them, so a listing in idleListing is enough.
+// Without a backup, restore points go only if the operator deletes them, so a listing in idleListing is enough.
 const idleListing, retryListing = 5 * time.Minute, 10 * time.Second
 
 // Refresh looks at the store if a question is open, and the last look is old enough.
@@ -134,7 +134,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A restored cluster serves these objects, and it may have no cuts that say so.
+	// A restored cluster serves these objects, and it may have no restore points that say so.
 	newest, err := remote.NewestGeneration(ctx, n.reader.Store)
 	if err != nil {
 		return nil, err
@@ -147,12 +147,12 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 	}
 	maps.DeleteFunc(n.read, func(name catalog.Name, _ needed) bool { _, listed := listing.Stored[name]; return !listed })
 	sum := &needed{lowest: map[catalog.ID]int64{}, topics: map[[16]byte]bool{}}
-	for _, name := range listing.Cuts {
+	for _, name := range listing.Points {
 		if _, ok := n.read[name]; name.Full && !ok {
 			switch full, err := n.reader.Load(ctx, listing, name); {
 			case err == nil:
 				n.read[name] = needsOf(full)
-			case errors.Is(err, objectstore.ErrNotFound): // A sweep deletes a full cut after those that build on it.
+			case errors.Is(err, objectstore.ErrNotFound): // A sweep deletes a full restore point after those that build on it.
 			case errors.Is(err, catalog.ErrDamaged):
 				return nil, fmt.Errorf("%w; if that lasts, delete that restore point", err)
 			default:
@@ -169,7 +169,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 	return sum, nil
 }
 
-func needsOf(full *catalog.Cut) needed {
+func needsOf(full *catalog.RestorePoint) needed {
 	k := needed{all: !full.NamesTieredNeeds(), lowest: map[catalog.ID]int64{}}
 	for id, p := range full.Partitions {
 		if p.Tiered {

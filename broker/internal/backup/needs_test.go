@@ -14,22 +14,22 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-func TestNeedsOfCutsFromOtherReleases(t *testing.T) {
+func TestNeedsOfRestorePointsFromOtherReleases(t *testing.T) {
 	const name = "0000-20260102T030405.678Z-1-whole-full"
 	for sentence, c := range map[string]struct {
 		fields string
 		lowest int64
 		isRead bool
 	}{
-		"a cut without tiered partitions needs nothing": {`"version":1,"retention":{"ms":1}`, math.MaxInt64, true},
-		"a cut of release 0.1.0 may need all":           {`"version":1`, 0, true},
-		"a cut of a newer release stays":                {`"version":99`, 0, false},
+		"a restore point without tiered partitions needs nothing": {`"version":1,"retention":{"ms":1}`, math.MaxInt64, true},
+		"a restore point of release 0.1.0 may need all":           {`"version":1`, 0, true},
+		"a restore point of a newer release stays":                {`"version":99`, 0, false},
 	} {
 		var object, log bytes.Buffer
 		zip, store := gzip.NewWriter(&object), objectstore.NewMem()
 		fmt.Fprintf(zip, `{%s,"name":%q,"time":"2026-01-02T03:04:05Z","metadata":{},"partitions":{}}`, c.fields, name)
 		zip.Close()
-		if err := objectstore.PutBytes(t.Context(), store, catalog.CutsFolder+name, object.Bytes()); err != nil {
+		if err := objectstore.PutBytes(t.Context(), store, catalog.PointsFolder+name, object.Bytes()); err != nil {
 			t.Fatal(err)
 		}
 		n := NewNeeds(store, time.Hour, func() int32 { return 0 }, slog.New(slog.NewTextHandler(&log, nil)))

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// A cut names objects that other brokers have stored. The same URL may lead them to another place, such as a directory
+// A restore point names objects that other brokers have stored. The same URL may lead them to another place, such as a directory
 // whose volume is not mounted. So a broker takes part in rounds only after it has seen an object that the leader has just stored.
 
 // probeStores lets the live brokers that have started since the last call look for a new object. trouble says why one has

@@ -63,7 +63,7 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 	var replies map[int32]reply
 	for _, s := range []step{stepBegin, stepHold, stepGroups, stepRecords, stepFinish} {
 		if s == stepHold && m.trouble != "" {
-			continue // The cut cannot be whole, so no transaction needs to wait for it.
+			continue // The restore point cannot be whole, so no transaction needs to wait for it.
 		}
 		var trouble string
 		replies, trouble = l.callAll(ctx, stepTimeout, nodes, func(int32) request { return request{Step: s, Round: round} })
@@ -116,7 +116,7 @@ func findNewDefault(a, b *controller.Image) string {
 	return ""
 }
 
-// findLateChange returns why the metadata after a round may not fit its notes, or "". A cut that has the deletion of a topic must
+// findLateChange returns why the metadata after a round may not fit its notes, or "". A restore point that has the deletion of a topic must
 // also have the last work of its groups and its table, because they cannot repeat it.
 func findLateChange(before, after *controller.Image) string {
 	if before == after {

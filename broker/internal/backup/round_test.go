@@ -74,7 +74,7 @@ func TestRoundNeedsMetadataAsNewAsThatOfEachBroker(t *testing.T) {
 	}
 }
 
-func TestFirstCutOfARivalCostsNoInterval(t *testing.T) {
+func TestFirstRestorePointOfARivalCostsNoInterval(t *testing.T) {
 	_, cfg := newFakeBroker(t)
 	cfg.Store, cfg.Interval, cfg.Retention, cfg.Day, cfg.Parallel = objectstore.NewMem(), time.Second, time.Hour, time.Hour, 1
 	cfg.Logger, cfg.Metrics = slog.New(slog.DiscardHandler), NewMetrics(nil)
@@ -121,7 +121,7 @@ func TestTablesAreNotedBeforeTheRecords(t *testing.T) {
 	}
 }
 
-// The groups and the tables are noted before the metadata. So a cut could have a deletion, but not the work that came before it.
+// The groups and the tables are noted before the metadata. So a restore point could have a deletion, but not the work that came before it.
 func TestRoundDuringADeletionIsLoose(t *testing.T) {
 	set := func(name, value string) metadata.Record {
 		return &metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: "t", Name: name, Value: &value}

@@ -63,16 +63,16 @@ func (r Reader) list(ctx context.Context, prefix, after string) (found []objects
 	return found, err
 }
 
-// List returns the cuts and restores whose keys follow the given one.
+// List returns the restore points and restores whose keys follow the given one.
 func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error) {
-	found, err := r.list(ctx, catalog.CutsFolder, after)
+	found, err := r.list(ctx, catalog.PointsFolder, after)
 	keys := make([]string, len(found))
 	for i, o := range found {
 		keys[i] = o.Key
 	}
 	l := catalog.ParseListing(keys)
-	l.Stored = make(map[catalog.Name]time.Time, len(l.Cuts))
-	rest := l.Cuts
+	l.Stored = make(map[catalog.Name]time.Time, len(l.Points))
+	rest := l.Points
 	for _, o := range found {
 		if len(rest) > 0 && rest[0].Key() == o.Key {
 			l.Stored[rest[0]], rest = o.Modified, rest[1:]
@@ -81,30 +81,30 @@ func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error)
 	return l, err
 }
 
-// Load reads a cut, with the cuts that it builds on.
-func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) (last *catalog.Cut, err error) {
-	for cut, err := range r.Walk(ctx, l, name) {
-		if last = cut; err != nil {
+// Load reads a restore point, with the restore points that it builds on.
+func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) (last *catalog.RestorePoint, err error) {
+	for point, err := range r.Walk(ctx, l, name) {
+		if last = point; err != nil {
 			return nil, err
 		}
 	}
 	return last, nil
 }
 
-// Walk returns the cuts that a cut builds on, oldest first, and then that cut. Each is valid until the next comes.
-func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) iter.Seq2[*catalog.Cut, error] {
-	return func(yield func(*catalog.Cut, error) bool) {
+// Walk returns the restore points that a restore point builds on, oldest first, and then that restore point. Each is valid until the next comes.
+func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) iter.Seq2[*catalog.RestorePoint, error] {
+	return func(yield func(*catalog.RestorePoint, error) bool) {
 		chain := l.Chain(name)
 		if len(chain) == 0 || chain[len(chain)-1] != name {
 			yield(nil, fmt.Errorf("%s: %w", name.Key(), objectstore.ErrNotFound))
 			return
 		}
-		var cut *catalog.Cut
+		var point *catalog.RestorePoint
 		for o, err := range inOrder(ctx, chain, r.Parallel, r.readObject) {
 			if err == nil {
-				cut, err = o.Apply(cut)
+				point, err = o.Apply(point)
 			}
-			if !yield(cut, err) || err != nil {
+			if !yield(point, err) || err != nil {
 				return
 			}
 		}
@@ -155,14 +155,14 @@ func inOrder[I, R any](ctx context.Context, items []I, n int, get func(context.C
 
 // Garbage lists the objects of a backup that no restore needs any more.
 type Garbage struct {
-	Cuts, Packs []string // Keys.
-	Bytes       int64    // Of the packs.
+	Points, Packs []string // Keys.
+	Bytes         int64    // Of the packs.
 
 	// PackSizes has the sizes of all packs, by their names.
 	PackSizes map[string]int64
 }
 
-// FindGarbage returns the cuts of a listing that have expired, and the packs that only these need. It may run while the
+// FindGarbage returns the restore points of a listing that have expired, and the packs that only these need. It may run while the
 // cluster does, because a pack that appears after the listing has a stamp that the sweep spares.
 func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Expiry) (g Garbage, err error) {
 	sweep := catalog.NewSweep(l, e)
@@ -176,7 +176,7 @@ func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Ex
 		sweep.Keep(full)
 	}
 	for _, name := range sweep.Expired {
-		g.Cuts = append(g.Cuts, name.Key())
+		g.Points = append(g.Points, name.Key())
 	}
 	packs, err := r.list(ctx, catalog.PacksFolder, "")
 	g.PackSizes = make(map[string]int64, len(packs))
@@ -189,12 +189,12 @@ func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Ex
 	return g, err
 }
 
-// Delete deletes garbage. If it is interrupted, each cut that is left can still be restored.
+// Delete deletes garbage. If it is interrupted, each restore point that is left can still be restored.
 func (r Reader) Delete(ctx context.Context, g Garbage) error {
 	remove := func(ctx context.Context, key string) (struct{}, error) {
 		return struct{}{}, r.Retry(ctx, func() error { return r.Store.Delete(ctx, key) })
 	}
-	for _, err := range inOrder(ctx, g.Cuts, 1, remove) { // One by one, so that no cut loses its parent.
+	for _, err := range inOrder(ctx, g.Points, 1, remove) { // One by one, so that no restore point loses its parent.
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
-// chore returns the time between two full cuts, and between two sweeps. Objects outlive the retention by up to twice that.
+// chore returns the time between two full restore points, and between two sweeps. Objects outlive the retention by up to twice that.
 func (c *Config) chore() time.Duration { return min(c.Retention/4, time.Hour) }
 
 func (c *Config) retention() catalog.Retention {
@@ -26,28 +26,28 @@ func (c *Config) retention() catalog.Retention {
 // sweeper runs a sweep beside the rounds, because a large store takes minutes to list.
 type sweeper struct {
 	began   time.Time
-	head    catalog.Stamp // The newest cut at that time.
+	head    catalog.Stamp // The newest restore point at that time.
 	hurry   time.Duration // If not 0, the time until the next sweep. It doubles until it is the usual one.
 	running atomic.Bool
 	done    sync.WaitGroup
 	found   atomic.Pointer[sweptPacks]
-	damaged atomic.Pointer[catalog.Name] // A cut that the newest one needed when the sweep began.
+	damaged atomic.Pointer[catalog.Name] // A restore point that the newest one needed when the sweep began.
 }
 
 // sweptPacks is what a sweep has left, as seen by one term.
 type sweptPacks struct {
 	catalog.Inventory
 	term    *term
-	young   catalog.Stamp // The newest cut at the sweep before.
+	young   catalog.Stamp // The newest restore point at the sweep before.
 	checked bool          // Lost packs were looked for.
 }
 
 func (s *sweeper) wait() { s.done.Wait() }
 
-// keepUp uses the time until the given one to make the backup smaller. The results go into the next cut.
+// keepUp uses the time until the given one to make the backup smaller. The results go into the next restore point.
 func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	t := l.term
-	// The packs get the stamp of the last cut. That cut stays until a newer one names them, and a sweep keeps them as long.
+	// The packs get the stamp of the last restore point. That restore point stays until a newer one names them, and a sweep keeps them as long.
 	if jobs := t.Upkeep(l.cfg.Limits); len(jobs) > 0 {
 		l.upload(ctx, jobs, t.head.Stamp, time.Until(until))
 	}
@@ -84,7 +84,7 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	})
 }
 
-// leaveDamagedChain makes the next cut a full one if a sweep has found damage in a cut that it would build on.
+// leaveDamagedChain makes the next restore point a full one if a sweep has found damage in a restore point that it would build on.
 func (l *Leader) leaveDamagedChain() {
 	if name := l.sweeper.damaged.Swap(nil); name != nil && slices.Contains(l.term.chain, *name) {
 		l.cfg.Logger.Error("a restore point is corrupt, so those that depend on it cannot be restored; storing a new full restore point",
@@ -94,13 +94,13 @@ func (l *Leader) leaveDamagedChain() {
 	}
 }
 
-// findExpired returns the garbage, as the leader sees it whose last cut is head.
+// findExpired returns the garbage, as the leader sees it whose last restore point is head.
 func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, age catalog.Age) (Garbage, error) {
 	listing, err := r.List(ctx, "")
 	if err = cmp.Or(err, checkGeneration(listing.Generation(), head.Generation)); err != nil {
 		return Garbage{}, err
 	}
-	expiry := catalog.Expire(listing, head, age.RanMs, c.retention(), func(n catalog.Name) (full *catalog.Cut) {
+	expiry := catalog.Expire(listing, head, age.RanMs, c.retention(), func(n catalog.Name) (full *catalog.RestorePoint) {
 		if err == nil {
 			if full, err = r.Load(ctx, listing, n); isUnreadable(err) {
 				err = nil

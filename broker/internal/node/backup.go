@@ -19,8 +19,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// lastCutTimeout is how long the last cut may delay a stop.
-const lastCutTimeout = 5 * time.Second
+// lastPointTimeout is how long the last restore point may delay a stop.
+const lastPointTimeout = 5 * time.Second
 
 // backupRole connects the backup with a broker. It implements backup.Cluster and api.Backup.
 type backupRole struct {
@@ -81,12 +81,12 @@ func (r *backupRole) start(context.Context) error {
 	return nil
 }
 
-// stop takes a last cut, so that the backup of a single node that has stopped cleanly lacks next to nothing.
+// stop takes a last restore point, so that the backup of a single node that has stopped cleanly lacks next to nothing.
 func (r *backupRole) stop() {
 	defer r.peers.Close()
 	r.rounds.stop()
 	if r.node.failure == nil && !r.Image().Restored().ReadOnly {
-		ctx, cancel := context.WithTimeout(context.Background(), lastCutTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), lastPointTimeout)
 		defer cancel()
 		r.leader.Round(ctx)
 	}

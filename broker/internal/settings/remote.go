@@ -18,7 +18,7 @@ type Remote struct {
 	BackupInterval  time.Duration
 	BackupRetention time.Duration // 0 without a backup.
 
-	DailyRetention, WeeklyRetention time.Duration  // 0 without such cuts.
+	DailyRetention, WeeklyRetention time.Duration  // 0 without such restore points.
 	LeftOut                         *regexp.Regexp // Matches the topics that the backup leaves out; nil for none.
 }
 

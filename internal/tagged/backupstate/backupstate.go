@@ -16,13 +16,13 @@ import (
 
 // State is what a broker knows about the backup of its cluster.
 type State struct {
-	// Age is what a disaster would lose now: the time since the cluster was last as the newest consistent cut has it. If
-	// Known is false, the broker has heard of no consistent cut, and Age is the time since it started.
+	// Age is what a disaster would lose now: the time since the cluster was last as the newest consistent restore point has it. If
+	// Known is false, the broker has heard of no consistent restore point, and Age is the time since it started.
 	Age   time.Duration
 	Known bool
 	// Interval is moldau.backup.interval.ms.
 	Interval time.Duration
-	// Trouble says why the last round gave no consistent cut; it is empty if all is well.
+	// Trouble says why the last round gave no consistent restore point; it is empty if all is well.
 	Trouble string
 }
 

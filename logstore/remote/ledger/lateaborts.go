@@ -71,7 +71,7 @@ func (l *Ledger) LateAbortsIn(from, to int64) (txns []producer.AbortedTxn) {
 }
 
 // TakeLateAbortsFrom removes and returns the late aborts that reach up to the offset at which a restored disk begins. Their
-// markers come after that offset, perhaps only after the cut. So the restored log must tell how these transactions end.
+// markers come after that offset, perhaps only after the restore point. So the restored log must tell how these transactions end.
 func (l *Ledger) TakeLateAbortsFrom(offset int64) (taken []LateAbort) {
 	var kept []LateAbort
 	for _, a := range l.LateAborts {

@@ -14,7 +14,7 @@ const (
 	// CutFolder holds the last ledger from before each unclean election that cut it. While it is not empty, the
 	// segments that were cut off stay in the bucket.
 	CutFolder = "cut/"
-	// OffFolder holds the last ledger from before tiering was switched off, until no cut of a backup needs its segments.
+	// OffFolder holds the last ledger from before tiering was switched off, until no restore point of a backup needs its segments.
 	OffFolder = "off/"
 	// PageFolder holds the pages.
 	PageFolder = "pages/"

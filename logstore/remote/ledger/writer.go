@@ -114,13 +114,13 @@ type Facts struct {
 	DeleteDelayMs int64
 	// Purge asks to delete all segments in the bucket, because tiered storage was switched off.
 	Purge bool
-	// Hold is what the cuts of a backup may need.
+	// Hold is what the restore points of a backup may need.
 	Hold Hold
 }
 
 // Hold keeps objects in the bucket although their records are deleted. The zero value keeps none.
 type Hold struct {
-	// Any is true if a cut may need objects of the partition.
+	// Any is true if a restore point may need objects of the partition.
 	Any bool
 	// Below limits the deletion of expired segments to those that end at or below it, if Limited is true.
 	Below   int64
@@ -370,9 +370,9 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 	entries, load := w.pageAt(at - 1)
 	if entries = Above(entries, at-1); len(entries) > 0 && entries[0].Base < at && at < entries[0].End {
 		switch {
-		case f.Start < at: // The segment was uploaded before the cut, because a part of it had left the disk.
+		case f.Start < at: // The segment was uploaded before the restore point, because a part of it had left the disk.
 			at = entries[0].End
-		case l.Version.Generation < w.term.Generation: // The old cluster's later cuts may need the object, so no trim may reach it.
+		case l.Version.Generation < w.term.Generation: // The old cluster's later restore points may need the object, so no trim may reach it.
 			at = entries[0].Base
 		}
 	}
@@ -574,7 +574,7 @@ func (w *Writer) onListedAfterLedger(keys []string) error {
 	}
 	w.current, w.confirmed, w.draft, w.phase = w.draft, true, nil, deciding
 	// The claim stays. A listing is no snapshot, so it could miss both a ledger and the one that replaces it.
-	// The last ledger of each older generation stays, too. Its cuts, its drills and its surviving nodes need it.
+	// The last ledger of each older generation stays, too. Its restore points, its drills and its surviving nodes need it.
 	generation := w.term.Generation
 	w.chores.oldLedgers = slices.DeleteFunc(keys, func(key string) bool {
 		v, ok := ParseVersion(key)

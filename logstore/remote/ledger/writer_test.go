@@ -108,7 +108,7 @@ func TestFirstLedger(t *testing.T) {
 	}
 }
 
-// The partition was added after the cut, and again after the restore. Both logs begin with the leader epoch 0.
+// The partition was added after the restore point, and again after the restore. Both logs begin with the leader epoch 0.
 func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
 	for _, start := range []int64{0, 1, 10, 15} {
 		b, w := newBucket(5, func(*Ledger) {}), NewWriter(Term{Generation: 1}, rand.New(rand.NewPCG(1, 1)))
@@ -116,7 +116,7 @@ func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
 		if b.run(w, 1000, f); w.Confirmed() == nil || w.End() > start || w.Start(1000, f) != start {
 			t.Errorf("a log that starts at %d has the ledger %+v", start, w.Confirmed())
 		}
-		if b.run(w, 2000, f); b.segments() != 5-int(start/10) { // The later cuts of the old cluster need the others.
+		if b.run(w, 2000, f); b.segments() != 5-int(start/10) { // The later restore points of the old cluster need the others.
 			t.Errorf("a log that starts at %d leaves %d segments", start, b.segments())
 		}
 	}

@@ -100,13 +100,13 @@ type Result struct {
 	Failure  string   // Why the log could not be read further.
 }
 
-// Catalog is what the backup has now, including uploads that are in no cut yet. Only its owner may call it.
+// Catalog is what the backup has now, including uploads that are in no restore point yet. Only its owner may call it.
 //
-// A round is Observe, then Jobs and Apply until no job is left, then Cut.
+// A round is Observe, then Jobs and Apply until no job is left, then RestorePoint.
 type Catalog struct {
 	tracks  map[ID]*track
 	noted   time.Time // Of the round.
-	trouble string    // The first reason why the round cannot give a consistent cut.
+	trouble string    // The first reason why the round cannot give a consistent restore point.
 }
 
 // track follows one partition.
@@ -123,7 +123,7 @@ type track struct {
 
 // chain is a copy of a log.
 type chain struct {
-	extents    []Extent // Cuts share the array, so never change an element, and clip before an append.
+	extents    []Extent // Restore points share the array, so never change an element, and clip before an append.
 	unfinished bool
 	needsLater bool // See Partition.NeedsLater.
 	// tail has extents of an earlier copy of this log. They join the others as soon as the offsets before them are uploaded.
@@ -133,8 +133,8 @@ type chain struct {
 	cleaning    Cleaning
 }
 
-// New returns a catalog that continues a cut, which may be nil.
-func New(from *Cut) *Catalog {
+// New returns a catalog that continues a restore point, which may be nil.
+func New(from *RestorePoint) *Catalog {
 	c := &Catalog{tracks: map[ID]*track{}}
 	if from != nil {
 		for id, p := range from.Partitions {
@@ -194,8 +194,8 @@ func (t *track) observe(n *Note) {
 	if diverged {
 		t.rebase, t.mergeFrom = nil, 0
 	}
-	// Deleted records can return to a disk, and may never have been uploaded. If the cut called them tiered, a restore would
-	// take an upload from after the cut, whose transactions may have ended in another way.
+	// Deleted records can return to a disk, and may never have been uploaded. If the restore point called them tiered, a restore would
+	// take an upload from after the restore point, whose transactions may have ended in another way.
 	// If it left them out, a group whose commit was undone with the deletion would skip them.
 	isDeletionUndone := n.Start < t.LogStart
 	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater { // A kill is enough for that, so it must not cost a whole copy.
@@ -332,8 +332,8 @@ func (t *track) applyAppend(r Result) (trouble string) {
 	return ""
 }
 
-// hasCleanerPassed reports whether the cleaner may have removed a record because of a newer one that is beyond the cut, or
-// whose commit is. The next cut has that one. The topic may have become compacted since the note.
+// hasCleanerPassed reports whether the cleaner may have removed a record because of a newer one that is beyond the restore point, or
+// whose commit is. The next restore point has that one. The topic may have become compacted since the note.
 func (r Result) hasCleanerPassed(n *Note) bool {
 	isUnchanged := n.Compaction != nil && r.Cleaning.isAsAt(n.Compaction.Cleaning)
 	return !isUnchanged && r.Cleaning.Below > n.Stable
@@ -363,27 +363,27 @@ func (c *chain) extend(n *Note, r Result) bool {
 	return true
 }
 
-// Cut returns the state of the backup, without a name and without metadata.
-func (c *Catalog) Cut() *Cut {
-	cut := &Cut{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.tracks))}
+// RestorePoint returns the state of the backup, without a name and without metadata.
+func (c *Catalog) RestorePoint() *RestorePoint {
+	point := &RestorePoint{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.tracks))}
 	for id, t := range c.tracks {
 		p := t.Partition
 		p.Extents, p.Unfinished, p.NeedsLater = t.main.extents, t.main.unfinished, t.main.needsLater
-		if cut.Partitions[id] = p; !p.isValid() {
+		if point.Partitions[id] = p; !p.isValid() {
 			panic(fmt.Sprintf("BUG: the backup of %s-%d is %+v", t.at.Topic, id.Index, p))
 		}
 		if p.End() != p.HighWatermark {
-			cut.Trouble = cmp.Or(cut.Trouble, "the upload has not caught up yet")
+			point.Trouble = cmp.Or(point.Trouble, "the upload has not caught up yet")
 		}
 		pending := t.main.tail
 		if t.rebase != nil {
 			pending = slices.Concat(pending, t.rebase.extents)
 		}
 		for _, e := range pending {
-			cut.Pending = append(cut.Pending, e.Pack)
+			point.Pending = append(point.Pending, e.Pack)
 		}
 	}
-	slices.Sort(cut.Pending)
-	cut.Pending = slices.Compact(cut.Pending)
-	return cut
+	slices.Sort(point.Pending)
+	point.Pending = slices.Compact(point.Pending)
+	return point
 }

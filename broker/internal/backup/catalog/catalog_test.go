@@ -21,31 +21,31 @@ var (
 	noon      = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 )
 
-// TestFormat holds the format of cuts, which later releases must still read.
+// TestFormat holds the format of restore points, which later releases must still read.
 func TestFormat(t *testing.T) {
 	a, b, c := Extent{0, 5, 1, "p", 0, 70, 7, 0}, Extent{5, 9, 1, "q", 10, 80, 8, 0}, Extent{9, 12, 2, "r", 0, 90, 9, 0}
-	full := &Cut{
-		Name: Name{Stamp: Stamp{1, noon.UnixMilli()}, Node: 3, Whole: true, Full: true}, Time: noon, Metadata: &Metadata{Offset: 40, Records: [][]byte{{1, 2}}},
+	full := &RestorePoint{
+		Name: Name{Stamp: Stamp{1, noon.UnixMilli()}, Node: 3, Consistent: true, Full: true}, Time: noon, Metadata: &Metadata{Offset: 40, Records: [][]byte{{1, 2}}},
 		Partitions: map[ID]Partition{partition: {HighWatermark: 9, LeaderEpoch: 1, Extents: []Extent{a, b}}, {}: {}},
 	}
-	next := &Cut{
+	next := &RestorePoint{
 		Name: Name{Stamp: Stamp{1, noon.UnixMilli() + 1}, Node: 3}, Time: noon, Trouble: "why", Metadata: full.Metadata, Pending: []string{"s"},
 		Partitions: map[ID]Partition{partition: {Start: 6, LogStart: 1, HighWatermark: 20, LeaderEpoch: 2, Unfinished: true, Extents: []Extent{b, c}}},
 	}
 	var text bytes.Buffer
-	var parent, read *Cut
-	for _, cut := range []*Cut{full, next} {
-		data := cut.Encode(parent)
+	var parent, read *RestorePoint
+	for _, point := range []*RestorePoint{full, next} {
+		data := point.Encode(parent)
 		zip, _ := gzip.NewReader(bytes.NewReader(data))
 		io.Copy(&text, zip)
-		o, err := Decode(cut.Name, data)
+		o, err := Decode(point.Name, data)
 		if err == nil {
 			read, err = o.Apply(read)
 		}
-		if diff := cmp.Diff(cut, read, cmpopts.EquateEmpty()); err != nil || diff != "" {
+		if diff := cmp.Diff(point, read, cmpopts.EquateEmpty()); err != nil || diff != "" {
 			t.Fatal(err, diff)
 		}
-		parent = cut
+		parent = point
 	}
 	if *update {
 		os.WriteFile("testdata/cuts.json", text.Bytes(), 0o644)
@@ -56,14 +56,14 @@ func TestFormat(t *testing.T) {
 }
 
 // round runs a round of one partition, whose job gets one extent and the given state of the cleaner.
-func round(c *Catalog, at time.Time, n Note, after Cleaning) (Job, *Cut) {
+func round(c *Catalog, at time.Time, n Note, after Cleaning) (Job, *RestorePoint) {
 	n.ID = partition
 	c.Observe(at, []Expected{{ID: partition, Topic: "t", Leader: 1, LeaderEpoch: n.LeaderEpoch}}, map[ID]*Note{partition: &n}, "")
 	var job Job
 	for _, job = range c.Jobs()[1] {
 		c.Apply(Result{Job: job, Extents: []Extent{{Base: job.From, End: job.To, Pack: "p", Size: 100}}, Cleaning: after, HasGaps: after.Below > job.From})
 	}
-	return job, c.Cut()
+	return job, c.RestorePoint()
 }
 
 func TestWhereAnUploadGoesOn(t *testing.T) {
@@ -81,8 +81,8 @@ func TestWhereAnUploadGoesOn(t *testing.T) {
 		for _, end := range []int64{10, 20} {
 			round(c, noon, Note{End: end, Epochs: []EpochStart{{0, 0}}}, Cleaning{})
 		}
-		if job, cut := round(c, noon, tc.note, Cleaning{}); job.From != tc.from || cut.Trouble != "" {
-			t.Errorf("%s: the job is %+v, the cut %+v", name, job, cut)
+		if job, point := round(c, noon, tc.note, Cleaning{}); job.From != tc.from || point.Trouble != "" {
+			t.Errorf("%s: the job is %+v, the restore point %+v", name, job, point)
 		}
 	}
 }
@@ -104,17 +104,17 @@ func TestCompactionDuringTheBackup(t *testing.T) {
 	} {
 		c := New(nil)
 		round(c, noon, Note{End: 10, Compaction: &Compaction{}}, Cleaning{})
-		_, cut := round(c, noon, Note{LeaderEpoch: tc.epoch, Stable: 20, End: 20, Compaction: &Compaction{}}, tc.after)
-		if (cut.Trouble == "") != tc.whole || cut.Partitions[partition].End() != tc.end {
-			t.Errorf("%s: the cut is %+v", name, cut)
+		_, point := round(c, noon, Note{LeaderEpoch: tc.epoch, Stable: 20, End: 20, Compaction: &Compaction{}}, tc.after)
+		if (point.Trouble == "") != tc.whole || point.Partitions[partition].End() != tc.end {
+			t.Errorf("%s: the restore point is %+v", name, point)
 		}
 	}
 }
 
-func TestCleanerMustNotPassWhatTheCutHasDecided(t *testing.T) {
+func TestCleanerMustNotPassWhatTheRestorePointHasDecided(t *testing.T) {
 	for name, tc := range map[string]struct {
 		before *Compaction
-		after  Cleaning // A transaction is open from 15 on, and the cut ends at 20.
+		after  Cleaning // A transaction is open from 15 on, and the restore point ends at 20.
 		whole  bool
 		end    int64
 	}{
@@ -127,9 +127,9 @@ func TestCleanerMustNotPassWhatTheCutHasDecided(t *testing.T) {
 	} {
 		c := New(nil)
 		round(c, noon, Note{Stable: 10, End: 10, Compaction: tc.before}, Cleaning{})
-		_, cut := round(c, noon, Note{Stable: 15, End: 20, Compaction: tc.before}, tc.after)
-		if (cut.Trouble == "") != tc.whole || cut.Partitions[partition].End() != tc.end {
-			t.Errorf("%s: the cut is %+v", name, cut)
+		_, point := round(c, noon, Note{Stable: 15, End: 20, Compaction: tc.before}, tc.after)
+		if (point.Trouble == "") != tc.whole || point.Partitions[partition].End() != tc.end {
+			t.Errorf("%s: the restore point is %+v", name, point)
 		}
 	}
 }
@@ -139,8 +139,8 @@ func TestLogWithOtherBatchesIsCopiedAgain(t *testing.T) {
 	round(c, noon, Note{End: 10}, Cleaning{})
 	c.Observe(noon, []Expected{{ID: partition, Leader: 1}}, map[ID]*Note{partition: {ID: partition, End: 20}}, "")
 	c.Apply(Result{Job: c.Jobs()[1][0], Extents: []Extent{{Base: 10, End: 20, Pack: "p", Size: 100}}, Overlaps: true})
-	if job, cut := round(c, noon, Note{End: 20}, Cleaning{}); job.To != 20 || job.From != 0 || cut.Trouble != "" {
-		t.Errorf("the job is %+v, the cut %+v", job, cut)
+	if job, point := round(c, noon, Note{End: 20}, Cleaning{}); job.To != 20 || job.From != 0 || point.Trouble != "" {
+		t.Errorf("the job is %+v, the restore point %+v", job, point)
 	}
 }
 
@@ -151,23 +151,23 @@ func TestMergeKeepsWhatTheDiskHasLost(t *testing.T) {
 			round(c, noon, Note{End: end + 1}, Cleaning{})
 		}
 		c.Apply(Result{Job: c.Upkeep(DefaultLimits)[1][0], Extents: []Extent{{End: 32, Pack: "merged", Size: size}}})
-		if got := len(c.Cut().Partitions[partition].Extents); got != want || len(c.Upkeep(DefaultLimits)) > 0 {
+		if got := len(c.RestorePoint().Partitions[partition].Extents); got != want || len(c.Upkeep(DefaultLimits)) > 0 {
 			t.Errorf("a merge to %d bytes leaves %d extents, or is due again", size, got)
 		}
 	}
 }
 
-func TestSweepKeepsTheLastWholeCut(t *testing.T) {
+func TestSweepKeepsTheLastConsistentRestorePoint(t *testing.T) {
 	name := func(ms int64, whole, full bool) Name {
-		return Name{Stamp: Stamp{0, ms}, Node: 1, Whole: whole, Full: full}
+		return Name{Stamp: Stamp{0, ms}, Node: 1, Consistent: whole, Full: full}
 	}
-	l := Listing{Cuts: []Name{name(10, true, true), name(20, true, true), name(30, true, false), name(40, false, false), name(50, false, true), name(60, false, true)}}
-	s := NewSweep(l, Expire(l, l.Cuts[5], 1000, Retention{Ms: 10}, func(Name) *Cut { return new(Cut) }))
-	if want := []Name{l.Cuts[0]}; !slices.Equal(s.Expired, want) {
+	l := Listing{Points: []Name{name(10, true, true), name(20, true, true), name(30, true, false), name(40, false, false), name(50, false, true), name(60, false, true)}}
+	s := NewSweep(l, Expire(l, l.Points[5], 1000, Retention{Ms: 10}, func(Name) *RestorePoint { return new(RestorePoint) }))
+	if want := []Name{l.Points[0]}; !slices.Equal(s.Expired, want) {
 		t.Errorf("expired are %v, want %v", s.Expired, want)
 	}
 	pack := func(ms int64) string { return PackName(Stamp{0, ms}, 1, 0) }
-	s.Keep(&Cut{Partitions: map[ID]Partition{partition: {Extents: []Extent{{Pack: pack(9)}}}}, Pending: []string{pack(8)}})
+	s.Keep(&RestorePoint{Partitions: map[ID]Partition{partition: {Extents: []Extent{{Pack: pack(9)}}}}, Pending: []string{pack(8)}})
 	for ms, garbage := range map[int64]bool{8: false, 9: false, 10: true, 20: false, 30: false, 19: true, 40: false, 59: false, 60: false, 61: false} {
 		if s.IsGarbage(pack(ms)) != garbage {
 			t.Errorf("the pack of %d is garbage: %v", ms, !garbage)
@@ -175,7 +175,7 @@ func TestSweepKeepsTheLastWholeCut(t *testing.T) {
 	}
 }
 
-func TestCutCallsOnlyUploadedRecordsTiered(t *testing.T) {
+func TestRestorePointCallsOnlyUploadedRecordsTiered(t *testing.T) {
 	type starts struct{ log, local int64 }
 	for name, tc := range map[string]struct{ before, now, want starts }{
 		"a new leader has more on its disk":           {starts{5, 10}, starts{5, 5}, starts{5, 10}},
@@ -185,9 +185,9 @@ func TestCutCallsOnlyUploadedRecordsTiered(t *testing.T) {
 	} {
 		c := New(nil)
 		round(c, noon, Note{Tiered: true, LogStart: tc.before.log, Start: tc.before.local, End: 20}, Cleaning{})
-		_, cut := round(c, noon, Note{LeaderEpoch: 1, Tiered: true, LogStart: tc.now.log, Start: tc.now.local, End: 20}, Cleaning{})
-		if p := cut.Partitions[partition]; (starts{p.LogStart, p.Start}) != tc.want || cut.Trouble != "" {
-			t.Errorf("%s: the cut is %+v", name, cut)
+		_, point := round(c, noon, Note{LeaderEpoch: 1, Tiered: true, LogStart: tc.now.log, Start: tc.now.local, End: 20}, Cleaning{})
+		if p := point.Partitions[partition]; (starts{p.LogStart, p.Start}) != tc.want || point.Trouble != "" {
+			t.Errorf("%s: the restore point is %+v", name, point)
 		}
 	}
 }
@@ -213,14 +213,14 @@ func TestCopyWithGapsDoesNotOutliveTheRecordsBehindIt(t *testing.T) {
 		epoch  int32
 		from   int64
 	}{
-		"the upload has stopped early":    {func(c *Catalog) { stopEarly(c, true) }, 1, 0},
-		"it has met no gap":               {func(c *Catalog) { stopEarly(c, false) }, 1, 10},
-		"the leader stays":                {func(c *Catalog) { stopEarly(c, true) }, 0, 10},
-		"the cleaner has passed the cut":  {func(c *Catalog) { round(c, noon, note(0, 10), Cleaning{Count: 1, Below: 11}) }, 1, 0},
-		"the cleaner has stayed below it": {func(c *Catalog) { round(c, noon, note(0, 10), Cleaning{Count: 1, Below: 10}) }, 1, 10},
-		"the cleaner has passed a rebase": {func(c *Catalog) { rebase(c, 10) }, 1, 0},
-		"a later round has caught up":     {func(c *Catalog) { rebase(c, 10); round(c, noon, note(0, 20), Cleaning{}) }, 1, 20},
-		"a later round has found no more": {func(c *Catalog) { rebase(c, 10); round(c, noon, note(0, 10), Cleaning{}) }, 1, 10},
+		"the upload has stopped early":             {func(c *Catalog) { stopEarly(c, true) }, 1, 0},
+		"it has met no gap":                        {func(c *Catalog) { stopEarly(c, false) }, 1, 10},
+		"the leader stays":                         {func(c *Catalog) { stopEarly(c, true) }, 0, 10},
+		"the cleaner has passed the restore point": {func(c *Catalog) { round(c, noon, note(0, 10), Cleaning{Count: 1, Below: 11}) }, 1, 0},
+		"the cleaner has stayed below it":          {func(c *Catalog) { round(c, noon, note(0, 10), Cleaning{Count: 1, Below: 10}) }, 1, 10},
+		"the cleaner has passed a rebase":          {func(c *Catalog) { rebase(c, 10) }, 1, 0},
+		"a later round has caught up":              {func(c *Catalog) { rebase(c, 10); round(c, noon, note(0, 20), Cleaning{}) }, 1, 20},
+		"a later round has found no more":          {func(c *Catalog) { rebase(c, 10); round(c, noon, note(0, 10), Cleaning{}) }, 1, 10},
 		"the store has lost the later pack": {func(c *Catalog) {
 			rebase(c, 10)
 			round(c, noon, note(0, 20), Cleaning{})
@@ -229,7 +229,7 @@ func TestCopyWithGapsDoesNotOutliveTheRecordsBehindIt(t *testing.T) {
 	} {
 		c := New(nil)
 		tc.before(c)
-		for i, c := range []*Catalog{c, New(c.Cut())} {
+		for i, c := range []*Catalog{c, New(c.RestorePoint())} {
 			if job, _ := round(c, noon, note(tc.epoch, 30), Cleaning{}); job.From != tc.from {
 				t.Errorf("%s: after %d restarts, the upload goes on at %d, want %d", name, i, job.From, tc.from)
 			}
@@ -244,12 +244,12 @@ func TestCopyWithGapsDoesNotOutliveTheRecordsBehindIt(t *testing.T) {
 }
 
 // A power cut can take a purge back, together with the commit and the results of the group that has asked for it.
-func TestCutHasRecordsWhoseDeletionWasUndone(t *testing.T) {
+func TestRestorePointHasRecordsWhoseDeletionWasUndone(t *testing.T) {
 	c := New(nil)
 	round(c, noon, Note{LogStart: 10, Start: 10, End: 20}, Cleaning{})
-	_, cut := round(c, noon, Note{LeaderEpoch: 1, End: 20}, Cleaning{})
-	if p := cut.Partitions[partition]; p.Start != 0 || p.End() != 20 || cut.Trouble != "" {
-		t.Errorf("the cut is %+v", cut)
+	_, point := round(c, noon, Note{LeaderEpoch: 1, End: 20}, Cleaning{})
+	if p := point.Partitions[partition]; p.Start != 0 || p.End() != 20 || point.Trouble != "" {
+		t.Errorf("the restore point is %+v", point)
 	}
 }
 
@@ -272,9 +272,9 @@ func TestOnlyReturnedRecordsAreUploadedAgain(t *testing.T) {
 		if !c.Packs()["p"] {
 			t.Errorf("%s: the pack of the later records may be deleted", name)
 		}
-		job, cut := round(c, noon, tc.next, Cleaning{})
-		if p := cut.Partitions[partition]; job.To != tc.wantTo || p.Start != tc.next.Start || p.End() != 30 || cut.Trouble != "" {
-			t.Errorf("%s: the job is %+v, and the cut %+v", name, job, cut)
+		job, point := round(c, noon, tc.next, Cleaning{})
+		if p := point.Partitions[partition]; job.To != tc.wantTo || p.Start != tc.next.Start || p.End() != 30 || point.Trouble != "" {
+			t.Errorf("%s: the job is %+v, and the restore point %+v", name, job, point)
 		}
 	}
 }

@@ -13,19 +13,19 @@ import (
 	"unicode"
 )
 
-// This file checks a cut from the store, which is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
+// This file checks a restore point from the store, which is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
 
-// memoryFor returns how much memory a cut of the given stored size may need. Cuts of idle partitions come closest, with about 40 times their size.
+// memoryFor returns how much memory a restore point of the given stored size may need. Restore points of idle partitions come closest, with about 40 times their size.
 func memoryFor(storedBytes int64) int64 { return 8<<20 + 100*storedBytes }
 
 // valueBytes is about the memory of an object, or of an element of an array, besides its text.
 const valueBytes = 64
 
-// maxDepth is above the nesting of each cut.
+// maxDepth is above the nesting of each restore point.
 const maxDepth = 16
 
-// CheckSize reads a stored cut to its end without keeping it. It returns the size of its text, or an [ErrDamaged] if the
-// cut would take too much memory.
+// CheckSize reads a stored restore point to its end without keeping it. It returns the size of its text, or an [ErrDamaged] if the
+// restore point would take too much memory.
 func CheckSize(stored io.Reader, storedBytes int64) (textBytes int64, err error) {
 	zip, err := gzip.NewReader(bufio.NewReader(stored))
 	m := meter{left: memoryFor(storedBytes)}

@@ -21,10 +21,10 @@ func zipped(text string) []byte {
 	return out.Bytes()
 }
 
-var fullName = Name{Ms: noon.UnixMilli(), Whole: true, Full: true}
+var fullName = Name{Ms: noon.UnixMilli(), Consistent: true, Full: true}
 
-// cutWith returns the text of a full cut with one partition.
-func cutWith(partition string) string {
+// pointWith returns the text of a full restore point with one partition.
+func pointWith(partition string) string {
 	return fmt.Sprintf(`{"version":1,"name":"%v","metadata":{},"partitions":{"AQAAAAAAAAAAAAAAAAAAAA/0":{%s}}}`, fullName, partition)
 }
 
@@ -32,8 +32,8 @@ func TestBombTakesNoMemory(t *testing.T) {
 	for name, stored := range map[string][]byte{
 		"spaces":        bytes.Repeat(zipped(strings.Repeat(" ", 1<<20)), 150),
 		"a long string": append(zipped(`{"trouble":"`), bytes.Repeat(zipped(strings.Repeat("a", 1<<20)), 150)...),
-		"empty extents": zipped(cutWith(`"extents":[{}` + strings.Repeat(",{}", 1<<20) + "]")),
-		"wrong extents": zipped(cutWith(`"extents":[0` + strings.Repeat(",0", 1<<20) + "]")),
+		"empty extents": zipped(pointWith(`"extents":[{}` + strings.Repeat(",{}", 1<<20) + "]")),
+		"wrong extents": zipped(pointWith(`"extents":[0` + strings.Repeat(",0", 1<<20) + "]")),
 		"brackets":      zipped(`{"a":` + strings.Repeat("[", 1<<20)),
 	} {
 		var before, after runtime.MemStats
@@ -45,18 +45,18 @@ func TestBombTakesNoMemory(t *testing.T) {
 	}
 }
 
-func TestEachSoundCutCanBeRead(t *testing.T) {
+func TestEachSoundRestorePointCanBeRead(t *testing.T) {
 	slow.Test(t)
-	idle := &Cut{Name: fullName, Metadata: new(Metadata), Partitions: map[ID]Partition{}}
+	idle := &RestorePoint{Name: fullName, Metadata: new(Metadata), Partitions: map[ID]Partition{}}
 	for i := range int32(100_000) {
 		idle.Partitions[ID{Index: i}] = Partition{}
 	}
 	stored := idle.Encode(nil)
 	text, err := CheckSize(bytes.NewReader(stored), int64(len(stored)))
 	if err != nil || text < 10*int64(len(stored)) { // Earlier trees have always compressed as much.
-		t.Errorf("a cut of idle partitions has %d bytes, and %d unpacked: %v", len(stored), text, err)
+		t.Errorf("a restore point of idle partitions has %d bytes, and %d unpacked: %v", len(stored), text, err)
 	}
-	dull := &Cut{Name: fullName, Metadata: &Metadata{Records: [][]byte{make([]byte, 10<<20)}}}
+	dull := &RestorePoint{Name: fullName, Metadata: &Metadata{Records: [][]byte{make([]byte, 10<<20)}}}
 	if _, err := Decode(fullName, dull.Encode(nil)); err != nil {
 		t.Error(err)
 	}
@@ -77,19 +77,19 @@ func TestNamesAndNumbersAreChecked(t *testing.T) {
 		`"high_watermark":-1`:                                                      false,
 		`"leader_epoch":-2`:                                                        false,
 	} {
-		if _, err := Decode(fullName, zipped(cutWith(fields))); (err == nil) != valid {
+		if _, err := Decode(fullName, zipped(pointWith(fields))); (err == nil) != valid {
 			t.Errorf("%s: got %v", fields, err)
 		}
 	}
 }
 
-// FuzzCut checks that a leader can go on from each pair of cuts that it accepts, and that it can read its own cut again.
-func FuzzCut(f *testing.F) {
+// FuzzRestorePoint checks that a leader can go on from each pair of restore points that it accepts, and that it can read its own restore point again.
+func FuzzRestorePoint(f *testing.F) {
 	golden, _ := os.ReadFile("testdata/cuts.json")
-	cuts := strings.Split(string(golden), "\n")
-	f.Add(cuts[0], cuts[1])
+	points := strings.Split(string(golden), "\n")
+	f.Add(points[0], points[1])
 	f.Fuzz(func(t *testing.T, full, diff string) {
-		var cut *Cut
+		var point *RestorePoint
 		for _, text := range []string{full, diff} {
 			_, rest, _ := strings.Cut(text, `"name":"`)
 			rest, _, _ = strings.Cut(rest, `"`)
@@ -98,29 +98,29 @@ func FuzzCut(f *testing.F) {
 			if !ok || err != nil {
 				return
 			}
-			if cut, err = o.Apply(cut); err != nil {
+			if point, err = o.Apply(point); err != nil {
 				return
 			}
 		}
-		c := New(cut)
+		c := New(point)
 		_, next := round(c, noon, Note{End: 30, Epochs: []EpochStart{{}}}, Cleaning{})
 		c.Upkeep(DefaultLimits)
 		c.DropLost(Inventory{Stored: c.Packs()})
-		next.Name, next.Metadata, next.Trouble = fullName, cut.Metadata, ""
+		next.Name, next.Metadata, next.Trouble = fullName, point.Metadata, ""
 		if _, err := Decode(fullName, next.Encode(nil)); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// FuzzListing checks that each key that counts as a cut or a restore is the key of that cut or restore.
+// FuzzListing checks that each key that counts as a restore point or a restore is the key of that restore point or restore.
 func FuzzListing(f *testing.F) {
 	f.Add(fullName.Key())
 	f.Add(Restore{Generation: 1, From: fullName, Node: 2}.Key())
 	f.Add(Restore{Generation: -1, From: fullName}.Key())
 	f.Fuzz(func(t *testing.T, key string) {
 		l := ParseListing([]string{key})
-		if g := l.Generation(); g < 0 || g > 9999 || len(l.Cuts) > 0 && !strings.HasSuffix(key, l.Cuts[0].String()) {
+		if g := l.Generation(); g < 0 || g > 9999 || len(l.Points) > 0 && !strings.HasSuffix(key, l.Points[0].String()) {
 			t.Errorf("got %+v", l)
 		}
 	})

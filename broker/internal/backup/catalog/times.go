@@ -7,29 +7,29 @@ import (
 	"time"
 )
 
-// clocksAgreeMs is the most by which a broker's and the store's time of a cut differ if both clocks are right.
+// clocksAgreeMs is the most by which a broker's and the store's time of a restore point differ if both clocks are right.
 const clocksAgreeMs = 60_000
 
-// Times returns when each cut was taken, as well as that can be told. The times never fall from one cut to the next.
+// Times returns when each restore point was taken, as well as that can be told. The times never fall from one restore point to the next.
 //
-// A time is that of the broker's clock, if it fits the order of the cuts. Among times that contradict each other, those
+// A time is that of the broker's clock, if it fits the order of the restore points. Among times that contradict each other, those
 // win that the store's clock confirms and that have passed, and then the majority.
-// Each other cut gets the store's time if that fits, or else
-// the time of the next good cut. So a doubt makes a cut look newer, and nobody gets a later state than they ask for.
+// Each other restore point gets the store's time if that fits, or else
+// the time of the next good restore point. So a doubt makes a restore point look newer, and nobody gets a later state than they ask for.
 func (l Listing) Times(now time.Time) map[Name]time.Time {
-	noted := func(i int) int64 { return l.Cuts[i].Noted().UnixMilli() }
-	stored := func(i int) int64 { return l.Stored[l.Cuts[i]].UnixMilli() }
+	noted := func(i int) int64 { return l.Points[i].Noted().UnixMilli() }
+	stored := func(i int) int64 { return l.Stored[l.Points[i]].UnixMilli() }
 	isPast := func(i int) bool { return noted(i) <= now.UnixMilli()+clocksAgreeMs }
 	isConfirmed := func(i int) bool { return max(noted(i)-stored(i), stored(i)-noted(i)) <= clocksAgreeMs }
-	// An earlier cut has had a later time. That cut may have expired, so the order alone would not show it.
-	isBehind := func(i int) bool { return l.Cuts[i].AheadMs > clocksAgreeMs }
+	// An earlier restore point has had a later time. That restore point may have expired, so the order alone would not show it.
+	isBehind := func(i int) bool { return l.Points[i].AheadMs > clocksAgreeMs }
 	var good []int
-	for i := range l.Cuts {
+	for i := range l.Points {
 		if isPast(i) && isConfirmed(i) {
 			good = append(good, i)
 		}
 	}
-	// bounds returns the times of the good cuts around a cut.
+	// bounds returns the times of the good restore points around a restore point.
 	bounds := func(i int) (from, to int64) {
 		next, _ := slices.BinarySearch(good, i)
 		if to = math.MaxInt64; next < len(good) {
@@ -42,15 +42,15 @@ func (l Listing) Times(now time.Time) map[Name]time.Time {
 	}
 	good = longestRise(good, noted)
 	var fitting []int
-	for i := range l.Cuts {
+	for i := range l.Points {
 		if from, to := bounds(i); from <= noted(i) && noted(i) <= to && (isConfirmed(i) || isPast(i) && !isBehind(i)) {
 			fitting = append(fitting, i)
 		}
 	}
 	good = longestRise(fitting, noted)
 
-	times, after := make(map[Name]time.Time, len(l.Cuts)), int64(math.MaxInt64)
-	for i, n := range slices.Backward(l.Cuts) {
+	times, after := make(map[Name]time.Time, len(l.Points)), int64(math.MaxInt64)
+	for i, n := range slices.Backward(l.Points) {
 		from, _ := bounds(i)
 		switch _, isGood := slices.BinarySearch(good, i); {
 		case isGood:

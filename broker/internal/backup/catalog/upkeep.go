@@ -18,8 +18,8 @@ type Limits struct {
 // 400 KB/s or more is uploaded once. A slower one is uploaded again for a merge, at first every five minutes.
 var DefaultLimits = Limits{PackBytes: 16 << 20, SmallExtents: 32}
 
-// Upkeep returns the jobs that make the backup smaller, by node. They may run after the round's cut. Their results
-// belong to the next cut, whose offsets are noted after the cleanings that these jobs may see.
+// Upkeep returns the jobs that make the backup smaller, by node. They may run after the round's restore point. Their results
+// belong to the next restore point, whose offsets are noted after the cleanings that these jobs may see.
 func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 	jobs := map[int32][]Job{}
 	for _, t := range c.noting() {
@@ -118,8 +118,8 @@ type Inventory struct {
 
 // Packs returns the names of the packs that the catalog relies on.
 func (c *Catalog) Packs() map[string]bool {
-	cut, packs := c.Cut(), map[string]bool{}
-	for _, pack := range slices.AppendSeq(cut.Pending, maps.Keys(cut.Packs())) {
+	point, packs := c.RestorePoint(), map[string]bool{}
+	for _, pack := range slices.AppendSeq(point.Pending, maps.Keys(point.Packs())) {
 		packs[pack] = true
 	}
 	delete(packs, "")
@@ -149,8 +149,8 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 // Sparse returns the extents of packs that are more than half dead, by pack. Together they fill at most about one pack.
 // It skips packs from the stamp young on, because merges will soon replace most of those.
 func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Extent {
-	cut := c.Cut()
-	live, chosen, total := cut.Packs(), map[string][]Extent{}, int64(0)
+	point := c.RestorePoint()
+	live, chosen, total := point.Packs(), map[string][]Extent{}, int64(0)
 	for _, pack := range slices.Sorted(maps.Keys(live)) {
 		if s, _, _ := parseStamp(pack); 2*live[pack] < inv.Sizes[pack] && s.Compare(young) < 0 {
 			if total += live[pack]; len(chosen) > 0 && (total > l.PackBytes || len(chosen) == l.SmallExtents) {
@@ -159,7 +159,7 @@ func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Exte
 			chosen[pack] = nil
 		}
 	}
-	for _, p := range cut.Partitions {
+	for _, p := range point.Partitions {
 		for _, e := range p.Extents {
 			if list, ok := chosen[e.Pack]; ok {
 				chosen[e.Pack] = append(list, e)

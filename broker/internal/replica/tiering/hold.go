@@ -7,13 +7,13 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
-// backupHold is what a leader has learned about the cuts of a backup. At first it permits no deletion.
+// backupHold is what a leader has learned about the restore points of a backup. At first it permits no deletion.
 //
-// A later cut needs nothing that was deleted before its round began. So the leader notes its log start, and waits for an
+// A later restore point needs nothing that was deleted before its round began. So the leader notes its log start, and waits for an
 // answer that covers all earlier rounds. What the answer permits then holds for good.
 type backupHold struct {
-	below int64 // No cut needs a segment that ends at or below it.
-	none  bool  // No cut needs any segment.
+	below int64 // No restore point needs a segment that ends at or below it.
+	none  bool  // No restore point needs any segment.
 	purge bool  // Facts.Purge, for which none holds.
 
 	asked time.Time // Zero unless a question is open.

@@ -29,8 +29,8 @@ type Options struct {
 	Importing func() bool
 	// MinDeleteDelay returns the least time by which objects outlive their records. Default: 0.
 	MinDeleteDelay func() time.Duration
-	// Needed returns the lowest tiered offset of a partition that a cut of a backup needs, or math.MaxInt64. It must not
-	// wait. ok is false until the answer covers all cuts that were begun before the given time. Default: there is no backup.
+	// Needed returns the lowest tiered offset of a partition that a restore point of a backup needs, or math.MaxInt64. It must not
+	// wait. ok is false until the answer covers all restore points that were begun before the given time. Default: there is no backup.
 	Needed func(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool)
 	// Restored is not before the restore that began the present generation. Default retention counts from it.
 	Restored time.Time
@@ -120,7 +120,7 @@ func (s *Service) Close() {
 }
 
 // readableGeneration returns the generation that has this cluster's ledgers. A drill writes none. It has the number
-// after that of its cut, and a real restore may have the same.
+// after that of its restore point, and a real restore may have the same.
 func (s *Service) readableGeneration() int32 {
 	if s.opt.ReadOnly() {
 		return s.opt.Generation() - 1

@@ -49,7 +49,7 @@ func TestReplacedSourceDoesNotHandOver(t *testing.T) {
 		a := w.start("a", 1, withBackup)
 		a.createTopic("t", 1)
 		b := w.start("b", 1).mirror("a")
-		sleep(5 * time.Second) // For a cut.
+		sleep(5 * time.Second) // For a restore point.
 		c := w.newCluster("c", 1, withBackup)
 		testcluster.Harness(&c.nodes[0].Config).Remote = a.store
 		c.restore()

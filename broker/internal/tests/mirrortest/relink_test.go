@@ -25,7 +25,7 @@ func TestRestoredSourceLacksWhatHasReplacedAGap(t *testing.T) {
 				earlier := lagAfterGap(a, b)
 				w.setCut(!wasStale)
 				a.kill()
-				a.nodes[0].disk = earlier // So the only cuts lack k=3.
+				a.nodes[0].disk = earlier // So the only restore points lack k=3.
 				a.nodes[0].Settings["moldau.backup.enable"], a.nodes[0].Settings["moldau.backup.interval.ms"] = "true", "1000"
 				a.start().commit("g", "t", 3)
 				if b.limitCopy("1000000"); wasStale {

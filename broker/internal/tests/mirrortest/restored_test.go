@@ -17,7 +17,7 @@ import (
 
 // This file has the cases in which a side is restored, or a command ends between two of its changes.
 
-// loseAndRestore leaves time for a cut first.
+// loseAndRestore leaves time for a restore point first.
 func (c *cluster) loseAndRestore() {
 	c.t.Helper()
 	sleep(5 * time.Second)
@@ -189,7 +189,7 @@ func TestMirrorsOfEachOtherAreNotPromoted(t *testing.T) {
 		a.createTopic("t", 1)
 		a.produce("t", "k=0")
 		b.mirror("a")
-		sleep(65 * time.Second) // For a cut, which is the last one.
+		sleep(65 * time.Second) // For a restore point, which is the last one.
 		_, err := b.try(reverseA)
 		w.must(err)
 		b.produce("t", "k=1")

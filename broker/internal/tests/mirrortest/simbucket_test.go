@@ -38,7 +38,7 @@ func (c *cluster) newestCut() (at time.Time) {
 	l, err := backup.Reader{Store: c.store, Tries: 1}.List(c.ctx(), "")
 	c.must(err)
 	for name, noted := range l.Times(time.Now()) {
-		if name.Whole && noted.After(at) {
+		if name.Consistent && noted.After(at) {
 			at = noted
 		}
 	}

@@ -218,7 +218,7 @@ func TestRestoredSourceDoesNotTakeBackATopicThatHasChangedSides(t *testing.T) {
 		w.must(err)
 		a.kill()
 		if a.restore(); a.start().setting("t", "moldau.mirror") != "" {
-			t.Fatal("the cut has the handover")
+			t.Fatal("the restore point has the handover")
 		}
 		if notes := fmt.Sprint(b.convert("a").Notes); !strings.Contains(notes, "t still accepts writes") || b.tryProduce("t", 0, "x") != nil {
 			t.Errorf("the topic is converted; the notes are %s", notes)

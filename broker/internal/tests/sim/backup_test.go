@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
+	backupcore "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
@@ -28,7 +28,7 @@ import (
 
 var backupSeeds = flag.Uint64("sim.backups", 2, "how many seeds to play with a backup")
 
-// TestBackupSeeds plays plans with the production code of the backup and a faulty store. Each whole cut counts as a
+// TestBackupSeeds plays plans with the production code of the backup and a faulty store. Each consistent restore point counts as a
 // disaster: it is read back, and compared with what the cluster has committed.
 func TestBackupSeeds(t *testing.T) {
 	slow.Test(t)
@@ -41,19 +41,19 @@ func TestBackupSeeds(t *testing.T) {
 			logMinimalPlan(t, p, res.failure)
 			return
 		}
-		whole, loose, open = whole+res.counts[wholeCut], loose+res.counts[looseCut], open+res.counts[openInCut]
-		cleaned += res.counts[cleanedInCut]
+		whole, loose, open = whole+res.counts[consistentPoint], loose+res.counts[inconsistentPoint], open+res.counts[openInPoint]
+		cleaned += res.counts[cleanedInPoint]
 	}
-	t.Logf("%d seeds: %d whole cuts, %d of them with an open transaction, and %d loose ones; %d compacted logs", *backupSeeds, whole, open, loose, cleaned)
+	t.Logf("%d seeds: %d consistent restore points, %d of them with an open transaction, and %d loose ones; %d compacted logs", *backupSeeds, whole, open, loose, cleaned)
 	if *backupSeeds > 1 && min(whole, loose, open) == 0 || *backupSeeds >= 20 && cleaned == 0 {
 		t.Error("the runs prove nothing")
 	}
 }
 
 // These are not among the situations, because other runs have no backup.
-const wholeCut, looseCut, openInCut coveragePoint = "a cut is whole", "a cut is loose", "a cut has an open transaction"
+const consistentPoint, inconsistentPoint, openInPoint coveragePoint = "a restore point is whole", "a restore point is loose", "a restore point has an open transaction"
 
-const cleanedInCut coveragePoint = "a whole cut lacks batches that the cleaner has removed"
+const cleanedInPoint coveragePoint = "a consistent restore point lacks batches that the cleaner has removed"
 
 // backupPlan returns the plan of a seed. Every other one changes leaders far more often, because a round is short.
 func backupPlan(seed uint64) faultPlan {
@@ -92,20 +92,20 @@ const backupRetention = 12 * time.Second
 type backupWorld struct {
 	store   *objectstore.Mem
 	checked map[catalog.Name]bool
-	newest  *catalog.Cut // Of the whole ones.
+	newest  *catalog.RestorePoint // Of the whole ones.
 	// dataEnds has, by the end of each batch of the groups' log, how far the data was committed before that batch was.
 	dataEnds map[int64][dataParts]int64
 	packs    atomic.Uint64
 
-	verified []verifiedCut
+	verified []verifiedPoint
 	checks   int
 
 	awaitsDisaster bool // The plan has a disaster left.
 	hasDisasters   bool // Such a run has no cleaner, because the checks of a restore compare bytes.
 
-	refusesCuts atomic.Bool // The store accepts all objects but cuts.
-	generation  int32
-	lost        map[int32]*lostCluster // By generation.
+	refusesPoints atomic.Bool // The store accepts all objects but restore points.
+	generation    int32
+	lost          map[int32]*lostCluster // By generation.
 }
 
 func newBackupWorld(store *objectstore.Mem) *backupWorld {
@@ -126,8 +126,8 @@ func (w *simulation) startBackupChecks() {
 	}
 	var check func()
 	check = func() {
-		if w.checkCuts(); w.now()%time.Second < 500*time.Millisecond {
-			w.checkVerifiedCuts(false)
+		if w.checkRestorePoints(); w.now()%time.Second < 500*time.Millisecond {
+			w.checkVerifiedPoints(false)
 		}
 		w.schedule(nil, 500*time.Millisecond, check)
 	}
@@ -140,9 +140,9 @@ func (w *simulation) storeFault(c objectstore.Call) (f objectstore.Fault) {
 	fmt.Fprint(h, c, w.now())
 	r := rand.New(rand.NewPCG(w.seed, h.Sum64()))
 	f.Delay = time.Duration(r.Int64N(int64(pick(r, 5*time.Millisecond, 5*time.Millisecond, 60*time.Millisecond))))
-	refusesCuts := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.CutsFolder) && (w.cuts.refusesCuts.Load() || w.now()%(7*time.Second) < time.Second)
+	refusesPoints := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.PointsFolder) && (w.backup.refusesPoints.Load() || w.now()%(7*time.Second) < time.Second)
 	refusesNode := c.Op == objectstore.OpPut && strings.Contains(c.Key, "Z-2-") && w.now()%(5*time.Second) < 2*time.Second // Only node 2 cannot upload.
-	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || refusesCuts || refusesNode || r.IntN(10) == 0 {
+	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || refusesPoints || refusesNode || r.IntN(10) == 0 {
 		f.Err, f.Applied = errors.New("503"), r.IntN(8) == 0
 	}
 	f.Corrupt = r.IntN(30) == 0
@@ -152,20 +152,20 @@ func (w *simulation) storeFault(c objectstore.Call) (f objectstore.Fault) {
 // backupNode connects the backup with a process. The backup runs in goroutines, and does all else in the event loop.
 type backupNode struct {
 	p     *process
-	agent *cuts.Agent
+	agent *backupcore.Agent
 }
 
 func (p *process) startBackup() {
 	b := &backupNode{p: p}
-	cfg := cuts.Config{
-		NodeID: p.id, Store: p.w.cuts.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: backupRetention,
+	cfg := backupcore.Config{
+		NodeID: p.id, Store: p.w.backup.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: backupRetention,
 		DailyRetention: time.Duration(p.w.seed%2) * dailyRetention, Day: backupDay, WallClock: p.wallClock,
-		Limits: catalog.Limits{PackBytes: 4000, SmallExtents: 6}, Parallel: 1, Logger: slog.New(slog.DiscardHandler), Metrics: cuts.NewMetrics(nil),
-		Random: func() uint64 { return p.w.cuts.packs.Add(2) }, Replicas: p.replicas, Transactions: b, Cluster: b,
+		Limits: catalog.Limits{PackBytes: 4000, SmallExtents: 6}, Parallel: 1, Logger: slog.New(slog.DiscardHandler), Metrics: backupcore.NewMetrics(nil),
+		Random: func() uint64 { return p.w.backup.packs.Add(2) }, Replicas: p.replicas, Transactions: b, Cluster: b,
 	}
-	b.agent = cuts.NewAgent(cfg)
+	b.agent = backupcore.NewAgent(cfg)
 	p.backupNode = b
-	p.runBlocking(func() { cuts.NewLeader(cfg).Run(p.ctx) }, func() {})
+	p.runBlocking(func() { backupcore.NewLeader(cfg).Run(p.ctx) }, func() {})
 }
 
 // inLoop runs start in the event loop, and waits until it has passed on a result. It returns the zero value if ctx ends first.
@@ -212,7 +212,7 @@ func (b *backupNode) Call(ctx context.Context, node int32, request []byte) ([]by
 			}
 			cleansFirst := w.runsCleaner() && bytes.Contains(request, []byte(`"Step":"upload"`))
 			if cleansFirst {
-				slowness = 300 // Transactions that are open in the cut end meanwhile.
+				slowness = 300 // Transactions that are open in the restore point end meanwhile.
 			}
 			at.after(w.randomDuration(millis(slowness)), func() {
 				var answer []byte
@@ -231,22 +231,22 @@ func (b *backupNode) Call(ctx context.Context, node int32, request []byte) ([]by
 	return reply, nil
 }
 
-// checkCuts checks the cuts that are new in the store. It reads the two oldest again, because a sweep may have harmed them.
-func (w *simulation) checkCuts() {
-	ctx, r := context.Background(), cuts.Reader{Store: w.cuts.store, Tries: 1}
+// checkRestorePoints checks the restore points that are new in the store. It reads the two oldest again, because a sweep may have harmed them.
+func (w *simulation) checkRestorePoints() {
+	ctx, r := context.Background(), backupcore.Reader{Store: w.backup.store, Tries: 1}
 	listing, err := r.List(ctx, "")
 	must(err)
-	for i, name := range listing.Cuts {
-		if w.cuts.checked[name] && i > 1 {
+	for i, name := range listing.Points {
+		if w.backup.checked[name] && i > 1 {
 			continue
 		}
-		cut, err := r.Load(ctx, listing, name)
+		point, err := r.Load(ctx, listing, name)
 		if err != nil {
-			failInvariant("readable cuts", "%v", err)
+			failInvariant("readable restore points", "%v", err)
 		}
 		var logs [offsetsPart + 1][]batch.Batch
 		for k := range offsetsPart + 1 {
-			for _, e := range cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].Extents {
+			for _, e := range point.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].Extents {
 				data, err := r.ReadExtent(ctx, e)
 				for err == nil && len(data) > 0 {
 					var b batch.Batch
@@ -254,55 +254,55 @@ func (w *simulation) checkCuts() {
 					logs[k] = append(logs[k], b)
 				}
 				if err != nil {
-					failInvariant("readable cuts", "cut %v: %v", name, err)
+					failInvariant("readable restore points", "restore point %v: %v", name, err)
 				}
 			}
 		}
-		if !w.cuts.checked[name] {
-			w.cuts.checked[name] = true
-			w.checkCut(cut, logs)
+		if !w.backup.checked[name] {
+			w.backup.checked[name] = true
+			w.checkPoint(point, logs)
 		}
 	}
 }
 
-func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Batch) {
+func (w *simulation) checkPoint(point *catalog.RestorePoint, logs [offsetsPart + 1][]batch.Batch) {
 	if w.history.hasLoss {
-		if cut.Name.Whole {
-			w.cuts.newest = cut
+		if point.Name.Consistent {
+			w.backup.newest = point
 		}
 		return
 	}
 	var ends [offsetsPart + 1]int64
 	for k, log := range logs {
-		p, history := cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}], &w.history.parts[k]
+		p, history := point.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}], &w.history.parts[k]
 		if ends[k] = p.Start; len(log) > 0 {
 			ends[k] = min(ends[k], log[0].BaseOffset())
 		}
 		for _, b := range log {
 			if !bytes.Equal(b, history.batches[ends[k]]) && !(history.isCleaned && history.follows(ends[k], b)) {
-				failInvariant("committed records in cuts", "cut %v has another batch than %s at offset %d", cut.Name, parts[k], ends[k])
+				failInvariant("committed records in restore points", "restore point %v has another batch than %s at offset %d", point.Name, parts[k], ends[k])
 			}
 			ends[k] = b.NextOffset()
 		}
 		if history.isCleaned {
 			ends[k] = p.End()
-			w.checkTableInCut(cut.Name, partitionIndex(k), log, ends[k])
+			w.checkTableInPoint(point.Name, partitionIndex(k), log, ends[k])
 		}
 	}
-	if !cut.Name.Whole {
-		w.countCoverage(looseCut)
+	if !point.Name.Consistent {
+		w.countCoverage(inconsistentPoint)
 		return
 	}
-	if w.countCoverage(wholeCut); w.checkOneMoment(cut.Name, ends) {
-		w.countCoverage(openInCut)
+	if w.countCoverage(consistentPoint); w.checkOneMoment(point.Name, ends) {
+		w.countCoverage(openInPoint)
 	}
-	w.cuts.newest = cut
+	w.backup.newest = point
 }
 
-// checkTableInCut checks that a restore of a whole cut gives the keys and values that were committed at its end.
-func (w *simulation) checkTableInCut(name catalog.Name, k partitionIndex, log []batch.Batch, end int64) {
+// checkTableInPoint checks that a restore of a consistent restore point gives the keys and values that were committed at its end.
+func (w *simulation) checkTableInPoint(name catalog.Name, k partitionIndex, log []batch.Batch, end int64) {
 	history := &w.history.parts[k]
-	if !name.Whole || history.hadIncompleteLeader {
+	if !name.Consistent || history.hadIncompleteLeader {
 		return
 	}
 	var committed []batch.Batch
@@ -310,10 +310,10 @@ func (w *simulation) checkTableInCut(name catalog.Name, k partitionIndex, log []
 		committed = append(committed, history.batches[at])
 	}
 	if len(log) < len(committed) {
-		w.countCoverage(cleanedInCut)
+		w.countCoverage(cleanedInPoint)
 	}
 	if difference := restoredTable(log).differenceFrom(restoredTable(committed)); difference != "" {
-		failInvariant("compacted tables in cuts", "cut %v ends %s at %d, but %s", name, parts[k], end, difference)
+		failInvariant("compacted tables in restore points", "restore point %v ends %s at %d, but %s", name, parts[k], end, difference)
 	}
 }
 
@@ -359,12 +359,12 @@ func (w *simulation) checkOneMoment(name catalog.Name, ends [offsetsPart + 1]int
 	}
 	for key, n := range commits {
 		if n != len(ends) {
-			failInvariant("whole transactions in cuts", "cut %v has the transaction %v in %d of %d partitions", name, key, n, len(ends))
+			failInvariant("whole transactions in restore points", "restore point %v has the transaction %v in %d of %d partitions", name, key, n, len(ends))
 		}
 	}
-	for k, needed := range w.cuts.dataEnds[ends[offsetsPart]] {
+	for k, needed := range w.backup.dataEnds[ends[offsetsPart]] {
 		if ends[k] < needed {
-			failInvariant("no group ahead in cuts", "cut %v ends %s at %d, but its groups may have read up to %d", name, parts[k], ends[k], needed)
+			failInvariant("no group ahead in restore points", "restore point %v ends %s at %d, but its groups may have read up to %d", name, parts[k], ends[k], needed)
 		}
 	}
 	return hasOpen
@@ -378,11 +378,11 @@ func isCommitMarker(b batch.Batch) bool {
 	return kind == batch.ControlCommit
 }
 
-// checkBackupCatchesUp checks that a healthy cluster whose clients have stopped gets a whole cut with all records.
+// checkBackupCatchesUp checks that a healthy cluster whose clients have stopped gets a consistent restore point with all records.
 func (w *simulation) checkBackupCatchesUp() {
 	isBehind := func(k partitionIndex) bool {
 		end := w.nodes[w.history.assigned[k].Leader-1].running.replica(k).LogEndOffset()
-		return w.cuts.newest == nil || w.cuts.newest.Name.Generation < w.cuts.generation || w.cuts.newest.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End() != end
+		return w.backup.newest == nil || w.backup.newest.Name.Generation < w.backup.generation || w.backup.newest.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End() != end
 	}
 	for until := w.now() + time.Minute; slices.ContainsFunc([]partitionIndex{0, 1, offsetsPart}, isBehind); w.runFor(time.Second) {
 		if w.now() > until {
@@ -401,18 +401,18 @@ var backupFaults = []injectedBug{
 	{"a hold that has run out counts", []sourceEdit{{backupDir + "agent.go", "a.cfg.Transactions.HoldState() != marker.Quiet", "!FAULT && CODE"}}},
 	{"a round does not wait for a new coordinator", []sourceEdit{{backupDir + "agent.go", "AwaitShard(ctx, n.ID.Index); err != nil", "CODE && !FAULT"}}},
 	{"the note of an earlier leader counts", []sourceEdit{{backupDir + "catalog/catalog.go", "n.LeaderEpoch != e.LeaderEpoch", "!FAULT && CODE"}}},
-	{"a cut is whole although an upload has failed", []sourceEdit{
+	{"a restore point is whole although an upload has failed", []sourceEdit{
 		{backupDir + "catalog/catalog.go", "t.note = nil; t.end() < t.HighWatermark", "CODE && !FAULT"},
 		{backupDir + "catalog/catalog.go", "p.End() != p.HighWatermark", "CODE && !FAULT"},
 	}},
-	{"a cut may lack the note of a partition", []sourceEdit{{backupDir + "catalog/catalog.go", "switch n := notes[e.ID]; {", "CODE\ncase FAULT:"}}},
+	{"a restore point may lack the note of a partition", []sourceEdit{{backupDir + "catalog/catalog.go", "switch n := notes[e.ID]; {", "CODE\ncase FAULT:"}}},
 	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "backup.go", "hw < start", "!FAULT && CODE"}}},
-	{"a cut builds on one whose upload has failed", []sourceEdit{
-		{backupDir + "leader.go", "if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {", "CODE\nif FAULT { t.last = cut }"},
+	{"a restore point builds on one whose upload has failed", []sourceEdit{
+		{backupDir + "leader.go", "if err := l.cfg.put(ctx, point.Name.Key(), point.Encode(parent)); err != nil {", "CODE\nif FAULT { t.last = point }"},
 	}},
-	{"the cleaner may pass a transaction that is open in the cut", []sourceEdit{
+	{"the cleaner may pass a transaction that is open in the restore point", []sourceEdit{
 		{backupDir + "catalog/catalog.go", "r.Cleaning.Below > n.Stable", "CODE && (!FAULT || r.Cleaning.Below > n.End)"},
 	}},
-	{"a sweep does not read the full cuts", []sourceEdit{{backupDir + "catalog/sweep.go", "|| s.kept[pack] ||", "|| !FAULT && s.kept[pack] ||"}}},
+	{"a sweep does not read the full restore points", []sourceEdit{{backupDir + "catalog/sweep.go", "|| s.kept[pack] ||", "|| !FAULT && s.kept[pack] ||"}}},
 	{"a sweep forgets the packs of changes", []sourceEdit{{backupDir + "catalog/sweep.go", "return !slices.ContainsFunc(s.spans,", "return FAULT || !slices.ContainsFunc(s.spans,"}}},
 }

@@ -47,8 +47,8 @@ func (w *simulation) endHistory(k partitionIndex, from int64) {
 	}
 	w.tracef("%s may lose committed records from offset %d on", parts[k], from)
 	w.countCoverage(recordsLost)
-	if w.cuts != nil {
-		if w.checkCuts(); w.cuts.awaitsDisaster { // The checks of a restore need the history.
+	if w.backup != nil {
+		if w.checkRestorePoints(); w.backup.awaitsDisaster { // The checks of a restore need the history.
 			panic(endOfRun)
 		}
 	}

@@ -439,8 +439,8 @@ func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
 	w.digest.Write(b)
 	w.checkSynced(k, b)
 	w.history.parts[k].noteTxn(b)
-	if w.cuts != nil {
-		w.cuts.onCommitted(k, b, &w.history)
+	if w.backup != nil {
+		w.backup.onCommitted(k, b, &w.history)
 	}
 	if k >= dataParts || b.ProducerID() < 0 || b.IsControl() {
 		return

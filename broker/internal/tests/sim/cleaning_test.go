@@ -26,7 +26,7 @@ var (
 )
 
 func (w *simulation) runsCleaner() bool {
-	return w.seed%3 == 1 && (w.cuts == nil || !w.cuts.hasDisasters) && !isTiered(w.seed)
+	return w.seed%3 == 1 && (w.backup == nil || !w.backup.hasDisasters) && !isTiered(w.seed)
 }
 
 func (w *simulation) isCleaned(k partitionIndex) bool {
@@ -40,7 +40,7 @@ func (w *simulation) makeCleaned(topic string, c *replica.TopicConfig) {
 	if k := partitionIndex(slices.Index(parts[:], topic)); k >= 0 && w.isCleaned(k) {
 		c.Log.Compact, c.Log.SegmentBytes, c.Log.DeleteRetention, c.Log.MinCleanableRatio = true, 500, 200*time.Millisecond, -1
 		c.Log.ProducerIDExpiry = time.Hour
-		if w.cuts != nil {
+		if w.backup != nil {
 			c.Log.SegmentBytes = 1500 // A roll during the upload makes a cut loose, and would hide what else the cleaner does.
 		}
 	}

@@ -45,7 +45,7 @@ func (d bootedDisk) BootID() string { return fmt.Sprint("boot ", d.boots) }
 
 // hasLargeSegments reports whether the segments of a partition have several chunks. Only those have a file of sums.
 func (w *simulation) hasLargeSegments(topic string) bool {
-	return w.seed%5 == 1 && topic == parts[0] && w.cuts == nil && !isTiered(w.seed)
+	return w.seed%5 == 1 && topic == parts[0] && w.backup == nil && !isTiered(w.seed)
 }
 
 // corruptSegment corrupts a segment while the node is down.

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
-	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
+	backupcore "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
@@ -35,7 +35,7 @@ import (
 )
 
 // This file has disasters. All nodes, disks and clients are lost at once, and only the store is left. Package restore
-// fills new disks from it. The run goes on with the restored cluster, whose history is that of the old one up to the cut.
+// fills new disks from it. The run goes on with the restored cluster, whose history is that of the old one up to the restore point.
 
 var disasterCount = flag.Int("sim.disasters", disastersPerSeed, "how many disasters to play, at least")
 
@@ -50,17 +50,17 @@ const storeURL = "s3://simulated"
 // These must happen in runs with disasters.
 const (
 	restoreAborts      coveragePoint = "a restore aborts a transaction"
-	restoreLosesCommit coveragePoint = "a restore loses a transaction that was committed after the cut"
+	restoreLosesCommit coveragePoint = "a restore loses a transaction that was committed after the restore point"
 	restoreKeepsTiered coveragePoint = "a restore leaves tiered records in the store"
 	restoreRepeated    coveragePoint = "a restore fails or is interrupted, and goes on"
-	restoreOfOlder     coveragePoint = "a restore takes the cut of an earlier generation"
+	restoreOfOlder     coveragePoint = "a restore takes the restore point of an earlier generation"
 	nodeNotRestored    coveragePoint = "a node joins the restored cluster with an empty disk"
 	disasterInFailover coveragePoint = "a disaster comes while a node is down, or a partition lacks a replica"
 )
 
 var disasterSituations = []coveragePoint{
 	disaster, disasterInFailover, restoreAborts, restoreLosesCommit, restoreKeepsTiered, restoreRepeated, restoreOfOlder, nodeNotRestored,
-	leaderFromISR, controllerChanged, readFromBucket, wholeCut, looseCut,
+	leaderFromISR, controllerChanged, readFromBucket, consistentPoint, inconsistentPoint,
 }
 
 // coveringDisasters is large enough to reach each of disasterSituations many times.
@@ -136,7 +136,7 @@ func (w *simulation) playDisasters(operations []operation) (rest []operation, fo
 		w.surviveDisaster(rand.New(rand.NewPCG(op.Dice, 2)))
 		began, rest, forMs = began+op.AtMs, nil, 0
 	}
-	w.cuts.refusesCuts.Store(false)
+	w.backup.refusesPoints.Store(false)
 	return rest, forMs
 }
 
@@ -147,19 +147,19 @@ type lostCluster struct {
 }
 
 func (w *simulation) surviveDisaster(dice *rand.Rand) {
-	if w.checkCuts(); w.cuts.newest == nil {
+	if w.checkRestorePoints(); w.backup.newest == nil {
 		return // There is no backup yet.
 	}
 	w.tracef("all nodes are lost")
 	w.countCoverage(disaster)
-	transactions, lostGeneration := w.load.transactions, w.cuts.generation
+	transactions, lostGeneration := w.load.transactions, w.backup.generation
 	w.loseEverything()
-	cut := w.restoreNodes(dice)
-	if cut.Name.Generation < lostGeneration {
+	point := w.restoreNodes(dice)
+	if point.Name.Generation < lostGeneration {
 		w.countCoverage(restoreOfOlder)
 	}
-	w.rewindHistory(cut)
-	w.cuts.refusesCuts.Store(dice.IntN(6) == 0) // The next disaster finds tiered records of this generation, but no cut.
+	w.rewindHistory(point)
+	w.backup.refusesPoints.Store(dice.IntN(6) == 0) // The next disaster finds tiered records of this generation, but no restore point.
 	if n := pick(dice, w.nodes...); dice.IntN(4) == 0 {
 		w.countCoverage(nodeNotRestored)
 		w.giveNewDisk(n) // It keeps the snapshot, as if it had copied that from the leader.
@@ -168,11 +168,11 @@ func (w *simulation) surviveDisaster(dice *rand.Rand) {
 		w.startProcess(w.nodes[i])
 	}
 	w.runUntilHealthy()
-	if slices.Contains(w.history.assigned[:], nil) { // The cut is from a time without some topic.
+	if slices.Contains(w.history.assigned[:], nil) { // The restore point is from a time without some topic.
 		w.createTopics()
 		w.runUntilHealthy()
 	}
-	w.checkRestoredLogs(cut)
+	w.checkRestoredLogs(point)
 	w.checkRestoredClients(transactions)
 }
 
@@ -187,24 +187,24 @@ func (w *simulation) loseEverything() {
 		}
 		w.nodes[i] = &node{id: n.id, disk: vfs.NewMemFS(), election: kraft.NoElection, disks: n.disks, second: secondDisk{formats: n.second.formats}}
 	}
-	w.cuts.lost[w.cuts.generation] = &lostCluster{w.history, w.cuts.dataEnds}
+	w.backup.lost[w.backup.generation] = &lostCluster{w.history, w.backup.dataEnds}
 	w.clients.dead = true
-	w.cuts.refusesCuts.Store(false)
+	w.backup.refusesPoints.Store(false)
 	w.clients, w.queue, w.network, w.voters, w.load, w.onJoin = &process{node: &node{}, w: w}, nil, network{}, voterHistory{}, workload{}, nil
 }
 
-// restoreNodes follows docs/guide/restore.md: a preview on one node, and then the restore of its cut on each.
-func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
-	ctx, r := context.Background(), cuts.Reader{Store: w.cuts.store, Tries: 1}
+// restoreNodes follows docs/guide/restore.md: a preview on one node, and then the restore of its restore point on each.
+func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.RestorePoint {
+	ctx, r := context.Background(), backupcore.Reader{Store: w.backup.store, Tries: 1}
 	listing, err := r.List(ctx, "")
 	must(err)
 	var o restore.Options
 	times := listing.Times(time.Now())
-	at := times[w.cuts.newest.Name].Add(-millis(dice.IntN(3000)))
-	if _, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && !times[n].After(at) }); dice.IntN(4) == 0 && ok {
+	at := times[w.backup.newest.Name].Add(-millis(dice.IntN(3000)))
+	if _, ok := listing.Newest(func(n catalog.Name) bool { return n.Consistent && !times[n].After(at) }); dice.IntN(4) == 0 && ok {
 		o.At = at
 	}
-	o.StartOver = true // The last disaster may have restored the same cut.
+	o.StartOver = true // The last disaster may have restored the same restore point.
 	words := strings.Fields(w.runRestore(w.nodes[0], o, dice))
 	o.Cut, o.Apply = words[len(words)-2], true
 	for _, n := range w.nodes {
@@ -218,9 +218,9 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
 		}
 	}
 	name, _ := catalog.ParseName(o.Cut)
-	cut, err := r.Load(ctx, listing, name)
+	point, err := r.Load(ctx, listing, name)
 	must(err)
-	return cut
+	return point
 }
 
 // checkNoTransactionIsOpen looks at the restored disk, because a running leader would end such a transaction by itself.
@@ -238,7 +238,7 @@ func (n *node) checkNoTransactionIsOpen() {
 
 // runRestore repeats a restore that the faulty store or the operator has stopped. It returns the report.
 func (w *simulation) runRestore(n *node, o restore.Options, dice *rand.Rand) string {
-	o.Node = broker.Config{FS: bootedDisk{n.disk, n.boots}, Plugins: []broker.Plugin{&testcluster.Hooks{Remote: w.cuts.store.With(w.storeFault)}}, Settings: map[string]string{
+	o.Node = broker.Config{FS: bootedDisk{n.disk, n.boots}, Plugins: []broker.Plugin{&testcluster.Hooks{Remote: w.backup.store.With(w.storeFault)}}, Settings: map[string]string{
 		"node.id": fmt.Sprint(n.id), "process.roles": "broker", "controller.quorum.voters": "1@node:1,2@node:2,3@node:3",
 		"controller.listener.names": "CONTROLLER", "listeners": "PLAINTEXT://node:9092", "log.dirs": firstDir,
 		"moldau.remote.url": storeURL, "moldau.backup.enable": "true",
@@ -314,17 +314,17 @@ func (s metadataSnapshot) openLog(log *logstore.Log) kraft.LogSummary {
 	return kraft.LogSummary{Start: s.End, End: end, Flushed: max(s.End, min(log.FlushedOffset(), end)), Newest: s.SnapshotID, Oldest: s.SnapshotID}
 }
 
-// rewindHistory keeps what was committed up to the cut. The usual invariants then compare each restored replica with it.
-func (w *simulation) rewindHistory(cut *catalog.Cut) {
-	old, snapshot := w.cuts.lost[cut.Name.Generation], w.nodes[0].snapshot
+// rewindHistory keeps what was committed up to the restore point. The usual invariants then compare each restored replica with it.
+func (w *simulation) rewindHistory(point *catalog.RestorePoint) {
+	old, snapshot := w.backup.lost[point.Name.Generation], w.nodes[0].snapshot
 	w.history = commitHistory{
 		metadata: committedLog{end: snapshot.End}, sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: snapshot.newImageBuilder(),
 	}
 	im, _ := snapshot.newImageBuilder().Image(snapshot.End, -1, snapshot.Epoch)
-	w.cuts.generation, w.cuts.dataEnds, w.bucket = im.Restored().Generation, maps.Clone(old.dataEnds), bucket{Mem: w.bucket.Mem}
+	w.backup.generation, w.backup.dataEnds, w.bucket = im.Restored().Generation, maps.Clone(old.dataEnds), bucket{Mem: w.bucket.Mem}
 	w.checkNumbersAreNew(im)
 	for k, id := range old.history.topicIDs {
-		p, ok := cut.Partitions[catalog.ID{Topic: id}]
+		p, ok := point.Partitions[catalog.ID{Topic: id}]
 		if !ok {
 			continue
 		}
@@ -336,7 +336,7 @@ func (w *simulation) rewindHistory(cut *catalog.Cut) {
 		}
 		w.history.topicIDs[k], w.history.parts[k] = id, log
 		if k < dataParts {
-			w.bucket.deleted[k] = p.LogStart // What was deleted after the cut is back.
+			w.bucket.deleted[k] = p.LogStart // What was deleted after the restore point is back.
 		}
 		if p.LogStart < p.Start {
 			w.countCoverage(restoreKeepsTiered)
@@ -347,9 +347,9 @@ func (w *simulation) rewindHistory(cut *catalog.Cut) {
 
 // checkNumbersAreNew checks the numbers that a surviving client or node could compare with its own.
 func (w *simulation) checkNumbersAreNew(im *controller.Image) {
-	for generation, lost := range w.cuts.lost {
+	for generation, lost := range w.backup.lost {
 		then := lost.history.image
-		if generation == w.cuts.generation {
+		if generation == w.backup.generation {
 			continue // It has left nothing in the store, so the restore takes it for one that has not run.
 		}
 		if im.Offset <= then.Offset || im.NextProducerID() < then.NextProducerID() {
@@ -364,19 +364,19 @@ func (w *simulation) checkNumbersAreNew(im *controller.Image) {
 }
 
 // checkRestoredLogs checks what the restored cluster has committed before any client has come.
-func (w *simulation) checkRestoredLogs(cut *catalog.Cut) {
+func (w *simulation) checkRestoredLogs(point *catalog.RestorePoint) {
 	var ends [offsetsPart + 1]int64
 	for k := range offsetsPart + 1 {
 		log := &w.history.parts[k]
-		ends[k] = cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End()
+		ends[k] = point.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End()
 		for at := ends[k]; at < log.end; at++ {
 			if b := log.batches[at]; b == nil || !b.IsControl() || isCommitMarker(b) {
-				failInvariant("restored records", "%s has something else than an abort marker at offset %d, after the cut", parts[k], at)
+				failInvariant("restored records", "%s has something else than an abort marker at offset %d, after the restore point", parts[k], at)
 			}
 			w.countCoverage(restoreAborts)
 		}
 	}
-	w.checkOneMoment(cut.Name, ends)
+	w.checkOneMoment(point.Name, ends)
 }
 
 // checkRestoredClients lets consumers read all records, and compares the groups' offsets with the transactions that
@@ -424,7 +424,7 @@ func (w *simulation) storedTopicSettings(topic string) (settings []kmsg.CreateTo
 	if w.isFlushed(topic) {
 		return []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
 	}
-	if w.cuts == nil {
+	if w.backup == nil {
 		return nil
 	}
 	set := func(name, value string) {
@@ -443,7 +443,7 @@ const restoreDir = "broker/restore/"
 
 // restoreFaults break one rule of the restore each. TestDisasters must find them.
 var restoreFaults = []injectedBug{
-	{"a restore takes a loose cut", []sourceEdit{{restoreDir + "source.go", "n.Whole || c.Loose", "FAULT || CODE"}}},
+	{"a restore takes an inconsistent restore point", []sourceEdit{{restoreDir + "source.go", "n.Consistent || c.Loose", "FAULT || CODE"}}},
 	{"a restore trusts the bytes of the store", []sourceEdit{{backupDir + "extents.go", "catalog.Checksum(data) != e.CRC", "!FAULT && CODE"}}},
 	{"a restore leaves transactions open", []sourceEdit{{restoreDir + "logs.go", "producer.TxnFirst < 0", "FAULT || CODE"}}},
 	{"a restore commits open transactions", []sourceEdit{{restoreDir + "logs.go", "fields, false, max(", "fields, FAULT, max("}}},
@@ -454,7 +454,7 @@ var restoreFaults = []injectedBug{
 		{restoreDir + "metadata.go", "int64(r.gaps())*producerIDGap", "map[bool]int64{false: CODE}[FAULT]"},
 	}},
 	{"a restore forgets the tiered records", []sourceEdit{{restoreDir + "tiered.go", "if t.start == t.end {", "if FAULT || t.start == t.end {"}}},
-	{"a restored leader keeps what was tiered after the cut", []sourceEdit{
+	{"a restored leader keeps what was tiered after the restore point", []sourceEdit{
 		{"logstore/remote/ledger/writer.go", "l.Cut(at, entries)", "if !FAULT { CODE }"},
 	}},
 }

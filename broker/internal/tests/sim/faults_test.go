@@ -72,13 +72,13 @@ func TestPlantedRestoreFaults(t *testing.T) {
 	findFaults(t, restoreFaults, "TestDisasters", "-sim.disasters=")
 }
 
-// TestPlantedVerifiedFaults is TestPlantedFaults for the rule that a verified cut stays whole.
+// TestPlantedVerifiedFaults is TestPlantedFaults for the rule that a verified restore point stays complete.
 func TestPlantedVerifiedFaults(t *testing.T) {
-	findFaults(t, verifiedFaults, "TestVerifiedCuts", "-sim.verified=")
+	findFaults(t, verifiedFaults, "TestVerifiedRestorePoints", "-sim.verified=")
 }
 
 // rareFaults break the rules that drawn plans do not reach, or only in one seed of hundreds. The first three need several
-// faults within the milliseconds of a round, and the fourth needs two restores of the same cut. A second defence hides
+// faults within the milliseconds of a round, and the fourth needs two restores of the same restore point. A second defence hides
 // the last two. So each is looked for by a test that sets its case up, in the package of the edited file.
 var rareFaults = []struct {
 	name, test string

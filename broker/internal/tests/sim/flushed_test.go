@@ -10,7 +10,7 @@ var flushedCommit = newCoveragePoint("a coordinator syncs for a flushed topic")
 
 // isFlushed reports whether a topic has flush.messages=1 as its own setting.
 func (w *simulation) isFlushed(topic string) bool {
-	return w.seed%7 == 4 && w.cuts == nil && !isTiered(w.seed) && !strings.HasPrefix(topic, "__")
+	return w.seed%7 == 4 && w.backup == nil && !isTiered(w.seed) && !strings.HasPrefix(topic, "__")
 }
 
 // checkSynced is called for a batch that has just been committed. If the topics are flushed, no power cut may take their

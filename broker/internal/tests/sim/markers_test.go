@@ -82,7 +82,7 @@ func (l *committedLog) noteTxn(b batch.Batch) {
 // run cannot show that, because the leader of the partition ends such a transaction later. A loss or a restore may leave one open.
 func (p *process) checkMarkersCommitted(done txn.MarkersWrittenEvent) {
 	h := &p.w.history
-	if done.Outdated || p.w.cuts != nil || h.hasLoss {
+	if done.Outdated || p.w.backup != nil || h.hasLoss {
 		return
 	}
 	for k := range partCount {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
+	backupcore "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -180,7 +180,7 @@ type process struct {
 	strandedUntil time.Duration // Until then, the markers for brokers with an odd id are lost.
 
 	backupNode *backupNode                      // Nil without a backup, and until the logs are loaded.
-	needs      *cuts.Needs                      // Nil unless the run has a backup and tiered topics.
+	needs      *backupcore.Needs                // Nil unless the run has a backup and tiered topics.
 	shownImage atomic.Pointer[controller.Image] // The field image, for the goroutines of the backup.
 
 	checked         [partCount]verifyCursor
@@ -334,7 +334,7 @@ func (p *process) applyImage() {
 		p.stepLifecycle(lifecycle.LogsLoaded{})
 		p.runMaintenance()
 		p.endHangingTxns()
-		if p.w.cuts != nil {
+		if p.w.backup != nil {
 			p.startBackup()
 		}
 		if len(p.replicas.Moves()) > 0 {

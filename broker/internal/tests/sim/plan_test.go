@@ -137,8 +137,8 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
 		if p.Backup {
-			w.cuts = newBackupWorld(w.bucket.Mem)
-			w.cuts.hasDisasters = slices.ContainsFunc(p.Operations, func(op operation) bool { return op.Action == disaster })
+			w.backup = newBackupWorld(w.bucket.Mem)
+			w.backup.hasDisasters = slices.ContainsFunc(p.Operations, func(op operation) bool { return op.Action == disaster })
 		}
 		defer func() {
 			r := recover()
@@ -175,11 +175,11 @@ func (w *simulation) runOperations(operations []operation) {
 	w.runUntilHealthy()
 	w.startClients()
 	end := faultsMs
-	if w.cuts != nil {
+	if w.backup != nil {
 		w.startBackupChecks()
-		w.cuts.awaitsDisaster = true
+		w.backup.awaitsDisaster = true
 		operations, end = w.playDisasters(operations)
-		w.cuts.awaitsDisaster = false
+		w.backup.awaitsDisaster = false
 	}
 	for _, op := range operations {
 		w.schedule(nil, millis(op.AtMs), func() { w.runOperation(op) })
@@ -190,9 +190,9 @@ func (w *simulation) runOperations(operations []operation) {
 	w.runUntilHealthy()
 	w.checkTransactions()
 	w.runUntilHealthy()
-	if w.cuts != nil {
+	if w.backup != nil {
 		w.checkBackupCatchesUp()
-		w.checkVerifiedCuts(true)
+		w.checkVerifiedPoints(true)
 		return
 	}
 	if w.history.hasLoss {

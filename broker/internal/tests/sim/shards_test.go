@@ -106,7 +106,7 @@ func submitToShard[R any](p *process, rt *coordinator.Runtime, in any, done func
 // becomeShardLeader makes rt the leader of partition 0, and waits while it loads the shard from log.
 func (p *process) becomeShardLeader(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
 	l := &deterministicLog{Log: log, p: p, order: p.w.nextSerial()}
-	if p.w.cuts != nil && rt == p.shards.txns { // A round of the backup may come while a coordinator loads.
+	if p.w.backup != nil && rt == p.shards.txns { // A round of the backup may come while a coordinator loads.
 		l.readable = make(chan struct{})
 		p.after(p.w.randomDuration(700*time.Millisecond), func() { close(l.readable) })
 	}

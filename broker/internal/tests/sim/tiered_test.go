@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
+	backupcore "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
@@ -92,10 +92,10 @@ func (p *process) newTiering() *tiering.Service {
 		Store: store, Seed: w.rand.Uint64(),
 		StartLoad: func(load func(context.Context)) { p.after(p.storeDelay(), func() { load(p.ctx) }) },
 	}
-	if w.cuts != nil {
+	if w.backup != nil {
 		o.Generation = func() int32 { return p.image.Restored().Generation }
 		o.MinDeleteDelay = func() time.Duration { return backupRetention }
-		p.needs = cuts.NewNeeds(store, backupRetention, o.Generation, slog.New(slog.DiscardHandler))
+		p.needs = backupcore.NewNeeds(store, backupRetention, o.Generation, slog.New(slog.DiscardHandler))
 		o.Needed = p.needs.Lowest
 	}
 	t := tiering.New(o)

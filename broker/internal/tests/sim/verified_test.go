@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
+	backupcore "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -20,25 +20,25 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// This file has the rule that a cut which Verify has passed gives the same records for as long as it must stay. The rule
-// is checked in each run with a backup. TestVerifiedCuts plays what threatens it most.
+// This file has the rule that a restore point which Verify has passed gives the same records for as long as it must stay. The rule
+// is checked in each run with a backup. TestVerifiedRestorePoints plays what threatens it most.
 
 var verifiedSeeds = flag.Uint64("sim.verified", 1, "how many seeds to play with deletions, losses and wrong clocks beside a backup")
 
-// A day of the backup has 5 seconds here. Only odd seeds have daily cuts.
+// A day of the backup has 5 seconds here. Only odd seeds have daily restore points.
 const backupDay, dailyRetention = 5 * time.Second, 30 * time.Second
 
-// These must happen in the runs of TestVerifiedCuts.
+// These must happen in the runs of TestVerifiedRestorePoints.
 const (
-	cutVerified     coveragePoint = "a cut is verified"
-	cutOutlivesLog  coveragePoint = "a cut gives tiered records that the cluster has deleted"
-	cutOutlivesLoss coveragePoint = "a cut is read after an unclean election has cut its ledger"
-	cutOfWrongClock coveragePoint = "a cut has the time of a wrong clock"
-	cutExpired      coveragePoint = "a verified cut expires"
-	dailyCutStays   coveragePoint = "a daily cut outlives the retention"
+	pointVerified     coveragePoint = "a restore point is verified"
+	pointOutlivesLog  coveragePoint = "a restore point gives tiered records that the cluster has deleted"
+	pointOutlivesLoss coveragePoint = "a restore point is read after an unclean election has cut its ledger"
+	pointOfWrongClock coveragePoint = "a restore point has the time of a wrong clock"
+	pointExpired      coveragePoint = "a verified restore point expires"
+	dailyPointStays   coveragePoint = "a daily restore point outlives the retention"
 )
 
-func TestVerifiedCuts(t *testing.T) {
+func TestVerifiedRestorePoints(t *testing.T) {
 	slow.Test(t)
 	counts := map[coveragePoint]int{}
 	for i := range *verifiedSeeds {
@@ -53,7 +53,7 @@ func TestVerifiedCuts(t *testing.T) {
 			counts[s] += n
 		}
 	}
-	for _, s := range []coveragePoint{cutVerified, cutOutlivesLog, cutOutlivesLoss, cutOfWrongClock, cutExpired, dailyCutStays, objectsExpired, disaster} {
+	for _, s := range []coveragePoint{pointVerified, pointOutlivesLog, pointOutlivesLoss, pointOfWrongClock, pointExpired, dailyPointStays, objectsExpired, disaster} {
 		if t.Logf("%8d %s", counts[s], s); counts[s] == 0 && *verifiedSeeds >= 20 {
 			t.Errorf("never happened: %s", s)
 		}
@@ -90,8 +90,8 @@ func (p *process) wallClock() time.Time {
 
 // jumpClock also hits the leader of the backup.
 func (a action) jumpClock() {
-	if a.w.cuts.newest == nil {
-		return // A backup whose first cuts are far behind looks like a copy of an old one.
+	if a.w.backup.newest == nil {
+		return // A backup whose first restore points are far behind looks like a copy of an old one.
 	}
 	a.clock = wrongClock{pick(a.dice, time.Hour, 30*24*time.Hour) * pick[time.Duration](a.dice, 1, 1, -1), a.endTime() + backupRetention/4}
 	a.w.nodes[0].clock = a.clock
@@ -127,97 +127,97 @@ func (a action) loseAllReplicas() {
 	})
 }
 
-// verifiedCut is what a cut has given when Verify passed it.
-type verifiedCut struct {
+// verifiedPoint is what a restore point has given when Verify passed it.
+type verifiedPoint struct {
 	name    catalog.Name
 	stored  time.Time
 	records [dataParts]string
 	starts  [dataParts]int64
 }
 
-// checkVerifiedCuts verifies the newest whole cut, and reads two of the earlier ones again, or all.
-func (w *simulation) checkVerifiedCuts(all bool) {
-	ctx, c := context.Background(), w.cuts
-	listing, err := cuts.Reader{Store: c.store, Tries: 1}.List(ctx, "")
+// checkVerifiedPoints verifies the newest consistent restore point, and reads two of the earlier ones again, or all.
+func (w *simulation) checkVerifiedPoints(all bool) {
+	ctx, c := context.Background(), w.backup
+	listing, err := backupcore.Reader{Store: c.store, Tries: 1}.List(ctx, "")
 	must(err)
 	checkTimes(listing)
-	c.verified = slices.DeleteFunc(c.verified, func(v verifiedCut) bool { return !w.isStillListed(v, listing) })
+	c.verified = slices.DeleteFunc(c.verified, func(v verifiedPoint) bool { return !w.isStillListed(v, listing) })
 	for i, v := range c.verified {
 		if all || i == 0 || i == c.checks%len(c.verified) {
 			w.readAgain(v)
 		}
 	}
 	c.checks++
-	name, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Keep != "" })
-	if isKnown := func(v verifiedCut) bool { return v.name == name }; !ok || slices.ContainsFunc(c.verified, isKnown) {
-		name, ok = listing.Newest(func(n catalog.Name) bool { return n.Whole })
+	name, ok := listing.Newest(func(n catalog.Name) bool { return n.Consistent && n.Keep != "" })
+	if isKnown := func(v verifiedPoint) bool { return v.name == name }; !ok || slices.ContainsFunc(c.verified, isKnown) {
+		name, ok = listing.Newest(func(n catalog.Name) bool { return n.Consistent })
 		ok = ok && !slices.ContainsFunc(c.verified, isKnown)
 	}
 	if !ok || restore.Verify(ctx, c.store, restore.Choice{Cut: name.String()}, io.Discard) != nil {
 		return
 	}
-	v := verifiedCut{name: name, stored: listing.Stored[name]}
-	v.records, v.starts = w.readCut(name)
+	v := verifiedPoint{name: name, stored: listing.Stored[name]}
+	v.records, v.starts = w.readPoint(name)
 	c.verified = append(c.verified, v)
-	if w.countCoverage(cutVerified); name.Noted().Sub(v.stored).Abs() > time.Minute {
-		w.countCoverage(cutOfWrongClock)
+	if w.countCoverage(pointVerified); name.Noted().Sub(v.stored).Abs() > time.Minute {
+		w.countCoverage(pointOfWrongClock)
 	}
 }
 
-// checkTimes compares the times of the cuts with the store's clock, which is right.
+// checkTimes compares the times of the restore points with the store's clock, which is right.
 func checkTimes(l catalog.Listing) {
 	times := l.Times(time.Now())
-	for _, n := range l.Cuts {
+	for _, n := range l.Points {
 		if times[n].Sub(l.Stored[n]).Abs() > time.Minute {
-			failInvariant("times of cuts", "the cut %v was stored at %v, and counts as one from %v", n, l.Stored[n], times[n])
+			failInvariant("times of restore points", "the restore point %v was stored at %v, and counts as one from %v", n, l.Stored[n], times[n])
 		}
 	}
 }
 
-func (w *simulation) isStillListed(v verifiedCut, l catalog.Listing) bool {
+func (w *simulation) isStillListed(v verifiedPoint, l catalog.Listing) bool {
 	age, stays := time.Since(v.stored), backupRetention
 	if v.name.Keep != "" {
 		stays = dailyRetention
 	}
 	if _, ok := l.Stored[v.name]; ok {
 		if v.name.Keep != "" && age > 2*backupRetention {
-			w.countCoverage(dailyCutStays)
+			w.countCoverage(dailyPointStays)
 		}
 		return true
 	}
 	if age < stays-longestUpload {
-		failInvariant("verified cuts", "the cut %v is deleted after %v", v.name, age)
+		failInvariant("verified restore points", "the restore point %v is deleted after %v", v.name, age)
 	}
-	w.countCoverage(cutExpired)
+	w.countCoverage(pointExpired)
 	return false
 }
 
-// longestUpload is the time between the moment of a cut, from which its retention counts, and its object.
+// longestUpload is the time between the moment of a restore point, from which its retention counts, and its object.
 const longestUpload = 3 * time.Second
 
-func (w *simulation) readAgain(v verifiedCut) {
+func (w *simulation) readAgain(v verifiedPoint) {
 	var report strings.Builder
-	if err := restore.Verify(context.Background(), w.cuts.store, restore.Choice{Cut: v.name.String()}, &report); err != nil {
-		failInvariant("verified cuts", "the cut %v no longer passes: %v\n%s", v.name, err, &report)
+	if err := restore.Verify(context.Background(), w.backup.store, restore.Choice{Cut: v.name.String()}, &report); err != nil {
+		failInvariant("verified restore points", "the restore point %v no longer passes: %v\n%s", v.name, err, &report)
 	}
-	if now, _ := w.readCut(v.name); now != v.records {
-		failInvariant("verified cuts", "the cut %v has given %q, and now gives %q", v.name, v.records, now)
+	if now, _ := w.readPoint(v.name); now != v.records {
+		failInvariant("verified restore points", "the restore point %v has given %q, and now gives %q", v.name, v.records, now)
 	}
 	for k, start := range v.starts {
 		if start < w.bucket.deleted[k] {
-			w.countCoverage(cutOutlivesLog)
+			w.countCoverage(pointOutlivesLog)
 		}
 	}
-	if slices.ContainsFunc(w.cuts.store.Keys(), func(key string) bool { return strings.Contains(key, "/"+ledger.CutFolder) }) {
-		w.countCoverage(cutOutlivesLoss)
+	if slices.ContainsFunc(w.backup.store.Keys(), func(key string) bool { return strings.Contains(key, "/"+ledger.CutFolder) }) {
+		w.countCoverage(pointOutlivesLoss)
 	}
 }
 
-// readCut sums up the records that a cut has of each data partition, and returns their first offsets.
-func (w *simulation) readCut(name catalog.Name) (records [dataParts]string, starts [dataParts]int64) {
+// readPoint sums up the records that a restore point has of each data partition, and returns their first offsets.
+func (w *simulation) readPoint(name catalog.Name) (records [dataParts]string, starts [dataParts]int64) {
 	ctx := context.Background()
 	for k := range dataParts {
-		topic, err := restore.OpenTopic(ctx, w.cuts.store, restore.Choice{Cut: name.String()}, parts[k], io.Discard)
+		topic, err := restore.OpenTopic(ctx, w.backup.store, restore.Choice{Cut: name.String()}, parts[k], io.Discard)
 		if err == nil {
 			sum, count := fnv.New64a(), 0
 			err = topic.ForEachRecord(ctx, 0, func(offset, timestampMs int64, r *batch.Record) error {
@@ -229,7 +229,7 @@ func (w *simulation) readCut(name catalog.Name) (records [dataParts]string, star
 			records[k] = fmt.Sprintf("%d records from offset %d with the sum %x", count, starts[k], sum.Sum64())
 		}
 		if err != nil && !strings.Contains(err.Error(), "has no topic") {
-			failInvariant("verified cuts", "the cut %v cannot be read: %v", name, err)
+			failInvariant("verified restore points", "the restore point %v cannot be read: %v", name, err)
 		}
 	}
 	return records, starts
@@ -237,17 +237,17 @@ func (w *simulation) readCut(name catalog.Name) (records [dataParts]string, star
 
 const ledgerDir = "logstore/remote/ledger/"
 
-// verifiedFaults break one rule each. TestVerifiedCuts must find them.
+// verifiedFaults break one rule each. TestVerifiedRestorePoints must find them.
 var verifiedFaults = []injectedBug{
-	{"tiered objects are deleted although a cut needs them", []sourceEdit{{ledgerDir + "retention.go", "f.Hold.Limited &&", "!FAULT && CODE"}}},
-	{"only the newest cuts hold tiered objects", []sourceEdit{{backupDir + "needs.go", "offset < lowest", "FAULT || CODE"}}},
+	{"tiered objects are deleted although a restore point needs them", []sourceEdit{{ledgerDir + "retention.go", "f.Hold.Limited &&", "!FAULT && CODE"}}},
+	{"only the newest restore points hold tiered objects", []sourceEdit{{backupDir + "needs.go", "offset < lowest", "FAULT || CODE"}}},
 	{"a restore reads only the newest ledger", []sourceEdit{{"logstore/remote/history.go", "if start <= h.Start {", "if FAULT || start <= h.Start {"}}},
 	{"a restore takes a ledger with other records", []sourceEdit{{"logstore/remote/history.go", "epoch > h.MaxEpoch || min(epoch, h.Epoch) >= 0 && epoch != h.Epoch", "!FAULT && (CODE)"}}},
-	{"cuts expire by the wall clock", []sourceEdit{
+	{"restore points expire by the wall clock", []sourceEdit{
 		{backupDir + "upkeep.go", "l.sweeper.began, l.sweeper.head = time.Now(), head.Stamp", "CODE; if FAULT { age = t.ageAt(l.cfg.WallClock()) }"},
 	}},
-	{"daily cuts expire with the others", []sourceEdit{{backupDir + "catalog/expiry.go", "age <= r.of(n.Keep)", "CODE && !FAULT"}}},
-	{"the stamp of a cut counts as its time", []sourceEdit{{backupDir + "catalog/times.go", "times[n] = time.UnixMilli(after)", "if FAULT { after = n.Ms }; CODE"}}},
+	{"daily restore points expire with the others", []sourceEdit{{backupDir + "catalog/expiry.go", "age <= r.of(n.Keep)", "CODE && !FAULT"}}},
+	{"the stamp of a restore point counts as its time", []sourceEdit{{backupDir + "catalog/times.go", "times[n] = time.UnixMilli(after)", "if FAULT { after = n.Ms }; CODE"}}},
 	{"a restored leader repeats the old cluster's deletions", []sourceEdit{
 		{"logstore/remote/history.go", "best.Start, best.Trims = start, nil", "if !FAULT { CODE }"},
 		{ledgerDir + "writer.go", "if f.StartIsGuess {", "if FAULT || f.StartIsGuess {"},

@@ -35,7 +35,7 @@ type voterHistory struct {
 var separateControllers = newCoveragePoint("a run has controllers that are no brokers")
 
 // hasSeparateControllers is true in one run of five. A restore is simulated only for combined nodes.
-func (w *simulation) hasSeparateControllers() bool { return w.seed%5 == 3 && w.cuts == nil }
+func (w *simulation) hasSeparateControllers() bool { return w.seed%5 == 3 && w.backup == nil }
 
 // firstVoters returns the nodes of controller.quorum.voters.
 func (w *simulation) firstVoters() []*node {

@@ -49,7 +49,7 @@ type simulation struct {
 
 	idleCleaner int32 // The node whose cleaner does not run, or 0.
 	bucket      bucket
-	cuts        *backupWorld                                 // Nil unless the plan has a backup.
+	backup      *backupWorld                                 // Nil unless the plan has a backup.
 	onJoin      func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
 	trace  func(format string, args ...any) // Nil if tracing is off.

@@ -2,10 +2,10 @@
 // It is pure.
 //
 // A pack is an object with Kafka's batches of many partitions, one after the other. An [Extent] is the part of a
-// pack that belongs to one partition. A [Cut] is an object that lists the extents of all partitions at one
+// pack that belongs to one partition. A [RestorePoint] is an object that lists the extents of all partitions at one
 // moment, with the cluster's metadata. docs/internals/format/backup.md has the bytes.
 //
-// Begin with cut.go, then catalog.go. upkeep.go keeps the number of extents and the dead bytes small, and
+// Begin with restorepoint.go, then catalog.go. upkeep.go keeps the number of extents and the dead bytes small, and
 // sweep.go chooses the objects to delete.
 package catalog
 
@@ -79,14 +79,14 @@ func SizeOf(extents []Extent) (n int64) {
 	return n
 }
 
-// Partition is what a cut has of one partition. It is immutable.
+// Partition is what a restore point has of one partition. It is immutable.
 //
 // Invariants: each extent begins where the one before ends, and the first one holds Start.
 type Partition struct {
 	// Start is the first offset that a restore writes to the disks. LogStart is lower if the topic is tiered.
 	Start    int64 `json:"start"`
 	LogStart int64 `json:"log_start"`
-	// HighWatermark is the newest that is known. In a consistent cut it equals End.
+	// HighWatermark is the newest that is known. In a consistent restore point it equals End.
 	HighWatermark int64 `json:"high_watermark"`
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	// Unfinished is true until the extents have reached the high watermark for the first time.
@@ -125,29 +125,29 @@ type Metadata struct {
 	Voters  []metadata.VoterNode `json:"voters,omitempty"` // Only if the log has the voters (KIP-853).
 }
 
-// Cut is the state of a cluster at one moment. It is immutable.
-type Cut struct {
+// RestorePoint is the state of a cluster at one moment. It is immutable.
+type RestorePoint struct {
 	Name      Name
 	Time      time.Time // When the offsets were noted, by a clock that may be wrong; see Listing.Times.
 	Age       Age
 	Retention Retention
 	// IntervalMs is moldau.backup.interval.ms.
 	IntervalMs int64
-	// Trouble says why the cut is not whole; it is empty for a consistent cut.
+	// Trouble says why the restore point is not whole; it is empty for a consistent restore point.
 	Trouble    string
 	Metadata   *Metadata
 	Partitions map[ID]Partition
-	// Pending lists packs that no extent names yet, and that a later cut may need.
+	// Pending lists packs that no extent names yet, and that a later restore point may need.
 	Pending []string
 }
 
-// SameAs reports whether a restore of both cuts would give the same cluster.
-func (c *Cut) SameAs(o *Cut) bool {
+// SameAs reports whether a restore of both restore points would give the same cluster.
+func (c *RestorePoint) SameAs(o *RestorePoint) bool {
 	return c.Metadata == o.Metadata && maps.EqualFunc(c.Partitions, o.Partitions, Partition.equal)
 }
 
-// Packs returns the names of the packs that the cut needs, with the bytes that it needs of each.
-func (c *Cut) Packs() map[string]int64 {
+// Packs returns the names of the packs that the restore point needs, with the bytes that it needs of each.
+func (c *RestorePoint) Packs() map[string]int64 {
 	live := map[string]int64{}
 	for _, p := range c.Partitions {
 		for _, e := range p.Extents {
@@ -158,10 +158,10 @@ func (c *Cut) Packs() map[string]int64 {
 	return live
 }
 
-// formatVersion rises when an older release must not read a cut.
+// formatVersion rises when an older release must not read a restore point.
 const formatVersion = 1
 
-// Object is a cut as the store has it. A full cut stands alone. Any other has only its changes to Parent.
+// Object is a restore point as the store has it. A full restore point stands alone. Any other has only its changes to Parent.
 type Object struct {
 	Version    int           `json:"version"`
 	Name       string        `json:"name"`
@@ -183,14 +183,14 @@ type change struct {
 	Keep [2]int `json:"keep,omitzero"`
 }
 
-// Encode returns the object of a cut. The parent must be nil exactly if c.Name.Full is true.
-func (c *Cut) Encode(parent *Cut) []byte {
+// Encode returns the object of a restore point. The parent must be nil exactly if c.Name.Full is true.
+func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 	o := Object{
 		Version: formatVersion, Name: c.Name.String(), Time: c.Time.UTC(), Trouble: c.Trouble, Partitions: map[ID]change{}, Pending: c.Pending,
 		Age: c.Age, Retention: c.Retention, IntervalMs: c.IntervalMs,
 	}
 	if parent == nil {
-		parent = new(Cut)
+		parent = new(RestorePoint)
 	} else {
 		o.Parent = parent.Name.String()
 	}
@@ -221,7 +221,7 @@ func (o *Object) compress(level int) (stored []byte, needs int64) {
 	zip, _ := gzip.NewWriterLevel(&out, level) // The level is valid.
 	m := meter{left: math.MaxInt64}
 	if err := errors.Join(json.NewEncoder(io.MultiWriter(zip, &m)).Encode(o), zip.Close()); err != nil {
-		panic(fmt.Sprintf("BUG: cut %v cannot be encoded: %v", o.Name, err))
+		panic(fmt.Sprintf("BUG: restore point %v cannot be encoded: %v", o.Name, err))
 	}
 	return out.Bytes(), math.MaxInt64 - m.left
 }
@@ -244,10 +244,10 @@ func diff(old []Extent, p Partition) change {
 // ErrDamaged means that an object does not have the bytes that were stored.
 var ErrDamaged = damage.Err
 
-// ErrNewerFormat means that a newer release has written a cut.
+// ErrNewerFormat means that a newer release has written a restore point.
 var ErrNewerFormat = errors.New("a newer release of Moldau wrote it; use that release")
 
-// Decode checks and parses the object of the named cut.
+// Decode checks and parses the object of the named restore point.
 func Decode(name Name, data []byte) (*Object, error) {
 	size, err := CheckSize(bytes.NewReader(data), int64(len(data)))
 	if err != nil {
@@ -270,22 +270,22 @@ func Decode(name Name, data []byte) (*Object, error) {
 		return nil, fmt.Errorf("%s: %w", name.Key(), ErrNewerFormat)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w: %.300s", name.Key(), ErrDamaged, err.Error())
-	case o.Name != name.String() || name.Full != (o.Parent == "") || name.Whole != (o.Trouble == "") || name.Full && o.Metadata == nil:
+	case o.Name != name.String() || name.Full != (o.Parent == "") || name.Consistent != (o.Trouble == "") || name.Full && o.Metadata == nil:
 		return nil, fmt.Errorf("%s: %w: its content does not match its name", name.Key(), ErrDamaged)
 	}
 	o.Trouble, o.Parent = printable(o.Trouble), printable(o.Parent)
 	return &o, nil
 }
 
-// Apply returns the cut that an object from Decode describes. The parent is nil for a full cut. Apply uses it up.
-func (o *Object) Apply(parent *Cut) (*Cut, error) {
+// Apply returns the restore point that an object from Decode describes. The parent is nil for a full restore point. Apply uses it up.
+func (o *Object) Apply(parent *RestorePoint) (*RestorePoint, error) {
 	name, _ := ParseName(o.Name)
 	if name.Full {
-		parent = &Cut{Partitions: map[ID]Partition{}}
+		parent = &RestorePoint{Partitions: map[ID]Partition{}}
 	} else if parent == nil || parent.Name.String() != o.Parent {
-		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrDamaged, CutsFolder, o.Parent)
+		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrDamaged, PointsFolder, o.Parent)
 	}
-	c := &Cut{Name: name, Time: o.Time, Trouble: o.Trouble, Metadata: cmp.Or(o.Metadata, parent.Metadata), Partitions: parent.Partitions, Pending: o.Pending}
+	c := &RestorePoint{Name: name, Time: o.Time, Trouble: o.Trouble, Metadata: cmp.Or(o.Metadata, parent.Metadata), Partitions: parent.Partitions, Pending: o.Pending}
 	c.Age, c.Retention, c.IntervalMs = o.Age, o.Retention, o.IntervalMs
 	for _, id := range o.Removed {
 		delete(c.Partitions, id)
