@@ -15,15 +15,16 @@ import (
 // A mirror topic takes its records, partitions and settings from its source. The checks in this file keep other
 // writers out (docs/internals/adr/0037-mirrors.md).
 
-// FeatureMirrors is the name of a feature in a broker's registration. With it, the broker promises to keep producers out
-// of mirror topics. A broker also has this name with a colon and the name of each of its sources.
+// FeatureMirrors is the feature with which a broker registers if it keeps producers out of mirror topics. The broker also registers
+// the feature "moldau.mirrors:NAME" for each of its sources.
 const FeatureMirrors = "moldau.mirrors"
 
 func (s *clusterState) mirrorLinkOf(topic string) string {
 	return s.resourceConfig(ConfigResource{KindTopic, topic})[config.Mirror]
 }
 
-// checkIfLink refuses a change whose condition mirrorstate.IfLink is false. isByMirror is true if it has that condition.
+// checkIfLink rejects a request whose tagged field mirrorstate.IfLink differs from the topic's link. isByMirror reports whether the
+// request has that field, which only the mirror coordinator sends.
 func (s *Shard) checkIfLink(topic string, tags *kmsg.Tags) (isByMirror bool, _ *APIError) {
 	want, isByMirror := mirrorstate.IfLink.Get(tags)
 	if isByMirror && want != s.mirrorLinkOf(topic) {
@@ -38,8 +39,8 @@ func newMirrorRefusal(topic, link, what string) *APIError {
 		topic, what, source)
 }
 
-// removeReplacedMirror returns the record that deletes the mirror whose place a new one takes, or nil if there is
-// none. Both changes are in one batch, so no client can create the topic in between.
+// removeReplacedMirror returns the record that deletes an existing mirror when CreateTopics replaces it, or nil. The deletion and
+// the creation share one batch, so no client can create the topic in between.
 func (s *Shard) removeReplacedMirror(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, *APIError) {
 	isByMirror, refusal := s.checkIfLink(t.Topic, &t.UnknownTags)
 	old, exists := s.topics.Get(t.Topic)
@@ -47,7 +48,7 @@ func (s *Shard) removeReplacedMirror(t *kmsg.CreateTopicsRequestTopic) ([]metada
 		return c.Name == config.Mirror && c.Value != nil && *c.Value != ""
 	})
 	switch {
-	case hasLink && !isByMirror && !exists: // An empty topic would inherit all that is known about the mirror whose settings it has.
+	case hasLink && !isByMirror && !exists: // The empty topic would inherit the stored state of the mirror that had this link.
 		return nil, newAPIError(kerr.PolicyViolation, "Only the command moldau mirror gives a topic the setting %s. A mirror that was deleted is made again by itself.", config.Mirror)
 	case !isByMirror || refusal != nil || !exists || s.mirrorLinkOf(t.Topic) == "":
 		return nil, refusal
@@ -59,7 +60,7 @@ func (s *Shard) removeReplacedMirror(t *kmsg.CreateTopicsRequestTopic) ([]metada
 	return []metadata.Record{&metadata.RemoveTopicRecord{TopicID: old.ID}}, nil
 }
 
-// checkMayAddPartitions lets only the mirror add partitions to its topic.
+// checkMayAddPartitions lets only the mirror coordinator add partitions to a mirror.
 func (s *Shard) checkMayAddPartitions(t *kmsg.CreatePartitionsRequestTopic) *APIError {
 	isByMirror, refusal := s.checkIfLink(t.Topic, &t.UnknownTags)
 	if link := s.mirrorLinkOf(t.Topic); link != "" && !isByMirror {
@@ -68,7 +69,7 @@ func (s *Shard) checkMayAddPartitions(t *kmsg.CreatePartitionsRequestTopic) *API
 	return refusal
 }
 
-// checkMirroredSettings lets only the mirror change its link, and the settings that it copies.
+// checkMirroredSettings lets only the mirror coordinator change a topic's link, and the settings that a mirror copies.
 func (s *Shard) checkMirroredSettings(c *resourceConfigChange, after map[string]string) *APIError {
 	if c.Kind != KindTopic {
 		return nil
@@ -84,7 +85,7 @@ func (s *Shard) checkMirroredSettings(c *resourceConfigChange, after map[string]
 	}
 	isPaused := config.ParseMirrorLink(before[config.Mirror]).Paused
 	for _, name := range config.MirroredSettings {
-		// Retention begins with the promotion, and may then delete the only copy at once.
+		// An operator may change the retention of a paused mirror, because it could delete the only copy right after a promotion.
 		if before[name] != after[name] && (!isPaused || name != config.RetentionMs && name != config.RetentionBytes) {
 			return newMirrorRefusal(c.Name, before[config.Mirror], name)
 		}

@@ -15,13 +15,13 @@ const (
 	MirrorInterval = "internal.moldau.mirror.interval.ms"
 )
 
-// MirrorSettingsIntervals is how many times internal.moldau.mirror.interval.ms lie between two looks at the source's settings and ACLs.
+// MirrorSettingsIntervals is the time between two polls of the source's settings and ACLs, as a multiple of MirrorInterval.
 const MirrorSettingsIntervals = 12
 
 // MirrorsTopic keeps the state of a cluster's mirrors.
 const MirrorsTopic = "__moldau_mirrors"
 
-// MirroredSettings are the topic settings about content. A mirror takes them from its source.
+// MirroredSettings are the topic settings that a mirror copies from its source.
 var MirroredSettings = []string{
 	CleanupPolicy, CompressionType, DeleteRetentionMs, MaxCompactionLagMs, MaxMessageBytes, MessageTimestampAfterMs, MessageTimestampBeforeMs,
 	MessageTimestampType, MinCleanableDirtyRatio, MinCompactionLagMs, RetentionBytes, RetentionMs, SegmentBytes, SegmentMs, DeadLetterOptIn,
@@ -35,11 +35,11 @@ type MirrorLink struct {
 	Topic   string // The id of the topic there. It is empty if the source has no topic ids.
 	// SinceMs is when the topic became a mirror. It also tells this link from an earlier one to the same source.
 	SinceMs int64
-	// Adopted is true if the topic existed before, and nobody knows whether its records are those of the source.
+	// Adopted is true if the topic existed before it became a mirror, so that its records may differ from the source's.
 	Adopted bool
 	Paused  bool
-	// Restored is true from a restore of this cluster, or a repair of its metadata, until the operator resumes the topic or
-	// confirms its pause. No other command ends that pause.
+	// Restored is true if a restore or a repair of this cluster's metadata has paused the mirror. Only the operator clears it, by
+	// resuming the topic or confirming the pause.
 	Restored bool
 }
 
@@ -64,8 +64,7 @@ func (l MirrorLink) String() string {
 	return text
 }
 
-// ParseMirrorLink parses the value of the setting. A value that it does not understand gives a paused link, so that
-// the topic takes records from nobody.
+// ParseMirrorLink parses the value of the setting. An invalid value gives a paused link, so that nothing writes to the topic.
 func ParseMirrorLink(text string) (l MirrorLink) {
 	for word := range strings.FieldsSeq(text) {
 		switch name, value, _ := strings.Cut(word, "="); name {
@@ -76,7 +75,7 @@ func ParseMirrorLink(text string) (l MirrorLink) {
 		case "topic":
 			l.Topic = value
 		case "since":
-			l.SinceMs, _ = strconv.ParseInt(value, 10, 64) // The comparison below finds an error.
+			l.SinceMs, _ = strconv.ParseInt(value, 10, 64) // An invalid number fails the check after the loop.
 		case "adopted":
 			l.Adopted = true
 		case "paused":

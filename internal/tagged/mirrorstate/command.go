@@ -6,18 +6,18 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
-// The fields of DescribeCluster with which a client and the coordinator talk. Find and Status need Describe on the
-// cluster, and all others need Alter.
+// The tagged fields of DescribeCluster that carry a command and its reply. Find and Status need the permission Describe on the
+// cluster, and the other actions need Alter.
 const (
 	CommandField tagged.Field[Command] = tagged.MirrorCommand
 	ReplyField   tagged.Field[Reply]   = tagged.MirrorCommand
 )
 
-// MaxCommandTime is how long the coordinator works on most commands at most.
+// MaxCommandTime is the coordinator's time limit for most commands.
 const MaxCommandTime = 2 * time.Minute
 
-// MaxTime is how long the coordinator works on the command at most. A planned promotion asks the source about each pair of a group
-// and a partition, and a recopy reads from each partition.
+// MaxTime returns the coordinator's time limit for the command. A planned promotion and a recopy get longer, because they query the
+// source for each partition.
 func (c Command) MaxTime() time.Duration {
 	if c.Action == Promote && !c.SourceIsLost || c.Action == Recopy {
 		return 20 * time.Minute
@@ -28,9 +28,9 @@ func (c Command) MaxTime() time.Duration {
 // Action is what a Command does.
 type Action string
 
-// The actions. Each can be repeated, and then finishes what an earlier try has left.
+// The actions. Repeating an interrupted action is safe, and finishes it.
 const (
-	// Find only asks for Reply.AskBroker.
+	// Find asks which broker is the coordinator; see Reply.AskBroker.
 	Find    Action = "find"
 	Status  Action = "status"
 	Start   Action = "start"
@@ -39,8 +39,8 @@ const (
 	Recopy  Action = "recopy"
 	Promote Action = "promote"
 	Verify  Action = "verify"
-	// HandOver and Follow are sent by the other cluster when the sides change. HandOver makes topics paused mirrors of
-	// that cluster, and returns their ends. Follow lets them copy.
+	// During a failover with --reverse, the new primary sends HandOver and Follow to the old one. HandOver turns the topics into paused
+	// mirrors, and returns their log end offsets. Follow resumes those mirrors.
 	HandOver Action = "hand-over"
 	Follow   Action = "follow"
 )
@@ -48,17 +48,17 @@ const (
 // Command is a request to the coordinator of mirrors.
 type Command struct {
 	Action Action   `json:"action"`
-	Source string   `json:"source,omitempty"` // Status may leave it out.
+	Source string   `json:"source,omitempty"` // Empty in a Status of all sources.
 	Topics []string `json:"topics,omitempty"` // Empty for all topics of the mirror.
-	Apply  bool     `json:"apply,omitempty"`  // Otherwise the reply is a preview.
+	Apply  bool     `json:"apply,omitempty"`  // If false, the command changes nothing and returns a preview.
 
 	Choice Choice `json:"choice,omitzero"` // For Start and Follow.
 	// Existing lets Start turn topics that this cluster already has into mirrors.
 	Existing bool `json:"existing,omitempty"`
-	// DeleteOlder lets those topics lose their records below the source's log start. Otherwise Start refuses.
+	// DeleteOlder lets Start delete the records of existing topics that lie below the source's log start. Otherwise Start refuses.
 	DeleteOlder bool `json:"delete_older,omitempty"`
 
-	// These three are for Promote. Reverse is the name that this cluster has among the sources of the other one.
+	// The flags of Promote: --source-is-lost, --allow-inconsistent (Loose), and --reverse, which is this cluster's name at the source.
 	SourceIsLost bool   `json:"source_is_lost,omitempty"`
 	Loose        bool   `json:"loose,omitempty"`
 	Reverse      string `json:"reverse,omitempty"`
@@ -82,7 +82,7 @@ type Choice struct {
 type Reply struct {
 	// AskBroker is not nil if the client must send the command to that broker. -1 means any broker, a little later.
 	AskBroker *int32 `json:"ask_broker,omitempty"`
-	// Error is for a person. Changes may list what was done before it.
+	// Error is a message for the operator. Changes may list what the command did before it failed.
 	Error    string `json:"error,omitempty"`
 	NotFound bool   `json:"not_found,omitempty"` // The command names a source or a topic that does not exist.
 
@@ -108,19 +108,19 @@ type Source struct {
 	Cluster string `json:"cluster,omitempty"` // Empty if the mirror was never started.
 	Choice  Choice `json:"choice"`
 	Paused  bool   `json:"paused,omitempty"`
-	Ended   bool   `json:"ended,omitempty"` // It makes no new topics, because all were promoted.
-	// LastRound is the time at which the source had the offsets that the groups have here. It is zero before the first round.
+	Ended   bool   `json:"ended,omitempty"` // All topics were promoted, and new ones are not copied.
+	// LastRound is the time at which the copied group offsets were read from the source, or zero if none were copied yet.
 	LastRound time.Time `json:"last_round,omitzero"`
-	// IsRoundOutdated is true if groups or topics were added or copied again since LastRound. No group may move by that time then.
+	// IsRoundOutdated is true if groups or topics were added or recopied after LastRound, so that LastRound does not cover them.
 	IsRoundOutdated bool `json:"is_round_outdated,omitempty"`
-	// HeldBy says which partition keeps the next round from its end, if that has lasted for some rounds.
+	// HeldBy names the partition for which the copying of group offsets waits, if it has waited for several intervals.
 	HeldBy string `json:"held_by,omitempty"`
-	// HeldFor is how long that has lasted, in nanoseconds. It has no meaning without HeldBy.
+	// HeldFor is how long the group offsets have waited, in nanoseconds. It is valid only if HeldBy is set.
 	HeldFor time.Duration `json:"held_for,omitempty"`
 	Groups  int           `json:"groups"`
 	// MovedGroups have committed offsets of their own in this cluster.
 	MovedGroups []string `json:"moved_groups,omitempty"`
-	// Problems need a person, and Notes are good to know.
+	// The operator must act on Problems. Notes are for information.
 	Problems   []string    `json:"problems,omitempty"`
 	Notes      []string    `json:"notes,omitempty"`
 	Promoted   []string    `json:"promoted,omitempty"`

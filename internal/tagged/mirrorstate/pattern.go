@@ -15,7 +15,7 @@ func NewPattern(text string) (Pattern, error) {
 	if text == "" {
 		return Pattern{}, nil
 	}
-	if _, err := regexp.Compile(text); err != nil { // Alone first, because a)(b would pass in brackets.
+	if _, err := regexp.Compile(text); err != nil { // Check it without the parentheses below, which would make a)(b valid.
 		return Pattern{}, err
 	}
 	re, err := regexp.Compile("^(?s:" + text + ")$")
@@ -42,12 +42,12 @@ func (c Choice) DescribeTopics() string {
 	return strconv.Quote(c.Topics) + " except " + strconv.Quote(c.Exclude)
 }
 
-// Matches reports whether a group has been chosen.
+// Matches reports whether the pattern matches the whole name.
 func (p Pattern) Matches(name string) bool {
 	return p.re != nil && p.re.MatchString(name) && (p.except == nil || !p.except.MatchString(name))
 }
 
-// MatchesTopic reports whether a topic has been chosen. Each cluster needs its own topics that begin with two underscores.
+// MatchesTopic is like Matches, but never matches a name that begins with two underscores, because those topics are internal.
 func (p Pattern) MatchesTopic(name string) bool {
 	return !strings.HasPrefix(name, "__") && p.Matches(name)
 }

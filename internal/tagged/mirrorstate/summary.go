@@ -10,10 +10,10 @@ import (
 type Topic struct {
 	Name       string
 	Partitions int
-	// Lag is the sum and SyncedAgo the maximum. Each is Unknown if it is for some partition.
+	// Lag is the sum over the partitions, and SyncedAgo the maximum. Each is Unknown if any partition's value is.
 	Lag       int64
 	SyncedAgo time.Duration
-	// Reason is that of the partition that needs most attention, which Detail names.
+	// Reason is the most serious reason of any partition. Detail names that partition.
 	Reason Reason
 	Detail string
 }
@@ -44,7 +44,7 @@ func (s Source) Topics() (topics []Topic) {
 	return topics
 }
 
-// Describe returns the detail of the reason, or else the offsets that were missed.
+// Describe returns Detail if it is set. Otherwise it describes the offsets that the source deleted before they were copied, if any.
 func (p *Partition) Describe() string {
 	if p.Detail != "" || p.MissedTo == 0 {
 		return p.Detail
@@ -61,7 +61,7 @@ func (s Source) AreGroupsStuck() bool {
 	return s.HeldBy != "" && s.Choice.Groups != "" && s.HeldFor >= FailoverTime
 }
 
-// IsAtRisk reports whether a disaster would now lose more than the usual lag, and nobody has asked for that.
+// IsAtRisk reports whether losing the source now would cost more than the usual lag. A pause by the operator does not count.
 func (s Source) IsAtRisk() bool {
 	return len(s.Problems) > 0 || s.AreGroupsStuck() && !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Reason == Paused }) ||
 		slices.ContainsFunc(s.Partitions, func(p Partition) bool {

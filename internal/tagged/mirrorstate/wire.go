@@ -39,7 +39,7 @@ func (f ReportsField) Get(tags *kmsg.Tags) (reports []Partition, ok bool) {
 	return reports, ok
 }
 
-// codec appends values to data, or reads them from it. So there is only one list of the fields.
+// codec appends values to data, or reads them from it if reads is true. So encoding and decoding share one list of fields.
 type codec struct {
 	data          []byte
 	reads, failed bool

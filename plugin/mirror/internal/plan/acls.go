@@ -12,14 +12,13 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted.
-//
-// An ACL for a prefix or for all names could open or close other topics and groups of this cluster. So it becomes one ACL for
-// each name, unless the mirror has chosen the whole prefix. left lists those that are not copied as they are.
+// WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted. A prefixed or wildcard ACL could affect other
+// local resources, so it becomes one ACL for each name, unless the mirror copies the whole prefix. left lists the ACLs that are
+// narrowed in this way, and those on other resource types.
 func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
 	mirrors := w.Mirrors()
 	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
-	chosenTopics, _ := w.Spec.Choice.TopicPattern() // Both were checked before they were stored.
+	chosenTopics, _ := w.Spec.Choice.TopicPattern() // The start command has validated both patterns.
 	chosenGroups, _ := mirrorstate.NewPattern(w.Spec.Choice.Groups)
 	for _, a := range source {
 		names, pattern := groups, w.Spec.Choice.Groups
@@ -34,7 +33,7 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 		_, isListed := slices.BinarySearch(names, a.Name)
 		switch {
 		case !a.Prefix && a.Name != "*":
-			// A denial must be here before its topic, because a prefix may allow that topic at once.
+			// Copy a denial before its topic exists, because a prefixed ACL may allow access as soon as the topic is created.
 			isAhead := a.Deny && chosenTopics.MatchesTopic(a.Name) && w.Local[a.Name].Partitions == 0
 			if isListed || a.Resource == kmsg.ACLResourceTypeGroup && chosenGroups.Matches(a.Name) || a.Resource == kmsg.ACLResourceTypeTopic && isAhead {
 				wanted = append(wanted, a)
@@ -60,7 +59,7 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 	return slices.Compact(wanted), left
 }
 
-// narrowDenials narrows each wide denial to the names and prefixes that are allowed. Those may not exist yet.
+// narrowDenials returns a copy of each prefixed or wildcard denial for each allowed name or prefix that it covers.
 func narrowDenials(wanted, source []client.ACL) (denials []client.ACL) {
 	for _, denial := range source {
 		if !denial.Deny || !denial.Prefix && denial.Name != "*" {
@@ -88,7 +87,7 @@ func coversPrefix(pattern, prefix string) (isCovered bool) {
 	for part := range strings.SplitSeq(pattern, "|") {
 		head, isOpen := strings.CutSuffix(part, ".*")
 		re, err := regexp.Compile(head)
-		if err != nil || strings.Contains(part, `\Q`) { // The bar may be in brackets, or quoted.
+		if err != nil || strings.Contains(part, `\Q`) { // The split may have broken the pattern at a | that is in brackets, or quoted.
 			return false
 		}
 		literal, isWhole := re.LiteralPrefix()
@@ -97,8 +96,8 @@ func coversPrefix(pattern, prefix string) (isCovered bool) {
 	return isCovered
 }
 
-// ChangeACLs compares the wanted ACLs with those of this cluster. made has those that the mirror has created; it deletes
-// no others. A promoted topic keeps its rights. The caller must store keep before it creates any.
+// ChangeACLs returns the local ACLs to create and to remove. It removes only ACLs that the mirror has created, which made lists, and
+// it preserves access to promoted topics. keep is the next value of made; the caller must store it before it creates any ACL.
 func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
 	isWanted, isLocal, isMade := aclSet(wanted), aclSet(local), aclSet(made)
 	for _, a := range wanted {
@@ -128,9 +127,9 @@ func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep
 	return create, remove, slices.Compact(keep)
 }
 
-// AdoptACLs adds to adopted the rights on the handed-over topics that both sides have at a change of sides, so that the old side deletes
-// them when the new one does. Otherwise the next change of sides would bring them back. It adopts no denial, and no right on a group,
-// which may go on to work at the old side.
+// AdoptACLs runs on the old primary during a failover with --reverse. It adds to adopted each ACL that allows access to a
+// handed-over topic in both clusters. The mirror deletes an adopted ACL when the new primary does, so that a failback cannot revive
+// it. Denials and group ACLs are not adopted, because a group may keep running on the old primary.
 func AdoptACLs(w World, handedOver []string, source, local, adopted []client.ACL) []client.ACL {
 	wanted, _ := WantedACLs(w, nil, source)
 	isWanted, isAtSource := aclSet(wanted), aclSet(source)
@@ -145,8 +144,8 @@ func AdoptACLs(w World, handedOver []string, source, local, adopted []client.ACL
 	return slices.Compact(adopted)
 }
 
-// SplitAdopted returns the adopted ACLs that the source has revoked, and those that both sides still have. Only the first count
-// as made by the mirror. A person has made the others, so they stay also if the mirror would not copy them any more.
+// SplitAdopted returns the adopted ACLs that the source has revoked, and those that both clusters still have. The mirror may delete
+// only the revoked ones, because an operator created the adopted ACLs.
 func SplitAdopted(adopted, source, local []client.ACL) (revoked, rest []client.ACL) {
 	isAtSource, isLocal := aclSet(source), aclSet(local)
 	for _, a := range adopted {

@@ -9,13 +9,13 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// A lower offset at the source is normal in a promoted topic, because the group has moved and goes on here. So only a change of
-// that offset shows that the group goes on there, too, as after a reset there or a trial here.
+// After a promotion, a group advances here, so a lower offset at the source is normal. To notice that the group also keeps running
+// at the source, the coordinator stores a checksum of its offsets there (Promotion.Agreed), and watches for a change.
 
-// maxAgreed keeps the record of a topic far below the size of a batch. A further group counts as strayed.
+// maxAgreed limits the groups in Promotion.Agreed, so that the stored topic fits into one batch. Further groups cause a warning.
 const maxAgreed = 2000
 
-// checksums sums up the offsets of a group in each promoted topic.
+// checksums returns, for each promoted topic, a checksum of one group's offsets.
 func (w World) checksums(offsets map[client.TopicPartition]Offset) map[string]uint32 {
 	sums := map[string]uint32{}
 	for p, o := range offsets {
@@ -33,7 +33,7 @@ func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 		for topic, sum := range w.checksums(source[group]) {
 			p := w.Topics[topic].Promotion
 			old, has := p.Agreed[group]
-			isNew := !has && w.Spec.HasNewGroups // It was not chosen at the promotion.
+			isNew := !has && w.Spec.HasNewGroups // --groups did not match the group when the topic was promoted.
 			if here[topic] != sum && !isNew || has && old == sum || !has && len(p.Agreed) >= maxAgreed {
 				continue
 			}
@@ -46,8 +46,9 @@ func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 	return changed
 }
 
-// StrayedBelow is like Strayed for offsets that are lower at the source, and have changed there. In an echo, such an offset may also
-// be a copy that lags, which only its origin tells. Both lists are sorted.
+// StrayedBelow lists the groups whose offset in a promoted topic has changed at the source, but is still below the local one.
+// inReverseMirrors lists the groups with a lower offset in a reverse mirror; the caller must find out whether that offset is only a
+// lagging copy. Both lists are sorted.
 func (w World) StrayedBelow(source, local Offsets) (groups, inEchoes []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		sums := w.checksums(source[group])
@@ -64,9 +65,9 @@ func (w World) StrayedBelow(source, local Offsets) (groups, inEchoes []string) {
 	return slices.Compact(groups), slices.Compact(inEchoes)
 }
 
-// StrayedInChains lists the groups whose offsets at the source differ from those here, in a topic that both clusters have from a third one,
-// and those topics. Both lists are sorted. isChained says whether the source's topic is a mirror. An offset of the source does not count
-// if it is known to be a copy, or if the group has passed it here.
+// StrayedInChains lists the groups whose offsets differ between the two clusters in a topic that both have copied from a third
+// cluster, and those topics, sorted. isChained reports whether the source's topic is a mirror. The source's offset is ignored if it
+// is a copy, or if the group has committed a higher one here.
 func (w World) StrayedInChains(source, local Offsets, isChained func(topic string) bool) (groups, topics []string) {
 	for group, offsets := range source {
 		for p, there := range offsets {

@@ -8,9 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// This file makes the commits of copied offsets, and takes their outcomes.
-
-// Commit is an offset to commit here, if the group still has the offset If.
+// Commit is a copied offset to commit here. The group coordinator accepts it only if the group's present offset equals If.
 type Commit struct {
 	client.TopicPartition
 	Offset
@@ -18,11 +16,11 @@ type Commit struct {
 	If       int64
 	position *Position
 	began    time.Time
-	isFirst  bool // It has added its offset to Position.Sent. Otherwise an earlier try may have succeeded.
+	isFirst  bool // This attempt has added the offset to Position.Sent, so no earlier attempt can have succeeded.
 }
 
-// Due returns the commits of a round by group. limit returns the highest offset for a partition, or a negative one to
-// leave it out.
+// Due returns, by group, the commits that copy the offsets of a round. limit returns the highest offset to commit in a partition, or
+// a negative value to skip the partition.
 func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[string][]Commit {
 	due := map[string][]Commit{}
 	for name, offsets := range round.Offsets {
@@ -31,10 +29,10 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 			switch {
 			case at == nil || !at.isSeen || want.At < 0:
 			case at.Moved && (round.Number <= at.movedIn || source.At <= at.Source):
-			// A start offset never expires. To set it again would delete what the group has acknowledged here since.
+			// Do not set a share group's start offset again: it never expires, and setting it discards the local acknowledgements.
 			case want.At == at.Here && round.Share[name] && at.isSet:
 				at.refusals = 0
-			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
+			// An unchanged offset is committed again only after a quarter of the retention time, to keep it from expiring.
 			case want.At == at.Here && !round.Share[name] && !at.Moved && want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4:
 				at.refusals = 0
 			default:
@@ -52,8 +50,9 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 	return due
 }
 
-// Unplaced returns commits of the log start where a copied group has no offset in a partition of a topic that it reads,
-// among the sorted topics. local is as for Recall. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
+// Unplaced returns commits of the log start offset for each partition in which a copied group has no offset, although it reads the
+// topic. Without an offset, its consumers would begin at the end. topics is sorted, and local has the local offsets. The returned
+// round has only what is needed to send the commits.
 func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) (*Round, map[string][]Commit) {
 	round, due := w.linksOf(topics), map[string][]Commit{}
 	for name, group := range g.ByName {
@@ -62,7 +61,7 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 			hasMoved := slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(at *Position) bool { return at.Moved })
 			for i := range w.Local[topic].Partitions {
 				p, at := client.TopicPartition{Topic: topic, Partition: i}, t.Partitions[i]
-				if at == nil && !hasMoved { // Its first commit there may have come after the last look.
+				if at == nil && !hasMoved { // The group may have made its first commit at the source after the last poll.
 					at = &Position{Here: NoOffset}
 				}
 				if _, has := local[name][p]; isChosen && !has && at != nil && at.Here == NoOffset && !at.Moved {
@@ -75,7 +74,7 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 	return round, due
 }
 
-// Refused lists the groups whose commits of Unplaced were refused. Groups.Behind lacks those that have no position there.
+// Refused lists the groups for which a commit from Unplaced was rejected. Groups.Behind misses those without a Position.
 func Refused(due map[string][]Commit) (names []string) {
 	for name, commits := range due {
 		if slices.ContainsFunc(commits, func(c Commit) bool { return c.position.refusals > 0 }) {
@@ -85,8 +84,8 @@ func Refused(due map[string][]Commit) (names []string) {
 	return names
 }
 
-// ShareStarts returns commits that set the copied starts of share groups again, among the sorted topics. That deletes what
-// a trial has acknowledged behind them. local has the present starts. The round is as for Unplaced.
+// ShareStarts returns commits that set the copied start offsets of share groups again, which discards what their consumers have
+// acknowledged here in a test. local has the present start offsets. topics and the round are as for Unplaced.
 func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, map[string][]Commit) {
 	round, due := w.linksOf(topics), map[string][]Commit{}
 	g.each(func(name string, p client.TopicPartition, at *Position) {
@@ -106,21 +105,20 @@ func (w World) linksOf(topics []string) *Round {
 	return round
 }
 
-// OnCommitted says that a commit has succeeded.
+// OnCommitted records that a commit has succeeded.
 func (g *Groups) OnCommitted(group string, c Commit) {
 	at := c.position
 	if at.Moved {
 		at.IsUnproven, g.Changed[group] = true, true
 	}
-	if min(at.Here, c.At) < at.Lowered && at.Lowered > 0 { // Raised needs the true Here, to tell this commit from an older and higher one.
+	if min(at.Here, c.At) < at.Lowered && at.Lowered > 0 { // Store Here, so that Raised can notice if a power cut restores the older, higher offset.
 		g.Changed[group] = true
 	}
 	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
 
-// OnRefused says that a commit has certainly not happened, because the group has members or another offset. newest is
-// the newest round.
+// OnRefused records that the group coordinator has rejected a commit, because the group has members or its offset has changed.
 func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	at := c.position
 	if at.committedAt = c.began; c.At != at.Here || g.ByName[group].IsShare() && !at.isSet {
@@ -129,7 +127,7 @@ func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	if c.isFirst || at.Moved {
 		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return c.isFirst && o == c.At }), true
 	}
-	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // It must not go back when its members restart.
+	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // Do not rewind a running group when its members restart.
 		at.Source, at.movedIn = max(at.Source, source.At), newest.Number
 	}
 }

@@ -9,10 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// This file names the groups whose offsets here may be wrong.
-
-// Disputed lists the groups whose own offsets in some topics do not continue the source's: they are lower, may be
-// older, or may lack their results. Nil means all topics. Both lists are sorted.
+// Disputed lists the groups whose own local offsets in the topics cannot be trusted: they are below the source's, may be older than
+// the source's, or the records that the group produced were deleted. Nil means all topics. Both lists are sorted.
 func (g *Groups) Disputed(topics []string) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if _, found := slices.BinarySearch(topics, p.Topic); at.Moved && (at.Here < at.Seen || (at.IsDisputed || at.MayLackResults) && at.Here > at.Seen) && (found || topics == nil) {
@@ -22,9 +20,9 @@ func (g *Groups) Disputed(topics []string) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// DisputedWriters is Disputed for a promotion of some topics. It adds the groups of other mirrors, which may write to them, unless
-// the newest round lacks these, and they have all their results. They may be no longer chosen, and no commit would end their dispute.
-// newest may be nil.
+// DisputedWriters lists the disputed groups that matter when the topics are promoted. Groups that read other mirrors count too,
+// because they may produce to these topics. Such a group is left out if the newest round has no offsets for it and none of its
+// output was deleted, because no copied offset could ever end its dispute. newest may be nil.
 func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	own := g.Disputed(topics)
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
@@ -37,7 +35,8 @@ func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	})
 }
 
-// Tried lists the groups that are further here, and may not have begun where they have ended at the source, sorted.
+// Tried lists the groups that may have skipped records, sorted: their local offset is ahead of the source's, and nothing shows that
+// they resumed here where they had stopped at the source.
 func (g *Groups) Tried() (names []string) {
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
 		if at.Moved && (at.MayBeTrial || at.IsUnproven) && at.Here > at.Seen {
@@ -47,8 +46,7 @@ func (g *Groups) Tried() (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// OnDiscarded is for a deletion of records that were written here. A group that is further here than at the source may have
-// written them, also since the last look. No later commit brings them back.
+// OnDiscarded records that locally produced records were deleted. It flags all groups, because any may have produced them.
 func (g *Groups) OnDiscarded() {
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
 		if !at.MayLackResults {
@@ -57,8 +55,8 @@ func (g *Groups) OnDiscarded() {
 	})
 }
 
-// Unconfirmed lists the groups whose own offsets the source has reached later, although last, the last round that has ended, is
-// not that far. What they have written there may not be here. last may be nil. Both lists are sorted.
+// Unconfirmed lists the groups whose offset at the source has caught up with their own local one only after the round last. The
+// records that they produced at the source may not be copied yet. last may be nil. Both lists are sorted.
 func (g *Groups) Unconfirmed(last *Round, topics []string) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		ended, has := last.offset(name, p)
@@ -69,8 +67,8 @@ func (g *Groups) Unconfirmed(last *Round, topics []string) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Behind lists the groups that keep an old copy of an offset in some topics, because they have members here. Their last commits
-// were refused that many times. Nil means all topics. Both lists are sorted.
+// Behind lists the groups that keep an outdated copied offset in the topics, because they have local members and the given number of
+// commits in a row was rejected. Nil means all topics. Both lists are sorted.
 func (g *Groups) Behind(topics []string, times int) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if _, found := slices.BinarySearch(topics, p.Topic); !at.Moved && at.refusals >= times && (found || topics == nil) {
@@ -80,8 +78,8 @@ func (g *Groups) Behind(topics []string, times int) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Undone lists the groups of a round that no longer have, in the sorted topics, the offsets that were last seen or committed
-// here, sorted. A later commit of the group itself does not count.
+// Undone lists the groups of a round whose local offset in the topics was lost or changed since the coordinator last saw it, unless
+// the group itself has committed since. Both lists are sorted.
 func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []string) {
 	for name, offsets := range round.Offsets {
 		for p := range offsets {
@@ -99,8 +97,7 @@ func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []s
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// BeyondEnd names the groups whose offsets lie after the end of a partition of the sorted topics, sorted. A power cut may
-// have taken the records below them.
+// BeyondEnd names each group and partition whose local offset is past the log end, as after a power cut. Both lists are sorted.
 func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead []string) {
 	for group, offsets := range local {
 		for p, o := range offsets {
@@ -113,8 +110,8 @@ func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead
 	return slices.Sorted(slices.Values(ahead))
 }
 
-// Orphans lists the groups that have an offset which the source lacks, and which is a copy or older than the mirror, sorted.
-// The start of a share group may always be one.
+// Orphans lists the groups that have a local offset but none at the source, sorted. An offset counts only if it is a copy, is older
+// than the mirror, or belongs to a share group, whose offsets do not show who has set them.
 func (r *Round) Orphans(local Offsets) (names []string) {
 	for name, offsets := range local {
 		for p, here := range offsets {
@@ -127,7 +124,7 @@ func (r *Round) Orphans(local Offsets) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// LacksOffsetsOf reports whether a round lacks an offset that an earlier one has, which may be nil.
+// LacksOffsetsOf reports whether an offset of the earlier round is missing from r. earlier may be nil.
 func (r *Round) LacksOffsetsOf(earlier *Round) bool {
 	if earlier == nil {
 		return false
@@ -142,8 +139,8 @@ func (r *Round) LacksOffsetsOf(earlier *Round) bool {
 	return false
 }
 
-// Rewound lists the groups that the source has set back behind an offset which they have here, or which an earlier round will bring.
-// What they write again at the source arrives before the lower offset does. Observe forgets the latter.
+// Rewound lists the groups whose offset at the source has fallen below the local one, or below that of the previous poll. Call it
+// before Observe, which overwrites the offset of the previous poll.
 func (g *Groups) Rewound(round *Round) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if source, has := round.offset(name, p); has && !at.Moved && source.At < max(at.Here, at.Seen) {
@@ -153,16 +150,15 @@ func (g *Groups) Rewound(round *Round) (names []string) {
 	return names
 }
 
-// BehindCompaction names the groups that have stopped at the source within the part of a mirror that is compacted here, sorted. The source may
-// compact much later. Such a group may then have read a value there, whose tombstone is gone here. It also names those whose copied offset
-// is older than that, and which would repeat only a part of their work. Nil means all topics.
+// BehindCompaction names the groups whose offset lies in the part of a mirror that is already compacted here. Such a group may have
+// read a value at the source and would miss its tombstone here, or would reprocess only some records. Nil means all topics.
 func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topics []string) (found []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		t := w.Local[p.Topic]
 		report := reports.Of(p.Topic, p.Partition, t.Link.SinceMs)
 		report.CompactedEnd = max(report.CompactedEnd, w.progress(p.Topic, p.Partition).CompactedEnd)
 		seen := at.Seen
-		if !at.Moved { // Seen is not stored at each look, so a new coordinator may have an old one.
+		if !at.Moved { // Seen is not stored after each poll, so a new coordinator may have an old value.
 			seen = max(seen, at.Here)
 		}
 		if seen < max(report.Start, 1) || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {

@@ -1,14 +1,10 @@
-// Package plan decides what the coordinator of mirrors does. It is pure.
+// Package plan makes the decisions of the mirror coordinator, without any I/O. The types with JSON tags are stored in the topic
+// __moldau_mirrors. Begin with Round, which explains how group offsets are copied, and Position. These terms are not Kafka's:
 //
-//   - topics.go: which topics are made, grown and changed.
-//   - rounds.go: when the offsets that were read at the source may be committed here (M5).
-//   - groups.go and position.go: which groups have moved here.
-//   - commits.go: which offsets are committed. needs.go: which records their groups still need.
-//   - disputes.go: which offsets here may be wrong. doubts.go: what the source has shown against a promotion.
-//   - history.go: what the leaders of partitions are told, and how far their logs are trimmed.
-//   - trust.go: which partitions are known to have all records, and which need a comparison.
-//   - promote.go: whether a planned promotion would lose nothing (M6).
-//   - acls.go: which ACLs are made and deleted.
-//
-// The types with JSON tags are stored in the topic __moldau_mirrors.
+//   - The source is the cluster that is copied. "Local" and "here" mean this cluster, which has the mirrors.
+//   - A link is the topic setting that makes a topic a mirror (config.MirrorLink). A promotion removes it.
+//   - In a poll, the coordinator reads the source's metadata and offsets. Each poll begins a round.
+//   - A group has moved if its own consumers commit here. In a trial, it does so while it still runs at the source.
+//   - A gap is a range of offsets that the source had compacted away before the mirror could copy it.
+//   - A comparison is a run of `moldau mirror verify`.
 package plan

@@ -6,35 +6,35 @@ import (
 	"slices"
 )
 
-// A Doubt is a reason, seen at the source, why a promotion may let a group skip records or leave records behind.
+// A FailoverWarning is a finding at the source that may make a group skip records after a promotion, or leave records uncopied.
 type Doubt struct {
 	Kind  DoubtKind `json:"kind"`
-	Name  string    `json:"name"` // Of the group, or of the topic if the kind is Uncopied.
+	Name  string    `json:"name"` // The group, or the topic if Kind is Uncopied.
 	Topic string    `json:"topic,omitempty"`
 	Index int32     `json:"index,omitempty"`
 	From  int64     `json:"from,omitempty"`
 }
 
-// DoubtKind is stored.
+// WarningKind says what a FailoverWarning is about. The values are stored, so they must not change.
 type DoubtKind string
 
-// The kinds of doubts. Only BeyondEpoch has a partition and an offset.
+// The kinds of failover warnings. Only BeyondEpoch uses the fields Topic, Index and From.
 const (
-	BeyondEpoch DoubtKind = "beyond-epoch" // The source has lost the records that the group had read, from that offset on.
-	Orphan      DoubtKind = "orphan"       // See Round.Orphans.
-	Rewound     DoubtKind = "rewound"      // See Groups.Rewound.
-	Strayed     DoubtKind = "strayed"      // See World.Strayed.
+	BeyondEpoch DoubtKind = "beyond-epoch" // The source has lost records that the group had read, from the offset From on.
+	Orphan      DoubtKind = "orphan"       // The source has deleted the group's offsets, but their copies remain.
+	Rewound     DoubtKind = "rewound"      // The group's offset was set back at the source.
+	Strayed     DoubtKind = "strayed"      // The group still commits at the source in a topic that is no longer copied.
 	Uncopied    DoubtKind = "uncopied"     // The topic has partitions at the source that have no mirror.
 )
 
-// Doubts keeps what looks at the source have found, for the day when it is gone. It has one rule: a doubt about a group stays until a look that has
-// read all groups no longer finds it, and the offsets of that look or a later one are here. So neither a source that dies broker by
-// broker, nor a mend there that no round has copied, can end it. The zero value has no doubts.
+// FailoverWarnings remembers what the polls have found, so that a promotion can report it when the source is gone. A warning about a
+// group ends only when a poll of all groups no longer finds it, and the offsets of that poll or a later one are committed here. So a
+// partial answer of a failing source cannot end a warning. The zero value is empty.
 type Doubts struct {
-	goneIn map[Doubt]int // The number of the first round without it, or 0.
+	goneIn map[Doubt]int // The number of the first round that no longer found the warning, or 0.
 }
 
-// LoadDoubts takes a result of Doubts.Stored.
+// LoadFailoverWarnings restores the warnings from a result of FailoverWarnings.Stored.
 func LoadDoubts(stored []Doubt) (d Doubts) {
 	d.add(stored)
 	return d
@@ -49,7 +49,7 @@ func (d *Doubts) add(found []Doubt) {
 	}
 }
 
-// Note takes all doubts of one kind that the look of a round has found.
+// Note records all warnings of one kind that the poll of a round has found.
 func (d *Doubts) Note(round *Round, kind DoubtKind, found []Doubt) {
 	for doubt, goneIn := range d.goneIn {
 		if doubt.Kind == kind && goneIn == 0 && round.Incomplete == nil {
@@ -59,7 +59,7 @@ func (d *Doubts) Note(round *Round, kind DoubtKind, found []Doubt) {
 	d.add(found)
 }
 
-// NoteNames is Note for doubts that have only a name.
+// NoteNames is like Note, for warnings that consist of a name only.
 func (d *Doubts) NoteNames(round *Round, kind DoubtKind, names []string) {
 	var found []Doubt
 	for _, name := range names {
@@ -68,24 +68,24 @@ func (d *Doubts) NoteNames(round *Round, kind DoubtKind, names []string) {
 	d.Note(round, kind, found)
 }
 
-// NoteUncopied takes the source's topics. These doubts do not depend on groups, so they end at once.
+// NoteUncopied replaces the warnings of the kind Uncopied. They do not concern group offsets, so they need not wait for a round.
 func (d *Doubts) NoteUncopied(w World) {
 	maps.DeleteFunc(d.goneIn, func(doubt Doubt, _ int) bool { return doubt.Kind == Uncopied })
 	d.NoteNames(&Round{}, Uncopied, w.Uncopied())
 }
 
-// OnEnded says that the offsets of a round are committed here.
+// OnEnded drops the warnings that a round has resolved. Call it when the round's offsets are committed here.
 func (d *Doubts) OnEnded(round *Round) {
 	maps.DeleteFunc(d.goneIn, func(_ Doubt, goneIn int) bool { return round.Incomplete == nil && 0 < goneIn && goneIn <= round.Number })
 }
 
-// A DoubtView says which doubts count.
+// A WarningView selects whether warnings count that are already resolved at the source.
 type DoubtView bool
 
-// The views of doubts.
+// The values of WarningView.
 const (
-	AtSource DoubtView = false // Those that the source still shows. They count for whoever takes its newest offsets.
-	Here     DoubtView = true  // Also those whose mend has not arrived.
+	AtSource DoubtView = false // Only the warnings that the source still shows.
+	Here     DoubtView = true  // Also those whose corrected offsets have not been copied yet.
 )
 
 // Of returns the doubts of one kind, sorted.
@@ -109,10 +109,10 @@ func (d *Doubts) Names(kind DoubtKind, view DoubtView) (names []string) {
 	return slices.Compact(names)
 }
 
-// maxStoredBytes bounds the doubts of one kind in the stored record. A warning names only the first few anyway.
+// maxStoredBytes limits the stored warnings of one kind. The operator is shown only the first few anyway.
 const maxStoredBytes = 32 << 10
 
-// Stored returns what the next coordinator must know, in a fixed order.
+// Stored returns the warnings to store for the next coordinator, in a fixed order.
 func (d *Doubts) Stored() (stored []Doubt) {
 	const fieldsBytes = 64
 	for _, kind := range []DoubtKind{BeyondEpoch, Orphan, Rewound, Strayed, Uncopied} {

@@ -12,11 +12,11 @@ import (
 type Offset struct {
 	At       int64
 	Metadata string
-	// Only an offset of this cluster has one of these two, and not that of a share group.
+	// IsCopy and CommitMs say who has committed a local offset. Both are zero for share groups.
 	IsCopy   bool  // A mirror has committed it.
-	CommitMs int64 // When anybody else has.
-	// Epoch is the leader epoch in which the source's group has read, if it is above 0. sarama commits 0 for none, and
-	// Apache Kafka stores it for the reset of a share group.
+	CommitMs int64 // When a client has committed it, in Unix milliseconds.
+	// Epoch is the leader epoch that the group committed with the offset at the source. Only values above 0 count, because sarama and
+	// Kafka's reset of a share group both write 0 when they know no epoch.
 	Epoch int32
 }
 
@@ -47,7 +47,7 @@ func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) 
 	return groups
 }
 
-// Keep removes the offsets of the other partitions, and the groups that are left without any.
+// Keep removes the offsets for which keep returns false, and the groups that then have none.
 func (o Offsets) Keep(keep func(topic string, index int32) bool) {
 	maps.DeleteFunc(o, func(_ string, offsets map[client.TopicPartition]Offset) bool {
 		maps.DeleteFunc(offsets, func(p client.TopicPartition, _ Offset) bool { return !keep(p.Topic, p.Partition) })
@@ -55,7 +55,7 @@ func (o Offsets) Keep(keep func(topic string, index int32) bool) {
 	})
 }
 
-// Group says where a group has moved here. It is stored before each commit, so that holds after a crash, too.
+// Group has the positions of one group, by topic. The coordinator stores it before each commit, so that it survives a crash.
 type Group map[string]*GroupTopic
 
 // GroupTopic has the positions of a group in one mirror.
@@ -70,7 +70,7 @@ func (g Group) IsShare() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
 
-// HasGivenUp reports whether it had offsets of its own here that were replaced or deleted.
+// HasGivenUp reports whether an offset that the group itself committed here was later replaced or deleted.
 func (g Group) HasGivenUp() bool {
 	for _, t := range g {
 		for _, at := range t.Partitions {
@@ -82,7 +82,7 @@ func (g Group) HasGivenUp() bool {
 	return false
 }
 
-// mayBeTrial returns the next Position.MayBeTrial of all its positions. It lasts until the group has no offset of its own.
+// mayBeTrial reports whether the group has committed here, and has changed an offset at the source afterwards.
 func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
 	for _, t := range g {
 		for _, at := range t.Partitions {
@@ -94,7 +94,7 @@ func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
 	return false
 }
 
-// Groups has the copied groups of one source. The owner only, one at a time.
+// Groups tracks the groups whose offsets are copied from one source. It is not safe for concurrent use.
 type Groups struct {
 	ByName map[string]Group
 	// Changed has the groups that the caller must store before it commits.
@@ -116,8 +116,8 @@ func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) 
 	return nil
 }
 
-// Observe takes a new round, and the offsets that its groups had here before the source was asked for theirs.
-// local has an empty map for a group that was read and has none.
+// Observe updates the positions from a new round. local has the local offsets, which must be read before the source's. It has an
+// empty map for a group that was read and has no offsets.
 func (g *Groups) Observe(round *Round, local Offsets) {
 	for name, offsets := range round.Offsets {
 		hasGoneOn, hasChanged := g.changesAtSource(round, name)
@@ -129,7 +129,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				at = g.add(name, p, sinceMs, here.At)
 				g.ByName[name][p.Topic].IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
 			}
-			if at.Moved && hasGoneOn[p.Topic] { // A group reads all partitions of a topic in one cluster, so its work here was a trial.
+			if at.Moved && hasGoneOn[p.Topic] { // The group still reads the topic at the source, so its local commits were only a test.
 				at.Source = NoOffset
 			}
 			at.isSet, at.MayBeTrial = at.isSet && !hasGoneOn[p.Topic], mayBeTrial
@@ -142,24 +142,24 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 		return
 	}
 	g.looked = round.Topics
-	// The source's offsets of a moved group expire. Its commits and its deletion here must still end a dispute.
+	// A moved group's offsets expire at the source. Keep following its local offsets, because they can end a dispute.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if _, has := round.offset(name, p); has {
 			return
 		}
-		at.refusals = 0 // No commit follows that could end them.
+		at.refusals = 0 // The mirror sends no further commit that could reset the count.
 		if at.Moved && local[name] != nil && at.observe(round, p.Topic, local.of(name, p), at.Seen, false, round.Share[name]) {
 			g.Changed[name] = true
 		}
 	})
 }
 
-// changesAtSource returns the topics in which an offset of a group has risen since the last look, and whether any has changed.
+// changesAtSource returns the topics in which the group's offset has risen since the last poll, and whether any offset has changed.
 func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bool, hasChanged bool) {
 	for p, source := range round.Offsets[name] {
 		t := g.ByName[name][p.Topic]
 		if t == nil || len(t.Partitions) == 0 || t.SinceMs != round.Topics[p.Topic].SinceMs {
-			// This is its first commit in the topic, unless the last look has not asked for that.
+			// A first offset in a topic counts as a change only if the last poll has asked for that topic.
 			before, wasAsked := g.looked[p.Topic]
 			hasChanged = hasChanged || t == nil && len(g.ByName[name]) > 0 && wasAsked && before.SinceMs == round.Topics[p.Topic].SinceMs
 			continue
@@ -189,26 +189,25 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	return t.Partitions[p.Partition]
 }
 
-// Recall takes the offsets that some groups really have here, when no round can come. A power cut may have taken the last
-// commits. It returns the groups that have begun to work on mirrors since the last look, and so may be trials.
+// Recall updates the positions from the local offsets when the source is lost, because a power cut may have undone the last commits.
+// It returns the groups that have begun to commit here since the last poll.
 func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		switch here, has := local[name][p]; {
 		case unread[name] != nil:
-		case !has: // Also if somebody has deleted the group here, to undo a trial.
+		case !has: // The offset was lost, or an operator has deleted the group.
 			at.Here, at.Moved = NoOffset, false
-		case at.isRaisedTo(here): // Here stays, so that Raised finds it for each command.
-		case here.IsCopy || slices.Contains(at.Sent, here.At): // A crash may have followed the commit that ended a trial.
+		case at.isRaisedTo(here): // Leave Here unchanged, so that Raised also reports the group to a repeated command.
+		case here.IsCopy || slices.Contains(at.Sent, here.At): // The coordinator may have crashed before it stored this commit.
 			at.Here, at.Moved = here.At, false
 		case !at.Moved && here.At > at.Here && w.IsMirror(p.Topic):
 			unseen = append(unseen, name)
-		} // Any other offset is the group's own. The old value of Here makes each commit fail.
+		} // Any other offset is the group's own. Here keeps its old value, so the mirror's conditional commits fail.
 	})
 	return slices.Compact(slices.Sorted(slices.Values(unseen)))
 }
 
-// Raised lists the groups that have a copied offset again which a lower one had replaced, sorted. This cluster has lost a commit then.
-// Observe forgets them.
+// Raised lists the groups for which this cluster has lost a commit that lowered a copied offset, sorted. Call it before Observe.
 func (g *Groups) Raised(local Offsets) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if at.isRaisedTo(local.of(name, p)) {
@@ -218,13 +217,13 @@ func (g *Groups) Raised(local Offsets) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Relink keeps the groups that have moved here when a mirror gets a new link, because its source was restored.
+// Relink carries the positions in a topic over to the new link that a mirror gets when its source was restored from a backup.
 func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
 			t.SinceMs, g.Changed[name] = sinceMs, true
 			for _, at := range t.Partitions {
-				if at.Moved { // The next round then takes the restored offset as the one that the group has left behind.
+				if at.Moved { // The next round then sees the local offset as a new commit of the group, and keeps it.
 					at.Here, at.Source = NoOffset, NoOffset
 				}
 			}
@@ -240,7 +239,7 @@ func (r *Round) Mark(p client.TopicPartition) int64 {
 	return -1
 }
 
-// offset may be called on a nil round.
+// offset returns the source's offset of a group. r may be nil.
 func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has bool) {
 	if r != nil {
 		o, has = r.Offsets[group][p]
@@ -248,8 +247,7 @@ func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has boo
 	return o, has
 }
 
-// Drop forgets the positions in topics that are no mirrors any more. If listed is not nil, it also forgets the groups
-// that are not in it.
+// Drop forgets the positions in topics that are no longer mirrors. If listed is not nil, it also forgets the groups not in it.
 func (g *Groups) Drop(w World, listed map[string]bool) {
 	maps.DeleteFunc(g.ByName, func(name string, group Group) bool {
 		before := len(group)
@@ -263,8 +261,8 @@ func (g *Groups) Drop(w World, listed map[string]bool) {
 	})
 }
 
-// KeepTopics is for a group that cannot be read. It forgets its positions under the old links of mirrors, but not that the group
-// reads those topics. So the next rounds still ask for it, and a disaster gives it offsets there.
+// KeepTopics is called for a group whose offsets cannot be read. In topics that have a new link, it clears the positions but keeps
+// the topic, so that Drop does not forget that the group reads it.
 func (g *Groups) KeepTopics(w World, name string) {
 	for topic, t := range g.ByName[name] {
 		if sinceMs := w.Local[topic].Link.SinceMs; w.IsMirror(topic) && sinceMs != t.SinceMs {
@@ -273,7 +271,7 @@ func (g *Groups) KeepTopics(w World, name string) {
 	}
 }
 
-// DropDeleted forgets the positions of a group that is not chosen any more, where it has lost the offsets that it had here.
+// DropDeleted forgets the positions of a group in the partitions where it no longer has a local offset.
 func (g *Groups) DropDeleted(name string, local Offsets) {
 	for topic, t := range g.ByName[name] {
 		maps.DeleteFunc(t.Partitions, func(index int32, _ *Position) bool {
@@ -297,7 +295,7 @@ func (g *Groups) Forget(topic string) {
 	})
 }
 
-// Moved lists the groups that have offsets of their own here, sorted.
+// Moved lists the groups whose own consumers have committed here, sorted.
 func (g *Groups) Moved() (names []string) {
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
 		if at.Moved {
@@ -307,13 +305,13 @@ func (g *Groups) Moved() (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// HasMoved reports whether a group has an offset of its own in a partition.
+// HasMoved reports whether the group's own consumers have committed its local offset in a partition.
 func (g *Groups) HasMoved(group string, p client.TopicPartition) bool {
 	t := g.ByName[group][p.Topic]
 	return t != nil && t.Partitions[p.Partition] != nil && t.Partitions[p.Partition].Moved
 }
 
-// HasLeftCopy is HasMoved, but not for a group that has only committed the source's offset again.
+// HasLeftCopy reports whether the group has committed a local offset that differs from the source's.
 func (g *Groups) HasLeftCopy(group string, p client.TopicPartition) bool {
 	if !g.HasMoved(group, p) {
 		return false

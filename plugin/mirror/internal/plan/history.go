@@ -10,53 +10,53 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Topic is what must outlive the leaders of a mirror's partitions, and its promotion.
+// Topic is the coordinator's stored record of one mirror. It outlives changes of leaders, and the promotion.
 type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
-	// Cluster is that of the link.
+	// Cluster is the id of the source cluster in the topic's link.
 	Cluster string `json:"cluster,omitempty"`
-	// AdoptedPartitions is the number of partitions while the link is adopted, and else 0. It outlives the deletion of the topic.
+	// AdoptedPartitions is the partition count of a topic that existed before it became a mirror, and 0 for any other mirror.
 	AdoptedPartitions int32 `json:"adopted_partitions,omitempty"`
-	// WasMirror is true if the link is adopted only because the source was restored.
+	// WasMirror is true if the topic was already a mirror, and got a new link only because its source was restored.
 	WasMirror bool `json:"was_mirror,omitempty"`
-	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
+	// IsHandedOver is true on the old primary until a failover with --reverse ends. Meanwhile only it may have the newest records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
-	// HandedOverEnds has the end of each partition when this side has stopped its producers for a change of sides.
+	// HandedOverEnds has the log end offsets at which the old primary stopped its producers for a failover with --reverse.
 	HandedOverEnds []int64 `json:"handed_over_ends,omitempty"`
-	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
-	// change of sides, and earlier after a restore of the source.
+	// OwnSinceMs is the time after which a local commit counts as the group's own; 0 means SinceMs. It is later than SinceMs after a
+	// failover with --reverse, and earlier after a restore of the source.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
-	// VouchedMs is SinceMs once a round has ended that has looked at the topic. Before that, the offsets of groups say nothing about its records.
+	// CoveredMs equals SinceMs once a round that included the topic has ended. Until then, groups may be ahead of its records.
 	VouchedMs int64 `json:"vouched_ms,omitempty"`
-	// NeededEnds has the marks of the last round that has committed offsets. Its groups may have written anywhere below them.
+	// NeededEnds has the source's high watermarks in the last round that committed offsets. A shorter log may lack a group's output.
 	NeededEnds []int64 `json:"needed_ends,omitempty"`
 	// IsPassedOver is true if the last round has not waited for the topic, because the source had deleted it.
 	IsPassedOver bool `json:"is_passed_over,omitempty"`
-	// IsChained is true if the source's topic was itself a mirror at the last look.
+	// IsChained is true if the source's topic was itself a mirror at the last poll.
 	IsChained bool `json:"is_chained,omitempty"`
-	// SourceCompacts is true if the source has compacted the topic at the last look. A paused or tiered mirror does not take that setting.
+	// SourceCompacts is true if the source's topic was compacted at the last poll. The mirror's own policy can differ.
 	SourceCompacts bool `json:"source_compacts,omitempty"`
-	// WasCompacted is true if the source has ended to compact the topic, until a comparison has passed. Each replica here may have removed other records before that.
+	// WasCompacted is true from when compaction is turned off until a comparison passes. The replicas may have been compacted unequally.
 	WasCompacted bool `json:"was_compacted,omitempty"`
 	// LowestRetention is the lowest delete.retention.ms that the mirror has had while it was compacted, or nil.
 	LowestRetention *time.Duration `json:"lowest_retention,omitempty"`
-	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
+	// LacksSettings is true if the mirror's settings differed from the source's after the last poll.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 
-	// synced is newer than what the Partitions have, and not stored. See NoteSynced.
+	// synced has newer values of Progress.SyncedAt and SyncedEnd, which NoteSynced stores only now and then.
 	synced map[int32]syncState
 
-	// These are not stored, because no comparison or round outlives its coordinator.
-	lossSeenAt time.Time           // Of the last report that has raised a LossEpoch.
-	doubtedAt  time.Time           // Of the last call of Doubt.
-	failedAt   map[int32]time.Time // See voidComparisons.
+	// These times are not stored, because they only concern this coordinator's own comparisons and rounds.
+	lossSeenAt time.Time           // When a leader last reported a higher LossEpoch.
+	doubtedAt  time.Time           // When RequireComparison was last called.
+	failedAt   map[int32]time.Time // By partition: a comparison that began before this time does not count.
 }
 
-// Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
+// Progress is the coordinator's stored record of one partition. A new leader gets most of it as a mirrorstate.History.
 type Progress struct {
-	// IsTrusted is true if the partition was empty under this link or has passed a comparison, and nothing has spoken against it since.
+	// IsTrusted is true if the partition began empty or has passed a comparison, and there has been no sign of a difference since.
 	IsTrusted bool `json:"is_trusted,omitempty"`
 
 	Stop      mirrorstate.Reason `json:"stop,omitempty"`
@@ -64,34 +64,34 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
-	// HeldAt and HeldEnd are of the first report with records that the log still has, unless the source is known not to compact.
-	// They show a lost log also if it has never reached the mark of a round.
+	// HeldAt and HeldEnd say when a leader first reported records that the log should still have, and its log end then. They reveal a
+	// lost log before any round has ended. They are not updated if the source does not compact the topic.
 	HeldAt  time.Time `json:"held_at,omitzero"`
 	HeldEnd int64     `json:"held_end,omitempty"`
-	// Retention is the lowest delete.retention.ms that was seen since the partition last had all records, or 0.
+	// Retention is the source's lowest delete.retention.ms since the partition was last caught up, or 0.
 	Retention time.Duration `json:"retention,omitempty"`
-	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without a sure anchor below this offset, and no comparison has covered them.
+	// GapsBelow is the offset below which leaders may have copied without proof that they missed nothing. A comparison resets it to 0.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
-	// LacksReplacements is true if a leader has reported it, or if the source was restored before they were copied. The partition then stays stopped.
+	// LacksReplacements is as in mirrorstate.Partition. A restore of the source can set it, too. The partition then stays stopped.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
-	// ComparedEnd is not 0 if a comparison has covered gaps. It has relied on the records below this offset.
+	// ComparedEnd is the offset up to which a comparison needed the records to accept the gaps in the log, or 0.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
-	// UnanchoredEnd is the highest that a leader has reported. HasReturned is true while the source's log begins below it.
+	// UnanchoredEnd is the highest value that a leader has reported. HasReturned is true while the source's log starts below it again.
 	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
 	HasReturned   bool  `json:"has_returned,omitempty"`
-	// LossEpoch is the highest that a leader has reported. MayBeShort is true until a round has ended that began after that report.
+	// LossEpoch is the highest value that a leader has reported. MayBeShort is true from that report until a later round has ended.
 	LossEpoch  int32 `json:"loss_epoch,omitempty"`
 	MayBeShort bool  `json:"may_be_short,omitempty"`
-	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
+	// LostEnd is the highest value that a leader has reported. The metadata lacks it if the controller was unavailable.
 	LostEnd int64 `json:"lost_end,omitempty"`
-	// CompactedEnd is the highest that a leader has reported. A restore and a new replica forget it.
+	// CompactedEnd is the highest value that a leader has reported. It is kept here because a new or restored replica does not know it.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`
 }
 
 // IsPromoted reports whether a promotion has begun. t may be nil.
 func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
 
-// MayHaveOwnRecords reports whether the topic has taken producers here, and nothing shows that the source has their records. t may be nil.
+// MayHaveOwnRecords reports whether local producers may have written records that the source lacks. t may be nil.
 func (t *Topic) MayHaveOwnRecords() bool {
 	return t.IsPromoted() || t != nil && !t.WasMirror && slices.ContainsFunc(indexes(t.AdoptedPartitions), func(i int32) bool {
 		p := t.progress(i)
@@ -124,7 +124,7 @@ func (t *Topic) progress(index int32) Progress {
 	return Progress{}
 }
 
-// progress is zero if nothing is stored for the topic's present link.
+// progress returns the stored record of a partition, or the zero value if there is none for the topic's present link.
 func (w World) progress(name string, index int32) Progress {
 	if t := w.Topics[name]; t != nil && t.SinceMs == w.Local[name].Link.SinceMs {
 		return t.progress(index)
@@ -132,8 +132,8 @@ func (w World) progress(name string, index int32) Progress {
 	return Progress{}
 }
 
-// HasOnlySourceRecords reports whether a mirror may take the source's settings. Otherwise it may have the only copy of
-// some records, which the source's cleanup.policy or retention would delete.
+// HasOnlySourceRecords reports whether all records of a mirror are known to come from the source. Only then may it take the source's
+// cleanup.policy and retention, which could otherwise delete the only copy of a record.
 func (w World) HasOnlySourceRecords(name string) bool {
 	return !w.hasPartition(name, func(p Progress) bool { return p.Stop != "" || w.isUnproven(name, p) })
 }
@@ -146,8 +146,8 @@ func (w World) hasPartition(name string, is func(Progress) bool) bool {
 	return slices.ContainsFunc(indexes(w.Local[name].Partitions), func(i int32) bool { return is(w.progress(name, i)) })
 }
 
-// DueSettings returns those of the copied settings that a mirror must get now. If a partition has stopped, the others
-// go on, so the topic still takes the settings that delete less. So does a paused one, which must keep its records.
+// DueSettings returns the copied settings to apply to a mirror now. A paused mirror, or one with a stopped partition, gets only the
+// changes that make it delete less. A converted topic gets none until its leaders agree with the source.
 func (w World) DueSettings(name string, copied map[string]string) map[string]string {
 	switch changed := ChangedSettings(w.Local[name], copied); {
 	case w.HasOnlySourceRecords(name) && !w.Local[name].Link.Paused:
@@ -159,13 +159,13 @@ func (w World) DueSettings(name string, copied map[string]string) map[string]str
 	}
 }
 
-// LackingSettings lists those of the mirrors that had other settings than their source at the last look.
+// LackingSettings lists the mirrors whose settings differed from the source's after the last poll.
 func (w World) LackingSettings(mirrors []string) []string {
 	return slices.DeleteFunc(slices.Clone(mirrors), func(name string) bool { return w.Topics[name] == nil || !w.Topics[name].LacksSettings })
 }
 
-// CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the newest round's marks.
-// needs is the result of Groups.Needs, and interval is the time between two rounds.
+// CleanLimits returns the offsets below which the partitions of a mirror may be compacted. The caller must have read copied after
+// the newest round's high watermarks. needs is the result of Groups.Needs, and interval is the time between two rounds.
 func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, name string, copied map[string]string, needs map[client.TopicPartition]Need) (limits []mirrorstate.CleanLimit) {
 	newest, t := r.Newest, w.Local[name]
 	if newest == nil || t.Link.Paused || newest.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
@@ -178,10 +178,10 @@ func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, nam
 			need, isRead := needs[client.TopicPartition{Topic: name, Partition: int32(i)}]
 			key := mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}
 			limit := mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead}
-			if limit.KeepsDeletions && r.stuckFor(now) <= maxSizeHold { // At the source, min.compaction.lag.ms may have let the groups see each record.
+			if limit.KeepsDeletions && r.stuckFor(now) <= maxSizeHold { // Keep the records that groups would read again after a failover.
 				limit.Below = min(mark, need.From())
 			}
-			if isRead { // The next limit comes with the next look at the settings, which may be a little late.
+			if isRead { // The next limit comes with the next poll of the settings; allow it some delay.
 				limit.KeepsDeletionsAfter = (config.MirrorSettingsIntervals + 3) * interval
 			}
 			limits = append(limits, limit)
@@ -190,7 +190,7 @@ func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, nam
 	return limits
 }
 
-// HandedOver lists those of the mirrors for which a change of sides has begun, and not ended.
+// HandedOver lists the mirrors for which a failover with --reverse has begun but not ended.
 func (w World) HandedOver(mirrors []string) []string {
 	return slices.DeleteFunc(slices.Clone(mirrors), func(name string) bool {
 		t := w.Topics[name]
@@ -198,8 +198,8 @@ func (w World) HandedOver(mirrors []string) []string {
 	})
 }
 
-// PausedByHandover reports whether a mirror still has the link that a handover has set, and whether that has told the new side its ends.
-// IsHandedOver alone cannot tell that, because it is cleared before the link changes.
+// PausedByHandover reports whether a handover has paused a mirror, and whether it has sent the log end offsets to the new primary.
+// IsHandedOver alone is not enough, because it is cleared before the mirror is resumed.
 func (w World) PausedByHandover(name string) (isPaused, hasEnds bool) {
 	t, link := w.Topics[name], w.Local[name].Link
 	if t == nil || t.SinceMs != link.SinceMs || !link.Paused || !link.Adopted {
@@ -209,12 +209,12 @@ func (w World) PausedByHandover(name string) (isPaused, hasEnds bool) {
 	return t.IsHandedOver || hasEnds, hasEnds
 }
 
-// LostEnd returns the offset after the last record that this or an earlier leader has given up as damaged, or 0.
+// LostEnd returns the offset after the last record that any leader of the partition has lost to corruption, or 0.
 func (w World) LostEnd(p mirrorstate.Partition) int64 {
 	return max(p.LostEnd, w.progress(p.Topic, p.Index).LostEnd)
 }
 
-// HasStopped reports whether the last thing that the leaders of a partition have found out is a reason to stop.
+// HasStopped reports whether the partition is stored as diverged, stale or deleted.
 func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
 
 func (t *Topic) change(index int32) *Progress {
@@ -227,10 +227,10 @@ func (t *Topic) change(index int32) *Progress {
 	return t.Partitions[index]
 }
 
-// NewTopic returns the record of a topic that has got a link.
+// NewTopic returns the record for a topic that has just become a mirror.
 func NewTopic(link config.MirrorLink) *Topic {
 	t := &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster}
-	t.NoteAdopted(LocalTopic{Link: link, Partitions: 1}) // The next look knows their number.
+	t.NoteAdopted(LocalTopic{Link: link, Partitions: 1}) // The next poll stores the true partition count.
 	return t
 }
 
@@ -239,7 +239,8 @@ func (t *Topic) IsRelinked(link config.MirrorLink) bool {
 	return link.Adopted && link.SinceMs != t.SinceMs && link.Cluster != t.Cluster
 }
 
-// Relink returns the record for such a link. It keeps what the log lacks, and forgets how the log has compared with the old source.
+// Relink returns the record for the new link of a mirror whose source was restored. It keeps what is known about gaps and losses,
+// and drops the results of comparing the log with the old source.
 func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	next := NewTopic(link)
 	next.OwnSinceMs, next.WasMirror, next.WasCompacted = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords(), t.WasCompacted
@@ -253,8 +254,8 @@ func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	return next
 }
 
-// Unreplaced returns the reports of those partitions of a mirror that may lack the records which have replaced those in
-// their gaps. That includes each partition with gaps and without a leader.
+// Unreplaced returns the reports of the partitions that have gaps, and may not have copied the newer records for which the source
+// compacted them. A partition with gaps and without a leader always counts.
 func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Partition) {
 	for i := range w.Local[name].Partitions {
 		was, p := w.progress(name, i), reports.Of(name, i, w.Local[name].Link.SinceMs)
@@ -278,13 +279,13 @@ func Compacts(settings map[string]string) bool {
 	return cleanup == mirrorstate.Compacted
 }
 
-// Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
+// Note updates the record from a leader's report, and returns true if it has changed. source has the source's settings, or is nil.
 func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
 	next.CompactedEnd = max(was.CompactedEnd, p.CompactedEnd)
-	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // A source that has lost records may never reach that offset again.
+	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // Caught up. Lower GapsBelow, because a source that has lost records may never reach it.
 		next.GapsBelow, next.IsTrusted = min(next.GapsBelow, p.End), was.IsTrusted || p.End == 0
 	}
 	switch {
@@ -292,14 +293,14 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 		if was.Stop != p.Reason {
 			next.Stop, next.Detail = p.Reason, p.Detail
 		}
-	case was.Stop == mirrorstate.Stale && (p.Reason != "" || p.Lag() != 0): // Only records without a gap prove it wrong.
+	case was.Stop == mirrorstate.Stale && (p.Reason != "" || p.Lag() != 0): // A partition stays stale until it has caught up.
 	case p.Proven:
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
 	next.noteReplacements(p)
 	t.noteReturn(&next, now, p)
 	t.noteLoss(&next, Compacts(source) || link.Adopted || t.OwnSinceMs > 0, now, p)
-	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
+	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, even if its last batch matches again later.
 		next.IsTrusted = false
 	}
 	if next.Stop != was.Stop && next.Stop != "" || p.Reason == mirrorstate.OtherCluster || p.WantsGapsBelow > 0 {
@@ -325,7 +326,8 @@ func (p *Progress) noteReplacements(report mirrorstate.Partition) {
 	}
 }
 
-// CorrectReport is for a new leader that does not know LacksReplacements. It must get the history, and no round may count on it.
+// CorrectReport handles a new leader that does not know that its partition lacks replacements. The corrected report asks for the
+// history, and lets no round end.
 func (t *Topic) CorrectReport(p mirrorstate.Partition) mirrorstate.Partition {
 	if t.progress(p.Index).LacksReplacements && !p.LacksReplacements {
 		p.NeedsHistory, p.ConfirmedAgo = true, mirrorstate.Unknown
@@ -345,7 +347,7 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 	return mirrorstate.NotCompacted, deleteRetention
 }
 
-// History returns what a leader has asked for. source has the copied settings, or is nil if the source does not tell them.
+// History returns what the leader of a partition must know from earlier leaders. source has the source's settings, or is nil.
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
 	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, GapsBelow: was.GapsBelow}
@@ -365,13 +367,13 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(newest.at), 0), newest.end
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
-	case !link.Adopted && t.endAtLink(p.Index) <= p.End: // It was empty then, or had all that the source had.
+	case !link.Adopted && t.endAtLink(p.Index) <= p.End: // The log was empty or complete when it became a mirror.
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(time.UnixMilli(link.SinceMs)), 0), t.endAtLink(p.Index)
 	}
 	return h
 }
 
-// endAtLink returns where a partition ended when it became a mirror, unless the link is adopted.
+// endAtLink returns the log end offset at which a partition became a mirror: the offset of its handover, or else 0.
 func (t *Topic) endAtLink(index int32) int64 {
 	if int(index) < len(t.HandedOverEnds) {
 		return t.HandedOverEnds[index]
@@ -382,17 +384,16 @@ func (t *Topic) endAtLink(index int32) int64 {
 // maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes, or keep it from being compacted.
 const maxSizeHold = time.Hour
 
-// Start returns how far the log start of a mirror partition may rise. needs is the result of Groups.Needs.
-//
-// The source may delete what a group has processed there. After a disaster the group repeats that work here, so the
-// records must stay until a round has brought the later offset. But stuck rounds must not fill the disk.
+// Start returns how far the log start of a mirror partition may advance. needs is the result of Groups.Needs. The source may delete
+// records that a group has processed there. After a failover the group resumes from its older, copied offset, so the mirror keeps
+// those records until a round has copied the newer offset. It gives up if rounds are stuck for so long that the disk could fill.
 func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, needs map[client.TopicPartition]Need) int64 {
 	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
 		return 0
 	}
 	start := r.Newest.Start(p.Topic, p.Partition)
 	need, isNeeded := needs[p]
-	if unseen := needs[anyPartitionOf(p.Topic)]; unseen.groups > need.groups && r.Newest.Incomplete != nil { // A group may have got its first offset there.
+	if unseen := needs[anyPartitionOf(p.Topic)]; unseen.groups > need.groups && r.Newest.Incomplete != nil { // A group that could not be read may have its first offset here.
 		need, isNeeded = unseen, true
 	}
 	needed := need.From()
@@ -409,7 +410,7 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, nee
 	return needed
 }
 
-// stuckFor returns how long no round with all groups has ended although one has begun, or 0.
+// stuckFor returns how long the coordinator has been waiting for a round with all groups to end, or 0.
 func (r *Rounds) stuckFor(now time.Time) time.Duration {
 	if !r.incompleteSince.IsZero() {
 		return now.Sub(r.incompleteSince)

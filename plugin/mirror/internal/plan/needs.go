@@ -4,17 +4,17 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// A Need says from where on the chosen groups need the records of a partition.
+// A Need says from which offset on the copied groups still need the records of a partition.
 type Need struct {
-	Offset     int64 // The lowest that a group has here, if HasOffset is true.
+	Offset     int64 // The lowest local offset of any group, if HasOffset is true.
 	HasOffset  bool
-	IsUnplaced bool // A group waits for its first offset.
+	IsUnplaced bool // Some group has no local offset yet.
 
 	groups    int
-	mayGoBack bool // A group has an offset of its own, and has gone on at the source.
+	mayGoBack bool // Some group has committed in both clusters, so its local offset may be set back.
 }
 
-// With adds a group that has an offset, or NoOffset.
+// With returns the need after adding a group with the given offset, which may be NoOffset.
 func (n Need) With(offset int64) Need {
 	if n.groups++; offset == NoOffset {
 		n.IsUnplaced = true
@@ -32,21 +32,21 @@ func (n Need) From() int64 {
 	return n.Offset
 }
 
-// anyPartitionOf is the key in Needs that counts the groups of a topic.
+// anyPartitionOf returns the key under which Needs counts the groups that read any partition of a topic.
 func anyPartitionOf(topic string) client.TopicPartition {
 	return client.TopicPartition{Topic: topic, Partition: -1}
 }
 
-// Needs lacks the partitions that no such group reads.
+// Needs returns a Need for each partition that a copied group reads.
 func (g *Groups) Needs() map[client.TopicPartition]Need { return g.FinalNeeds(nil) }
 
-// FinalNeeds is Needs when no round can come, so that moved groups stay at their offsets in local.
+// FinalNeeds is like Needs, for when the source is lost. A moved group then keeps its offset in local.
 func (g *Groups) FinalNeeds(local Offsets) map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
 	for name, group := range g.ByName {
 		for topic, t := range group {
 			for index, at := range t.Partitions {
-				// A moved group counts, too. Its work here may be a trial, while the source deletes what it processes there.
+				// A moved group counts too, because its local commits may be only a test.
 				p := client.TopicPartition{Topic: topic, Partition: index}
 				if own, has := local[name][p]; has && at.Moved {
 					needs[p] = needs[p].With(own.At)

@@ -6,53 +6,56 @@ import (
 	"time"
 )
 
-// This file decides whose offset a group has in one partition: its own, or a copy.
-
-// Position is the state of a group in one partition.
+// Position tracks whether a group's local offset in one partition is a copy or the group's own. For example:
+//
+//  1. The group commits 40 at the source, and a round copies that: Here and Seen are 40.
+//  2. Its consumers move to this cluster and commit 55: Here is 55, Moved is true, and Source is 40. Rounds leave the offset alone.
+//  3. The source's offset rises to 70, so the move was only a trial. A round commits 70 here once the group has no local members,
+//     and Moved is false again.
 type Position struct {
-	// Here is the offset that was last seen in this cluster. Sent has those that may have been committed over it since,
-	// for a share group, whose offsets do not tell who has set them.
+	// Here is the last local offset that the coordinator has seen. For a share group, whose offsets do not show who has set them, Sent
+	// lists the offsets that the mirror may have committed since.
 	Here int64   `json:"here"`
 	Sent []int64 `json:"sent,omitempty"`
-	// Moved is true if Here is the group's own. It stays until the source's offset rises above Source. A lower one may
-	// be no commit, but a loss there. For that reason, Source is otherwise the highest offset that was seen.
+	// Moved is true if the group itself has committed Here. The mirror overwrites it only when the source's offset rises above Source,
+	// the highest one seen. A lower offset there does not count, because the source may have lost a commit.
 	Moved  bool  `json:"moved,omitempty"`
 	Source int64 `json:"source,omitempty"`
 	// Seen is the source's offset at the last look.
 	Seen int64 `json:"seen"`
-	// IsDisputed is true if nothing shows that the group's own offset is newer than Seen. A later commit here does.
+	// IsDisputed is true if the source's offset may be newer than the group's own local one. A later local commit clears it.
 	IsDisputed bool  `json:"is_disputed,omitempty"`
-	CommitMs   int64 `json:"commit_ms,omitempty"` // Of the group's own offset.
-	// MayBeTrial is true if the group has changed any offset at the source after a look had seen any of its own here.
-	// It counts only with Moved.
+	CommitMs   int64 `json:"commit_ms,omitempty"` // When the group committed its own local offset.
+	// MayBeTrial is true if the group has changed an offset at the source after it had committed here. It counts only with Moved.
 	MayBeTrial bool `json:"may_be_trial,omitempty"`
-	// IsUnproven is true if nothing shows that the group's own offset has begun at the source's last one: the group had no present copy
-	// then, or a copy has replaced earlier work of a consumer that may still run. It lasts until the offset is deleted here.
+	// IsUnproven is true if the group's consumers may have begun here at another offset than their last one at the source, for example
+	// because the copy was outdated. It lasts until the local offset is deleted.
 	IsUnproven bool `json:"is_unproven,omitempty"`
-	// GivenUpMs is the time up to which the own offsets were replaced or deleted. A power cut can bring one back.
+	// GivenUpMs is the time up to which the group's own commits were replaced or deleted. They no longer count if a power cut revives them.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
-	// Lowered is the highest offset that was lowered or deleted. A power cut can bring it back, or a lower one.
+	// Lowered is the highest local offset that was lowered or deleted. It lets the coordinator notice that a power cut has undone that.
 	Lowered int64 `json:"lowered,omitempty"`
-	// MayLackResults is true from a deletion of records that were written here, until a look finds the group no further than at the source.
+	// MayLackResults is true if records that the group may have produced here were deleted, until the group is no longer ahead of the source.
 	MayLackResults bool `json:"may_lack_results,omitempty"`
 
 	metadata string
-	// isSet says that this coordinator has committed the offset, and that the group has not gone on at the source since.
-	// Otherwise a share group may have acknowledgements here, from a trial or from earlier times, that its start does not show.
+	// isSet is true if this coordinator has committed the offset, and the group has not advanced at the source since. Otherwise a share
+	// group may have local acknowledgements that its start offset does not show.
 	isSet       bool
-	isSeen      bool      // By this coordinator.
-	movedIn     int       // The round that has read Source. Earlier ones have older offsets.
-	refusals    int       // Of commits in a row.
-	committedAt time.Time // The beginning of the last round whose commit was answered.
+	isSeen      bool      // This coordinator has read the local offset.
+	movedIn     int       // The number of the round that read Source. Earlier rounds must not overwrite Here.
+	refusals    int       // How many commits in a row were rejected.
+	committedAt time.Time // When the round of the last answered commit began.
 }
 
-// maxSent is how many commits in a row may have an unclear outcome.
+// maxSent limits the length of Position.Sent.
 const maxSent = 4
 
-// observe reports whether the stored position has become wrong. hasGroupChanged is about all its offsets at the source.
+// observe updates the position from a poll, and reports whether it must be stored. hasGroupChanged is true if any offset of the
+// group has changed at the source.
 func (at *Position) observe(round *Round, topic string, here Offset, source int64, hasGroupChanged, isShare bool) (changed bool) {
 	was := *at
-	if here.At == NoOffset && at.Here != NoOffset { // It may have had commits that no look has seen.
+	if here.At == NoOffset && at.Here != NoOffset { // The offset was deleted, so give up all earlier commits, seen or not.
 		at.GivenUpMs = max(at.GivenUpMs, round.Began.UnixMilli())
 	}
 	if here.At < at.Here {
@@ -64,7 +67,7 @@ func (at *Position) observe(round *Round, topic string, here Offset, source int6
 	if at.Moved && (!was.Moved || at.Here != was.Here) && was.mayHaveHad(here, isShare) {
 		changed, at.IsDisputed = true, true
 	}
-	// An offset from before the mirror becomes the group's own if a member commits it again.
+	// The flag ends when the offset is a copy, or is no longer ahead of the source's.
 	if at.MayLackResults && (here.IsCopy || at.Here <= at.Seen) {
 		changed, at.MayLackResults = true, false
 	}
@@ -79,7 +82,7 @@ func (at *Position) isRaisedTo(here Offset) bool {
 	return here.IsCopy && !at.Moved && at.Here < here.At && here.At <= at.Lowered && at.Lowered > 0
 }
 
-// mayHaveHad reports whether an offset that looks like new work may be an old one, which a power cut has brought back.
+// mayHaveHad reports whether a seemingly new local offset may be an old one that a power cut has brought back.
 func (at *Position) mayHaveHad(here Offset, isShare bool) bool {
 	switch {
 	case !isShare:
@@ -90,7 +93,7 @@ func (at *Position) mayHaveHad(here Offset, isShare bool) bool {
 	return !at.Moved || at.IsDisputed || here.At <= at.Lowered
 }
 
-// observeOwner finds out whose offset it is, the group's or the mirror's.
+// observeOwner decides whether the group or the mirror has committed the local offset, and reports whether to store the position.
 func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool, round int, sinceMs int64) (changed bool) {
 	if !at.Moved {
 		at.Source = max(at.Source, source)
@@ -100,24 +103,24 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	}
 	wasSeen, isOwn, isEarlier := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs), here.CommitMs < at.CommitMs
 	hasChangedThere := hasGroupChanged || source != at.Seen
-	// A power cut brings an earlier commit back, and Relink forgets Here.
+	// An earlier commit that a power cut has revived is not new. Nor is an offset after Relink, which clears Here.
 	hasCommitted := here.CommitMs > at.CommitMs || here.CommitMs == at.CommitMs && here.At > at.Here && at.Here != NoOffset
-	isIdle := at.MayBeTrial && (here.At == at.Here || at.Here == NoOffset) // Java's consumer repeats its commit every five seconds.
+	isIdle := at.MayBeTrial && (here.At == at.Here || at.Here == NoOffset) // An idle Java consumer repeats its commit every five seconds.
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
-	// The order of two commits between the same two looks is unknown.
+	// If both offsets have changed since the last poll, the coordinator cannot tell which one is newer.
 	isDisputed := hasChangedThere || at.IsDisputed && (!hasCommitted || isIdle)
 	changed, at.IsDisputed = at.Moved && (hasChangedThere || isDisputed != at.IsDisputed), isDisputed && at.Moved
 	switch {
-	case here.At == NoOffset && at.Moved: // Somebody has deleted the group here, to undo a trial.
+	case here.At == NoOffset && at.Moved: // An operator has deleted the group here.
 		changed, at.Moved = true, false
-	case here.IsCopy, here.CommitMs > 0 && !isOwn && (!at.Moved || isEarlier), slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
+	case here.IsCopy, here.CommitMs > 0 && !isOwn && (!at.Moved || isEarlier), slices.Contains(at.Sent, here.At): // A copy, or an old commit that a copy may replace.
 		changed, at.Moved = at.Moved, false
 	case here.At == at.Here && (at.Moved && !hasCommitted || !at.Moved && !isOwn):
 		return changed
 	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < slices.Min(append(at.Sent, at.Here))):
-		changed = true // The offset has expired, or a power cut or a restore has taken the last commits.
+		changed = true // The offset has expired, or a power cut or a restore has undone the last commits.
 	default:
-		// While a moved group works, a new coordinator comes to the same result from the stored position.
+		// The group itself has committed. Its further commits need no store, because a new coordinator would find the same.
 		if changed = changed || !at.Moved || at.Source < source; !at.Moved {
 			at.Source, at.IsDisputed = source, hasChangedThere
 		}

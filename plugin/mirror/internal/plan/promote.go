@@ -12,41 +12,42 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// WatchTime is how long the coordinator looks for records that are written to the source after a promotion.
+// WatchTime is how long after a promotion the coordinator checks whether producers still write to the source.
 const WatchTime = 24 * time.Hour
 
-// Promotion is stored before a topic loses its link. Whether it is still a mirror depends only on that link.
+// Promotion records the promotion of a topic. It is stored before the link is removed, so it does not prove that the promotion has ended.
 type Promotion struct {
 	At   time.Time `json:"at"`
-	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
-	// Stable has the last stable offsets. The promotion aborts transactions after them, which the source may have committed.
+	Ends []int64   `json:"ends"` // The log end offsets at the promotion, or mirrorstate.Unknown.
+	// Stable has the last stable offsets. The promotion aborts the transactions above them, which the source may have committed.
 	Stable []int64 `json:"stable,omitempty"`
-	// Told has the ends that a promotion after a disaster has answered.
+	// Told has the offsets that `promote --source-is-lost` has reported, so that a repeated command can report them again.
 	Told []CopyEnd `json:"told,omitempty"`
 	// Cluster is the id that the source had.
 	Cluster string `json:"cluster,omitempty"`
-	// HasOutlivedCluster is true if the source has had another id since. It gets the old one back if its restore is undone.
+	// HasOutlivedCluster is true if the source has had another cluster id since, even if an undone restore has brought the old one back.
 	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
 	SourceID string `json:"source_id,omitempty"`
-	// IsPending is true until the topic was seen without its link. One that is deleted before that was still a mirror, as far as is known.
+	// IsPending is true until the coordinator has seen the topic without its link. If it is deleted earlier, it counts as a deleted mirror.
 	IsPending bool `json:"is_pending,omitempty"`
 	// LocalID is the id of the topic here.
 	LocalID [16]byte `json:"local_id,omitzero"`
-	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done, or given up.
+	// Reverse is the value of --reverse: this cluster's name among the sources of the old primary. IsFollowed is true once the old
+	// primary mirrors the topic, or the operator has given that up.
 	Reverse    string `json:"reverse,omitempty"`
 	IsFollowed bool   `json:"is_followed,omitempty"`
-	// Agreed has, by group, a checksum of the source's offsets at the promotion, or when both sides last had the same.
+	// Agreed has, by group, a checksum of the source's offsets at the promotion, or when both clusters last had the same offsets.
 	Agreed map[string]uint32 `json:"agreed,omitempty"`
 	// Beyond has the partitions in which the source has records after the end of the copy.
 	Beyond []int32 `json:"beyond,omitempty"`
-	// IsHidden is true if the source has answered the last look, but has not told all ends.
+	// IsHidden is true if the source answered the last poll, but did not report the end of each partition.
 	IsHidden bool `json:"is_hidden,omitempty"`
-	// Shortened has the partitions in which the source has ended below the copy. Ends and Stable are lowered to that end.
+	// Shortened has the partitions whose log at the source has become shorter than the copy. Ends and Stable are lowered to match.
 	Shortened []int32 `json:"shortened,omitempty"`
 }
 
-// CopyEnd has the fields of a mirrorstate.Partition that say from where on the source's records must be saved.
+// CopyEnd tells the operator from which offset on to save the records of a lost source. Its fields are those of mirrorstate.Partition.
 type CopyEnd struct {
 	Partition  int32 `json:"partition"`
 	End        int64 `json:"end"`
@@ -54,21 +55,22 @@ type CopyEnd struct {
 	IsComplete bool  `json:"is_complete,omitempty"`
 }
 
-// IsWatched reports whether the source's ends are of interest. p may be nil.
+// IsWatched reports whether the coordinator still checks the source for new records of the promoted topic. p may be nil.
 func (p *Promotion) IsWatched(now time.Time) bool {
 	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
 }
 
-// Watches is IsWatched without an end while groups are copied. One that writes to the topic at the source gets ahead here.
+// Watches is like IsWatched, but has no time limit while group offsets are copied. A group that still produces to the topic at the
+// source would get copied offsets whose output is missing here.
 func (s Spec) Watches(p *Promotion, now time.Time) bool {
 	return p.IsWatched(now) || p != nil && p.Reverse == "" && !s.Ended && s.Choice.Groups != ""
 }
 
-// Watch takes the source's ends, and reports whether another partition has or may have records that were not copied. If the
-// end of the copy is unknown, each record may be one.
+// Watch compares the source's high watermarks with the end of the copy. It reports whether it has found a further partition in which
+// the source may have uncopied records.
 func (p *Promotion) Watch(ends []int64) (news bool) {
 	for i, end := range ends {
-		if i < len(p.Ends) && 0 <= end && end < p.Ends[i] { // New records get offsets that the copy has.
+		if i < len(p.Ends) && 0 <= end && end < p.Ends[i] { // The source has lost records, and will use their offsets again.
 			if p.Ends[i], news = end, true; i < len(p.Stable) {
 				p.Stable[i] = min(p.Stable[i], end)
 			}
@@ -86,8 +88,7 @@ func (p *Promotion) Watch(ends []int64) (news bool) {
 	return news
 }
 
-// Stopped names a partition of the topics that will not reach the source's end without a person, and says what to do.
-// It returns "" if there is none.
+// Stopped names a partition of the topics that cannot catch up until an operator acts, and gives advice. It returns "" if there is none.
 func Stopped(w World, reports Reports, topics []string) string {
 	for _, name := range topics {
 		t := w.Local[name]
@@ -103,7 +104,7 @@ func Stopped(w World, reports Reports, topics []string) string {
 	return ""
 }
 
-// remedy says how a stopped mirror stops being in the way of a planned promotion.
+// remedy returns the advice for a stopped mirror that blocks a planned promotion.
 func remedy(source, topic string, reason mirrorstate.Reason) string {
 	switch reason {
 	case mirrorstate.Paused:
@@ -132,7 +133,7 @@ func Unreported(w World, reports Reports, topics []string) string {
 	return ""
 }
 
-// Uncommitted names a partition of the topics whose followers lack records of a round, as after a power cut. Otherwise it returns "".
+// Uncommitted names a partition of the topics whose local high watermark is below the source's in the round, or returns "".
 func (r *Round) Uncommitted(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i, mark := range r.Topics[name].Marks {
@@ -144,7 +145,7 @@ func (r *Round) Uncommitted(reports Reports, topics []string) string {
 	return ""
 }
 
-// Unequal returns "" if the partitions of the topics end exactly at the marks of a round. Otherwise it names one that does not.
+// Unequal names a partition of the topics whose log end differs from the source's high watermark in the round, or returns "".
 func (r *Round) Unequal(reports Reports, topics []string) string {
 	for _, name := range topics {
 		t, has := r.Topics[name]
@@ -160,8 +161,8 @@ func (r *Round) Unequal(reports Reports, topics []string) string {
 	return ""
 }
 
-// Lacking lists those of the topics whose mirrors lack records that the source has, and that no fetch will bring: at
-// their start, for example after a restore, or in a hole. Nil means all topics. The text describes the first case.
+// Lacking lists the topics that miss records of the source below their log end, where no fetch will bring them: the log starts later
+// than the source's, or has a corrupt range. Nil means all topics. text describes the first case.
 func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []string, text string) {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
@@ -182,7 +183,7 @@ func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []st
 	return slices.Compact(lacking), text
 }
 
-// KnowsStarts reports whether Lacking has the log starts of both sides for each mirror that the source shows. r may be nil.
+// KnowsStarts reports whether both clusters have reported all log start offsets, so that Lacking can miss nothing. r may be nil.
 func (r *Round) KnowsStarts(reports Reports) bool {
 	if r == nil {
 		return false
@@ -214,8 +215,7 @@ func (r *Round) UnknownStart(topics []string) string {
 	return ""
 }
 
-// StartHints returns, by broker, the hints that move the log starts of the topics to those of the round. There are
-// none if all in-sync replicas have those starts.
+// StartHints returns, by broker, the hints that advance the local log starts to the source's. It is empty if all replicas are there.
 func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {
 	hints := map[int32][]mirrorstate.Hint{}
 	for _, name := range topics {
@@ -228,7 +228,7 @@ func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrors
 	return hints
 }
 
-// Changed returns "" if the source has the same ends and offsets for the topics in a later round. Otherwise it says what has changed.
+// Changed describes how the source's high watermarks or group offsets in the topics differ in a later round, or returns "".
 func (r *Round) Changed(later *Round, topics []string) string {
 	isPromoted := map[string]bool{}
 	for _, name := range topics {
@@ -254,7 +254,7 @@ func (r *Round) Changed(later *Round, topics []string) string {
 	return ""
 }
 
-// IsOlder reports whether a partition of a topic has a later leader epoch than the one in which its mark was read.
+// IsOlder reports whether one of the given leader epochs is newer than that in which the round read the high watermark.
 func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	for i, epoch := range r.Topics[topic].Epochs {
 		if i < len(epochs) && epoch >= 0 && epochs[i] > epoch {
@@ -264,8 +264,8 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	return false
 }
 
-// Strayed lists the groups that are further at the source than here in a promoted topic or an echo, sorted. No round copies such an
-// offset. A pipeline has to go on at the source for as long as its output is there.
+// Strayed lists the groups that are further at the source than here in a promoted topic or a reverse mirror, sorted. No round copies
+// such an offset.
 func (w World) Strayed(source, local Offsets) (groups []string) {
 	w.eachFurtherAtSource(source, local, func(group, topic string) {
 		if w.Topics[topic].IsPromoted() || w.Echoes[topic] {
@@ -275,9 +275,10 @@ func (w World) Strayed(source, local Offsets) (groups []string) {
 	return slices.Compact(slices.Sorted(slices.Values(groups)))
 }
 
-// MayBeEchoes lists the topics of which Strayed must know whether they are echoes, although the mirror has not chosen them.
+// MayBeReverseMirrors lists the topics that the mirror does not copy, and in which a group is further at the source. The caller must
+// read their settings at the source before it calls Strayed.
 func (w World) MayBeEchoes(source, local Offsets) (topics []string) {
-	chosen, _ := w.Spec.Choice.TopicPattern() // It was checked before it was stored.
+	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
 	w.eachFurtherAtSource(source, local, func(_, topic string) {
 		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {
 			topics = append(topics, topic)
@@ -286,7 +287,7 @@ func (w World) MayBeEchoes(source, local Offsets) (topics []string) {
 	return slices.Compact(slices.Sorted(slices.Values(topics)))
 }
 
-// eachFurtherAtSource visits the offsets that are higher at the source than here, in topics of this cluster that are no mirrors of it.
+// eachFurtherAtSource visits the offsets that are higher at the source than here, in local topics that do not mirror this source.
 func (w World) eachFurtherAtSource(source, local Offsets, visit func(group, topic string)) {
 	for group, offsets := range source {
 		for p, there := range offsets {
@@ -310,19 +311,19 @@ func (r *Round) GroupsOf(topics []string) (groups []string) {
 	return slices.Sorted(slices.Values(groups))
 }
 
-// LooseLimit is the limit for Groups.Due that takes offsets without waiting for the round. They are cut to what the logs
-// of the sorted topics have.
+// LooseLimit returns a limit for Groups.Due that does not wait for the round to end. It caps the offsets in the sorted topics at the
+// local last stable offset, and skips all other topics.
 func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPartition) int64 {
 	return func(p client.TopicPartition) int64 {
 		if _, found := slices.BinarySearch(topics, p.Topic); !found {
 			return -1
 		}
 		report := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs)
-		return max(report.Stable, report.Start) // A lower offset is out of range, and a consumer may then go to the end.
+		return max(report.Stable, report.Start) // An offset below the log start could make a consumer reset to the end.
 	}
 }
 
-// UnheardSince lists the partitions of the topics that no fetch has confirmed since a time, each with its reason.
+// UnheardSince lists the partitions of the topics that have had no successful fetch since a time, each with its reason.
 func UnheardSince(since time.Time, w World, reports Reports, topics []string) (unheard []string) {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {

@@ -9,47 +9,56 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// A Round has what was read at the source, in this order: the log starts, the offsets of groups, the high watermarks.
-// So all that a group has written before it committed those offsets lies below the marks.
+// A Round is one snapshot of the source, from which group offsets are copied. It is read in this order: log start offsets, group
+// offsets, high watermarks. So whatever a group produced before its commit lies below those high watermarks, called marks. For
+// example, a group reads the topic "in" and writes its results to "out":
+//
+//  1. The round reads the group's offset 100 in in-0, and then the marks: 120 in in-0 and 80 in out-0, both in leader epoch 3.
+//  2. The mirror has in-0 up to 120, but out-0 only up to 60. The round waits, because a failover to offset 100 would now lose the
+//     results at offsets 60 to 79. Later rounds begin meanwhile.
+//  3. The last stable offset of the local out-0 reaches 80, and both local leaders have fetched from the source since step 1, still
+//     in epoch 3. The round ends, and the coordinator commits offset 100 here.
+//
+// Had the source answered in epoch 4, it might have lost records below 80. The round would not end, and a later one would replace it.
 type Round struct {
-	Number   int // It rises from 1.
+	Number   int // Rounds are numbered from 1.
 	Began    time.Time
-	MarkedAt time.Time // After the marks were read.
+	MarkedAt time.Time // A time just after the high watermarks were read.
 	Topics   map[string]RoundTopic
 	Offsets  Offsets
-	Share    map[string]bool // The share groups among them.
+	Share    map[string]bool // Which groups in Offsets are share groups.
 	Strayed  []string        // See World.Strayed.
-	// FollowsDiscard is Spec.HasDiscarded. Groups.OnDiscarded has missed the groups that this round reads first.
+	// FollowsDiscard copies Spec.HasDiscarded. If it is true, groups that this round sees first get Position.MayLackResults.
 	FollowsDiscard bool
-	// Incomplete says which groups could not be read, if any. The others do not depend on them.
+	// Incomplete is not nil if some groups could not be read. The offsets of the other groups are still copied.
 	Incomplete error
 }
 
-// RoundTopic is a topic that is mirrored, or should be. The lists have an offset for each partition, or mirrorstate.Unknown.
+// RoundTopic is what a round has read about one topic. The slices have a value for each partition, or mirrorstate.Unknown.
 type RoundTopic struct {
 	SinceMs       int64
-	OwnSinceMs    int64 // That of the Topic.
+	OwnSinceMs    int64 // A copy of Topic.OwnSinceMs.
 	Starts, Marks []int64
-	Epochs        []int32 // The leader epochs in which the marks were read.
-	// Problem is not empty if there are no marks. IsAbsent means that the source's metadata does not have the topic.
-	// IsReplaced means that the source has made a new topic of this name.
+	Epochs        []int32 // The source's leader epochs in which the high watermarks (Marks) were read.
+	// Problem says why the topic has no high watermarks. IsAbsent is true if the source's metadata lacks the topic, and IsReplaced if
+	// the source has deleted it and created it again.
 	Problem              string
 	IsAbsent, IsReplaced bool
-	Partitions           int32 // Of the mirror.
+	Partitions           int32 // The local partition count.
 
-	lastMarked map[int32]time.Time // For the unknown marks; see markedAt.
+	lastMarked map[int32]time.Time // For partitions without a high watermark: when a round last read one.
 }
 
 // IsGone reports whether the source has deleted the topic that the mirror has copied.
 func (t RoundTopic) IsGone() bool { return t.IsAbsent || t.IsReplaced }
 
-// Reports has what the leaders have said, each later than the time AskedAt.
+// Reports has the reports of the local leaders. Each was made after AskedAt.
 type Reports struct {
 	AskedAt    time.Time
 	Partitions map[mirrorstate.Key]mirrorstate.Partition
 }
 
-// Of returns the report on a partition.
+// Of returns the report on a partition, or one with the reason NoLeader if there is none.
 func (r Reports) Of(topic string, index int32, sinceMs int64) mirrorstate.Partition {
 	key := mirrorstate.Key{Topic: topic, Index: index, SinceMs: sinceMs}
 	if p, ok := r.Partitions[key]; ok {
@@ -69,16 +78,16 @@ func (r Reports) Add(p mirrorstate.Partition) {
 	}
 }
 
-// HeldBy returns "" if all records below the marks of the topics are here and decided. Otherwise it names a partition
-// that lacks some. Nil means all topics.
+// HeldBy names a partition that keeps the round from ending, because its last stable offset is not confirmed to have reached the
+// source's high watermark. It returns "" if there is none. Nil means all topics.
 func (r *Round) HeldBy(reports Reports, topics []string) string {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
 	}
-	unheard := "" // It is named last, because it is true of each partition for a moment.
+	unheard := "" // Prefer any other reason, because each partition has this one for a moment.
 	for _, name := range topics {
 		t := r.Topics[name]
-		// A missing right hides a topic, too. Only the leaders can tell, because they ask for it by its name.
+		// Skip a deleted topic only if its leaders agree, because a missing permission also hides a topic from the metadata.
 		if t.IsAbsent && !slices.ContainsFunc(indexes(t.Partitions), func(i int32) bool { return reports.Of(name, i, t.SinceMs).Reason != mirrorstate.Deleted }) {
 			continue
 		}
@@ -96,14 +105,13 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 	return unheard
 }
 
-// CommitsHeldBy is HeldBy for the offsets of groups. They do not wait for a topic that the source has made again, because
-// its new records come only after an operator has asked for a new copy. The groups that use that topic get no offsets;
-// see GroupsOfReplaced.
+// CommitsHeldBy is like HeldBy, but ignores the topics that the source has deleted and created again, because their new records
+// arrive only after a recopy. The groups that read them get no offsets; see GroupsOfReplaced.
 func (r *Round) CommitsHeldBy(reports Reports) string {
 	topics := make([]string, 0, len(r.Topics))
 	for _, name := range slices.Sorted(maps.Keys(r.Topics)) {
 		t := r.Topics[name]
-		// A broker of the source may have old metadata, so the leaders must have stopped, too.
+		// Ignore the topic only if all its leaders have stopped, because one broker of the source may have old metadata.
 		if !t.IsReplaced || slices.ContainsFunc(indexes(t.Partitions), func(i int32) bool {
 			reason := reports.Of(name, i, t.SinceMs).Reason
 			return reason != mirrorstate.Diverged && reason != mirrorstate.Deleted
@@ -114,14 +122,13 @@ func (r *Round) CommitsHeldBy(reports Reports) string {
 	return r.HeldBy(reports, topics)
 }
 
-// Replaced lists the topics that the source has made again, sorted.
+// Replaced lists the topics that the source has deleted and created again, sorted.
 func (r *Round) Replaced() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Topics)), func(name string) bool { return !r.Topics[name].IsReplaced })
 }
 
-// GroupsOfReplaced lists the groups that have an offset in one of the Replaced topics. Such a group may also write to the
-// topic, as Kafka Streams does with its repartition topics, and would then be ahead of its results. No request tells
-// which other groups write to a topic.
+// GroupsOfReplaced lists the groups that have an offset in one of the Replaced topics. Their offsets are not copied, because they
+// may also produce to that topic, as Kafka Streams does with its repartition topics.
 func (r *Round) GroupsOfReplaced() []string { return r.GroupsOf(r.Replaced()) }
 
 // WithoutGroups returns a round that lacks the offsets of some groups, and shares all else with r.
@@ -148,16 +155,16 @@ func isConfirmedAfter(since, askedAt time.Time, p mirrorstate.Partition) bool {
 }
 
 func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, epoch int32) string {
-	// The offsets alone prove nothing. The source may have lost records, and written others at their offsets.
+	// Require a fetch after the round began, because the source may have lost records and reused their offsets.
 	isConfirmed := isConfirmedAfter(r.MarkedAt, askedAt, p)
 	if mark == mirrorstate.Unknown {
 		return "the source did not report its end, or one of its replicas does not confirm its leader"
 	}
-	// A source that is back at a snapshot of its disk uses its epochs again, and a group repeats its work at other offsets.
+	// Also wait for the source's end at the last reconnect, because a source restored from a disk snapshot reuses its epochs.
 	mark = max(mark, p.ResumedEnd)
-	// Compaction may have replaced what a group had written by a record after the mark.
+	// Also wait for the newer records for which compaction may have removed a group's output.
 	switch mark = max(mark, p.ThinnedEnd); {
-	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // It may have lost records that were not copied yet.
+	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // The new leader may have lost records that were not copied yet.
 		return "its leader at the source has changed since the sync cycle began"
 	case isConfirmed && p.Stable >= mark:
 		return ""
@@ -179,10 +186,10 @@ func Explain(p mirrorstate.Partition) string {
 	return fmt.Sprintf("%s (%s)", p.Reason, p.Detail)
 }
 
-// Rounds has the rounds that wait for their records, oldest first. They overlap, so lag delays them but does not starve them.
+// Rounds holds the rounds that wait for their records, oldest first. Several wait at once, so that a lagging mirror still ends some.
 type Rounds struct {
 	pending []*Round
-	Newest  *Round // It stays when it ends. Nil before the first.
+	Newest  *Round // The last round that was added, even if it has ended, or nil.
 	Last    *Round // The last one that has ended with all groups, or nil.
 	// incompleteSince is the beginning of the first round after Last that has ended without some groups, or zero.
 	incompleteSince time.Time
@@ -190,7 +197,7 @@ type Rounds struct {
 
 const maxPending = 8
 
-// Add takes a new round. If there are too many, it drops the one whose neighbours are closest to each other.
+// Add adds a new round. If too many wait, it drops the one whose neighbors are closest in time.
 func (r *Rounds) Add(round *Round) {
 	round.noteUnconfirmed(r.Newest)
 	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
@@ -207,7 +214,7 @@ func (r *Rounds) Add(round *Round) {
 	r.pending = slices.Delete(r.pending, drop, drop+1)
 }
 
-// hasLessThan reports whether the source has lost records since an earlier round. It is for a loss that brings no higher leader epoch.
+// hasLessThan reports whether a high watermark has fallen since an earlier round, without a new leader epoch at the source.
 func (r *Round) hasLessThan(earlier *Round) bool {
 	for name, t := range earlier.Topics {
 		for i, was := range t.Marks {
@@ -219,8 +226,8 @@ func (r *Round) hasLessThan(earlier *Round) bool {
 	return false
 }
 
-// MayHaveLostOffsets reports whether an offset may have come to lie beyond its leader epoch since an earlier round, which may be nil:
-// because a leader at the source has changed, or because a group has committed with the epoch of an earlier one.
+// MayHaveLostOffsets reports whether the group offsets must be checked against the ends of their leader epochs again: since the
+// earlier round, a leader at the source has changed, or a group has committed with an old epoch. earlier may be nil.
 func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 	if earlier == nil || !maps.EqualFunc(r.Topics, earlier.Topics, func(a, b RoundTopic) bool { return slices.Equal(a.Epochs, b.Epochs) }) {
 		return true
@@ -245,8 +252,8 @@ func (r *Rounds) Ready(reports Reports) *Round {
 	return nil
 }
 
-// isOvertaken reports whether a group would skip records that it had not read yet in this round, because the source has
-// deleted them before they were copied. Kafka Streams deletes what it has processed. A later round has the later offset.
+// wouldSkipRecords reports whether an offset of this round lies below the local log start, because the source has deleted those
+// records before they were copied. The caller then waits for a later round, which has the group's later offset.
 func (r *Round) isOvertaken(newest *Round, reports Reports) bool {
 	for _, offsets := range r.Offsets {
 		for p, o := range offsets {
@@ -270,7 +277,7 @@ func (r *Round) Start(topic string, index int32) int64 {
 	return max(r.Topics[topic].Starts[index], 0)
 }
 
-// End drops a round and the earlier ones.
+// End drops a round whose offsets are committed, and all earlier rounds.
 func (r *Rounds) End(round *Round) {
 	r.pending = slices.DeleteFunc(r.pending, func(p *Round) bool { return p.Number <= round.Number })
 	if round.Incomplete == nil {
@@ -288,8 +295,7 @@ func (r *Rounds) Waiting() *Round {
 	return r.pending[0]
 }
 
-// Forget takes topics out of the rounds, because they are no mirrors any more. It drops the rounds that wait, perhaps
-// for records of those topics.
+// Forget removes promoted topics from the rounds. It drops all waiting rounds, because they may wait for those topics.
 func (r *Rounds) Forget(topics []string) {
 	r.pending = nil
 	for _, round := range []*Round{r.Newest, r.Last} {

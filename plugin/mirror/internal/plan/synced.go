@@ -8,23 +8,24 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A leader of the source that is cut off from its cluster still answers, so a mirror's own lag in time can be too small.
-// Only the marks of a round are confirmed by the other replicas.
+// A source leader that is isolated from its cluster still answers fetches, so a local leader can underestimate its lag. The
+// coordinator therefore measures the lag against the high watermarks of rounds, which the source's other replicas confirm.
 
-// syncPoint says that all that the source had at a time is committed here, below the offset end.
+// A syncPoint says that every record that the source had at a time is committed here, below the offset end.
 type syncPoint struct {
 	at  time.Time
 	end int64
 }
 
-// syncState has the last mark that a partition has reached, and the one that it must reach next. One that lags never has the newest.
+// syncState has the last syncPoint that a partition has reached, and the next one to reach. pending stays fixed until it is reached,
+// because a lagging partition never reaches the newest high watermark.
 type syncState struct {
 	syncPoint
 
 	pending syncPoint
 }
 
-// advance takes the newest round, which may be nil, and a report.
+// advance returns the state after a leader's report. round is the newest round, or nil.
 func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partition) syncState {
 	var newest syncPoint
 	if round != nil {
@@ -33,7 +34,7 @@ func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partit
 		}
 	}
 	for _, next := range []syncPoint{s.pending, newest} {
-		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Only the leader here knows that the records are the same.
+		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Use the earlier time, because only the leader's fetch shows that the logs match.
 			next.at = own
 		}
 		if p.SyncedAgo >= 0 && next.end <= p.Committed && next.at.After(s.at) {
@@ -46,7 +47,8 @@ func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partit
 	return s
 }
 
-// NoteSynced takes the time from which stale counts, and reports whether the topic must be stored. source is as for Note.
+// NoteSynced updates the time at which a partition was last caught up, and reports whether the topic must be stored. The partition
+// can become stale delete.retention.ms after that time. source is as for Note.
 func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, newest *Round, askedAt time.Time, p mirrorstate.Partition) bool {
 	if t.synced == nil {
 		t.synced = map[int32]syncState{}
@@ -57,7 +59,7 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 	}
 	stored := t.progress(p.Index).SyncedAt
 	cleanup, retention := cleanupOf(source)
-	// An eighth costs few writes, and leaves most of the time for an outage.
+	// Store the time only once in an eighth of delete.retention.ms, to save writes.
 	isDue := link.Adopted && stored.IsZero() ||
 		cleanup != mirrorstate.NotCompacted && next.at.Sub(time.UnixMilli(max(stored.UnixMilli(), link.SinceMs))) > retention/8
 	if isDue {
@@ -67,12 +69,12 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 	return isDue
 }
 
-// SureLag returns the lag in time that a promotion after a disaster may promise. t may be nil.
+// SureLag returns an upper bound of the lag in time, or mirrorstate.Unknown, for `promote --source-is-lost` to report. t may be nil.
 func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
 	if p.MayBeShort {
 		return mirrorstate.Unknown
 	}
-	if t != nil { // Compaction may have removed a record from before that time, for a later one that is not here.
+	if t != nil { // Compaction may have removed an old record in favor of one that is not copied yet.
 		if gaps := t.progress(p.Index).GapsBelow; gaps > 0 && p.Stable < max(gaps, p.ThinnedEnd) {
 			return mirrorstate.Unknown
 		}
@@ -99,7 +101,7 @@ func (r *Round) noteUnconfirmed(earlier *Round) {
 	}
 }
 
-// markedAt returns the beginning of the last round that had a mark for a partition, or zero.
+// markedAt returns when the last round began that read the high watermark of a partition, or the zero time.
 func (r *Round) markedAt(topic string, index int32) time.Time {
 	t := r.Topics[topic]
 	if int(index) < len(t.Marks) && t.Marks[index] >= 0 {
@@ -108,13 +110,14 @@ func (r *Round) markedAt(topic string, index int32) time.Time {
 	return t.lastMarked[index]
 }
 
-// CorrectLag raises the lags of a report by what the newest round knows. It believes the source's leader alone for the time grace.
+// CorrectLag raises the lag in a leader's report to what the newest round shows. If no round has read the partition's high watermark
+// for longer than grace, the lag in time counts from the last round that did.
 func (r *Round) CorrectLag(now time.Time, grace time.Duration, p *mirrorstate.Partition) {
 	t := r.Topics[p.Topic]
 	if t.SinceMs != p.SinceMs || int(p.Index) >= len(t.Marks) {
 		return
 	}
-	if p.Reason == "" && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[p.Index] { // A leader that waits for its rate limit knows only an older end.
+	if p.Reason == "" && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[p.Index] { // A throttled leader may know only an older end.
 		p.SourceEnd = max(p.SourceEnd, t.Marks[p.Index])
 	}
 	switch at := r.markedAt(p.Topic, p.Index); {

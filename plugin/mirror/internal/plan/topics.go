@@ -10,31 +10,31 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Spec is what the operator has asked of one source.
+// Spec is the coordinator's stored record of one source: what the operator has asked for, and the state of the whole mirror.
 type Spec struct {
 	Cluster string             `json:"cluster"` // The id of the source.
 	Choice  mirrorstate.Choice `json:"choice"`
-	// Paused and Ended keep new topics from being made. A mirror has ended when all its topics were promoted.
+	// While Paused or Ended is true, no new topics are mirrored. Ended means that all topics were promoted.
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
 	// HasNewGroups is true from a change of Choice.Groups until the next round ends.
 	HasNewGroups bool `json:"has_new_groups,omitempty"`
-	// Lacking says which records of the source were missing at the last look. After a disaster nobody can find that out again.
+	// Lacking describes the source's records that were missing here at the last poll. It is stored for when the source is lost.
 	Lacking string `json:"lacking,omitempty"`
-	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
+	// IsRecopying is true after a mirror was added, deleted or recopied, until the next round ends. Groups may be ahead of it meanwhile.
 	IsRecopying bool `json:"is_recopying,omitempty"`
-	// HasDiscarded is true from a deletion of records that were written here, up to the end of the next round with groups.
+	// HasDiscarded is true after locally produced records were deleted, until the next round with groups ends.
 	HasDiscarded bool `json:"has_discarded,omitempty"`
-	// IsHandingOver is true while a handover may have set links whose records are not stored yet.
+	// IsHandingOver is true while a handover may have turned topics into mirrors without having stored their Topic records.
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
-	// Taken has the chosen topics of which this cluster has had another one of that name, until their mirrors are made. Spaces part them.
+	// Taken lists, separated by spaces, the source's topics whose name a local topic has used. Each stays until its mirror is created.
 	Taken string `json:"taken,omitempty"`
-	// Warnings has those of the promotions and of recopy, one in a line. The answer with them may have been lost.
+	// Warnings has the warnings of earlier promotions and recopies, one per line, in case the operator has not received the reply.
 	Warnings string `json:"warnings,omitempty"`
 }
 
-// IsRoundOutdated reports whether the last round has not looked at all the groups and topics that are chosen now.
+// IsRoundOutdated reports whether groups or topics were added or recopied after the last round that has ended.
 func (s Spec) IsRoundOutdated() bool {
 	return !s.LastRound.IsZero() && (s.IsRecopying || s.HasNewGroups)
 }
@@ -42,7 +42,7 @@ func (s Spec) IsRoundOutdated() bool {
 // SourceTopic is a topic in the source's metadata.
 type SourceTopic struct {
 	ID         string // Empty if the source has no topic ids.
-	Partitions int32  // 0 if the source did not report now.
+	Partitions int32  // 0 if the source has not reported them.
 }
 
 // LocalTopic is a topic of this cluster.
@@ -51,34 +51,34 @@ type LocalTopic struct {
 	Partitions int32
 	Replicas   int16
 	Link       config.MirrorLink
-	Settings   map[string]string // Its own. Nobody may change the map.
+	Settings   map[string]string // The topic's overrides. The map must not be changed.
 }
 
-// Follows reports whether a local topic is the mirror of this very topic, as far as ids show that.
+// Follows reports whether t mirrors the given topic of the given cluster. An unknown topic id counts as equal.
 func (t LocalTopic) Follows(cluster string, s SourceTopic) bool {
 	return t.Link.Cluster == cluster && (t.Link.Topic == "" || s.ID == "" || t.Link.Topic == s.ID)
 }
 
-// World is what both clusters have.
+// World is the coordinator's view of the topics in both clusters.
 type World struct {
-	Name   string // Of the source.
+	Name   string // The name of the source.
 	Spec   Spec
 	Source map[string]SourceTopic
 	Local  map[string]LocalTopic
 	Topics map[string]*Topic
-	// Echoes has the topics of the source that are mirrors of this cluster. They are never copied back.
+	// ReverseMirrors has the source's topics that are themselves mirrors of this cluster. They are never copied back.
 	Echoes map[string]bool
 }
 
 // IsMirror reports whether a local topic is a mirror of this source.
 func (w World) IsMirror(topic string) bool { return w.Local[topic].Link.Source == w.Name }
 
-// Mirrors lists those topics, sorted.
+// Mirrors lists the local mirrors of this source, sorted.
 func (w World) Mirrors() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
 }
 
-// UndonePromotion returns the finished promotion of a topic that has its old link again, as after a repair of the metadata, or nil.
+// UndonePromotion returns the finished promotion of a topic that a repair of the metadata has turned into a mirror again, or nil.
 func (w World) UndonePromotion(name string) *Promotion {
 	if t := w.Topics[name]; t.IsPromoted() && !t.Promotion.IsPending && w.IsMirror(name) && w.Local[name].Link.SinceMs == t.SinceMs {
 		return t.Promotion
@@ -91,17 +91,17 @@ func (w World) MirrorsBeside(topics []string) []string {
 	return slices.DeleteFunc(w.Mirrors(), func(name string) bool { _, found := slices.BinarySearch(topics, name); return found })
 }
 
-// PausedByRestore lists the mirrors that a restore has paused, sorted. It leaves out those that wait for the end of a change of sides.
+// PausedByRestore lists the mirrors that a restore has paused, sorted, except those in an unfinished failover with --reverse.
 func (w World) PausedByRestore() []string {
 	paused := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Restored })
 	handedOver := w.HandedOver(paused)
 	return slices.DeleteFunc(paused, func(name string) bool { return slices.Contains(handedOver, name) })
 }
 
-// Unmirrored returns the chosen topics of the source that have no mirror and were not promoted, sorted. Those in taken
-// cannot get one, because this cluster has another topic of that name.
+// Unmirrored returns the source's topics that should have a mirror but have none, sorted. Those in taken cannot get one, because a
+// local topic has their name.
 func (w World) Unmirrored() (missing, taken []string) {
-	chosen, _ := w.Spec.Choice.TopicPattern() // It was checked before it was stored.
+	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
 		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) || w.Echoes[name] {
 			continue
@@ -115,21 +115,22 @@ func (w World) Unmirrored() (missing, taken []string) {
 	return missing, taken
 }
 
-// wasPromoted reports whether this very topic of the source was promoted. It must not come back if it is deleted here.
-// A change of sides does not count: the source's topic is then an echo, or has been promoted there since.
+// wasPromoted reports whether the mirror of this topic was promoted without --reverse. Such a topic is not copied again, even if it
+// is deleted here.
 func (w World) wasPromoted(name string) bool {
 	t, id := w.Topics[name], w.Source[name].ID
 	return t.IsPromoted() && t.Promotion.Reverse == "" && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id)
 }
 
-// HasLostPromoted reports whether a promoted topic was deleted here. A client may have made another one of that name.
+// HasLostPromoted reports whether a promoted topic was deleted here, even if a client has created it again.
 func (w World) HasLostPromoted(name string) bool {
 	t := w.Topics[name]
 	here, exists := w.Local[name]
 	return t.IsPromoted() && (!exists || t.Promotion.LocalID != [16]byte{} && t.Promotion.LocalID != here.ID)
 }
 
-// WereOwnAfter reports whether all the mirrors have taken producers here after a time. The source then has its offsets of groups from here.
+// WereOwnAfter reports whether each of the mirrors was still a writable topic after the given time. The source's group offsets in
+// them then came from this cluster.
 func (w World) WereOwnAfter(mirrors []string, at time.Time) bool {
 	return !slices.ContainsFunc(mirrors, func(name string) bool {
 		t, link := w.Topics[name], w.Local[name].Link
@@ -145,7 +146,7 @@ func (w World) NoteTaken() string {
 	return strings.Join(slices.Sorted(slices.Values(slices.Concat(missing, taken))), " ")
 }
 
-// OnlyAtOldSide returns the chosen topics that only this cluster has, if it has handed others over to the source. It is sorted.
+// OnlyAtOldSide lists the topics that match --topics and that a failover with --reverse has left in this cluster only, sorted.
 func (w World) OnlyAtOldSide() (own []string) {
 	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Topics[name] != nil && w.Topics[name].OwnSinceMs > 0 }) {
 		return nil
@@ -171,7 +172,7 @@ func (w World) Uncopied() []string {
 	return slices.Concat(missing, taken, w.Grown())
 }
 
-// NewLink returns the setting of a new mirror. It differs from each earlier one of that name.
+// NewLink returns the link for a new mirror. Its SinceMs differs from that of the topic's previous link.
 func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
 	link := config.MirrorLink{Source: w.Name, Cluster: w.Spec.Cluster, Topic: w.Source[topic].ID, SinceMs: now.UnixMilli()}
 	if link.SinceMs == w.Local[topic].Link.SinceMs || w.Topics[topic] != nil && link.SinceMs == w.Topics[topic].SinceMs {
@@ -180,10 +181,10 @@ func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
 	return link
 }
 
-// SettingsToRead are those that CopiedSettings needs, and the source's own link.
+// SettingsToRead are the settings to read from a source's topic: those that CopiedSettings needs, and the topic's own link.
 var SettingsToRead = append(slices.Clone(config.MirroredSettings), oldTimestampLimit, config.Mirror, config.RemoteStorageEnable)
 
-// Kafka 3.6 has replaced this setting by one for each direction.
+// oldTimestampLimit is the setting that Kafka 3.6 has replaced by message.timestamp.before.max.ms and message.timestamp.after.max.ms.
 const oldTimestampLimit = "message.timestamp.difference.max.ms"
 
 const forever = "9223372036854775807"
@@ -210,9 +211,9 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 			(!has || text == forever) {
 			text, has = limit, true
 		}
-		if !has && name == config.RetentionMs { // Every release of Kafka has it, so nothing tells what this source does.
+		if !has && name == config.RetentionMs { // Every Kafka release has this setting, so the source is another product, with an unknown default.
 			text = keepingValues[name]
-		} else if !has { // The source is too old to have it. The defaults of this cluster may differ from Kafka's.
+		} else if !has { // The source is too old to have the setting, so use Kafka's default and not this cluster's.
 			text = d.Default
 		}
 		if value, err := d.NormalizeValue(text); err == nil {
@@ -224,23 +225,23 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 	if copied[config.MinCompactionLagMs] == forever { // The maximum must not be below the minimum.
 		copied[config.MaxCompactionLagMs] = forever
 	}
-	if config.IsTiered(source) { // It may show the brokers' default, but a tiered topic is never compacted.
+	if config.IsTiered(source) { // A tiered topic is never compacted, even if it inherits that policy from the broker.
 		copied[config.CleanupPolicy] = commonPolicy(copied[config.CleanupPolicy], "delete")
 	}
 	maps.DeleteFunc(copied, func(name, value string) bool { return value == "" && name != config.CleanupPolicy })
 	return copied, dropped
 }
 
-// SafeSettings are for a mirror whose source does not tell its settings. They delete nothing, also after a promotion.
+// SafeSettings returns the settings for a mirror whose source hides its own. They keep all records, also after a promotion.
 func SafeSettings(topic string) map[string]string {
-	if topic == "_schemas" { // A registry refuses any other policy.
+	if topic == "_schemas" { // A schema registry rejects any other policy.
 		return map[string]string{config.CleanupPolicy: "compact"}
 	}
 	return map[string]string{config.CleanupPolicy: "delete", config.RetentionMs: "-1", config.RetentionBytes: "-1"}
 }
 
-// CompactedSizeLimit returns the retention.bytes of a topic that is both compacted and deleted, or -1. A mirror is compacted
-// later than its source, so it can pass that limit alone.
+// CompactedSizeLimit returns the retention.bytes of a topic with the policy compact,delete, or -1. A mirror is compacted later than
+// its source, so it can exceed that limit while the source does not.
 func (t LocalTopic) CompactedSizeLimit() int64 {
 	if get := settingsGetter(t.Settings); commonPolicy("compact,delete", get(config.CleanupPolicy)) == "compact,delete" {
 		return get.Int(config.RetentionBytes)
@@ -248,7 +249,8 @@ func (t LocalTopic) CompactedSizeLimit() int64 {
 	return -1
 }
 
-// SizeOnDiskLimit returns the size on disk above which retention.bytes may delete records, or -1. The size of a tiered log does not show.
+// SizeOnDiskLimit returns the size on disk above which retention.bytes may delete records, or -1 for no limit. It returns 0 for a
+// tiered topic, whose size on disk says nothing about its total size.
 func (t LocalTopic) SizeOnDiskLimit() int64 {
 	switch get := settingsGetter(t.Settings); {
 	case commonPolicy("delete", get(config.CleanupPolicy)) == "" || get.Int(config.RetentionBytes) < 0:
@@ -260,7 +262,7 @@ func (t LocalTopic) SizeOnDiskLimit() int64 {
 	}
 }
 
-// RetainedSinceMs returns the oldest timestamp that the topic's retention.ms keeps, which a mirror does not apply. It is 0 if that keeps all.
+// RetainedSinceMs returns the oldest timestamp that retention.ms would keep after a promotion, or 0 if it keeps all records.
 func (t LocalTopic) RetainedSinceMs(now time.Time) int64 {
 	get := settingsGetter(t.Settings)
 	if ms := get.Int(config.RetentionMs); ms >= 0 && commonPolicy("delete", get(config.CleanupPolicy)) != "" {
@@ -276,7 +278,7 @@ func ChangedSettings(t LocalTopic, copied map[string]string) map[string]string {
 	return changed
 }
 
-// SettingsThatKeepMore returns as much of the changes as lets a topic delete less than before.
+// SettingsThatKeepMore returns the part of the changes that makes a topic keep more records than before.
 func SettingsThatKeepMore(t LocalTopic, changes map[string]string) map[string]string {
 	kept, has, wants := map[string]string{}, settingsGetter(t.Settings), settingsGetter(changes)
 	for name, value := range changes {
@@ -292,12 +294,12 @@ func SettingsThatKeepMore(t LocalTopic, changes map[string]string) map[string]st
 	return ChangedSettings(t, kept)
 }
 
-// commonPolicy returns the words that two values of cleanup.policy share. Without any, a topic keeps all records.
+// commonPolicy returns the policies that two values of cleanup.policy share. An empty result keeps all records.
 func commonPolicy(a, b string) string {
 	return strings.Join(slices.DeleteFunc(config.SplitList(a), func(word string) bool { return !slices.Contains(config.SplitList(b), word) }), ",")
 }
 
-// settingsGetter adds Kafka's defaults to a topic's settings.
+// settingsGetter returns a getter for a topic's settings that falls back to Kafka's defaults.
 func settingsGetter(set map[string]string) config.SettingValueGetter {
 	return func(name string) string {
 		d, _ := config.LookupTopicSetting(name)
@@ -305,7 +307,7 @@ func settingsGetter(set map[string]string) config.SettingValueGetter {
 		if !ok {
 			return d.Default
 		}
-		if normal, err := d.NormalizeValue(value); err == nil { // The metadata has it as a client has spelled it.
+		if normal, err := d.NormalizeValue(value); err == nil { // The metadata stores the value as the client spelled it.
 			return normal
 		}
 		return value

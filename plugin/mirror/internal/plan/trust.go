@@ -8,12 +8,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// Equal ends do not show that a mirror has all records of its source. Only two things do: the partition was empty under
-// its present link and has passed no gap since, or a comparison has found no difference. Each is stored, and
-// Progress is zero without it. So a new link or a lost record needs a comparison, and no code has to ask for one.
+// Equal log end offsets do not prove that a mirror has all records of its source. A partition is known to be complete only if it
+// began empty and has passed no gap, or if a comparison has found no difference. The coordinator stores that proof
+// (Progress.IsTrusted), so a partition without a stored record needs a comparison by default.
 
-// TrustEmpty is for the partitions [from, to), which are made under the topic's link. It leaves those alone of which
-// something is known, and reports whether the topic must be stored.
+// TrustEmpty marks the new, empty partitions [from, to) as trusted, unless they already have a record. It reports whether the topic
+// must be stored.
 func (t *Topic) TrustEmpty(from, to int32) (isChanged bool) {
 	for i := from; i < to; i++ {
 		if t.Partitions[i] == nil {
@@ -23,7 +23,7 @@ func (t *Topic) TrustEmpty(from, to int32) (isChanged bool) {
 	return isChanged
 }
 
-// Doubt makes all partitions need a comparison that has not begun yet.
+// RequireComparison makes each partition untrusted until it passes a comparison that begins after now.
 func (t *Topic) Doubt(now time.Time) {
 	t.doubtedAt = now
 	for _, p := range t.Partitions {
@@ -31,7 +31,7 @@ func (t *Topic) Doubt(now time.Time) {
 	}
 }
 
-// voidComparisons is for news against a partition. A comparison that has begun earlier may have read it before that.
+// voidComparisons makes the comparisons of a partition that began before a time count for nothing.
 func (t *Topic) voidComparisons(index int32, at time.Time) {
 	if t.failedAt == nil {
 		t.failedAt = map[int32]time.Time{}
@@ -39,8 +39,8 @@ func (t *Topic) voidComparisons(index int32, at time.Time) {
 	t.failedAt[index] = at
 }
 
-// OnCompared takes the result of a comparison of one partition, and the report that its leader gave after the comparison
-// began, but before its first read. It reports whether the topic must be stored. t may be nil.
+// OnCompared records whether a partition has passed a comparison, and reports whether the topic must be stored. The leader must have
+// made the report p after the comparison began, but before it read any record. t may be nil.
 func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPassed bool) bool {
 	if t == nil || t.SinceMs != p.SinceMs {
 		return false
@@ -63,9 +63,8 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 	return true
 }
 
-// noteLoss asks for a new comparison after a loss in this cluster. A shorter log may lack the records that have replaced
-// those in its gaps. A replica that wins an unclean election may have missed a tombstone, wherever its log ends.
-// A topic that had records of its own may copy the rest of their transaction again, with another producer id.
+// noteLoss requires a new comparison if this cluster has lost records, and copying them again may not give the same log. For
+// example, the winner of an unclean election may have missed a tombstone that the source has removed since.
 func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time, p mirrorstate.Partition) {
 	isShorter := p.End < next.ComparedEnd
 	isNew := p.LossEpoch > next.LossEpoch && (mayDifferAfterLoss || next.CompactedEnd > 0 || next.ComparedEnd > 0)
@@ -81,21 +80,21 @@ func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time,
 	}
 }
 
-// MayBeShort reports whether a partition may have lost records for which a round has vouched. Only a later round rules that
-// out. Its leader cannot, because it forgets the loss, and one broker of the source can tell an old end. t may be nil.
+// MayBeShort reports whether a partition may have lost records on which copied group offsets rely. Only a later round rules that
+// out, because a new leader does not remember the loss. t may be nil.
 func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	var seen Progress
 	if t != nil {
 		seen = t.progress(p.Index)
 	}
-	// A start cannot notice each loss. Without its newest files, a log can look as if it had been killed before it wrote them.
+	// Recovery cannot notice that the newest segments are missing, so compare the log end with that of the last round.
 	if t != nil && int(p.Index) < len(t.NeededEnds) && p.Reason != mirrorstate.NoLeader && p.End < t.NeededEnds[p.Index] {
 		return true
 	}
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
 }
 
-// NoteRound takes a round that is about to end, and whether it commits offsets. It reports whether the topic must be stored before that.
+// NoteRound records a round that is about to end, and reports whether the topic must be stored before the round commits offsets.
 func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsGone(), seen.IsGone()
 	if commits && !seen.IsGone() && !slices.Equal(t.NeededEnds, seen.Marks) {
@@ -104,7 +103,7 @@ func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	return isChanged
 }
 
-// Vouch notes that a round has ended which has waited for the topic. It reports whether the topic must be stored.
+// NoteCovered records that a round has ended that waited for the topic. It reports whether the topic must be stored.
 func (t *Topic) Vouch(roundBegan time.Time) (changed bool) {
 	changed, t.VouchedMs = t.VouchedMs != t.SinceMs, t.SinceMs
 	for _, p := range t.Partitions {
@@ -115,8 +114,8 @@ func (t *Topic) Vouch(roundBegan time.Time) (changed bool) {
 	return changed
 }
 
-// noteReturn asks for a comparison if a crash of the source has undone a deletion that had left nothing to anchor on.
-// The mirror may have other records at those offsets, or get them back by a crash of its own.
+// noteReturn requires a comparison if a crash of the source has brought back deleted records. The leader has resumed without
+// checking them, so the mirror may have other records at those offsets.
 func (t *Topic) noteReturn(next *Progress, now time.Time, p mirrorstate.Partition) {
 	if next.UnanchoredEnd = max(next.UnanchoredEnd, p.UnanchoredEnd); p.Reason != "" || p.SourceStart < 0 {
 		return
@@ -136,19 +135,19 @@ func (w World) IsComplete(p mirrorstate.Partition) bool {
 		!slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Stale}, p.Reason)
 }
 
-// IsDamaged reports whether damage has taken records of a partition that it would still have.
+// HasCorruption reports whether corruption has destroyed records of a partition above its log start.
 func (w World) IsDamaged(p mirrorstate.Partition) bool {
 	return p.HasHole || w.LostEnd(p) > max(p.Start, 0)
 }
 
-// Unverified lists those of the topics that need a comparison.
+// Unverified lists the topics that have a partition which needs a comparison.
 func (w World) Unverified(topics []string) []string {
 	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
 		return !w.hasPartition(name, func(p Progress) bool { return !p.isComplete() })
 	})
 }
 
-// BeforeGap names a partition of the topics that does not copy, or still has gaps ahead. Otherwise it returns "".
+// BeforeGap names a partition of the topics that is stopped, or has not yet copied past all known gaps. It returns "" if there is none.
 func (w World) BeforeGap(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {
@@ -164,8 +163,9 @@ func (w World) BeforeGap(reports Reports, topics []string) string {
 	return ""
 }
 
-// NoteCompaction takes the source's settings, which are nil if it hides them, and whether the mirror now ends to compact. Once a cleaner
-// stops, the records that only one side has removed stay different. It reports whether the topic must be stored.
+// NoteCompaction requires a comparison when compaction is turned off in either cluster, because the two cleaners may have removed
+// different records. source has the source's settings, or is nil. endsHere is true if the mirror is about to stop compacting. It
+// reports whether the topic must be stored.
 func (t *Topic) NoteCompaction(now time.Time, source map[string]string, endsHere bool) bool {
 	was := t.SourceCompacts
 	if t.SourceCompacts = Compacts(source); endsHere || was && !t.SourceCompacts {
