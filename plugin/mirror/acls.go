@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// aclChanges is what a look at the ACLs of both clusters calls for.
+// aclChanges holds the results of comparing the ACLs of both clusters; see plan.ChangeACLs and plan.WantedACLs.
 type aclChanges struct{ create, remove, keep, adopted, left []client.ACL }
 
 func (r *runner) listACLs(ctx context.Context) (source, local []client.ACL, err error) {
@@ -48,16 +48,16 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	if !r.spec.Choice.ACLs || r.spec.Ended {
 		return nil
 	}
-	// A group that has moved needs its rights, also when the source has forgotten it.
+	// Include the tracked groups, because a group that has moved here needs its ACLs even if the source no longer lists it.
 	groups := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(r.listed)), maps.Keys(r.groups.ByName)))))
 	c, err := r.planACLs(ctx, r.world(), groups)
 	if err == nil {
 		err = r.storeACLs(aclsKind, &r.acls, c.keep)
 	}
-	if err == nil { // Only now, because keep has the revoked ones.
+	if err == nil { // Drop the revoked ACLs from adopted only after keep, which now has them, is stored.
 		err = r.storeACLs(adoptedKind, &r.adopted, c.adopted)
 	}
-	// In this order, no moment between two requests allows more than the source has allowed.
+	// Restrict before permitting, so that no intermediate state allows more than the source does.
 	isDeny, isAllow := func(a client.ACL) bool { return a.Deny }, func(a client.ACL) bool { return !a.Deny }
 	for _, step := range []struct {
 		acls   []client.ACL
@@ -77,12 +77,12 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	return err
 }
 
-// aclBytes counts a short ACL as larger, so that a request has no more than the controller writes at once.
+// aclBytes returns the size of an ACL for chunkBySize. Its minimum limits a request to about chunk ACLs.
 func aclBytes(a client.ACL) int {
 	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
 }
 
-// adoptACLs runs on the old side; see plan.AdoptACLs.
+// adoptACLs stores the result of plan.AdoptACLs. It runs on the old primary during a failover with --reverse.
 func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []string) error {
 	if !c.Choice.ACLs || len(handedOver) == 0 {
 		return nil
@@ -92,14 +92,14 @@ func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []stri
 	if err == nil {
 		source, local, err = c.listACLs(ctx)
 	}
-	if err != nil { // The copy must begin anyway.
+	if err != nil { // Do not block the failover because of ACLs.
 		c.note("WARNING: the former source keeps the permissions that you revoke here, so revoke them in both clusters; it reports: %v", err)
-		return ctx.Err() // Nobody gets the warning then, and the next run tries again.
+		return ctx.Err() // If the command was canceled, the warning is lost, so fail and let the next run retry.
 	}
 	return c.storeACLs(adoptedKind, &c.adopted, plan.AdoptACLs(w, handedOver, source, local, c.adopted))
 }
 
-// aclRecords is how many records have a list of ACLs. An ACL on all names becomes one for each name, and 120,000 fill a record.
+// aclRecords is the number of stored records over which a list of ACLs is spread, because one record holds only about 120,000.
 const aclRecords = 256
 
 func splitACLs(acls []client.ACL) (parts [aclRecords][]client.ACL) {
@@ -110,7 +110,7 @@ func splitACLs(acls []client.ACL) (parts [aclRecords][]client.ACL) {
 	return parts
 }
 
-// storeACLs replaces a list, and writes the records that change.
+// storeACLs sets *list to next, and writes only the stored records that differ.
 func (r *runner) storeACLs(kind string, list *[]client.ACL, next []client.ACL) error {
 	before, values := splitACLs(*list), map[string]any{}
 	for i, part := range splitACLs(next) {

@@ -2,14 +2,14 @@ package mirror
 
 import "iter"
 
-// chunk bounds the names in one request.
+// chunk is the maximum number of topics or groups in one request.
 const chunk = 500
 
 // maxRequestBytes bounds a request that grows with the number of partitions. A Moldau broker closes the connection
 // for one above 1/180 of queued.max.request.bytes, which is 1.4 MiB by default, and 182 KiB on a node with 128 MiB of memory.
 const maxRequestBytes = 128 << 10
 
-// chunkBySize cuts a list into parts of at most maxRequestBytes. A larger item is a part of its own.
+// chunkBySize splits a list into parts of at most maxRequestBytes. A larger item is a part of its own.
 func chunkBySize[T any](items []T, sizeBytes func(T) int) iter.Seq[[]T] {
 	return func(yield func([]T) bool) {
 		for len(items) > 0 {

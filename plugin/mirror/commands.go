@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// command is one command that has the runner's turn.
+// command is a running command. It has exclusive use of the runner until it returns.
 type command struct {
 	*runner
 	mirrorstate.Command
@@ -88,7 +88,7 @@ func (c *command) checkStarted(w plan.World) error {
 	return nil
 }
 
-// await calls check until it returns nil or a final error, or the time is over. It returns the last result.
+// await calls check until it returns nil or a finalError, or until limit has passed. It returns the last result.
 func await(ctx context.Context, limit time.Duration, check func() error) error {
 	for deadline := time.Now().Add(limit); ; {
 		err := check()
@@ -103,7 +103,7 @@ func await(ctx context.Context, limit time.Duration, check func() error) error {
 
 type finalError struct{ error }
 
-// checkNotPromoted returns an error for a topic that must not go on as a mirror.
+// checkNotPromoted returns an error if a repair of the metadata has turned a promoted topic into a mirror again.
 func checkNotPromoted(w plan.World, name string) error {
 	if w.UndonePromotion(name) == nil {
 		return nil
@@ -126,7 +126,7 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 		if err := checkNotPromoted(w, name); err != nil && !paused {
 			return err
 		}
-		isConfirmation := len(c.Topics) > 0 && slices.Contains(restored, name) // The pause of the restore becomes the operator's.
+		isConfirmation := len(c.Topics) > 0 && slices.Contains(restored, name) // Pausing by name confirms the pause that a restore has set.
 		if link := w.Local[name].Link; link.Paused != paused || isConfirmation {
 			link.Paused, link.Restored = paused, false
 			links[name] = link
@@ -145,16 +145,16 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	if err != nil || !c.Apply {
 		return err
 	}
-	c.slowAt = time.Time{} // The settings may have changed during a pause.
+	c.slowAt = time.Time{} // Poll the settings at once, because they may have changed during the pause.
 	return c.setLinks(ctx, w, links, false)
 }
 
-// recopy replaces mirrors by empty ones.
+// recopy replaces mirrors by empty topics, which are then copied from the start.
 func (c *command) recopy(ctx context.Context) error {
 	if err := c.checkStarted(c.world()); err != nil {
 		return err
 	}
-	// The source must have the topics now, or the only copy would be deleted.
+	// Check that the source still has the topics, so as not to delete their only copy.
 	if _, err := c.readSource(ctx); err != nil {
 		return err
 	}
@@ -185,7 +185,7 @@ func (c *command) recopy(ctx context.Context) error {
 		case exists && (isStopped || len(c.Topics) > 0):
 			chosen = append(chosen, name)
 			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)
-			if t.Settings[config.Table] != "" { // Also a table that is off.
+			if t.Settings[config.Table] != "" { // A table whose updates are turned off counts too.
 				c.note("the table of %s keeps its rows and stops, so flush it first; for a new one, with only the records that the source still has, run afterwards: moldau tables drop %[1]s", name)
 			}
 		}
@@ -213,7 +213,7 @@ func (c *command) recopy(ctx context.Context) error {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
 	if c.describeDiscarded(ctx, chosen, chosen); !c.mayHaveOwnRecords(chosen) && c.spec.Choice.Groups != "" {
-		c.warnOfPromotedInput(chosen) // The source may have lost results for which it had given those offsets.
+		c.warnOfPromotedInput(chosen) // The source may have lost output that these groups had already committed.
 		if moved := c.groups.Moved(); len(moved) > 0 {
 			c.note("WARNING: the groups %s keep their own offsets in other topics; if the source no longer has what they have written to these topics, delete them here", units.Abridge(moved))
 		}
@@ -226,12 +226,12 @@ func (c *command) recopy(ctx context.Context) error {
 		return err
 	}
 	spec := c.spec
-	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
+	spec.IsRecopying, spec.Lacking = true, "" // The next round checks again for missing records.
 	delete(c.problems, "records")
 	if err := c.storeSpec(spec); err != nil {
 		return err
 	}
-	c.rounds = plan.Rounds{} // They have marks for the old topics.
+	c.rounds = plan.Rounds{} // The waiting rounds have the high watermarks of the old topics.
 	if err := c.createTopics(ctx, w, chosen, false); err != nil {
 		return fmt.Errorf("not all topics were replaced, but some may be; moldau mirror status shows which: %w", err)
 	}
@@ -242,12 +242,12 @@ func (c *command) recopy(ctx context.Context) error {
 	return nil
 }
 
-// warnOfOwnOffsets names the groups whose work here is forgotten when the topics are replaced.
+// warnOfOwnOffsets warns about the groups whose own local offsets are deleted when the topics are replaced.
 func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	local, share, err := c.readLocalGroups(ctx, allGroups())
 	moved := c.groups.Moved()
 	own := local.GroupsIn(topics, func(group string, o plan.Offset) bool {
-		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // A start has no origin.
+		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // A share group's offset never shows IsCopy.
 	})
 	if len(own) > 0 {
 		c.note("WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records", units.Abridge(own))
@@ -257,13 +257,14 @@ func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	}
 }
 
-// describeDiscarded is for topics that are copied again. The same command makes mirrors of the converted ones.
+// describeDiscarded warns about groups that may have produced to the topics, whose local records are about to be replaced by a new
+// copy. converted lists the topics that the same command turns into mirrors.
 func (c *command) describeDiscarded(ctx context.Context, topics, converted []string) {
 	if !c.mayHaveOwnRecords(topics) {
 		return
 	}
 	local, _, err := c.readLocalGroups(ctx, allGroups())
-	chosen, _ := mirrorstate.NewPattern(c.Choice.Groups) // A start has checked it, and a recopy has none.
+	chosen, _ := mirrorstate.NewPattern(c.Choice.Groups) // start has validated the pattern, and recopy has none.
 	w, unknown := c.world(), []string{}
 	for group, offsets := range local {
 		for p, o := range offsets {
@@ -286,7 +287,7 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 	c.warnOfPromotedInput(converted)
 }
 
-// warnOfPromotedInput is for topics that are copied again. No round corrects the offsets in a promoted topic.
+// warnOfPromotedInput warns that a group which reads a promoted topic keeps its offsets, although a new copy discards its output.
 func (c *command) warnOfPromotedInput(converted []string) {
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
 	if len(promoted) > 0 {
@@ -295,7 +296,8 @@ func (c *command) warnOfPromotedInput(converted []string) {
 	}
 }
 
-// awaitVerdicts returns nil if the status has said of each partition whether it has the source's records. Nobody has saved the others.
+// awaitVerdicts waits until the leader of each partition has compared its log with the source's. Only then can the operator have
+// seen in the status which records to save before a recopy.
 func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		reports, err := c.serveLeaders(ctx)
@@ -306,7 +308,7 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 		for _, name := range topics {
 			for i := range w.Local[name].Partitions {
 				p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-				if w.Local[name].Link.Paused && p.End > p.Start { // A pause hides that the source has lost records.
+				if w.Local[name].Link.Paused && p.End > p.Start { // A paused partition does not notice that the source has lost records.
 					return finalError{fmt.Errorf("%s is paused, so it is not known whether the source has its records; run moldau mirror resume %s %[1]s", name, c.name)}
 				}
 				if p.Committed < p.End && w.HasStopped(name, i) {
@@ -315,7 +317,7 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 				if p.WaitsForBucket {
 					return fmt.Errorf("%s; %s-%d %w", p.Detail, name, i, errWaitsForBucket)
 				}
-				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // Only its leader has a wrong address.
+				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // The leader has a wrong address for the source.
 				if isMisled || slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable, mirrorstate.Denied}, p.Reason) {
 					return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))
 				}
@@ -325,7 +327,8 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 	})
 }
 
-// checkSourceGivesRecords also reads the settings of the topics. The source may show offsets whose records its bucket has lost.
+// checkSourceGivesRecords fetches the first records of each partition from the source, because a source whose bucket has lost
+// segments still reports their offsets. It also refreshes the settings of the topics.
 func (c *command) checkSourceGivesRecords(ctx context.Context, w plan.World, topics []string) error {
 	if err := c.refreshSettings(ctx, topics); err != nil {
 		return err

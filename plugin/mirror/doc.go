@@ -1,13 +1,11 @@
-// Package mirror is the coordinator of mirrors: it makes their topics, copies settings, ACLs and the offsets of groups, and
-// carries out `moldau mirror`. The records are copied by the leaders of the partitions, in broker/internal/replica/mirror.
+// Package mirror is the mirror coordinator. It creates the mirror topics, copies settings, ACLs and group offsets, and executes
+// `moldau mirror`. The partitions' leaders copy the records, in broker/internal/replica/mirror.
 //
-// The broker that leads the topic __moldau_mirrors is the coordinator for that leader epoch (term.go). It has a runner
-// for each source (runner.go), which is a Kafka client of both clusters. At each interval the runner looks at the source
-// (look.go, topics.go, acls.go), and then asks the leaders and ends a round (finish.go). Package plan makes the decisions.
-// A command (commands.go, start.go, promote.go, final.go, reverse.go, verify.go) takes the runner's turn.
+// The broker that leads __moldau_mirrors is the coordinator for that leader epoch (term.go). It has a runner for each source
+// (runner.go), which is a Kafka client of both clusters. At each interval the runner polls the source (poll.go), asks the local
+// leaders for reports, and commits the group offsets whose records have arrived (finish.go). A command interrupts that work
+// (commands.go). Package plan makes the decisions, and defines the terms. Worked examples are at plan.Round, promote and reverse.go.
 //
-// An old coordinator may still run. It cannot store anything, and each of its other changes names the state on which it
-// was decided (internal/tagged/mirrorstate/condition.go).
-//
+// A deposed coordinator may still run. It cannot store anything, and its other requests are conditional (mirrorstate.IfLink).
 // docs/internals/adr/0037-mirrors.md has the invariants and the reasons.
 package mirror

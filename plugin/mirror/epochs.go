@@ -16,18 +16,19 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// An offset comes with the leader epoch of the last record that its group has read. If the source has lost that record,
-// a consumer there goes back to where the epoch ends (KIP-320). The copy of an offset has no epoch, so here it would skip
-// records. The mirror cannot go back for it, because sarama commits the same old epoch for ever. A person must decide.
+// A committed offset carries the leader epoch of the last record that the group has read. If the source loses that record, a
+// consumer there rewinds to the end of that epoch (KIP-320). A copied offset has no epoch, so a consumer here would skip records.
+// The mirror only warns and does not rewind, because sarama keeps committing an old epoch even if nothing was lost.
 
-// findBeyondEpoch notes the offsets of a round that lie beyond the end of their epochs. m must be newer than they are.
+// findBeyondEpoch records a warning for each offset of a round that lies past the end of its leader epoch. m must have been read
+// after the offsets.
 func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *plan.Round) error {
 	current := map[string][]int32{}
 	for name := range round.Topics {
 		current[name] = leaderEpochs(m.partitions[name])
 	}
-	past := map[client.TopicPartition]map[int32]int64{} // The ends by epoch.
-	var requests []map[client.TopicPartition]int32      // A request names a partition only once.
+	past := map[client.TopicPartition]map[int32]int64{} // The end offset of each past epoch that a group has committed.
+	var requests []map[client.TopicPartition]int32      // One request can ask for only one epoch of a partition.
 	for _, offsets := range round.Offsets {
 		for p, o := range offsets {
 			_, isAsked := past[p][o.Epoch]
@@ -60,7 +61,8 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 	return nil
 }
 
-// askEpochEnds fills ends in. It leaves an end that the source never tells, as before Kafka 2.3 without ClusterAction.
+// askEpochEnds asks the source where the epochs end, and writes the answers to ends. An authorization error is ignored, because
+// Kafka before 2.3 requires ClusterAction.
 func (r *runner) askEpochEnds(ctx context.Context, epochs map[client.TopicPartition]int32, ends map[client.TopicPartition]map[int32]int64) error {
 	req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
 	for topic, indexes := range client.GroupByTopic(slices.Collect(maps.Keys(epochs))) {
@@ -92,7 +94,7 @@ func (r *runner) askEpochEnds(ctx context.Context, epochs map[client.TopicPartit
 	return failed
 }
 
-// describeBeyondEpoch returns "" unless a group has a copy of such an offset in the sorted topics.
+// describeBeyondEpoch describes the copied offsets in the sorted topics that lie past the end of their leader epoch, or returns "".
 func (r *runner) describeBeyondEpoch(topics []string, view plan.DoubtView) string {
 	var found []string
 	for _, d := range r.doubts.Of(plan.BeyondEpoch, view) {

@@ -22,24 +22,23 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Equal offsets on both sides are enough for a round, because a later one repairs a mistake. None follows a promotion.
-// This file has what a planned one must check beyond them.
+// This file has the last checks of a planned promotion. They are stricter than a round's, because no later round can repair a mistake.
 
 // storageTime is how long a broker may take to list its objects, or to sync its logs.
 const storageTime = 45 * time.Second
 
-// errWaitsForBucket leaves the decision to the operator, because the mirror may have the only copy of its other records.
+// errWaitsForBucket means that a leader cannot read its last batch. The operator must decide, because the mirror may be the only copy.
 var errWaitsForBucket = errors.New("cannot be compared with the source without its last batch; fix the bucket, or " +
 	"save the records that the source may lack and delete the topic here, which is then copied again")
 
-// checkBuckets lets each leader look for its tiered records. The source has the only other copy of them.
+// checkBuckets makes each leader check that its tiered segments exist, while the source still has a copy of their records.
 func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		w := c.world()
 		reports, err := c.askBuckets(ctx, topics, storageTime)
 		if err != nil {
 			for _, p := range c.askLeaders(ctx, false).Partitions {
-				if p.WaitsForBucket && slices.Contains(topics, p.Topic) { // A recopy would refuse.
+				if p.WaitsForBucket && slices.Contains(topics, p.Topic) { // Do not advise a recopy, which would fail too.
 					return finalError{fmt.Errorf("%w; %s-%d %w", err, p.Topic, p.Index, errWaitsForBucket)}
 				}
 			}
@@ -52,7 +51,7 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 	})
 }
 
-// askBuckets returns an error only if a broker has answered with one. A broker whose bucket hangs has no reports.
+// askBuckets asks the leaders to check their tiered segments. A broker that does not answer in time causes no error, only missing reports.
 func (c *command) askBuckets(ctx context.Context, topics []string, patience time.Duration) (plan.Reports, error) {
 	reports, err := c.askBrokers(ctx, mirrorstate.Ask{CheckBucket: topics}, patience)
 	if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
@@ -61,7 +60,7 @@ func (c *command) askBuckets(ctx context.Context, topics []string, patience time
 	return reports, nil
 }
 
-// serveLeaders gives the leaders the answers that they wait for. The periodic work does not run while a command has the turn.
+// serveLeaders collects the leaders' reports and sends them their hints, in place of the periodic work that the command has suspended.
 func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	w, reports := c.world(), c.askLeaders(ctx, false)
 	err := c.noteReports(w, reports)
@@ -71,8 +70,8 @@ func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	return reports, err
 }
 
-// awaitGaps returns nil when a comparison of the topics can decide. Before a partition has passed its gaps or has
-// stopped at one, it may have keys whose tombstones it has merely not reached.
+// awaitGaps waits until each partition has copied past its gaps. An earlier comparison could report keys whose tombstones have
+// merely not arrived yet.
 func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		reports, err := c.serveLeaders(ctx)
@@ -90,7 +89,8 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 	})
 }
 
-// checkLastBatches is for topics without an id. Only the records show that the source has made one again with the same ends.
+// checkLastBatches makes the leaders compare their last batches with the source's again, in topics that have no id there. Otherwise
+// a topic that the source has recreated with the same end offsets would go unnoticed.
 func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	w := c.world()
 	if topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Local[name].Link.Topic != "" }); len(topics) == 0 {
@@ -100,7 +100,7 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	if why := plan.Unreported(w, reports, topics); why != "" {
 		return errors.New(why)
 	}
-	// A thin link needs long for many partitions, and a second run would begin anew. So only a standstill ends the wait.
+	// Many partitions take long on a slow network, so keep waiting as long as more of them get confirmed.
 	for asked, left := time.Now(), math.MaxInt; left > 0; {
 		if err := await(ctx, catchUpTime, func() error {
 			reports, err := c.serveLeaders(ctx)
@@ -123,8 +123,8 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// checkEarlierPromotions looks at those of the named topics, or of all. The source may have gone on with a topic that was cut off.
-// If groups move, it looks at all, because they may have written their results there.
+// checkEarlierPromotions refuses if the source has records that a topic promoted earlier lacks. It checks the topics that the
+// command names, or all of them if groups fail over now, because those groups may have produced to any topic.
 func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round, topics []string) error {
 	w, movesGroups := c.world(), len(round.GroupsOf(topics)) > 0
 	isAsked := func(name string) bool { return len(c.Topics) == 0 || slices.Contains(c.Topics, name) }
@@ -142,7 +142,7 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 	for _, name := range promoted {
 		p, isUnknown := c.topics[name].Promotion, slices.Contains(unknown, name)
 		switch hasGoneOn := len(p.Beyond)+len(p.Shortened) > 0; {
-		case c.echoes[name] || w.Source[name].Partitions == 0: // A new copy would not bring the records.
+		case c.echoes[name] || w.Source[name].Partitions == 0: // Copying the topic again would not bring the records.
 			if hasGoneOn && movesGroups && !w.HasLostPromoted(name) && !w.WereOwnAfter(topics, p.At) {
 				givenUp = append(givenUp, name)
 			} else if isUnknown && !c.echoes[name] {
@@ -173,7 +173,7 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 		"; delete them here, with all that was written here since, and run moldau mirror start again, "+advice)
 }
 
-// doubt returns a refusal that only a person can decide to pass. With Loose it is a warning, because the person may have meant another one.
+// refuseUnlessLoose returns the problem as an error. With --allow-inconsistent, it adds a warning to the reply and returns nil.
 func (c *command) doubt(problem, advice string) error {
 	if !c.Loose {
 		return errors.New(problem + advice)
@@ -184,10 +184,11 @@ func (c *command) doubt(problem, advice string) error {
 	return nil
 }
 
-// generationTime is short, because a bucket that hangs must not hold up a promotion after a disaster.
+// generationTime limits the check of who owns the backup bucket. It is short, so that a hanging bucket cannot delay a failover.
 const generationTime = 5 * time.Second
 
-// checkOwnsBucket returns why another cluster may own the bucket, or "". It asks the bucket, because an idle writer does not notice a restore.
+// checkOwnsBucket returns a problem if another cluster may own this cluster's bucket, as after a restore elsewhere. It reads the
+// bucket, because an idle cluster does not notice a takeover.
 func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem, advice string) {
 	if c.node.Metadata().IsTestRestore() {
 		return "this cluster is a test restore (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records",
@@ -205,13 +206,13 @@ func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem
 	return "", ""
 }
 
-// refuseDoubts must follow a look. It names all doubts at once.
+// refuseIfUnsafe returns one error with all the risks that --allow-inconsistent would accept. The caller must poll the source first.
 func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	var doubts []error
 	if problem, advice := c.checkOwnsBucket(ctx, topics); problem != "" {
 		doubts = append(doubts, c.doubt(problem, advice))
 	}
-	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Any group may write to the topics.
+	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Check all groups, because any may produce to the topics.
 		doubts = append(doubts, c.doubt(describeBehind(behind), ", or add --allow-inconsistent"))
 	}
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
@@ -247,8 +248,8 @@ func (c *command) checkSizes(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// warnOfSizes is for all topics with retention.bytes. Empty batches and converted messages make a mirror larger than its source.
-// It does not refuse, because a full topic is above its limit at the source, too.
+// warnOfSizes warns about topics that may exceed retention.bytes; empty batches and converted messages make a mirror larger than its
+// source. It does not refuse, because a full topic exceeds the limit at the source too.
 func (c *command) warnOfSizes(ctx context.Context, topics []string) {
 	tooLarge, err := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	w, isLarge := c.world(), map[string]bool{}
@@ -266,8 +267,7 @@ func (c *command) warnOfSizes(ctx context.Context, topics []string) {
 	}
 }
 
-// warnOfAges counts the records that retention.ms deletes after a promotion. The source may keep them, because its
-// default retention also counts from the write.
+// warnOfAges warns about the records that retention.ms will delete after the promotion, and that the source may still keep.
 func (c *command) warnOfAges(ctx context.Context, topics []string) {
 	w := c.world()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.hasDefaultRetention(w, name) })
@@ -285,7 +285,7 @@ func (c *command) warnOfAges(ctx context.Context, topics []string) {
 	}
 }
 
-// findLarger returns the partitions of which a replica has more bytes on disk than a limit. A negative one is none.
+// findLarger returns the partitions with a replica whose size on disk exceeds the topic's limit. A negative limit means none.
 func (c *command) findLarger(ctx context.Context, topics []string, limit func(plan.LocalTopic) int64) (map[client.TopicPartition]bool, error) {
 	var set kadm.TopicsSet
 	w := c.world()
@@ -313,7 +313,7 @@ func (c *command) findLarger(ctx context.Context, topics []string, limit func(pl
 	return larger, err
 }
 
-// checkMarksAreEnds makes sure that the source has acknowledged no record after the marks of a round.
+// checkMarksAreEnds returns an error if the source may have acknowledged records above the high watermarks of a round.
 func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topics []string) error {
 	m, err := c.readSource(ctx)
 	if err != nil {
@@ -322,7 +322,7 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	if err := c.checkBrokersAgree(ctx, m.brokers, round, topics); err != nil {
 		return err
 	}
-	if c.Reverse != "" { // The handover has compared the ends of the logs.
+	if c.Reverse != "" { // The handover has already reported the log end offsets.
 		return nil
 	}
 	settings, err := readSettings(ctx, c.source, topics, []string{config.MinInsyncReplicas})
@@ -341,14 +341,14 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 			}
 		}
 	}
-	// A slow follower holds the high watermark, too, while acks=1 is answered. The check above is for a source that tells only that.
+	// With acks=1, a leader acknowledges records above its high watermark, so compare its log end offset too.
 	ends := m.listOffsets(ctx, c.source, topics, logEnd)
 	var unknown []string
 	for _, name := range topics {
 		for i, mark := range round.Topics[name].Marks {
 			switch {
-			case mark < 0: // The comparison with the copy refuses that.
-			case i >= len(ends[name]) || ends[name][i] == mirrorstate.Unknown: // The metadata of a broker that lags may lack the partition.
+			case mark < 0: // Round.Unequal rejects an unknown high watermark later.
+			case i >= len(ends[name]) || ends[name][i] == mirrorstate.Unknown: // Outdated metadata may lack the partition.
 				unknown = append(unknown, fmt.Sprintf("%s-%d", name, i))
 			case ends[name][i] > mark:
 				return fmt.Errorf("%s-%d has records from offset %d on at the source, which are new or not yet replicated; stop its producers, and run the command again", name, i, mark)
@@ -361,8 +361,8 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	return nil
 }
 
-// checkBrokersAgree asks all brokers of the source. One that lags or is cut off still answers, with old leaders, partitions
-// and settings. Only the others know better.
+// checkBrokersAgree returns an error unless all brokers of the source confirm the leaders, partitions and settings of the topics. A
+// single broker is not enough, because an isolated one still answers with outdated metadata.
 func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round *plan.Round, topics []string) error {
 	ownAtFirst := map[string]map[string]client.Setting{}
 	for some := range slices.Chunk(brokers, 16) {
@@ -383,7 +383,7 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 		}
 		for _, view := range views {
 			for name, settings := range view {
-				// The brokers may have different defaults for good. A change of sides is changing the link just now.
+				// Ignore defaults, which may differ between brokers, and the link, which a failover with --reverse is changing now.
 				maps.DeleteFunc(settings, func(key string, s client.Setting) bool { return !s.IsOwn || key == config.Mirror && c.Reverse != "" })
 				if first, has := ownAtFirst[name]; has && !maps.Equal(first, settings) {
 					return fmt.Errorf("the source's brokers tell different settings of %s; run the command again when all are in touch with their controller", name)
@@ -392,7 +392,7 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 			}
 		}
 	}
-	now, err := readSettings(ctx, c.source, topics, plan.SettingsToRead) // A broker may have caught up only since the last look.
+	now, err := readSettings(ctx, c.source, topics, plan.SettingsToRead) // The last poll may have read them from an outdated broker.
 	for _, name := range topics {
 		settings, isTold := now[name]
 		if copied, _ := plan.CopiedSettings(valuesOf(settings)); err == nil && (!isTold || !maps.Equal(copied, c.settings[name])) {
@@ -402,16 +402,15 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 	return err
 }
 
-// secure makes the topics begin where the source's do, and syncs all replicas. The groups no longer need what the source
-// has deleted. It returns the reports that came with the sync, if they show all records of the round, and the
-// groups still have their offsets.
+// makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still have all
+// records of the round and that the groups still have their offsets. It returns the reports that came with the fsync.
 func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
-		before := c.askLeaders(ctx, false) // A follower syncs only what it has by then.
+		before := c.askLeaders(ctx, false) // Check before the fsync too, because a follower syncs only what it already has.
 		if hints := round.StartHints(before, topics); len(hints) > 0 {
 			return cmp.Or(c.giveHints(ctx, hints), errStartsBehind)
 		}
-		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // The sync would leave out a coordinator that is fenced.
+		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // The fsync would skip a group coordinator that is fenced.
 			return err
 		}
 		reports, err = c.flush(ctx, storageTime)
@@ -431,7 +430,7 @@ func (c *command) secure(ctx context.Context, round *plan.Round, topics []string
 	return reports, err
 }
 
-// checkOffsetsStay reads the offsets of a round's groups here again. Until the sync, a power cut can take the last commits.
+// checkOffsetsStay returns an error if the local offsets of a round's groups have changed, as when a power cut undoes a commit.
 func (c *command) checkOffsetsStay(ctx context.Context, round *plan.Round, topics []string) error {
 	local, unread := readOffsets(ctx, c.local, round.GroupsOf(topics), round.Share, withOrigins)
 	if err := firstOf(unread); err != nil {
@@ -445,7 +444,7 @@ func (c *command) checkOffsetsStay(ctx context.Context, round *plan.Round, topic
 
 var errStartsBehind = errors.New("not all replicas have deleted the records that the source has deleted; a replica that is down counts if it may be elected, so start it")
 
-// flush returns what the leaders had before their brokers synced.
+// flush makes all brokers fsync their mirrors and group offsets. The reports describe the logs just before the fsync.
 func (c *command) flush(ctx context.Context, patience time.Duration) (plan.Reports, error) {
 	reports, err := c.askBrokers(ctx, mirrorstate.Ask{Flush: true}, patience)
 	if err != nil {

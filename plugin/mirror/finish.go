@@ -23,18 +23,19 @@ import (
 )
 
 const (
-	// roundStoreInterval is how old the stored time of the last round may be while no offset changes.
+	// roundStoreInterval is how often Spec.LastRound is stored while no group offset changes.
 	roundStoreInterval = time.Minute
 	parallelCommits    = 32
 )
 
-// askLeaders asks all brokers. A broker that does not answer has no reports.
+// askLeaders collects the reports of all local leaders. The partitions of a broker that does not answer are missing from the result.
 func (r *runner) askLeaders(ctx context.Context, timestamps bool) plan.Reports {
 	reports, _ := r.askBrokers(ctx, mirrorstate.Ask{Timestamps: timestamps}, 0)
 	return reports
 }
 
-// askBrokers returns the error of one of the brokers that have failed. A patience of 0 is that for a request without any work.
+// askBrokers sends ask to all local brokers. It returns their reports, and the first error if any. A patience of 0 selects the
+// default timeout.
 func (r *runner) askBrokers(ctx context.Context, ask mirrorstate.Ask, patience time.Duration) (plan.Reports, error) {
 	reports := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
 	ask.Source = r.name
@@ -52,7 +53,7 @@ func (r *runner) askBrokers(ctx context.Context, ask mirrorstate.Ask, patience t
 	return reports, failures[slices.Min(slices.Collect(maps.Keys(failures)))]
 }
 
-// tellBrokers sends each broker its requests, one after the other. They must have HintsOnly.
+// tellBrokers sends each broker its requests in order. Each request must have HintsOnly set.
 func (r *runner) tellBrokers(ctx context.Context, asks map[int32][]mirrorstate.Ask) error {
 	_, failures := client.AskBrokers(slices.Collect(maps.Keys(asks)), func(id int32) (none struct{}, _ error) {
 		for _, ask := range asks[id] {
@@ -68,7 +69,7 @@ func (r *runner) tellBrokers(ctx context.Context, asks map[int32][]mirrorstate.A
 	return failures[slices.Min(slices.Collect(maps.Keys(failures)))]
 }
 
-// hintBytes is about the size of a hint in a request.
+// hintBytes estimates the size of a hint in a request.
 func hintBytes(h mirrorstate.Hint) int {
 	if h.History == nil {
 		return len(h.Topic) + 100
@@ -76,7 +77,7 @@ func hintBytes(h mirrorstate.Hint) int {
 	return len(h.Topic) + len(h.History.Detail) + 400
 }
 
-// finish ends the newest round whose records are here, and answers the leaders.
+// finish collects the leaders' reports, commits the offsets of the newest round whose records have arrived, and sends the leaders hints.
 func (r *runner) finish(ctx context.Context) error {
 	w := r.world()
 	if len(w.Mirrors()) == 0 && r.rounds.Waiting() == nil {
@@ -93,7 +94,7 @@ func (r *runner) finish(ctx context.Context) error {
 		err = r.endRound(ctx, round)
 	}
 	if r.heldBy = ""; r.rounds.Waiting() != nil && time.Since(r.rounds.Waiting().Began) > max(3*r.interval, 4*confirmTime) {
-		// The oldest round may wait for something that has been mended since.
+		// Report why the newest round waits, because the oldest one may wait for a problem that no longer exists.
 		r.heldBy = cmp.Or(r.rounds.Newest.CommitsHeldBy(reports), "the source has deleted records before they were copied")
 		r.heldFor = time.Since(r.rounds.Waiting().Began)
 	}
@@ -101,7 +102,8 @@ func (r *runner) finish(ctx context.Context) error {
 	return errors.Join(err, r.noteLacking(w, reports), r.sendHints(ctx, w, reports))
 }
 
-// noteLacking forgets a lack only if both sides have told all their log starts. A source often dies broker by broker.
+// noteLacking stores whether mirrors miss records of the source. It clears that problem only if both clusters have reported all log
+// starts, because a failing source often reports only some.
 func (r *runner) noteLacking(w plan.World, reports plan.Reports) error {
 	err := r.checkNothingLacks(w, reports, nil)
 	if err == nil && !r.rounds.Newest.KnowsStarts(reports) {
@@ -115,7 +117,7 @@ func (r *runner) noteLacking(w plan.World, reports plan.Reports) error {
 	return nil
 }
 
-// checkNothingLacks returns an error for the result of plan.Round.Lacking.
+// checkNothingLacks returns an error if one of the topics misses records of the source that no fetch will bring.
 func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []string) error {
 	if r.rounds.Newest == nil {
 		return nil
@@ -126,15 +128,15 @@ func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []
 	return nil
 }
 
-// noteMirrors keeps one stored record for each mirror. So it finds those that somebody has deleted, with records for which
-// earlier rounds have vouched.
+// noteMirrors brings the stored topic records in line with the mirrors that exist. If a mirror was deleted or replaced, it drops the
+// waiting rounds, and stores that the copied group offsets may be ahead of the records.
 func (r *runner) noteMirrors(w plan.World) error {
 	var changed, promoted []string
 	for name, t := range r.topics {
 		switch isPending := t.IsPromoted() && t.Promotion.IsPending; {
 		case isPending && w.HasLostPromoted(name), !t.IsPromoted() && (!w.IsMirror(name) || w.Local[name].Link.SinceMs != t.SinceMs):
 			changed = append(changed, name)
-		case isPending && !w.IsMirror(name): // The command has ended before it could store that.
+		case isPending && !w.IsMirror(name): // The promotion was interrupted after it removed the link.
 			t.Promotion.IsPending, promoted = false, append(promoted, name)
 		}
 	}
@@ -148,7 +150,7 @@ func (r *runner) noteMirrors(w plan.World) error {
 		}
 	}
 	for _, name := range changed {
-		if link := w.Local[name].Link; w.IsMirror(name) && r.topics[name].IsRelinked(link) { // The command has ended before it could store that.
+		if link := w.Local[name].Link; w.IsMirror(name) && r.topics[name].IsRelinked(link) { // The start command was interrupted after it set the link.
 			r.relink(name, link)
 		} else {
 			delete(r.topics, name)
@@ -170,14 +172,15 @@ func (r *runner) noteMirrors(w plan.World) error {
 	return r.noteOwnID(w)
 }
 
-// noteDiscarded is for topics whose records are gone or about to go, and which are copied again.
+// noteDiscarded is called before topics are copied again. If they may have had locally produced records, it stores that the groups
+// may have lost their output.
 func (r *runner) noteDiscarded(topics []string) error {
 	if !r.isStarted || !r.mayHaveOwnRecords(topics) {
 		return nil
 	}
 	r.groups.OnDiscarded()
 	spec := r.spec
-	spec.HasDiscarded = true // For the groups that no look has read yet.
+	spec.HasDiscarded = true // This covers the groups that no poll has read yet.
 	return errors.Join(r.storeGroups(), r.storeSpec(spec))
 }
 
@@ -186,14 +189,14 @@ func (r *runner) mayHaveOwnRecords(topics []string) bool {
 	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() || slices.Contains(taken, name) })
 }
 
-// relink keeps the groups that have moved here when the source of a mirror was restored. The caller must store the groups
-// before the topic, because the next coordinator repeats this only while the topic has its old record.
+// relink carries the state of a mirror over to its new link, after its source was restored. The caller must store the groups before
+// the topic, because after a crash the next coordinator repeats relink only if the topic has its old record.
 func (r *runner) relink(name string, link config.MirrorLink) {
 	r.topics[name] = r.topics[name].Relink(link)
 	r.groups.Relink(name, link.SinceMs)
 }
 
-// noteOwnID finds out that this cluster was restored. The stored records then describe other logs than those that it has.
+// noteOwnID stores this cluster's id. A new id means that the cluster was restored, so all mirrors then need a comparison.
 func (r *runner) noteOwnID(w plan.World) error {
 	id := r.node.Metadata().ClusterID()
 	if slices.Contains(r.ownIDs, id) {
@@ -211,7 +214,7 @@ func (r *runner) noteOwnID(w plan.World) error {
 	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs})
 }
 
-// noteReports stores what the next leaders must know, and corrects the reports by what earlier leaders have found.
+// noteReports stores what later leaders must know from the reports, and adds to the reports what earlier leaders have found.
 func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	if err := r.noteMirrors(w); err != nil {
 		return err
@@ -235,7 +238,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	return r.storeTopics(changed)
 }
 
-// topicOf returns the record of a mirror. That of an earlier link does not count.
+// topicOf returns the record of a mirror. It creates one if there is none for the topic's present link.
 func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
 	if link := w.Local[name].Link; r.topics[name] == nil || r.topics[name].SinceMs != link.SinceMs {
 		r.topics[name] = plan.NewTopic(link)
@@ -251,7 +254,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 			asking = append(asking, p.Topic)
 		}
 	}
-	// The source may have begun to compact a topic since the last look at its settings.
+	// Read the settings again, because the source may have turned compaction on since the last poll.
 	isFresh := r.source != nil && r.refreshSettings(ctx, slices.Compact(slices.Sorted(slices.Values(asking)))) == nil
 	hints, needs, now := map[int32][]mirrorstate.Hint{}, r.groups.Needs(), time.Now()
 	for _, p := range reports.Partitions {
@@ -262,7 +265,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 		if settings, isRead := r.settings[p.Topic]; p.NeedsHistory && isFresh && isRead {
 			hint.History = r.topicOf(w, p.Topic).History(now, t.Link, settings, p)
 		}
-		mayDelete := p.Reason == "" || p.Reason == mirrorstate.Waiting // It may wait for room. Its leader checks the source first.
+		mayDelete := p.Reason == "" || p.Reason == mirrorstate.Waiting // A waiting partition may need the deletion to free disk space.
 		if start := r.rounds.Start(now, t, client.TopicPartition{Topic: p.Topic, Partition: p.Index}, needs); start > p.Start && mayDelete {
 			hint.Start = start
 		}
@@ -273,7 +276,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 	return r.giveHints(ctx, hints)
 }
 
-// giveHints takes the hints by broker.
+// giveHints sends each broker its hints.
 func (r *runner) giveHints(ctx context.Context, hints map[int32][]mirrorstate.Hint) error {
 	asks := map[int32][]mirrorstate.Ask{}
 	for id, all := range hints {
@@ -293,11 +296,11 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 			changed = append(changed, name)
 		}
 	}
-	if err := r.storeTopics(changed); err != nil { // Before the groups can get ahead of a topic.
+	if err := r.storeTopics(changed); err != nil { // Store this first, so that a later loss of these records is noticed.
 		return err
 	}
 	if err := r.commit(ctx, round, due); err != nil {
-		return err // The round stays, and so do the records that the groups' older offsets need.
+		return err // The round keeps waiting, so the records that the older offsets need are not deleted.
 	}
 	if r.rounds.End(round); round.Incomplete != nil {
 		return nil
@@ -308,7 +311,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 			vouched = append(vouched, name)
 		}
 	}
-	if round == r.rounds.Newest { // Its commits have mended what its look has found.
+	if round == r.rounds.Newest { // Its commits have just copied the rewound offsets.
 		r.doubts.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
 	}
 	r.doubts.OnEnded(round)
@@ -317,14 +320,14 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	}
 	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded && r.spec.Choice.Groups != ""
 	r.spec.LastRound, r.spec.IsRecopying, r.spec.HasNewGroups = round.Began.UTC(), false, false
-	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "") // Such a round has read no group.
+	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "") // Keep it until a later round has read groups.
 	if len(due) > 0 || wasOutdated || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}
 	return nil
 }
 
-// commit leaves the groups alone that work in this cluster.
+// commit sends the due commits of a round. It is no error if a group rejects one because it has members or has committed here itself.
 func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][]plan.Commit) error {
 	if err := r.storeGroups(); err != nil {
 		return err
@@ -334,7 +337,7 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 	var running sync.WaitGroup
 	slots := make(chan struct{}, parallelCommits)
 	for group, commits := range due {
-		// A topic may have been made again since the round began.
+		// Skip the topics that were recreated since the round began.
 		commits = slices.DeleteFunc(slices.Clone(commits), func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != round.Topics[c.Topic].SinceMs })
 		slots <- struct{}{}
 		running.Go(func() {
@@ -361,13 +364,13 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 	return r.storeGroups()
 }
 
-// commitGroup returns the outcome for each partition. The group's coordinator refuses the commit if it has members.
+// commitGroup commits the offsets of one group, and returns a function that gives the error for each partition.
 func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, isShare bool, commits []plan.Commit) func(client.TopicPartition) error {
 	if len(commits) == 0 {
 		return nil
 	}
 	slices.SortFunc(commits, func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
-	// A commit must fit into one request, and into one batch. At the source, each member has committed only its own partitions.
+	// Split a commit that is too large for one request or batch. At the source, several members may have shared these partitions.
 	inHalves := func() func(client.TopicPartition) error {
 		half := len(commits) / 2
 		middle := commits[half].TopicPartition
@@ -400,7 +403,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {
 			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: c.Topic, TopicID: w.Local[c.Topic].ID})
 		}
-		// With a leader epoch of the source, Java's consumer would wait for ever until this cluster has reached it.
+		// Commit no leader epoch. With the source's epoch, a Java consumer would wait until this cluster reaches it.
 		p, t := kmsg.OffsetCommitRequestTopicPartition{Partition: c.Partition, Offset: c.At, LeaderEpoch: -1, Metadata: &c.Metadata}, &req.Topics[len(req.Topics)-1]
 		offsetcopy.IfOffset.Put(&p.UnknownTags, c.If)
 		t.Partitions = append(t.Partitions, p)

@@ -39,7 +39,7 @@ func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Patte
 			if !chosen.Matches(g.Group) {
 				continue
 			}
-			// A former coordinator whose metadata lags still tells its old offsets, and the client may still ask it.
+			// Two brokers list the group if a former coordinator has outdated metadata. Its offsets would be outdated too.
 			if other, has := coordinators[g.Group]; has && other != shard.Meta.NodeID {
 				err = cmp.Or(err, fmt.Errorf("the brokers %d and %d both coordinate the group %s; one of them has old metadata", other, shard.Meta.NodeID, g.Group))
 			}
@@ -51,7 +51,7 @@ func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Patte
 	return states, share, err
 }
 
-// listGroupsAgain brings states up to date. A new group is an error.
+// listGroupsAgain updates states. It returns an error if a group has appeared since the first listing.
 func listGroupsAgain(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern, states map[string]string) error {
 	now, _, err := listGroups(ctx, cl, chosen)
 	for name, state := range now {
@@ -68,10 +68,10 @@ type readKind int
 const (
 	asCommitted readKind = iota
 	onlyStable           // An offset in an open transaction is an error.
-	withOrigins          // Only Moldau tells them.
+	withOrigins          // Also ask who has committed each offset, which only Moldau reports.
 )
 
-// fetchOffsets returns the answers by group. The error is for those that are missing. If topics is nil, it asks for all.
+// fetchOffsets returns the responses by group. If some are missing, err says why. If topics is nil, it asks for all topics.
 func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topics []kmsg.OffsetFetchRequestGroupTopic, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = kind == onlyStable
@@ -87,7 +87,7 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topic
 	answers = map[string]kmsg.OffsetFetchResponseGroup{}
 	for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 		if err = cmp.Or(err, shard.Err); shard.Err == nil {
-			for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups { // franz-go fills them in for old versions, too.
+			for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups { // franz-go fills in Groups for old versions too.
 				answers[g.Group] = g
 			}
 		}
@@ -95,8 +95,8 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topic
 	return answers, err
 }
 
-// findPendingOffsets returns an error for each group that may have an offset in a mirror that waits for the marker of its
-// transaction. An answer for all topics lacks the partitions in which that is the group's first offset, so this names each.
+// findPendingOffsets returns an error for each group that may have an offset in an open transaction at the source. It names each
+// partition, because a response for all topics omits a partition whose only offset is still pending.
 func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
 	var topics []kmsg.OffsetFetchRequestGroupTopic
 	errs, bytesOfGroup := map[string]error{}, 0
@@ -115,7 +115,7 @@ func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, gr
 	var err error
 	for some := range slices.Chunk(groups, min(max(maxRequestBytes/bytesOfGroup, 1), chunk)) {
 		var answers map[string]kmsg.OffsetFetchResponseGroup
-		if !errors.Is(err, context.DeadlineExceeded) { // Otherwise each request might wait as long.
+		if !errors.Is(err, context.DeadlineExceeded) { // After one timeout, skip the other requests, which would probably time out too.
 			answers, err = fetchOffsets(ctx, cl, some, topics, onlyStable)
 		}
 		for _, name := range some {
@@ -182,7 +182,7 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 			}
 		}
 	}
-	if len(errs) > 0 { // franz-go asks a dead coordinator for offsets until new metadata lacks that broker.
+	if len(errs) > 0 { // Refresh the metadata, or franz-go keeps asking a dead coordinator.
 		_, _ = cl.ReadMetadata(ctx, client.AnyBroker, []string{})
 	}
 	maps.DeleteFunc(offsets, func(name string, _ map[client.TopicPartition]plan.Offset) bool { return errs[name] != nil })
@@ -214,8 +214,8 @@ func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active
 	return active, nil
 }
 
-// groupsThatRead returns the chosen groups that have a member for one of the topics at the source. A group has no offsets
-// before its first commit, and would begin anew here.
+// groupsThatRead returns the copied groups that have a member at the source which reads one of the topics. It also finds groups that
+// have not committed yet.
 func (c *command) groupsThatRead(ctx context.Context, topics []string) (active []string, _ error) {
 	unknown := slices.DeleteFunc(slices.Sorted(maps.Keys(c.listed)), func(name string) bool { return c.listed[name] == "Empty" })
 	isAsked := func(topic string) bool { return slices.Contains(topics, topic) }
@@ -250,21 +250,20 @@ func (c *command) groupsThatRead(ctx context.Context, topics []string) (active [
 	return active, err
 }
 
-// rebalancingStates are the states in which a group may not show the topics that it reads. The last two matter for streams
-// groups, and for subscriptions by a pattern.
+// rebalancingStates are the group states in which the members may not show which topics they read.
 var rebalancingStates = []string{"PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"}
 
 var errRebalancing = errors.New("a group is rebalancing")
 
-// describeGroups takes groups of any type, and leaves out those that are gone. One share or streams group fails a request for
-// several groups, so it then asks for each half.
+// describeGroups describes groups of any type, and omits those that no longer exist. One share or streams group fails a request for
+// several groups, so describeGroups then splits the list in half and retries.
 func describeGroups(ctx context.Context, cl *client.Client, names []string) ([]client.Group, error) {
 	asking, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if len(names) == 1 {
 		g, err := cl.DescribeGroupOfAnyType(asking, names[0])
 		if errors.Is(err, kerr.GroupIDNotFound) {
-			return nil, asking.Err() // It also says so after a timeout.
+			return nil, asking.Err() // A timeout can also show as GROUP_ID_NOT_FOUND.
 		}
 		g.Name = names[0]
 		return []client.Group{g}, err

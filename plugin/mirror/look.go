@@ -16,7 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// lookIfNeeded leaves the source alone if the mirror has ended and nothing is watched there. A pause still reads settings.
+// pollIfNeeded polls the source while something is copied, and checks recently promoted topics for new records there. While the
+// mirror is paused, it copies only settings and ACLs.
 func (r *runner) lookIfNeeded(ctx context.Context) error {
 	w, watched := r.world(), r.watchedTopics()
 	copies := !r.spec.Paused && !r.spec.Ended || slices.ContainsFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
@@ -37,12 +38,12 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 	if err == nil {
 		err = r.findLeftBehind(ctx)
 	}
-	if !errors.Is(ctx.Err(), context.Canceled) { // Otherwise a command has ended the look.
+	if !errors.Is(ctx.Err(), context.Canceled) { // A canceled context only means that a command has interrupted the poll.
 		if r.unwatched = err; err == nil && len(unknown) > 0 {
 			r.unwatched = fmt.Errorf("the source did not report the ends of %s, because a permission or a leader is missing", units.Abridge(unknown))
 		}
 	}
-	if err != nil { // The source of a promoted topic may well be gone, so that is no problem.
+	if err != nil { // Report no problem, because the source may have been shut down after the promotion.
 		r.disconnect()
 	}
 	return nil
@@ -52,8 +53,8 @@ func (r *runner) isSlowLookDue() bool {
 	return time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
 }
 
-// lookDuringPause copies what must not wait. The topics can still be read, so a right that the source takes away must go.
-// They can also be promoted, so they need the settings that delete less.
+// pollDuringPause copies ACLs and safe settings while the mirror is paused. Clients can still read the topics, so a revoked
+// permission must be revoked here too. And the topics can still be promoted, so they need the settings that delete less.
 func (r *runner) lookDuringPause(ctx context.Context) {
 	_, err := r.readSource(ctx)
 	if r.slowAt = time.Now(); err != nil {
@@ -65,7 +66,7 @@ func (r *runner) lookDuringPause(ctx context.Context) {
 	}
 	w := r.world()
 	r.doubts.NoteUncopied(w)
-	if r.storeDoubts() != nil { // That has ended the term.
+	if r.storeDoubts() != nil { // A failed store has ended the term.
 		return
 	}
 	mirrors := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !isAtSource(w, name) })
@@ -76,12 +77,12 @@ func (r *runner) lookDuringPause(ctx context.Context) {
 		return
 	}
 	if chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups); r.spec.Choice.Groups != "" {
-		r.listed, _, _ = listGroups(ctx, r.source, chosen) // The known groups count, too.
+		r.listed, _, _ = listGroups(ctx, r.source, chosen) // If this fails, syncACLs still has the tracked groups.
 	}
 	r.setProblem("acls", r.syncACLs(ctx))
 }
 
-// readSource reads the metadata, and makes sure that it is that of the mirror's cluster.
+// readSource reads the source's metadata. It fails if the address now leads to another cluster.
 func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
 	m, err := r.readAnyCluster(ctx)
 	if err != nil {
@@ -94,12 +95,13 @@ func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
 	return m, nil
 }
 
-// look brings the topics up to date, and begins a round. If isFinal is true, the offsets of groups must not wait for a transaction.
+// poll creates and updates the mirror topics, and begins a round. isFinal is true before a promotion: the poll then reads all
+// settings, and marks the round as incomplete if a group has an offset in an open transaction.
 func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err error) {
 	defer func() {
 		if err != nil {
 			r.disconnect()
-			r.slowAt = time.Time{} // The settings may change meanwhile.
+			r.slowAt = time.Time{} // Read the settings at the next poll, because they may change during the outage.
 		}
 	}()
 	m, err := r.readSource(ctx)
@@ -112,14 +114,14 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	r.roundNumber++
 	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}, FollowsDiscard: r.spec.HasDiscarded}
 
-	// The order of these reads is what keeps a group from being ahead of what it has written.
+	// Keep the order of these reads: log starts, group offsets, high watermarks. plan.Round explains why.
 	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
 	local, err := r.readGroups(ctx, w, round, isFinal)
 	if err != nil {
 		return nil, err
 	}
 	before := m
-	if len(round.Offsets) > 0 || isFinal { // A group may have written to a new topic or partition.
+	if len(round.Offsets) > 0 || isFinal { // Read the metadata again, because a group may have produced to a new topic or partition.
 		if m, err = m.readAgain(ctx, r.source, round.Number, isFinal); err != nil {
 			return nil, err
 		}
@@ -134,7 +136,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
 	}
-	// Apache Kafka then tells no error, but that a group has no start.
+	// Without that leader, Apache Kafka reports no error, but claims that the share group has no start offset.
 	if len(round.Share) > 0 && round.Incomplete == nil && slices.Contains(leaderIDs(m.partitions["__share_group_state"]), -1) {
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __share_group_state has no leader")
 	}
@@ -142,9 +144,9 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
 	r.doubts.NoteUncopied(w)
 	rewound := append(r.groups.Rewound(round), r.groups.Raised(local)...)
-	r.groups.Observe(round, local) // Only now does a new coordinator know the offsets here.
+	r.groups.Observe(round, local) // A new coordinator learns the local offsets only here, so Rewound runs again below.
 	r.doubts.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
-	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
+	if err := r.storeGroups(); err != nil { // Store now, or the next coordinator cannot tell which cluster had the later commit.
 		return nil, err
 	}
 	r.areEpochsDue = r.areEpochsDue || isSlow || round.MayHaveLostOffsets(r.rounds.Newest)
@@ -156,10 +158,10 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
 	}
-	if isSlow || r.areOrphansDue { // The log starts of this round may take the results of a deleted group.
+	if isSlow || r.areOrphansDue { // Check now, because this round's log starts may delete the output of a deleted group.
 		r.findOrphans(ctx, round, isFinal)
 	}
-	if r.areEpochsDue { // Before the round commits such an offset.
+	if r.areEpochsDue { // Store the warnings before the round commits the offsets.
 		err := r.findBeyondEpoch(ctx, m, round)
 		if r.areEpochsDue = err != nil || round.Incomplete != nil && !isSlow; isFinal && round.Incomplete == nil {
 			round.Incomplete = err
@@ -170,7 +172,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 
 func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, marks map[string][]int64) {
 	missing, taken := w.Unmirrored()
-	for _, name := range taken { // A group may write to it.
+	for _, name := range taken { // The round must wait for these topics too, because a group may produce to them.
 		round.Topics[name] = plan.RoundTopic{Problem: "this cluster has another topic of that name"}
 	}
 	for _, name := range missing {
@@ -196,12 +198,12 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 	}
 }
 
-// readGroups puts the source's offsets into a round. It returns those that the groups had here before.
+// readGroups puts the source's group offsets into a round. It returns the local offsets, which it reads first.
 func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
-	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups) // It was checked before it was stored.
+	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups) // The start command has validated it.
 	r.dropDeletedGroups(ctx, chosen)
 	if r.listed = nil; r.spec.Choice.Groups == "" {
-		moved := map[string]bool{} // Only its position tells that the offsets of a share group are its own.
+		moved := map[string]bool{} // Keep the moved groups, because nothing else shows that a share group's offsets are its own.
 		for _, name := range r.groups.Moved() {
 			moved[name] = true
 		}
@@ -209,7 +211,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		return nil, nil
 	}
 	states, share, unlisted := listGroups(ctx, r.source, chosen)
-	// The list lacks the groups of a coordinator that is down. Only the question for its offsets shows that a group is gone.
+	// Also ask for the known groups that are not listed, because ListGroups silently omits those whose coordinator is down.
 	names := slices.Collect(maps.Keys(states))
 	for name, group := range r.groups.ByName {
 		if _, isListed := states[name]; !isListed && chosen.Matches(name) {
@@ -219,9 +221,9 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		}
 	}
 	var pending map[string]error
-	if stable { // First, so that the next reads have what was committed in between.
+	if stable { // Check this first, so that the reads below see the transactions that end meanwhile.
 		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
-		unlisted = cmp.Or(unlisted, listGroupsAgain(ctx, r.source, chosen, states)) // That may have taken minutes.
+		unlisted = cmp.Or(unlisted, listGroupsAgain(ctx, r.source, chosen, states)) // findPendingOffsets may have taken minutes.
 	}
 	local, unread := readOffsets(ctx, r.local, names, share, withOrigins)
 	if err := firstOf(unread); err != nil && len(unread) == len(names) {
@@ -235,7 +237,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	_, mayBeChained := w.StrayedInChains(offsets, local, func(string) bool { return true })
-	unasked := r.refreshSettings(ctx, union(w.MayBeEchoes(offsets, local), mayBeChained)) // It fills w.Echoes and r.chained.
+	unasked := r.refreshSettings(ctx, union(w.MayBeEchoes(offsets, local), mayBeChained)) // This updates w.ReverseMirrors and r.chained.
 	if err := r.storeTopics(w.NoteAgreed(offsets, local)); err != nil {
 		return nil, err
 	}
@@ -253,11 +255,11 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
 		listed[name] = true
 	}
-	// The offsets of a group go with its topics, maybe since the metadata was read. A disaster must still give it offsets here.
+	// Deleting a topic deletes its group offsets at the source. Keep tracking such a group, so that a failover still gives it offsets.
 	for name, group := range r.groups.ByName {
 		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
 		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
-		// A power cut can bring back the offsets of a trial. Without its positions, the group would then count as moved.
+		// Also keep a group whose own offsets were replaced. If a power cut revives them, it must not count as moved.
 		hadTrial := group.HasGivenUp() && len(local[name]) > 0
 		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic || hadTrial)
 	}
@@ -268,12 +270,12 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	return local, nil
 }
 
-// findStrayed lists the groups that have gone on at the source in topics of this cluster, sorted.
+// findStrayed lists the groups that still commit at the source in topics whose offsets are not copied from there, sorted.
 func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local plan.Offsets, share map[string]bool) ([]string, error) {
 	strayed, inEchoes := w.StrayedBelow(source, local)
 	isChained := func(topic string) bool { return r.chained[topic] }
 	inChains, _ := w.StrayedInChains(source, local, isChained)
-	// Only Moldau has mirrors, so it tells origins. The start of a share group has none.
+	// A source with mirrors runs Moldau, so it can report who has committed each offset, except for share groups.
 	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(union(inEchoes, inChains), func(name string) bool { return share[name] }), nil, withOrigins)
 	inChains, _ = w.StrayedInChains(origins, local, isChained)
 	for _, name := range inEchoes {
@@ -286,7 +288,7 @@ func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local pl
 	return union(strayed, inChains, w.Strayed(source, local)), firstOf(untold)
 }
 
-// dropDeletedGroups ends the dispute of a group that is no longer chosen, and that somebody has deleted here.
+// dropDeletedGroups forgets the disputed groups that --groups no longer matches, once an operator has deleted them here.
 func (r *runner) dropDeletedGroups(ctx context.Context, chosen mirrorstate.Pattern) {
 	for _, name := range slices.DeleteFunc(r.groups.Disputed(nil), chosen.Matches) {
 		local, unread := readOffsets(ctx, r.local, []string{name}, map[string]bool{name: r.groups.ByName[name].IsShare()}, asCommitted)
@@ -296,8 +298,8 @@ func (r *runner) dropDeletedGroups(ctx context.Context, chosen mirrorstate.Patte
 	}
 }
 
-// findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
-// With isFinal it also finds the copies of groups that are no longer chosen.
+// findOrphans records a warning for each group whose offsets the source has deleted. It does not delete their local copies, which
+// may be the only ones left. With isFinal, it also checks the groups that --groups no longer matches.
 func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal bool) {
 	if r.areOrphansDue = round.Incomplete != nil; round.Incomplete != nil || r.spec.Choice.Groups == "" && !isFinal {
 		r.doubts.Note(round, plan.Orphan, nil)
@@ -312,12 +314,12 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal boo
 	known := r.doubts.Names(plan.Orphan, plan.AtSource)
 	for name, offsets := range local {
 		_, isKnown := slices.BinarySearch(known, name)
-		isOwnShare := share[name] && !r.wasShare[name] && !isKnown // Its start does not tell who has set it.
+		isOwnShare := share[name] && !r.wasShare[name] && !isKnown // A share group never seen at the source is a local one.
 		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool {
 			return isOwnShare || !o.IsCopy && !chosen.Matches(name)
 		})
 	}
-	if r.areOrphansDue = err != nil; err == nil { // Otherwise the next look finds what the error has hidden.
+	if r.areOrphansDue = err != nil; err == nil { // After an error, keep the known warnings, and retry at the next poll.
 		known = nil
 	}
 	r.doubts.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
@@ -343,7 +345,6 @@ func firstOf(errs map[string]error) error {
 	return fmt.Errorf("group %s: %w", name, errs[name])
 }
 
-// union returns the names of all lists, sorted, and each once.
 func union(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// promoteAfterLoss does not contact the source. What a planned promotion refuses is a warning here.
+// promoteAfterLoss implements `promote --source-is-lost`. It does not contact the source, and warns where a planned promotion would refuse.
 func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
 	reports := c.askLeaders(ctx, false)
-	if err := c.noteReports(w, reports); err != nil { // A look that hangs at the lost source has kept them from being stored.
+	if err := c.noteReports(w, reports); err != nil { // A poll that hangs on the lost source may have kept the reports from being stored.
 		return err
 	}
 	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
@@ -33,7 +33,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		c.warnOfFirstCopies(w, all)
 	}
 	if c.Apply {
-		if err := c.storeWarnings(); err != nil { // The new offsets hide from a second run what the groups have needed.
+		if err := c.storeWarnings(); err != nil { // Store them first, because a second run could not find them after placeGroups.
 			return err
 		}
 		c.placeGroups(ctx, groups, topics)
@@ -51,7 +51,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	return c.removeLinks(ctx, w, reports, topics)
 }
 
-// correctEnds lowers the earlier reports and the reply to what the sync has found. Until then, a power cut can take records.
+// correctEnds lowers the offsets in the earlier reports and in the reply if a log turned out shorter at the fsync, as after a power cut.
 func (c *command) correctEnds(earlier, synced plan.Reports) {
 	var unsure []string
 	for i := range c.reply.Sources[0].Partitions {
@@ -73,8 +73,8 @@ func (c *command) correctEnds(earlier, synced plan.Reports) {
 	}
 }
 
-// ageReply adds the time of a slow promotion to the ages in its reply. The client subtracts them from its clock, and a time
-// that is too late would promise records that are not here.
+// ageReply adds the time that the promotion has taken to the lags in its reply. The client subtracts each lag from its own clock,
+// and would otherwise claim that the copy is more recent than it is.
 func (c *command) ageReply(since time.Time) {
 	for _, s := range c.reply.Sources {
 		for i := range s.Partitions {
@@ -87,11 +87,11 @@ func (c *command) ageReply(since time.Time) {
 
 const (
 	maxWarningBytes = 64 << 10
-	// recopyWarning begins the stored warnings of recopy. In the answer to a promotion, their advice would seem to be about its topics.
+	// recopyWarning is the prefix of a stored warning of recopy. It keeps repeatWarnings from adding that warning to a promotion's reply.
 	recopyWarning = "WARNING of the recopy at "
 )
 
-// storeWarnings adds those of the reply to the stored ones. The oldest ones make room.
+// storeWarnings appends the reply's warnings to the stored ones, and drops the oldest if they exceed maxWarningBytes.
 func (c *command) storeWarnings() error {
 	spec := c.spec
 	for _, note := range c.reply.Notes {
@@ -111,7 +111,7 @@ func (c *command) storeWarnings() error {
 	return c.storeSpec(spec)
 }
 
-// repeatWarnings adds the stored ones that the reply lacks. The answer of their command may have been lost.
+// repeatWarnings adds the stored warnings of earlier runs to the reply, because the operator may not have received them.
 func (c *command) repeatWarnings() {
 	for line := range strings.Lines(c.spec.Warnings) {
 		if strings.HasPrefix(line, recopyWarning) != (c.Action == mirrorstate.Recopy) {
@@ -123,7 +123,7 @@ func (c *command) repeatWarnings() {
 	}
 }
 
-// repeatEnds adds the ends that the earlier promotions have answered, for the topics or for all.
+// repeatEnds adds to the reply the end offsets that earlier promotions have reported. An empty list means all topics.
 func (c *command) repeatEnds(w plan.World, topics []string) {
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
 		if !c.topics[name].IsPromoted() || w.IsMirror(name) || w.HasLostPromoted(name) || len(topics) > 0 && !slices.Contains(topics, name) {
@@ -134,7 +134,7 @@ func (c *command) repeatEnds(w plan.World, topics []string) {
 				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
 			}
 			committed := end.End
-			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // No open transaction has lowered Stable.
+			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // Stable is low because the source lost records, not because of a transaction.
 				committed = end.Stable
 			}
 			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
@@ -155,7 +155,7 @@ func (c *command) warnOfDeleted(w plan.World) {
 	}
 }
 
-// giveUpFollowing ends a change of sides whose old side was lost before it could follow.
+// giveUpFollowing ends a failover with --reverse whose old primary was lost before it began to mirror this cluster.
 func (c *command) giveUpFollowing() error {
 	var changed []string
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
@@ -170,8 +170,8 @@ func (c *command) giveUpFollowing() error {
 
 func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
 
-// warnOfFirstCopies names the partitions that lag, and for which no round has vouched, and the topics that rounds pass over. However such a topic has come to be
-// copied, the groups may have got their offsets earlier. That also counts for the topics that stay mirrors.
+// warnOfFirstCopies warns about mirrors whose records the copied group offsets have not waited for: partitions that have never
+// caught up, and topics that the source has deleted. It includes the topics that are not promoted now.
 func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Partition) {
 	var copying []string
 	for _, p := range partitions {
@@ -187,7 +187,7 @@ func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Parti
 	}
 }
 
-// commitLastOffsets ends a round that is ready. With Loose, it also commits those of a round that is not.
+// commitLastOffsets commits the offsets of a round that is ready. With --allow-inconsistent, it also commits those of the newest round.
 func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, topics []string) error {
 	if round := c.rounds.Ready(reports); round != nil && c.Apply {
 		if err := c.endRound(ctx, round); err != nil {
@@ -213,12 +213,12 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	return nil
 }
 
-// recalledGroups is what the groups have in this cluster when the source is lost.
+// recalledGroups describes the local group offsets at a promotion without the source.
 type recalledGroups struct {
-	needs      map[client.TopicPartition]plan.Need // Of the copied groups.
-	lowest     map[client.TopicPartition]plan.Need // Of all groups, also those that work only here.
-	hasOffsets bool                                // Any group may have an offset.
-	round      *plan.Round                         // With due, the result of plan.Groups.Unplaced.
+	needs      map[client.TopicPartition]plan.Need // The lowest offsets of the copied groups.
+	lowest     map[client.TopicPartition]plan.Need // The lowest offsets of all groups, including purely local ones.
+	hasOffsets bool                                // Some group has, or may have, a local offset.
+	round      *plan.Round                         // round and due are the results of plan.Groups.Unplaced.
 	due        map[string][]plan.Commit
 }
 
@@ -263,7 +263,7 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	return g
 }
 
-// placeGroups gives the groups an offset in each partition where they have none.
+// placeGroups commits the log start for each group that lacks an offset in a partition, and resets the start offsets of share groups.
 func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []string) {
 	if err := c.commit(ctx, g.round, g.due); err != nil {
 		c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
@@ -273,7 +273,7 @@ func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []st
 	}
 }
 
-// warnOfMirror notes the doubts that are not about single partitions.
+// warnOfMirror adds the warnings about whole topics and groups to the reply.
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if problem, _ := c.checkOwnsBucket(ctx, topics); problem != "" {
 		c.note("WARNING: %s", problem)
@@ -328,7 +328,8 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	}
 }
 
-// warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. It returns the status of the partitions of all topics.
+// warnOfPartitions adds the status of the promoted partitions to the reply, with a warning for each kind of possible loss. It
+// returns the status of all mirror partitions, promoted or not.
 func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, groups recalledGroups) (all []mirrorstate.Partition) {
 	checked, bucketErr := c.askBuckets(ctx, topics, 0)
 	if bucketErr != nil {
@@ -350,7 +351,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		}
 		p.MayBeShort = c.topics[p.Topic].MayBeShort(p)
 		s.Partitions[i].SyncedAgo = c.topics[p.Topic].SureLag(time.Now(), p)
-		// Only then is it enough to save the source's records after the end of the copy.
+		// If the copy is complete, the operator needs to save only the source's records after its end.
 		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {
 			unproven = append(unproven, at.String())
 		}
@@ -375,7 +376,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if p.MayBeShort {
 			short = append(short, at.String())
 		}
-		if limit := w.Local[p.Topic].SizeOnDiskLimit(); tooLarge[at] || limit == 0 || sizeErr != nil && limit > 0 { // Nothing tells how far that goes.
+		if limit := w.Local[p.Topic].SizeOnDiskLimit(); tooLarge[at] || limit == 0 || sizeErr != nil && limit > 0 { // Assume that retention.bytes may delete any record.
 			first.At = p.End
 		}
 		need, has := groups.needs[at]

@@ -17,13 +17,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A mirror follows the log start of its source. That is right for records which the source has had. But nothing shows
-// whether it ever had those below its start at the time of a conversion. So only their own retention or a person gives them up.
+// A mirror deletes the records below the source's log start. An existing topic may have records there that the source never had, so
+// it is converted to a mirror only if they have expired anyway, or the operator gives them up with --delete-older.
 
-// checkOlderRecords refuses to convert topics that have such records, unless the command has DeleteOlder. The
-// source must have each partition of the topics.
+// checkOlderRecords returns an error if a topic has unexpired records below the source's log start, unless --delete-older is set.
+// The source must have each partition of the topics.
 func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *sourceMetadata, topics []string) error {
-	if c.DeleteOlder && c.Apply { // That also works while a partition has no leader.
+	if c.DeleteOlder && c.Apply { // Skip the check, so that the command also works while a partition has no leader.
 		return nil
 	}
 	var all []string
@@ -57,7 +57,8 @@ func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *source
 	return nil
 }
 
-// checkChainHasReached is for a source that is itself a mirror. Until it has copied an offset, it may still skip to a later start.
+// checkChainHasReached returns an error if the source's topic is itself a mirror, and has not reached the local high watermark.
+// Until then, its log start may still jump forward.
 func (c *command) checkChainHasReached(ctx context.Context, w plan.World, m *sourceMetadata, name string) error {
 	var partitions []client.TopicPartition
 	for i := range w.Local[name].Partitions {
@@ -115,7 +116,7 @@ func (c *command) findOlderRecords(ctx context.Context, name string, starts []in
 			return nil, err
 		}
 		from := firsts[p].At
-		if dated[p].At != begins[p].At { // No search by time finds a record without a timestamp, so its age is unknown.
+		if dated[p].At != begins[p].At { // The first records have no timestamp, so their age is unknown.
 			from = begins[p].At
 		}
 		if r := (offsetRange{p, from, min(below[p], ends[p].At)}); r.from >= 0 && r.from < r.end {
@@ -125,13 +126,13 @@ func (c *command) findOlderRecords(ctx context.Context, name string, starts []in
 	return older, nil
 }
 
-// findRetained returns the first record that retention.ms keeps after a promotion, for the partitions that have records and that
-// setting. Its offset is negative if there is none. The logs tell that, because a new coordinator has never seen the source.
+// findRetained returns, for each partition in which retention.ms may delete records after a promotion, the first record that it
+// keeps. The offset is negative if it keeps none.
 func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirrorstate.Partition) map[client.TopicPartition]client.OffsetLookupResult {
 	now, bySince := time.Now(), map[int64][]client.TopicPartition{}
 	for _, p := range reports {
 		since, link := w.Local[p.Topic].RetainedSinceMs(now), w.Local[p.Topic].Link
-		if link.SinceMs > since && !link.Adopted && c.hasDefaultRetention(w, p.Topic) { // All its records were written since.
+		if link.SinceMs > since && !link.Adopted && c.hasDefaultRetention(w, p.Topic) { // The default retention counts from the local write, so nothing has expired.
 			continue
 		}
 		if since > 0 && p.Start < p.End && p.Reason != mirrorstate.NoLeader {
@@ -157,9 +158,9 @@ func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirr
 	if len(compacted) == 0 {
 		return retained
 	}
-	oldest, _ := c.local.OffsetsForTimestamp(ctx, compacted, 0) // Without an answer, more counts as expired.
+	oldest, _ := c.local.OffsetsForTimestamp(ctx, compacted, 0) // If this fails, the caller only warns about more partitions.
 	for p, first := range oldest {
-		if first.Err == nil && first.At == retained[p].At { // Only a gap lies before it, and no expired record.
+		if first.Err == nil && first.At == retained[p].At { // The first retained record is the oldest one, so nothing has expired.
 			first.At = 0
 			retained[p] = first
 		}

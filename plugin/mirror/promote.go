@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// quietTime is how long the source must stand still. A slower producer is found afterwards, by the watch.
+	// quietTime is how long the source must receive no writes before a planned promotion. runner.watch finds slower producers afterwards.
 	quietTime = time.Second
 	// catchUpTime is how long a promotion waits for the last records and markers.
 	catchUpTime = 10 * time.Second
@@ -27,8 +27,19 @@ const (
 	countTime = 3 * time.Second
 )
 
-// promote turns mirrors into ordinary topics. Only the removal of a link does that, so the command can be killed at any
-// point, and a second run goes on with the topics that still have one.
+// promote turns mirrors into ordinary topics. Only the removal of its link makes a topic writable, so the command can be interrupted
+// at any point and run again. For example, a planned promotion of one partition goes like this:
+//
+//  1. A poll finds the source's high watermark 500 and a group's offset 480. The group has no members there.
+//  2. The coordinator waits until the local log is committed up to 500, with no open transaction.
+//  3. After quietTime, a second poll must find 500 and 480 again, and the source's log must end at 500. A high watermark of 503
+//     would mean that a producer still runs, and the command would fail.
+//  4. The coordinator commits 480 here, makes all brokers fsync, stores the plan.Promotion, and removes the link. The first local
+//     record gets offset 500.
+//
+// With --source-is-lost, the mirror is promoted as it is. If its log ends at 490 and a transaction is open since 485, the leader
+// aborts that transaction. The group keeps the offset of the last round that ended, say 450. If the copy is known to be complete,
+// the reply tells the operator to save the source's records from 485 on, should it return.
 func (c *command) promote(ctx context.Context) error {
 	w := c.world()
 	if c.SourceIsLost && c.Reverse != "" {
@@ -43,7 +54,7 @@ func (c *command) promote(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case isWhole && len(topics) == 0 && (c.spec.Ended || c.SourceIsLost), !isWhole && len(named) == 0:
-		if c.note("there is no mirror left to promote"); isWhole && !c.spec.Ended { // The last one may have been deleted.
+		if c.note("there is no mirror left to promote"); isWhole && !c.spec.Ended { // The last mirror may have been deleted instead of promoted.
 			if c.warnOfMirror(ctx, nil); c.Apply {
 				err = c.storeWarnings()
 			}
@@ -53,7 +64,7 @@ func (c *command) promote(ctx context.Context) error {
 	default:
 		err = c.promoteAsPlanned(ctx, named)
 	}
-	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // Nobody applies a preview without changes.
+	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // A preview without changes is not followed by a run with --apply.
 		c.awaitLeaders(ctx)
 	}
 	if err == nil {
@@ -84,7 +95,7 @@ func refusePromotion(format string, args ...any) error {
 	return fmt.Errorf("nothing was promoted: "+format, args...)
 }
 
-// promoteAsPlanned takes the named topics, or all.
+// promoteAsPlanned promotes the named topics, or all if none is named. It refuses if a record or an offset could be lost.
 func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	round, topics, err := c.lookBeforePromotion(ctx, named)
 	if err != nil {
@@ -103,11 +114,11 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err := c.checkLastBatches(ctx, topics); err != nil {
 		return refusePromotion("%w", err)
 	}
-	c.warnOfUnchosenGroups(ctx, topics) // Before the last look at the source, because it may take seconds.
+	c.warnOfUnchosenGroups(ctx, topics) // This may take seconds, so do it before the last poll.
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}
-	if err := c.refuseDoubts(ctx, topics); err != nil { // Before the source's topics become read-only.
+	if err := c.refuseDoubts(ctx, topics); err != nil { // Refuse before the handover makes the source's topics read-only.
 		return err
 	}
 	ends, err := c.askSourceToHandOver(ctx, topics)
@@ -130,7 +141,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err == nil {
 		err = c.promoteAtRest(ctx, round, topics, named)
 	}
-	// A request to remove the links may still arrive. Both sides would then take producers.
+	// Give this advice only if no promotion is stored. Otherwise a delayed request could still make both clusters writable.
 	if err != nil && c.Apply && !slices.ContainsFunc(topics, func(name string) bool { return c.topics[name].IsPromoted() }) {
 		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
 			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))
@@ -138,9 +149,9 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	return err
 }
 
-// lookBeforePromotion begins a round, and refuses if a person must act first.
+// pollBeforePromotion begins a round, and returns it with the topics to promote. It fails if the operator must fix something first.
 func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
-	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // They decide which settings the look copies.
+	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // The reports decide which settings the poll copies.
 		return nil, nil, err
 	}
 	round, err := c.look(ctx, true)
@@ -174,7 +185,7 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 		if err := c.awaitGaps(ctx, unverified); err != nil {
 			return nil, nil, refusePromotion("%w", err)
 		}
-		if unverified = w.Unverified(topics); len(unverified) > 0 { // An empty partition needs none.
+		if unverified = w.Unverified(topics); len(unverified) > 0 { // A partition that turned out to be empty needs no comparison.
 			return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
 		}
 	}
@@ -206,8 +217,8 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	return round, topics, nil
 }
 
-// checkPromotedAreUnread finds a pipeline that goes on at the source after the promotion of its input. It may have written
-// results without a commit so far, and would write them again here.
+// checkPromotedAreUnread refuses if a group at the source still reads a topic that was promoted earlier. The group may have produced
+// output there without committing, and would produce it again here.
 func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) error {
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || w.IsMirror(name) })
 	if len(promoted) == 0 {
@@ -220,7 +231,7 @@ func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) erro
 	return c.doubt("these groups still read promoted topics at the source: "+units.Abridge(active), "; stop them, or add --allow-inconsistent")
 }
 
-// lookAgain refuses if the command no longer means the same topics.
+// pollAgain repeats pollBeforePromotion, and fails if the set of topics to promote has changed.
 func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.Round, error) {
 	round, now, err := c.lookBeforePromotion(ctx, named)
 	if err == nil && !slices.Equal(topics, now) {
@@ -229,7 +240,7 @@ func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.
 	return round, err
 }
 
-// promoteAtRest promotes the topics if the source is as in the round when all of it is here.
+// promoteAtRest waits until all records of the round are copied, and promotes the topics if the source has not changed meanwhile.
 func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
 	c.noteWorkingGroups(ctx, round, topics)
 	var reports plan.Reports
@@ -241,15 +252,15 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		if held := round.HeldBy(reports, topics); held != "" {
 			return errors.New(held)
 		}
-		if held := round.HeldBy(reports, nil); held != "" && len(round.Offsets) > 0 { // Any group may write to the topics.
-			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Until then each round is held.
+		if held := round.HeldBy(reports, nil); held != "" && len(round.Offsets) > 0 { // Group offsets must wait for all mirrors, because a group may produce to any.
+			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Even a healthy round needs this long to end.
 				return errors.New(held)
 			}
 			return c.doubt("group offsets are waiting for "+held, "; --allow-inconsistent takes them without waiting")
 		}
 		return nil
 	})
-	if c.Reverse == "" { // Otherwise the source takes no more records.
+	if c.Reverse == "" { // With --reverse, the handover has already stopped the producers.
 		_ = retry.Sleep(ctx, quietTime-time.Since(round.MarkedAt))
 	}
 	later, err := c.lookAgain(ctx, topics, named)
@@ -268,10 +279,10 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if why := round.Unequal(reports, topics); why != "" {
 		return refusePromotion("%s", why)
 	}
-	if at := later.UnknownStart(topics); at != "" { // The mirror may lack its first records, or have deleted ones.
+	if at := later.UnknownStart(topics); at != "" { // Without it, Round.Lacking and StartHints cannot check the local log start.
 		return refusePromotion("the source did not report where %s begins; run the command again", at)
 	}
-	// A group that writes to the topics must not repeat its work on the mirrors that stay.
+	// In a partial promotion, also copy the offsets in the remaining mirrors, or groups would produce to the promoted topics twice.
 	if ready := c.rounds.Ready(reports); c.Apply && ready != nil && len(topics) < len(round.Topics) {
 		if err := c.endRound(ctx, ready); err != nil {
 			return refusePromotion("%w", err)
@@ -280,7 +291,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if c.Apply {
 		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
 		due := c.groups.Due(later, later.LooseLimit(reports, topics))
-		if c.Loose && len(due) > 0 { // The offsets stay if the promotion is refused after all.
+		if c.Loose && len(due) > 0 { // Store the warnings first, because the commits remain even if a later check fails.
 			if err := c.storeWarnings(); err != nil {
 				return err
 			}
@@ -304,8 +315,8 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	return c.removeLinks(ctx, c.world(), reports, topics)
 }
 
-// noteWorkingGroups names the groups that still read the other mirrors at the source. One of them may have written to the
-// topics, and commit only later. That is no reason to refuse, because most are other applications.
+// noteWorkingGroups names the groups that still read the remaining mirrors at the source. One of them may have produced to the
+// promoted topics without committing yet. This is only a note, because most such groups are unrelated.
 func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topics []string) {
 	groups := round.GroupsOf(c.world().MirrorsBeside(topics))
 	if active, err := c.groupsWithMembers(ctx, groups); err == nil {
@@ -316,7 +327,7 @@ func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topi
 	}
 }
 
-// describeOutcome notes what a person must know of a planned promotion, also in its preview.
+// describeOutcome adds the warnings of a planned promotion to the reply, also in a preview.
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
 	c.warnOfSizes(ctx, topics)
@@ -334,7 +345,7 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 	}
 }
 
-// warnOfUnchosenGroups finds a mistake in --groups. Such groups are outside the promise, so an error refuses nothing.
+// warnOfUnchosenGroups warns about groups that read the topics at the source, but that --groups does not match. It never refuses.
 func (c *command) warnOfUnchosenGroups(ctx context.Context, topics []string) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
@@ -355,7 +366,8 @@ func (c *command) warnOfTombstones(reports plan.Reports, topics []string) {
 	}
 }
 
-// warnOfUnreadRecords is for records that are past retention.ms. The source may keep them, because its segments end elsewhere.
+// warnOfUnreadRecords warns if retention.ms will delete records after the promotion that a group has not read yet. The source may
+// still have them, because its segments roll at other offsets.
 func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, topics []string) {
 	lowest := map[client.TopicPartition]plan.Need{}
 	add := func(offsets plan.Offsets, counts func(group string, p client.TopicPartition) bool) {
@@ -393,7 +405,7 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 		lagging = append(lagging, mirrorstate.Partition{Topic: p.Topic, Index: p.Partition, Start: lowest[p].Offset, End: round.Mark(p)})
 	}
 	var unread []string
-	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In the preview of a change of sides, the copy may lack the new records.
+	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In a preview with --reverse, the newest records may not be copied yet.
 		if err = cmp.Or(err, first.Err); first.Err == nil && (first.At < 0 && (c.Apply || c.Reverse == "") || lowest[p].Offset < first.At) {
 			unread = append(unread, p.String())
 		}
@@ -406,8 +418,8 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 	}
 }
 
-// resetShareStarts makes the share groups repeat what they have acknowledged here behind a copied start. The source may
-// not have had those records processed. A group with members here is left alone.
+// resetShareStarts sets the copied start offsets of share groups again, so that they get the records again that they acknowledged
+// here in a test. It skips a group that has local members.
 func (c *command) resetShareStarts(ctx context.Context, topics []string) error {
 	share := map[string]bool{}
 	for name, group := range c.groups.ByName {
@@ -425,7 +437,7 @@ func (c *command) noteMovedGroups(groups []string) {
 	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
 		c.note("these groups already work in this cluster, and keep their own offsets: %s", units.Abridge(moved))
 	}
-	if tried := c.groups.Tried(); len(tried) > 0 { // Any group may write to the topics.
+	if tried := c.groups.Tried(); len(tried) > 0 { // List all of them, because any group may produce to the topics.
 		c.note("WARNING: %s", describeTried(tried))
 	}
 }
@@ -446,7 +458,7 @@ func (c *command) describeProblems() (warnings []string) {
 	return warnings
 }
 
-// removeLinks stores the promotion first. Otherwise a topic that is deleted later would be copied again.
+// removeLinks makes the topics writable. It stores the promotion first, so that a topic which is deleted later is not mirrored again.
 func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
@@ -456,7 +468,7 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
 		}
-		if was := w.UndonePromotion(name); was != nil { // The later records are our own.
+		if was := w.UndonePromotion(name); was != nil { // The records after the first promotion were produced here.
 			for i := range min(len(p.Ends), len(was.Ends), len(was.Stable)) {
 				p.Ends[i], p.Stable[i] = min(p.Ends[i], was.Ends[i]), min(p.Stable[i], was.Stable[i])
 			}
@@ -494,7 +506,7 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 		}
 	}
 	for _, name := range topics {
-		if c.Apply && c.Reverse != "" { // The next look would find that, too.
+		if c.Apply && c.Reverse != "" { // The source's topic now mirrors this one.
 			c.echoes[name] = true
 		}
 		c.change("promote", "topic", name, "it now accepts writes")
@@ -502,8 +514,8 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	return nil
 }
 
-// awaitLeaders waits until the leaders know of all promotions, because a producer gives up after POLICY_VIOLATION.
-// An earlier run may have removed the links just before it was killed.
+// awaitLeaders waits until no leader treats a promoted topic as a mirror, because a producer gives up after POLICY_VIOLATION. It
+// covers all promoted topics, since an interrupted run may have just removed some links.
 func (c *command) awaitLeaders(ctx context.Context) {
 	w := c.world()
 	if err := await(ctx, catchUpTime, func() error {

@@ -18,13 +18,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// The sides change in three steps, so that at most one of them takes producers at any time:
+// A failover with --reverse swaps the roles of two Moldau clusters, so that at most one accepts writes at any time. The coordinator
+// of the new primary drives it, with its login at the source. For example, B mirrors A, and has copied up to offset 990:
 //
-//  1. The old side makes its topics paused mirrors of the new one (handOver), and says where they end.
-//  2. The new side copies up to there, and promotes its topics.
-//  3. The old side resumes its mirrors (follow).
+//  1. B sends HandOver. A turns its topic into a paused mirror of B, which stops the producers. A waits for open transactions to
+//     end, fsyncs, and replies that its log ends at 1000.
+//  2. B copies up to 1000, checks that A's high watermark is 1000 too, and promotes its topic. Producers continue on B at 1000.
+//  3. B sends Follow. A resumes its mirror, and copies from B from 1000 on.
 //
-// The new side's coordinator drives all three, with its login at the source.
+// If the command fails between steps 1 and 2, both topics are read-only until the operator runs it again.
 
 func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirrorstate.Reply, error) {
 	if err := c.connect(); err != nil {
@@ -35,7 +37,7 @@ func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirro
 	defer cancel()
 	reply, err := c.source.Mirror(ctx, ask)
 	if err != nil {
-		return reply, fmt.Errorf("the source %s responded: %s", c.name, err.Error()) // Its "not found" is not ours.
+		return reply, fmt.Errorf("the source %s responded: %s", c.name, err.Error()) // Do not wrap it, or the source's NotFound would look like this cluster's.
 	}
 	return reply, nil
 }
@@ -48,7 +50,7 @@ func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (end
 	return reply.Ends, nil
 }
 
-// askSourceToFollow also finishes what an earlier run has left.
+// askSourceToFollow asks the old primary to mirror the promoted topics, including those of an interrupted earlier run.
 func (c *command) askSourceToFollow(ctx context.Context) error {
 	w := c.world()
 	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
@@ -56,10 +58,10 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
 	})
 	choice := c.spec.Choice
-	if !c.spec.Ended && choice.Groups == "" { // A group may write to any chosen topic, also to one that is made later.
+	if !c.spec.Ended && choice.Groups == "" { // A partial failover passes on the topic pattern only if groups are copied.
 		choice.Topics = ""
 	}
-	chosen, _ := choice.TopicPattern() // It was checked before it was stored.
+	chosen, _ := choice.TopicPattern() // The start command has validated it.
 	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
 		t := c.topics[name]
 		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name) && !slices.Contains(c.Topics, name)
@@ -67,7 +69,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		c.note("WARNING: %s were promoted without --reverse, so both clusters have topics of these names, and the former "+
 			"source receives no group offsets; its moldau mirror status says what to do", units.Abridge(both))
 	}
-	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // Otherwise the old side must still learn to copy new topics.
+	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // After a full failover, the old primary needs the pattern even without topics.
 		return nil
 	}
 	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice})
@@ -87,7 +89,8 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	return c.storeTopics(topics)
 }
 
-// checkNotReplaced runs on the old side. A bucket that is down passes, because that may be the reason for the change of sides.
+// checkNotReplaced returns an error if a restored cluster has taken over this cluster's backup bucket. An unreachable bucket is no
+// error, because the outage may be the reason for the failover.
 func (c *command) checkNotReplaced(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, generationTime)
 	defer cancel()
@@ -97,7 +100,7 @@ func (c *command) checkNotReplaced(ctx context.Context) error {
 	return nil
 }
 
-// handOver runs on the old side.
+// handOver runs on the old primary. It turns the topics into paused mirrors of the new primary, and replies with their log end offsets.
 func (c *command) handOver(ctx context.Context) error {
 	m, err := c.readAnyCluster(ctx)
 	if err != nil {
@@ -125,10 +128,10 @@ func (c *command) handOver(ctx context.Context) error {
 			return fmt.Errorf("its topic %s has %d partitions, and it sees %d at its source %s", name, here.Partitions, w.Source[name].Partitions, c.name)
 		case here.Link.IsSet() && !w.IsMirror(name):
 			return fmt.Errorf("its topic %s is itself a mirror of %s", name, here.Link.Source)
-		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // The other side has copied it again since an earlier try.
+		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // A repeated handover keeps its link, unless the new primary has recopied the topic.
 			here.Link = w.NewLink(name, time.Now())
 		}
-		// Until follow, the other side may be promoted without the last records of this one.
+		// Mark the link as adopted, because the new primary may still be promoted without this cluster's last records.
 		here.Link.Paused, here.Link.Adopted, here.Link.Restored = true, true, w.Local[name].Link.Restored
 		links[name] = here.Link
 	}
@@ -146,7 +149,7 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.setLinks(ctx, w, links, false); err != nil {
 		return err
 	}
-	for _, name := range c.Topics { // They are no longer promoted.
+	for _, name := range c.Topics { // Replace the records of any earlier promotion.
 		c.topics[name] = plan.NewTopic(links[name])
 		c.topics[name].IsHandedOver = true
 		c.change("stop", "producers of", name, "")
@@ -159,7 +162,7 @@ func (c *command) handOver(ctx context.Context) error {
 		if err := c.readFinalEnds(w, c.askLeaders(ctx, false), links); err != nil {
 			return err
 		}
-		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.
+		reports, err := c.flush(ctx, catchUpTime) // Sync now, because transaction markers may have been written after the link was set.
 		return cmp.Or(err, c.readFinalEnds(w, reports, links))
 	})
 	if err != nil {
@@ -171,7 +174,7 @@ func (c *command) handOver(ctx context.Context) error {
 	return c.storeTopics(c.Topics)
 }
 
-// checkSidesHaveNotChanged refuses a request that arrives after a second run has finished. Nothing would end its pause.
+// checkSidesHaveNotChanged rejects a delayed HandOver that arrives after the failover has ended. Nothing would resume the topics it pauses.
 func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) error {
 	following := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { return !w.IsMirror(name) || w.Local[name].Link.Paused })
 	if err := c.refreshSettings(ctx, following); err != nil {
@@ -183,11 +186,12 @@ func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) er
 	return nil
 }
 
-// checkJoinedChoice is for an old side that mirrors the new one, too. It has one choice for all its mirrors, so follow
-// joins the two. A group that works on both sides, and that only one of them names, would then get the other side's offsets.
+// checkJoinedChoice runs on an old primary that already mirrors other topics from the new one. It has a single set of patterns for
+// that source, so Follow will merge both sets. The check fails if that would overwrite the offsets of a group that runs in both
+// clusters.
 func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	here, there := c.spec.Choice, c.Choice
-	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // An earlier run may have named more.
+	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // An earlier run may have handed over more topics.
 	isHandedOver := func(name string) bool { return slices.Contains(handedOver, name) }
 	switch {
 	case !c.isStarted || c.spec.Ended || c.spec.Cluster != c.Cluster:
@@ -203,7 +207,7 @@ func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	if err != nil {
 		return err
 	}
-	ours, _ := mirrorstate.NewPattern(here.Groups) // Both were checked before they were stored.
+	ours, _ := mirrorstate.NewPattern(here.Groups) // The start commands have validated both patterns.
 	theirs, _ := mirrorstate.NewPattern(there.Groups)
 	listed, share, unlisted := listGroups(ctx, c.local, joined)
 	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, asCommitted)
@@ -222,7 +226,7 @@ func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	return nil
 }
 
-// readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.
+// readFinalEnds puts the log end offsets into the reply. It fails until each leader has the new link, and has committed its whole log.
 func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[string]config.MirrorLink) error {
 	ends := map[string][]int64{}
 	for _, name := range c.Topics {
@@ -243,8 +247,8 @@ func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[st
 	return nil
 }
 
-// follow runs on the old side. It leaves out topics that were deleted since the handover. It fails for those that were promoted
-// since, but the others follow.
+// follow runs on the old primary, and resumes the mirrors that handOver has paused. It skips topics that were deleted since. If some
+// were promoted since, it resumes the others and returns an error.
 func (c *command) follow(ctx context.Context) error {
 	w := c.world()
 	writable := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { here, exists := w.Local[name]; return !exists || here.Link.IsSet() })
@@ -266,11 +270,11 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 		}
 		if link := w.Local[name].Link; w.IsMirror(name) {
 			switch isPaused, hasEnds := w.PausedByHandover(name); {
-			case link.Restored: // The new side may have deleted the records for which this one was restored.
+			case link.Restored: // Stay paused, or the mirror could delete the records that the restore has recovered.
 				restored = append(restored, name)
 			case link.Paused && !isPaused:
 				paused = append(paused, name)
-			default: // The new side has copied up to the ends of the handover. The leaders must compare any other log.
+			default: // After a complete handover both logs are equal, so the topic no longer counts as adopted.
 				link.Paused, link.Adopted = false, link.Adopted && !hasEnds
 				c.change("resume", "topic", name, "")
 			}
@@ -285,7 +289,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 		c.note("WARNING: %s stay paused at the former source, because they were paused before this failover; run there: moldau mirror resume %s", units.Abridge(paused), c.name)
 	}
 	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
-	if spec.Choice.Topics == "" { // Only some topics change sides.
+	if spec.Choice.Topics == "" { // A partial failover mirrors only the named topics.
 		spec.Choice.Topics = strings.Join(quoted, "|")
 	}
 	mirrorsOthers := !c.spec.Ended && c.spec.Cluster == c.Cluster
@@ -301,13 +305,13 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
 		return err
 	}
-	if mirrorsOthers && c.Choice.Topics != "" && spec.Choice.Topics != c.spec.Choice.Topics { // As in begin.
+	if mirrorsOthers && c.Choice.Topics != "" && spec.Choice.Topics != c.spec.Choice.Topics { // The waiting rounds have not read the added topics.
 		spec.IsRecopying, c.rounds = true, plan.Rounds{}
 	}
 	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {
 		spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
-	// Groups may have committed here since the handover. The promotion has taken those offsets along.
+	// Local commits up to now no longer count as the groups' own, because the promotion has copied them to the new primary.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
 	w.Spec.Choice = spec.Choice
 	if err := c.adoptACLs(ctx, w, changed); err != nil {
@@ -315,11 +319,11 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	}
 	for _, name := range changed {
 		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, time.Now().UnixMilli()
-		if c.groups.Forget(name); links[name].Restored { // The log may no longer have those ends.
+		if c.groups.Forget(name); links[name].Restored { // The restored log may be shorter than at the handover.
 			c.topics[name].HandedOverEnds = nil
 		}
 	}
-	for name, t := range c.topics { // A new mirror begins. It must copy a topic that was once promoted here, and is now only there.
+	for name, t := range c.topics { // Forget the old promotions of deleted topics, so that the new mirror copies those topics again.
 		if _, exists := w.Local[name]; c.spec.Ended && !exists && t.IsPromoted() {
 			delete(c.topics, name)
 			changed = append(changed, name)
@@ -331,7 +335,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	return c.setLinks(ctx, w, links, false)
 }
 
-// either returns a pattern that matches what one of two patterns does.
+// either returns a pattern that matches every name that a or b matches.
 func either(a, b string) string {
 	if a == "" || b == "" || strings.HasSuffix("|"+a, "|"+b) {
 		return cmp.Or(a, b)

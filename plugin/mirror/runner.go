@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// confirmTime lets an idle leader finish one fetch and begin another.
+	// confirmTime is how long an idle leader needs to finish one fetch and send another, which a round waits for.
 	confirmTime = 600 * time.Millisecond
 	lookTimeout = time.Minute
-	// lossPatience is how long a promotion after a disaster waits for a planned one, or for a recopy.
+	// lossPatience is how long `promote --source-is-lost` waits for a running planned promotion or recopy before it cancels that command.
 	lossPatience = 15 * time.Second
 )
 
@@ -35,30 +35,30 @@ type runner struct {
 
 	name    string
 	log     *slog.Logger
-	summary atomic.Pointer[mirrorstate.Source] // Without partitions.
-	// marked has the time and the topics of the newest round.
+	summary atomic.Pointer[mirrorstate.Source] // The status without partitions, for readers that do not hold turn.
+	// marked has the start time and the topics of the newest round, for readers that do not hold turn.
 	marked atomic.Pointer[plan.Round]
 	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
 	endLook atomic.Pointer[context.CancelFunc]
-	// endCommand cancels the last of the commands that may take many minutes.
+	// endCommand cancels the latest long-running command, which is a planned promotion or a recopy.
 	endCommand atomic.Pointer[context.CancelCauseFunc]
-	waiting    atomic.Int32  // Commands.
+	waiting    atomic.Int32  // The number of commands that wait for turn.
 	turn       chan struct{} // Holds a value while a command or the periodic work runs. It guards the fields below.
 
-	// These are stored.
+	// These fields are stored in __moldau_mirrors.
 	spec      plan.Spec
 	isStarted bool
 	topics    map[string]*plan.Topic
 	groups    *plan.Groups
 	doubts    plan.Doubts
-	acls      []client.ACL // Those that the mirror has made.
+	acls      []client.ACL // The local ACLs that the mirror has created.
 	adopted   []client.ACL // See plan.AdoptACLs.
-	ownIDs    []string     // Those that this cluster has had. Each restore gives it another.
+	ownIDs    []string     // All ids that this cluster has had. Each restore gives it a new one.
 
 	source        *client.Client // Nil after an error.
 	seen          map[string]plan.SourceTopic
-	leftBehind    []string // See findLeftBehind.
-	unwatched     error    // Why the last look for records of forgotten producers has failed.
+	leftBehind    []string // The source's topics that appeared after the mirror had ended.
+	unwatched     error    // Why the last check of the source for writes to promoted topics has failed.
 	rounds        plan.Rounds
 	roundNumber   int
 	storedRound   time.Time
@@ -66,12 +66,12 @@ type runner struct {
 	areEpochsDue  bool              // The next look must call findBeyondEpoch.
 	areOrphansDue bool              // The next look must call findOrphans.
 	wasShare      map[string]bool   // The share groups that this coordinator has seen at the source.
-	listed        map[string]string // The chosen groups of the source, with their states.
+	listed        map[string]string // The state of each group at the source that --groups matches.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
-	echoes   map[string]bool // See plan.World.
-	// unclearEchoes has the source's mirrors of topics that this cluster lacks, and may not have deleted for good: they may be
-	// newer than the cut of a restore, or handed over. They are not copied, and count as missing until a person decides.
+	echoes   map[string]bool // The source's topics that mirror this cluster.
+	// unclearReverseMirrors has the source's mirrors of topics that this cluster lacks, perhaps only because of a restore or a failed
+	// handover. They may be the only copy, so they count as missing, but are not copied until the operator decides.
 	unclearEchoes map[string]bool
 	setsRetention map[string]bool // The source's topics that had their own retention.ms at the last look.
 	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
@@ -79,8 +79,8 @@ type runner struct {
 	heldBy        string
 	heldFor       time.Duration
 	behindCleaner []string             // See plan.Groups.BehindCompaction.
-	problems      map[string]string    // By subject.
-	failingSince  map[string]time.Time // When each of those began, if it may be that of a failover.
+	problems      map[string]string    // The present problem of each kind of work, such as "topics" or "acls".
+	failingSince  map[string]time.Time // When each problem began; see hasOutlastedFailover.
 	warned        string
 }
 
@@ -98,7 +98,7 @@ func newRunner(t *term, name string) *runner {
 
 func (r *runner) key(kind, name string) string { return kind + "/" + r.name + "/" + name }
 
-// load takes a stored record. It skips the kinds of later releases.
+// load applies one stored record. It ignores unknown kinds, which a later release may have written.
 func (r *runner) load(kind, name string, value []byte) error {
 	switch kind {
 	case specKind:
@@ -185,7 +185,7 @@ func (r *runner) connect() (err error) {
 	return err
 }
 
-// disconnect makes the next look read the source's file again.
+// disconnect closes the client of the source. The next poll connects again, and rereads the source's properties file.
 func (r *runner) disconnect() {
 	if r.source != nil {
 		r.source.Close()
@@ -194,7 +194,7 @@ func (r *runner) disconnect() {
 }
 
 func (r *runner) run() {
-	// After a power cut, only the memory of the leaders knows that records may be lost. A source that hangs must not delay that news.
+	// Collect reports before the first poll, which may hang. After a power cut, only the leaders' memory knows of lost records.
 	r.work(r.finish, "cluster")
 	for r.life.Err() == nil {
 		began := time.Now()
@@ -205,7 +205,7 @@ func (r *runner) run() {
 	}
 }
 
-// work does a part of the periodic work, unless a command waits.
+// work runs one step of the periodic work, and records its error under subject. It skips the step if a command is waiting.
 func (r *runner) work(do func(context.Context) error, subject string) {
 	select {
 	case r.turn <- struct{}{}:
@@ -224,14 +224,14 @@ func (r *runner) work(do func(context.Context) error, subject string) {
 	if ctx.Err() != nil {
 		return
 	}
-	if subject == "cluster" && client.IsLoginError(err) { // The next term takes the node's new password.
+	if subject == "cluster" && client.IsLoginError(err) { // End the term, so that the next one logs in with the node's new password.
 		r.end(err)
 	}
 	r.setProblem(subject, err)
 	r.publish()
 }
 
-// setProblem notes the outcome of some work for the status, and logs a new problem.
+// setProblem sets or clears the problem of a subject for the status. It logs a problem once if it persists.
 func (r *runner) setProblem(subject string, err error) {
 	was, had := r.problems[subject]
 	switch {
@@ -240,7 +240,7 @@ func (r *runner) setProblem(subject string, err error) {
 		delete(r.failingSince, subject)
 	case errors.Is(err, errTermEnded):
 	default:
-		if !had && subject != "records" { // No failover explains missing records.
+		if !had && subject != "records" { // Missing records are reported at once, because waiting does not fix them.
 			r.failingSince[subject] = time.Now()
 		}
 		if r.problems[subject] = err.Error(); was == err.Error() && r.warned != was && r.hasOutlastedFailover(subject) {
@@ -250,12 +250,12 @@ func (r *runner) setProblem(subject string, err error) {
 	}
 }
 
-// hasOutlastedFailover reports whether a problem needs attention. A change of leaders on either side fails some requests.
+// hasOutlastedFailover reports whether a problem has lasted longer than a leader election in either cluster would explain.
 func (r *runner) hasOutlastedFailover(subject string) bool {
 	return time.Since(r.failingSince[subject]) >= mirrorstate.FailoverTime
 }
 
-// takeTurn ends the periodic work, and waits for earlier commands.
+// takeTurn gives the caller exclusive use of the runner. It cancels the periodic work, and waits for earlier commands.
 func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
 	r.waiting.Add(1)
 	defer r.waiting.Add(-1)
@@ -272,7 +272,8 @@ func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
 
 var errGaveWay = errors.New("this command was stopped, because promote --source-is-lost has waited for it; see: moldau mirror status")
 
-// takeTurnAfterLoss stops a long command that is in the way. That may well wait for the lost source, and can be killed at any point.
+// takeTurnAfterLoss is takeTurn for `promote --source-is-lost`. With --apply, it cancels a long-running command after lossPatience,
+// because that command may be waiting for the lost source.
 func (r *runner) takeTurnAfterLoss(ctx context.Context, applies bool) (release func(), err error) {
 	for {
 		waiting, stop := context.WithTimeout(ctx, lossPatience)

@@ -23,12 +23,12 @@ import (
 
 const (
 	requestTimeout = 10 * time.Second
-	// leadershipInterval is how soon a new coordinator begins.
+	// leadershipInterval is how often a broker checks whether it leads __moldau_mirrors.
 	leadershipInterval = 250 * time.Millisecond
 	warnAfter          = 30 * time.Second
 )
 
-// service is a broker's part of the coordination. Any goroutine may call its methods.
+// service is the plug-in on one broker. It acts as the coordinator while the broker leads __moldau_mirrors, and is safe for concurrent use.
 type service struct {
 	node     host.Node
 	sources  []config.MirrorSource
@@ -40,7 +40,7 @@ type service struct {
 // Plugin returns the coordinator of mirrors as a plug-in. The setting moldau.mirror.sources turns it on.
 func Plugin() broker.Plugin { return host.Plugin{Name: "mirror", NewService: newService} }
 
-// newService fails if the file of a source cannot be used.
+// newService returns nil if no source is configured. It fails if the properties file of a source is invalid.
 func newService(node host.Node) (host.Service, error) {
 	sources, err := config.ParseMirrorSources(node.Settings(config.MirrorSources))
 	if len(sources) == 0 {
@@ -66,7 +66,7 @@ func (s *service) Stop() { s.loop.Stop() }
 
 // coordinator is the leader of the topic __moldau_mirrors.
 type coordinator struct {
-	Exists        bool // The topic does.
+	Exists        bool // The topic exists.
 	TopicID       [16]byte
 	Broker, Epoch int32 // Broker is -1 if there is no leader.
 }
@@ -162,7 +162,7 @@ func (s *service) Serve(ctx context.Context, c mirrorstate.Command) (reply mirro
 	err := s.serve(ctx, c, &reply)
 	if errors.Is(err, errTermEnded) {
 		reply = mirrorstate.Reply{AskBroker: new(int32(-1))}
-		if err.Error() != errTermEnded.Error() { // It has a cause.
+		if err.Error() != errTermEnded.Error() { // Pass on the error that has ended the term.
 			reply.Error = err.Error()
 		}
 		return reply
@@ -198,7 +198,8 @@ func (s *service) serve(ctx context.Context, c mirrorstate.Command, reply *mirro
 	return t.serve(ctx, c, reply)
 }
 
-// serveWithoutState lets any broker answer until the first command makes a change.
+// serveWithoutState runs a command as a preview while __moldau_mirrors does not exist. If the command is to be applied, it creates
+// the topic and makes the client retry at its leader.
 func (s *service) serveWithoutState(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
 	t, err := s.newTerm(ctx, s.findCoordinator())
 	if err != nil {

@@ -15,10 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// readSettings returns the settings of topics at the source. The result has nil for a topic whose settings the login may
-// not read, and nothing for one with another error or without a leader. If names is nil, it reads all settings.
-//
-// Each broker fills in its own defaults. So it asks the leaders of a topic, and takes the longest retention.
+// readSettings returns the named settings of topics, or all settings if names is nil. A topic's entry is nil if the login may not
+// read it, and is missing after any other error. It asks each leader of a topic and joins the answers, because the brokers' defaults
+// may differ.
 func readSettings(ctx context.Context, source *client.Client, topics, names []string) (map[string]map[string]client.Setting, error) {
 	found, led := map[string]map[string]client.Setting{}, map[int32][]string{}
 	if len(topics) == 0 {
@@ -58,8 +57,7 @@ func readSettings(ctx context.Context, source *client.Client, topics, names []st
 	return found, err
 }
 
-// brokersWithSettings returns the leaders of a topic. A topic that the source does not show has no partitions, and any
-// broker can say why.
+// brokersWithSettings returns the leaders of a topic's partitions. If the metadata shows no partitions, it returns AnyBroker.
 func brokersWithSettings(partitions []kmsg.MetadataResponseTopicPartition) (ids []int32) {
 	if len(partitions) == 0 {
 		return []int32{client.AnyBroker}
@@ -72,18 +70,19 @@ func brokersWithSettings(partitions []kmsg.MetadataResponseTopicPartition) (ids 
 	return ids
 }
 
-// joinSettings adds the settings of another leader. If one compacts and the other does not, the policy is unknown.
+// joinSettings merges the settings that two leaders report, and takes the longer retention. If only one of them compacts, it removes
+// cleanup.policy, which then counts as unknown.
 func joinSettings(settings, other map[string]client.Setting) map[string]client.Setting {
 	if settings == nil {
 		return other
 	}
-	ours, _ := plan.CopiedSettings(valuesOf(settings)) // These values are valid.
+	ours, _ := plan.CopiedSettings(valuesOf(settings)) // CopiedSettings replaces invalid values.
 	theirs, _ := plan.CopiedSettings(valuesOf(other))
 	if ours == nil || theirs == nil {
 		return settings
 	}
 	longer := plan.SettingsThatKeepMore(plan.LocalTopic{Settings: ours}, theirs)
-	delete(longer, config.DeleteRetentionMs) // The shortest one says when a tombstone may be gone.
+	delete(longer, config.DeleteRetentionMs) // Take the shorter value of this setting, because tombstones may be gone by then.
 	for name, value := range longer {
 		settings[name] = client.Setting{Value: value}
 	}

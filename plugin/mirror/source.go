@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// This file has the requests that read topics and their offsets. They work with Kafka 1.0 and later, and believe no index in an answer.
+// This file reads topics and offsets from the source. It works with Kafka 1.0 and later, and checks each partition index in a response.
 
 const earliest, latest = client.Earliest, client.Latest
 
@@ -28,13 +28,13 @@ const logEnd = math.MinInt64
 // debuggingReplica is the replica id that makes a leader tell its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
 const debuggingReplica = -2
 
-// sourceMetadata is one answer of the source.
+// sourceMetadata is a Metadata response of the source, indexed by topic.
 type sourceMetadata struct {
 	cluster    string
 	brokers    []int32
 	topics     map[string]plan.SourceTopic
 	partitions map[string][]kmsg.MetadataResponseTopicPartition
-	// doubtsCoordinators says that the brokers of readAgain name different ones. A coordinator that lags lists no groups.
+	// coordinatorsDiffer is true if the source's brokers disagree on the leaders of __consumer_offsets. ListGroups may then miss groups.
 	doubtsCoordinators bool
 }
 
@@ -50,7 +50,7 @@ func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	return ids
 }
 
-// lacksGroupCoordinator reports whether the list of groups may be short. It needs Describe on __consumer_offsets.
+// lacksGroupCoordinator reports whether ListGroups may miss groups. It can tell only if the login may describe __consumer_offsets.
 func (m *sourceMetadata) lacksGroupCoordinator() bool {
 	return m.doubtsCoordinators || slices.Contains(leaderIDs(m.partitions[groupsTopic]), -1)
 }
@@ -91,11 +91,11 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 	return m
 }
 
-// witnesses is how many brokers of a source are asked for its topics. Each answer has all partitions.
+// brokersToAsk is how many of the source's brokers readAgain asks. It is small because each response lists all partitions.
 const witnesses = 3
 
-// readAgain returns newer metadata, with each topic and partition that one of several brokers knows. A single one may lag.
-// turn chooses the brokers, unless all are asked.
+// readAgain reads the metadata from several brokers, because one may be outdated, and returns each topic and partition that any of
+// them knows. Unless asksAll is true, turn selects which brokers to ask.
 func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int, asksAll bool) (joined *sourceMetadata, _ error) {
 	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
 	if !asksAll {
@@ -130,8 +130,8 @@ func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn 
 	return joined, nil
 }
 
-// forgetMarksOfNewLeaders is for the ends of a look whose offsets were read with the older metadata. The earlier leader may have lost
-// what those groups had written.
+// forgetMarksOfNewLeaders sets a high watermark to Unknown if the partition's leader has changed since the older metadata. The new
+// leader may have lost records that the groups produced before their offsets were read.
 func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks map[string][]int64) {
 	for name, ends := range marks {
 		now := leaderEpochs(m.partitions[name])
@@ -143,7 +143,7 @@ func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks ma
 	}
 }
 
-// leaderEpochs has mirrorstate.Unknown where the source does not tell.
+// leaderEpochs returns the leader epoch of each partition, or mirrorstate.Unknown where the source reports none.
 func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	epochs := slices.Repeat([]int32{mirrorstate.Unknown}, len(partitions))
 	for _, p := range partitions {
@@ -154,11 +154,9 @@ func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	return epochs
 }
 
-// listOffsets returns an offset for each partition of the topics, or mirrorstate.Unknown. It asks the leaders that
-// the metadata names, and in their epochs.
-//
-// A leader that is cut off from its cluster still answers, with an old end. Its successor is one of the other replicas.
-// So an end counts only if each of those that the metadata calls alive answers, too, and knows no newer leader.
+// listOffsets returns the earliest, latest or logEnd offset of each partition of the topics, or mirrorstate.Unknown. A leader that
+// is isolated from its cluster still answers, with an old high watermark. So the latest offset counts only if all other live
+// replicas answer too, and none of them knows a newer leader epoch.
 func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
 	offsets, questions := map[string][]int64{}, map[int32][]offsetQuestion{}
 	leaders, unconfirmed := map[client.TopicPartition]int32{}, map[client.TopicPartition]int{}
@@ -193,7 +191,7 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 					case !isAsked:
 					case id == leader && p.ErrorCode == 0 && p.Offset >= 0:
 						found[at] = p.Offset
-					// Before version 4 a request has no epoch, so only a refusal shows that the replica is not the leader.
+					// A follower confirms the leader unless it knows a newer epoch. Before version 4, which has no epoch, it must return an error.
 					case id != leader && p.ErrorCode != kerr.FencedLeaderEpoch.Code && (p.ErrorCode != 0 || resp.Version >= 4):
 						unconfirmed[at]--
 					}
@@ -215,7 +213,7 @@ type offsetQuestion struct {
 	leaderEpoch int32
 }
 
-// askOffsets sends one broker as many requests as it needs, and joins the answers. The questions of a topic must be neighbors.
+// askOffsets sends ListOffsets to one broker, split by size, and joins the responses. The questions must be grouped by topic.
 func askOffsets(ctx context.Context, cl *client.Client, broker int32, questions []offsetQuestion, which int64) (*kmsg.ListOffsetsResponse, error) {
 	replica, timestamp := int32(-1), which
 	if which == logEnd {

@@ -20,7 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// start begins a mirror, or changes what it copies. Mirrors that the new choice leaves out stay mirrors.
+// start begins to mirror a source, or changes the patterns. Existing mirrors stay mirrors even if the new patterns omit them.
 func (c *command) start(ctx context.Context) error {
 	chosen, err := c.Choice.TopicPattern()
 	groups, groupsErr := mirrorstate.NewPattern(c.Choice.Groups)
@@ -36,7 +36,7 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
-	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // The promoted topics stay so.
+	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // Keep the warnings, because the promoted topics stay promoted.
 		w.Spec.Warnings = c.spec.Warnings
 	}
 	w.Echoes = nil
@@ -55,7 +55,7 @@ func (c *command) start(ctx context.Context) error {
 	isOwn := func(name string) bool {
 		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
 	}
-	if c.Existing { // A restored source has another id. Without mirrors to go on with, the command can only mean the way back.
+	if c.Existing { // Convert the topics that were promoted before a restore of the source only if no mirror is left, as in a failback.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
 			t := c.topics[name]
 			stays := len(w.Mirrors()) > 0 && t.IsPromoted() && (t.Promotion.Cluster != m.cluster || t.Promotion.HasOutlivedCluster)
@@ -116,12 +116,12 @@ func (c *command) start(ctx context.Context) error {
 	return c.begin(ctx, w, missing, links)
 }
 
-// describeLeftOutTopics names the topics that the operator may expect to be copied.
+// describeLeftOutTopics adds notes for surprises in the patterns: an omitted _schemas, excluded mirrors, and reserved names.
 func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern) {
 	if _, has := w.Source[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics or --exclude leaves out; records that name a schema need it", client.DefaultRegistryTopic)
 	}
-	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // The command has checked it.
+	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // start has validated it.
 	if staying := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !excluded.Matches(name) }); len(staying) > 0 {
 		c.note("%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again", units.Abridge(staying))
 	}
@@ -133,8 +133,8 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 	}
 }
 
-// findUnreplaced returns the partitions that cannot follow a restored source. Its cut may have the records that are missing
-// in their gaps, and lack those that had replaced them. The anchor agrees then.
+// findUnreplaced returns the partitions that cannot continue from a restored source. The restore point may have old values that the
+// mirror skipped as compacted, and lack the records that replaced them. Comparing the last batch would not reveal that.
 func (c *command) findUnreplaced(ctx context.Context, links map[string]config.MirrorLink) (found []mirrorstate.Partition, _ error) {
 	w := c.world()
 	relinked := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
@@ -160,7 +160,7 @@ func (c *command) findUnreplaced(ctx context.Context, links map[string]config.Mi
 	return found, nil
 }
 
-// storeUnreplaced must come before the new links, under which the leaders forget their gaps and copy on.
+// storeUnreplaced stores the partitions as stale. Call it before setting the new links, which make the leaders forget their gaps.
 func (c *command) storeUnreplaced(w plan.World, partitions []mirrorstate.Partition) error {
 	var changed []string
 	for _, p := range partitions {
@@ -184,7 +184,8 @@ func (c *command) checkCluster(w plan.World, cluster string) error {
 	return nil
 }
 
-// describeOtherName warns if this cluster mirrors the same one under another name. The rounds of a source see only its own mirrors.
+// describeOtherName warns if the same cluster is already mirrored under another source name. Group offsets wait only for the mirrors
+// of their own source.
 func (c *command) describeOtherName(w plan.World) {
 	for _, name := range slices.Sorted(maps.Keys(w.Local)) {
 		if link := w.Local[name].Link; link.IsSet() && link.Cluster == w.Spec.Cluster && link.Source != w.Name {
@@ -200,11 +201,11 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 		return err
 	}
 	w.Spec.HasDiscarded = c.spec.HasDiscarded
-	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
+	// The topics have changed, so the copied group offsets and the waiting rounds do not cover all of them.
 	if len(missing)+len(links) > 0 || !w.Spec.Choice.HasSameTopics(c.spec.Choice) {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
-	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // The waiting rounds have not read them.
+	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // The waiting rounds lack the added groups.
 		w.Spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
 	var outlived []string
@@ -216,7 +217,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if err := errors.Join(c.storeTopics(outlived), c.storeSpec(w.Spec)); err != nil {
 		return err
 	}
-	if err := c.noteMirrors(w); err != nil { // If the state was lost, the old links have no records yet.
+	if err := c.noteMirrors(w); err != nil { // If the stored state was lost, create the records of the old links first.
 		return err
 	}
 	c.seen, c.slowAt = w.Source, time.Time{}
@@ -230,7 +231,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 			c.topics[name] = plan.NewTopic(link)
 		}
 	}
-	for _, name := range missing { // They are no longer promoted.
+	for _, name := range missing { // Forget any earlier promotion of these topics.
 		delete(c.topics, name)
 	}
 	return errors.Join(c.storeGroups(), c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.createUnlessPaused(ctx, w, missing, false))
@@ -243,7 +244,7 @@ func (c *command) createUnlessPaused(ctx context.Context, w plan.World, topics [
 	return c.createTopics(ctx, w, topics, validateOnly)
 }
 
-// planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.
+// planAdoption returns the links that turn existing topics into mirrors. Their leaders later compare the logs with the source's.
 func (c *command) planAdoption(ctx context.Context, w plan.World, topics []string) (map[string]config.MirrorLink, error) {
 	settings, err := readSettings(ctx, c.source, topics, plan.SettingsToRead)
 	if err != nil {
@@ -263,7 +264,7 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 			return nil, fmt.Errorf("the source did not return the settings of %s; run the command again when all its leaders are available", name)
 		case here.Link.IsSet() && !w.IsMirror(name):
 			return nil, fmt.Errorf("the topic %s is a mirror of the source %s; promote it first", name, here.Link.Source)
-		case isEcho && hasMirrors && !here.Link.IsSet(): // The two clusters mirror each other, and the command is for the other direction.
+		case isEcho && hasMirrors && !here.Link.IsSet(): // The source mirrors this topic from here, so it must stay writable.
 			own = append(own, name)
 			continue
 		case isEcho:
@@ -274,7 +275,7 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		}
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused
-		if here.Link.Restored || here.Link.Paused && !slices.Contains(handedOver, name) { // A restore or a person has paused it.
+		if here.Link.Restored || here.Link.Paused && !slices.Contains(handedOver, name) { // Keep the pause of a restore or of the operator.
 			link.Paused, link.Restored, paused = true, here.Link.Restored, append(paused, name)
 		}
 		links[name] = link
@@ -289,8 +290,8 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 	return links, nil
 }
 
-// describeOwnOffsets names the chosen groups that have committed here in topics which become mirrors. Such an offset is older
-// than the mirror, so it gives way. Those in a mirror whose source was restored stay.
+// describeOwnOffsets names the groups whose local offsets the source's will replace, because they were committed before the topic
+// became a mirror. A mirror that gets a new link after a restore of its source keeps such offsets.
 func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen mirrorstate.Pattern, links map[string]config.MirrorLink) {
 	wasOwn := func(name string) bool {
 		return w.Local[name].Link.Adopted || c.topics[name] != nil && c.topics[name].OwnSinceMs > 0
@@ -307,9 +308,9 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen m
 			if was := w.Local[p.Topic].Link; isAdopted && !o.IsCopy && (!was.IsSet() || was.Cluster == link.Cluster) {
 				own = append(own, group)
 			} else if t := c.topics[p.Topic]; t != nil && w.IsMirror(p.Topic) && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs) && c.groups.ByName[group] == nil {
-				own = append(own, group) // An earlier command has made the mirror, and had not chosen the group.
+				own = append(own, group) // The topic is already a mirror, but the group was not copied so far.
 			} else if share[group] && w.IsMirror(p.Topic) && c.groups.ByName[group] == nil {
-				own = append(own, group) // Its start does not tell who has set it.
+				own = append(own, group) // A share group's offset does not show who has set it.
 			}
 		}
 	}
@@ -365,7 +366,7 @@ func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *source
 	return nil
 }
 
-// readSizes returns the bytes that the leaders have on disk. It is empty without Describe on the source's cluster.
+// readSizes returns the size of each topic on the source's leaders. The result is empty without Describe on the source cluster.
 func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []string) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -377,7 +378,7 @@ func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []str
 			leaders[client.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
 		}
 	}
-	dirs, _ := c.source.DescribeAllLogDirs(ctx, set) // Only the preview needs them.
+	dirs, _ := c.source.DescribeAllLogDirs(ctx, set) // The sizes are only informative, so ignore errors.
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
 			if leaders[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] == p.Broker && !p.IsFuture {
@@ -388,7 +389,7 @@ func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []str
 	return sizes
 }
 
-// unreadableTopics finds none before Kafka 2.3, which does not tell a client its rights.
+// unreadableTopics lists the topics that the login may not read at the source. It finds none before Kafka 2.3, which does not report that.
 func (c *command) unreadableTopics(ctx context.Context, topics []string) (denied []string) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations = true

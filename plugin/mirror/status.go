@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// publish lets status see what the runner knows, without waiting for its turn.
+// publish stores a snapshot of the runner's state, which status and the metrics read without waiting for the runner.
 func (r *runner) publish() {
 	w := r.world()
 	s := &mirrorstate.Source{
@@ -56,7 +56,7 @@ func (r *runner) publish() {
 			}
 		}
 	}
-	for _, name := range w.Mirrors() { // A request to make it has arrived after the last promotion.
+	for _, name := range w.Mirrors() { // A delayed CreateTopics request can add a mirror after the last promotion.
 		if r.spec.Ended && !w.Local[name].Link.Adopted && !r.topics[name].IsPromoted() {
 			unfinished = append(unfinished, name)
 		}
@@ -131,7 +131,7 @@ func (r *runner) publish() {
 	r.summary.Store(s)
 }
 
-// refusalsForProblem lets a group that has just moved commit first.
+// refusalsForProblem is how many rejected commits in a row the status reports as a problem. A group that has just moved causes a few.
 const refusalsForProblem = 3
 
 func describeReplaced(round *plan.Round) string {
@@ -192,7 +192,7 @@ func describeUnreadSettings(topics []string) string {
 		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
 }
 
-// status may be called without the runner's turn.
+// status returns the last published state with fresh reports from the leaders. The caller need not hold turn.
 func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source {
 	s, w := *r.summary.Load(), plan.World{Name: r.name, Local: r.localTopics()}
 	s.Partitions = []mirrorstate.Partition{}

@@ -58,8 +58,8 @@ func (s *service) newTerm(ctx context.Context, at coordinator) (t *term, err err
 	return t, nil
 }
 
-// request sends a request once to a broker of this cluster. This broker is the one for host.AnyBroker, so a change
-// that it has answered is in its metadata.
+// request sends a request to a local broker, without retries. host.AnyBroker means this broker, so that its metadata has the change
+// when the response arrives.
 func (t *term) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
 	if to == host.AnyBroker {
 		to = t.node.ID
@@ -74,14 +74,14 @@ func (t *term) close() {
 	t.jobs.close()
 	t.running.Wait()
 	for _, r := range t.runners {
-		r.turn <- struct{}{} // A command may still run.
+		r.turn <- struct{}{} // Wait for a running command.
 		r.disconnect()
 	}
 	t.follower.Wait()
 	t.local.Close()
 }
 
-// coordinate returns when the term has ended, with the reason.
+// coordinate runs one term as the coordinator, and returns why it has ended.
 func (s *service) coordinate(ctx context.Context, at coordinator) error {
 	t, err := s.newTerm(ctx, at)
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *service) coordinate(ctx context.Context, at coordinator) error {
 	return context.Cause(t.life)
 }
 
-// records is the journal.Machine. The key of a record is KIND/SOURCE/NAME, and its value is JSON.
+// records is the journal.Machine that loads __moldau_mirrors. The key of a record is KIND/SOURCE/NAME, and its value is JSON.
 type records struct {
 	byKey    map[string][]byte
 	isLoaded atomic.Bool
@@ -167,14 +167,14 @@ func (t *term) isOwn(p journal.Partition) bool {
 // maxStoreBytes is far below the topic's max.message.bytes.
 const maxStoreBytes = 1 << 20
 
-// store writes values by their keys, not all at once. A nil value deletes its key. It does not end with the caller's
-// context, because an unclear outcome ends the term.
+// store writes values to __moldau_mirrors, not atomically. A nil value deletes its key. It takes no context from the caller, because
+// a canceled write has an unknown outcome, which ends the term.
 func (t *term) store(values map[string]any) error {
 	var all []journal.Record
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		r := journal.Record{Key: []byte(key)}
 		if values[key] != nil {
-			r.Value, _ = json.Marshal(values[key]) // The types of package plan cannot fail.
+			r.Value, _ = json.Marshal(values[key]) // The stored types always marshal.
 		}
 		all = append(all, r)
 	}
@@ -199,14 +199,14 @@ func (t *term) store(values map[string]any) error {
 	return nil
 }
 
-// createTopic makes the topic of the state. Its leader then becomes the coordinator.
+// createTopic creates __moldau_mirrors, whose leader then becomes the coordinator.
 func (t *term) createTopic(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return t.writer.Write(ctx, func(*journal.View[map[string][]byte]) ([]journal.Record, error) { return nil, nil })
 }
 
-// serve carries out a command. It ends with the term.
+// serve executes a command, and cancels it if the term ends.
 func (t *term) serve(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

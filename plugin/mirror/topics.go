@@ -23,20 +23,20 @@ import (
 )
 
 const (
-	// maxRecords is half of what the controller writes for one request.
+	// maxRecords limits the metadata records that one request causes, to half of the controller's limit.
 	maxRecords = 5000
-	// recordsPerTopic covers a topic and its settings.
+	// recordsPerTopic estimates the metadata records of a topic and its settings, without its partitions.
 	recordsPerTopic = 20
 	changeTimeoutMs = 8000
 )
 
-// syncTopics makes and grows mirrors. With allSettings it also reads the settings of the existing ones again.
+// syncTopics creates missing mirrors and adds missing partitions. With allSettings, it also copies the settings of all existing mirrors.
 func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	w := r.world()
-	if err := r.noteMirrors(w); err != nil { // Before a deleted one is made again.
+	if err := r.noteMirrors(w); err != nil { // Notice a deleted mirror before it is created again.
 		return err
 	}
-	w.Echoes = nil // The source may have promoted one.
+	w.Echoes = nil // Check them again, because the source may have promoted one.
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 		_, isKnown := r.settings[name]
@@ -71,7 +71,8 @@ func isAtSource(w plan.World, name string) bool {
 	return exists && w.Local[name].Follows(w.Spec.Cluster, there)
 }
 
-// copySettings is for mirrors whose settings have just been read at the source.
+// copySettings applies the source's settings to the mirrors, and sends the brokers new compaction limits. The caller must have just
+// refreshed the settings.
 func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string) error {
 	var limits []mirrorstate.CleanLimit
 	var changed []string
@@ -93,14 +94,14 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, CleanLimits: some, HintsOnly: true})
 		}
 	}
-	_ = r.tellBrokers(ctx, asks) // A broker that misses them compacts later.
+	_ = r.tellBrokers(ctx, asks) // A broker that misses the limits only compacts later.
 	err := r.alterTopics(ctx, w, changes, false)
-	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // The controller takes all changes of a topic, or none.
+	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // One rejected setting fails all changes of a topic, so retry with the safe ones.
 		local, fewer := r.localTopics(), map[string]map[string]*string{}
 		for name := range changes {
 			addChanges(fewer, name, plan.SettingsThatKeepMore(local[name], r.wantedSettings(name)))
 		}
-		_ = r.alterTopics(ctx, w, fewer, false) // The status has the first error.
+		_ = r.alterTopics(ctx, w, fewer, false) // The first error is reported below.
 	}
 	local := r.localTopics()
 	changed = nil
@@ -111,17 +112,17 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		if t := r.topicOf(w, name); r.settings[name] != nil && t.IsChained != r.chained[name] {
 			t.IsChained, changed = r.chained[name], append(changed, name)
 		}
-		if err != nil && changes[name] != nil { // The next look tries again, so the problem stays in the status.
+		if err != nil && changes[name] != nil { // Make the next poll retry, so that the problem stays in the status.
 			delete(r.settings, name)
 		}
 	}
 	return errors.Join(err, r.storeTopics(changed))
 }
 
-// wantedSettings returns nil if the source has not answered for a topic.
+// wantedSettings returns the settings that a mirror should have, or nil if the source has not answered for the topic.
 func (r *runner) wantedSettings(name string) map[string]string {
 	copied, isRead := r.settings[name]
-	if isRead && copied == nil { // Earlier settings may delete what the source keeps by now.
+	if isRead && copied == nil { // The source hides its settings, so delete nothing.
 		return plan.SafeSettings(name)
 	}
 	return copied
@@ -136,7 +137,8 @@ func addChanges(changes map[string]map[string]*string, topic string, settings ma
 	}
 }
 
-// leaveOutEchoes needs the settings of the topics. The error names one that may be an echo.
+// leaveOutReverseMirrors removes the topics that are, or may be, mirrors of this cluster. The error names one for which the operator
+// must decide. The caller must have refreshed the settings of the topics.
 func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
 	topics = slices.DeleteFunc(topics, func(name string) bool {
 		if t := r.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && r.settings[name] == nil {
@@ -153,24 +155,25 @@ func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
 	return topics, doubt
 }
 
-// refreshSettings forgets the settings of a topic if the source has another error than a missing right.
+// refreshSettings reads the settings of topics at the source, and notes which topics are mirrors there. It forgets the settings of a
+// topic that it cannot read, or stores nil if the permission is missing.
 func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	found, err := readSettings(ctx, r.source, topics, plan.SettingsToRead)
 	if err != nil || len(topics) == 0 {
-		for _, name := range topics { // A promotion must not take them for the newest.
+		for _, name := range topics { // A promotion must not rely on outdated settings.
 			delete(r.settings, name)
 		}
 		return err
 	}
 	local := r.localTopics()
 	for _, name := range topics {
-		if _, isTold := found[name]; !isTold { // What is known of its link stays.
+		if _, isTold := found[name]; !isTold { // Keep what is known about whether it is a mirror.
 			delete(r.settings, name)
 			continue
 		}
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isOurs := r.isOwnID(link.Cluster)
-		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source then has the original.
+		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // After a handover, the source has the original records.
 		delete(r.echoes, name)
 		delete(r.unclearEchoes, name)
 		delete(r.chained, name)
@@ -183,7 +186,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !mayBeHandedOver:
 			r.echoes[name] = true
 		}
-		// A restore here has undone a promotion, so each side is a mirror of the other. The source may lack later records.
+		// A restore here has undone a promotion, so each cluster mirrors the other. Treat the source as a mirror that may lack records.
 		if isOurs && link.Cluster != r.node.Metadata().ClusterID() && local[name].Link.Source == r.name {
 			r.chained[name] = true
 		}
@@ -193,14 +196,14 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// isOwnID reports whether this cluster has an id, or had it before a restore. A cut lacks the ids of the generations
-// that came after it, so each earlier generation counts. A drill is another cluster.
+// isOwnID reports whether an id is this cluster's, or was before a restore. It also checks the id's lineage, because a restore point
+// lacks the ids of later generations. The id of a test restore does not count.
 func (r *runner) isOwnID(cluster string) bool {
 	return cluster == r.node.Metadata().ClusterID() || slices.Contains(r.ownIDs, cluster) ||
 		lineage.Succeeds(r.node.Metadata().ClusterID(), cluster) && !lineage.Of(cluster).Drill
 }
 
-// topicErrors sums up the errors of many topics. It is nil if there are none.
+// topicErrors keeps the first error of a request for many topics, and counts the others.
 type topicErrors struct {
 	first error
 	count int
@@ -219,8 +222,8 @@ func (e *topicErrors) err() error {
 	return e.first
 }
 
-// createTopics makes the mirrors whose settings have been read, and replaces those that w has. It returns when this
-// broker's metadata has them.
+// createTopics creates the mirrors whose settings have been read, and replaces those that exist in w. It returns when this broker's
+// metadata has them.
 func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
 	var errs topicErrors
 	var made []string
@@ -230,19 +233,19 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
 			name := topics[0]
 			copied := r.wantedSettings(name)
-			if copied == nil || w.Source[name].Partitions == 0 { // The source is still making it.
+			if copied == nil || w.Source[name].Partitions == 0 { // The source may still be creating the topic.
 				continue
 			}
-			// The controller takes only so many partitions at a time. The next look adds the others.
+			// The controller limits the partitions in one request. The next poll adds the rest.
 			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
 			replaced := ""
 			if w.IsMirror(name) {
-				t.ReplicationFactor = w.Local[name].Replicas // Its min.insync.replicas stays, too.
+				t.ReplicationFactor = w.Local[name].Replicas // Keep it, because the topic also keeps its min.insync.replicas.
 				replaced = w.Local[name].Settings[config.Mirror]
 			}
 			mirrorstate.IfLink.Put(&t.UnknownTags, replaced)
 			settings := map[string]string{}
-			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps those of the operator, such as tiering.
+			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps the operator's own settings, such as tiering.
 			maps.Copy(settings, copied)
 			links[name] = w.NewLink(name, time.Now())
 			settings[config.Mirror] = links[name].String()
@@ -254,7 +257,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		if len(req.Topics) == 0 {
 			break
 		}
-		// A command that ends the look must not cut this short. Without the answer, nothing would show that a mirror began empty.
+		// Do not let a command cancel this request. Only its response proves that a mirror began empty.
 		resp, err := r.request(r.life, host.AnyBroker, req)
 		if err != nil {
 			return fmt.Errorf("mirrors cannot be made: %w", err)
@@ -264,7 +267,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 				made = append(made, t.Topic)
 				r.log.Info("mirror topic created", slog.String("topic", t.Topic))
 			}
-			if t.ErrorCode != kerr.TopicAlreadyExists.Code { // The next look sees whether it is a mirror.
+			if t.ErrorCode != kerr.TopicAlreadyExists.Code { // The next poll finds out whether the existing topic is a mirror.
 				errs.add(t.Topic, t.ErrorCode, t.ErrorMessage)
 			}
 		}
@@ -295,7 +298,7 @@ func (r *runner) growTopics(ctx context.Context, w plan.World) error {
 	for _, name := range w.Grown() {
 		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: min(w.Source[name].Partitions, w.Local[name].Partitions+maxRecords)}
 		mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
-		if r.topicOf(w, name).TrustEmpty(w.Local[name].Partitions, t.Count) { // First, because the answer may get lost.
+		if r.topicOf(w, name).TrustEmpty(w.Local[name].Partitions, t.Count) { // Store this first, because the response may get lost.
 			if err := r.storeTopics([]string{name}); err != nil {
 				return err
 			}
@@ -339,14 +342,14 @@ func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[stri
 	return errs.err()
 }
 
-// hasDefaultRetention reports whether a mirror has retention.ms only because it has copied the default, which also holds here.
-// The promoted topic drops that setting, so that its retention counts from the write as at the source.
+// hasDefaultRetention reports whether a mirror's retention.ms is only a copy of the default that both clusters share. A promotion
+// removes that setting, so that the topic uses this cluster's default retention.
 func (r *runner) hasDefaultRetention(w plan.World, name string) bool {
 	d, _ := config.LookupTopicSetting(config.RetentionMs)
 	return w.Local[name].Settings[d.Name] == d.Default && !r.setsRetention[name] && !r.node.Metadata().HasDefaultFor(d.Name)
 }
 
-// setLinks gives topics other links, or none. It returns when this broker's metadata has them.
+// setLinks sets the links of topics; a zero link promotes its topic. It returns when this broker's metadata has the change.
 func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]config.MirrorLink, validateOnly bool) error {
 	changes := map[string]map[string]*string{}
 	for name, link := range links {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A job ends if its client has not asked for it for this long.
+	// jobPatience is how long a job keeps running after its client last asked for its progress.
 	jobPatience  = 30 * time.Second
 	progressTime = time.Second
 	maxJobs      = 4
@@ -56,7 +56,7 @@ func (j *verifyJobs) close() {
 	j.running.Wait()
 }
 
-// find returns the job of a name, which it starts if there is none.
+// find returns the job with the given name, and starts it if there is none.
 func (j *verifyJobs) find(life context.Context, name string, work func(context.Context, *verifyJob) error) (*verifyJob, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -91,7 +91,7 @@ func (j *verifyJobs) forget(name string) {
 	}
 }
 
-// verify takes the runner's turn only at its end.
+// verify starts or finds a comparison, waits for up to progressTime, and replies with its progress. Other commands can run meanwhile.
 func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
 	w := plan.World{Name: r.name, Local: r.localTopics()}
 	topics, err := selectMirrors(w, slices.Compact(slices.Sorted(slices.Values(c.Topics))))
@@ -145,7 +145,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 			})
 		}
 	}
-	reports := r.askLeaders(ctx, false) // The comparison goes at least as far.
+	reports := r.askLeaders(ctx, false) // Ask before the first read, so that the comparison covers the reported offsets.
 	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
 		job.mu.Lock()
 		defer job.mu.Unlock()
@@ -168,8 +168,8 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	return err
 }
 
-// compareReplicas is for those of the topics whose followers may lack records that the leaders have. After an error,
-// each of their partitions has a finding.
+// compareReplicas compares the local replicas of the topics whose compaction was turned off, because each replica may have removed
+// other records. After an error, it returns a finding for each of their partitions.
 func (r *runner) compareReplicas(ctx context.Context, topics []string, all []compare.Mirrored) (findings []compare.Finding) {
 	var partitions []compare.Partition
 	release, err := r.takeTurn(ctx)
@@ -185,7 +185,7 @@ func (r *runner) compareReplicas(ctx context.Context, topics []string, all []com
 		isCompacted[p.Topic] = !p.IsWhole && !p.IsPolicyUnknown
 	}
 	for i, p := range partitions {
-		if !isCompacted[p.Topic] { // A broker here may still tell the old policy.
+		if !isCompacted[p.Topic] { // Use the source's policy, because a local broker may still report the old one.
 			partitions[i] = p.Whole()
 		}
 	}
@@ -203,7 +203,7 @@ func (r *runner) compareReplicas(ctx context.Context, topics []string, all []com
 	return findings
 }
 
-// noteCompared stores which partitions have the source's records. One that could not be read has not passed.
+// noteCompared stores which partitions have passed the comparison. A partition that could not be read has failed.
 func (r *runner) noteCompared(ctx context.Context, began time.Time, reports plan.Reports, partitions []compare.Mirrored, findings []compare.Finding) error {
 	release, err := r.takeTurn(ctx)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
-// After a promotion, a forgotten producer may still write to the source. This file looks for its records.
+// After a promotion, a forgotten producer may still write to the source. This file detects its records.
 
 func (r *runner) watchedTopics() (names []string) {
 	for name, t := range r.topics {
@@ -27,14 +27,14 @@ func (r *runner) watchedTopics() (names []string) {
 	return names
 }
 
-// watch looks for records that the source has after the end of a promoted topic's copy. unknown has the topics in which
-// the source does not tell all ends, sorted, without those that it is known to have deleted.
+// watch records in which promoted topics the source has records after the end of the copy. unknown lists the topics for which the
+// source did not report all high watermarks, sorted, except those that it has deleted.
 func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, _ error) {
 	m, err := r.readSource(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.refreshSettings(ctx, topics); err != nil { // After the way back, the source has our own records.
+	if err := r.refreshSettings(ctx, topics); err != nil { // Find the source's mirrors of this cluster, whose new records are expected.
 		return nil, errors.Join(err, r.noteHidden(ctx, topics))
 	}
 	w := r.world()
@@ -44,7 +44,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	}
 	var found, changed []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
-		if !r.topics[name].IsPromoted() { // The look before has made a new mirror of that name.
+		if !r.topics[name].IsPromoted() { // The preceding poll has created a new mirror of that name.
 			continue
 		}
 		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {
@@ -65,7 +65,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	return unknown, errors.Join(ctx.Err(), r.storeTopics(append(changed, found...)))
 }
 
-// noteHidden is for promoted topics that cannot be watched although the source answers, so that rounds may go on.
+// noteHidden stores that the source answers but the promoted topics cannot be checked, so that a later promotion warns about them.
 func (r *runner) noteHidden(ctx context.Context, topics []string) error {
 	var changed []string
 	for _, name := range topics {
@@ -76,7 +76,7 @@ func (r *runner) noteHidden(ctx context.Context, topics []string) error {
 	return r.storeTopics(changed)
 }
 
-// findDeleted asks for topics by their names. The list of all topics also lacks those that the login may not see.
+// findDeleted reports which topics the source has deleted. It asks by name, because a listing also omits topics that the login may not see.
 func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[string]bool, _ error) {
 	if len(topics) == 0 {
 		return deleted, nil
@@ -92,7 +92,7 @@ func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[
 	return deleted, nil
 }
 
-// findLeftBehind looks for chosen topics that the source has after the mirror has ended. A forgotten producer may make one each day.
+// findLeftBehind finds the source's topics that match --topics but appeared after the mirror ended, such as a forgotten producer's.
 func (r *runner) findLeftBehind(ctx context.Context) error {
 	if !r.spec.Ended {
 		r.leftBehind = nil
