@@ -16,7 +16,7 @@ import (
 // ErrNoMirrors means that the brokers do not know mirrors.
 var ErrNoMirrors = errors.New("the cluster runs Apache Kafka or a Moldau without mirrors")
 
-// MirrorError is the refusal of a command by the coordinator of mirrors, or the failure of a broker that it has asked.
+// MirrorError is an error that the mirror coordinator or a broker has returned, as opposed to a network error.
 type MirrorError struct {
 	Text     string
 	NotFound bool // The command names a source or a topic that does not exist.
@@ -41,7 +41,7 @@ func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstat
 		case err == nil && to == AnyBroker && *reply.AskBroker >= 0:
 			to = *reply.AskBroker
 			continue
-		case time.Since(began) > time.Second && err == nil && failovers < maxFailovers: // The coordinator has worked until its term ended.
+		case time.Since(began) > time.Second && err == nil && failovers < maxFailovers: // The coordinator changed during the command, so allow more time.
 			deadline, failovers = time.Now().Add(cl.Timeout), failovers+1
 		}
 		if reply.Error != "" {
@@ -53,7 +53,7 @@ func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstat
 	}
 }
 
-// patientRequest lets franz-go wait longer for the answer.
+// patientRequest makes franz-go wait longer than usual for the response.
 type patientRequest struct {
 	*kmsg.DescribeClusterRequest
 
@@ -62,8 +62,8 @@ type patientRequest struct {
 
 func (r patientRequest) Timeout() int32 { return int32(r.patience.Milliseconds()) }
 
-// AskMirrorLeader sends a question of the coordinator of mirrors to a broker. It waits as long as SendToBroker does, or for
-// patience if that is not 0. The error is a *MirrorError if the broker has answered with one.
+// AskMirrorLeader sends the mirror coordinator's request for reports to a broker. It waits for patience, or as long as SendToBroker
+// if that is 0. The error is a *MirrorError if the broker has returned one.
 func (cl *Client) AskMirrorLeader(ctx context.Context, id int32, ask mirrorstate.Ask, patience time.Duration) ([]mirrorstate.Partition, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(patience, brokerPatience))
 	defer cancel()
@@ -85,7 +85,7 @@ func (cl *Client) askMirrorCoordinator(ctx context.Context, to int32, c mirrorst
 	req := kmsg.NewPtrDescribeClusterRequest()
 	var resp *kmsg.DescribeClusterResponse
 	var err error
-	if to == AnyBroker { // This request is sent again while no answer comes, so it must only ask the way.
+	if to == AnyBroker { // Only ask for the coordinator, because sendToAnyBroker may repeat the request.
 		c = mirrorstate.Command{Action: mirrorstate.Find, Source: c.Source}
 		mirrorstate.CommandField.Put(&req.UnknownTags, c)
 		resp, err = sendToAnyBroker[*kmsg.DescribeClusterResponse](ctx, cl, req)

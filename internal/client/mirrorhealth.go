@@ -16,14 +16,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// MirrorSummary describes the mirrors of one source in clauses for a person.
+// MirrorSummary describes the mirrors of one source in short phrases for the operator.
 type MirrorSummary struct {
 	Source  string `json:"source"`
 	Summary string `json:"summary"`
-	Trouble string `json:"problem,omitempty"` // The worst, if somebody must look.
+	Trouble string `json:"problem,omitempty"` // The worst problem, if the mirror needs attention.
 }
 
-// SummarizeMirrors leaves out the sources that have neither mirrors nor troubles. It needs Describe on the cluster.
+// SummarizeMirrors returns a summary of each source that has mirrors or problems. It needs Describe on the cluster.
 func (cl *Client) SummarizeMirrors(ctx context.Context) (summaries []MirrorSummary, _ error) {
 	reply, err := cl.Mirror(ctx, mirrorstate.Command{Action: mirrorstate.Status})
 	for _, s := range reply.Sources {
@@ -62,7 +62,7 @@ func summarizeMirror(s mirrorstate.Source) MirrorSummary {
 	default:
 		m.Trouble = "group offsets are waiting for " + s.HeldBy
 	}
-	m.Trouble = strings.Map(func(r rune) rune { // The source has written parts of it.
+	m.Trouble = strings.Map(func(r rune) rune { // Replace control characters, because part of the text comes from the source.
 		if !unicode.IsPrint(r) {
 			return unicode.ReplacementChar
 		}
@@ -71,7 +71,7 @@ func summarizeMirror(s mirrorstate.Source) MirrorSummary {
 	return m
 }
 
-// judgeMirrors sends no request to a cluster that has never had a mirror.
+// judgeMirrors adds the problems of mirrors to h. It sends no request if the cluster has never had a mirror.
 func (cl *Client) judgeMirrors(ctx context.Context, h *Health) {
 	if h.NoQuorum || !slices.ContainsFunc(h.topics, func(t topicSummary) bool { return t.name == config.MirrorsTopic }) {
 		return

@@ -6,11 +6,9 @@ import (
 	"slices"
 )
 
-// MirrorProducerStep is what a mirror adds to each lower producer id. A cluster gives only lower ids to its own producers,
-// so none of them is taken for a mirrored one.
-//
-// A higher id stays, so that all mirrors have the same id for a batch, by whichever way it has come. The producers of two
-// clusters in a chain may then share an id, but never an open transaction: a promotion first aborts the old ones.
+// MirrorProducerStep is added to the producer id of a mirrored batch, so that it cannot collide with a local producer's id. An id
+// that is already that high stays unchanged, so a batch has the same id in every mirror of a chain. Producers of two clusters in a
+// chain may then share an id, but never an open transaction, because a promotion aborts the old ones.
 const MirrorProducerStep = 1 << 48
 
 // IsMirroredProducer reports whether a producer id belongs to another cluster.
@@ -31,7 +29,7 @@ func (b Batch) MarkMirrored() {
 	b.UpdateCRC()
 }
 
-// UnmarkMirrored removes from a header what differs between the clusters that have the batch. It computes a new CRC.
+// UnmarkMirrored resets the header fields that differ between a batch and its mirrored copy, and computes a new CRC.
 func (b Batch) UnmarkMirrored() {
 	binary.BigEndian.PutUint64(b[atProducerID:], uint64(b.originalProducerID()))
 	b.setAttributes(b.Attributes() &^ attrDeleteHorizon)
@@ -46,7 +44,7 @@ func (b Batch) originalProducerID() int64 {
 // IsFiller reports whether a batch only takes up offsets: it has neither records nor a producer.
 func (b Batch) IsFiller() bool { return b.RecordCount() == 0 && b.ProducerID() < 0 }
 
-// IsMirrorFiller is IsFiller without the batches that compaction has emptied, which keep their timestamp.
+// IsMirrorFiller is like IsFiller, but is false for a batch that compaction has emptied, which keeps its timestamp.
 func (b Batch) IsMirrorFiller() bool { return b.IsFiller() && b.MaxTimestamp() == NoTimestamp }
 
 // HaveSameWriter reports whether two batches, which may be in different clusters, agree in their producer and their kind.

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Mirrors is this broker's part of the mirrors. Package mirrorstate describes the messages.
+// Mirrors handles the mirror coordinator's requests and the operator's commands. Package mirrorstate describes the messages.
 type Mirrors interface {
 	Answer(context.Context, mirrorstate.Ask) ([]mirrorstate.Partition, error)
 	Serve(context.Context, mirrorstate.Command) mirrorstate.Reply
@@ -45,14 +45,14 @@ func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *km
 	case command.Source != "":
 		reply.Error, reply.NotFound = "the broker has no sources; give each broker the setting "+config.MirrorSources+"=NAME:FILE. To promote the mirrors of a lost source, its file may name any address", true
 	}
-	// Without sources, the answer to Find is already that to Status.
+	// A broker without sources has no coordinator to name, so its reply to Find also serves as the status.
 	if command.Source == "" && reply.Error == "" && reply.AskBroker == nil {
 		reply.Sources = append(reply.Sources, describeMissingSources(e.Image(), reply.Sources)...)
 	}
 	mirrorstate.ReplyField.Put(&resp.UnknownTags, reply)
 }
 
-// describeMissingSources returns a status for each source that mirrors have, and this broker lacks. A restore on a new machine leaves such mirrors.
+// describeMissingSources returns a status for each source that a mirror names but this broker's settings lack, as after a restore.
 func describeMissingSources(im *controller.Image, known []mirrorstate.Source) (missing []mirrorstate.Source) {
 	for t := range im.Topics() {
 		link := config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, t.Name)[config.Mirror])
@@ -72,7 +72,7 @@ func hasMirrorCondition(tags *kmsg.Tags) bool {
 	return ok
 }
 
-// checkMayChangeMirrors needs more than the rights on a topic, because a mirror reads with the broker's login at the source.
+// checkMayChangeMirrors requires Alter on the cluster, because a mirror reads the source with the broker's own credentials.
 func (e *HandlerEnv) checkMayChangeMirrors(c *rpc.Conn) *controller.APIError {
 	if e.mayAccessCluster(c, kmsg.ACLOperationAlter) {
 		return nil

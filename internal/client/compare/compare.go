@@ -41,7 +41,7 @@ const (
 	textSplitKey  = "half of the replicas have a record: either they keep a deleted key or an aborted record, or the others have lost it"
 )
 
-// version is what one replica has at an offset. The batch is nil if it has none that begins there.
+// version is one replica's batch at an offset. The batch is nil if none begins there.
 type version struct {
 	broker int32
 	batch  batch.Batch
@@ -54,14 +54,14 @@ type version struct {
 type comparison struct {
 	compacted bool
 	findings  []Finding
-	// lacking has, by the hash of the key, the records that some replicas lack and that nothing has replaced so far.
+	// lacking has, by the hash of the key, the records that some replicas lack and that no later record has replaced yet.
 	lacking map[keyHash][]Finding
-	keys    keyRange // Those that lacking may have.
+	keys    keyRange // The keys that this pass checks.
 	// oldEnd is the end of the last message of the formats 0 and 1. Compaction changes the first and the last offset of those.
 	oldEnd int64
-	// undecided has, by producer id, the records with a key in lacking whose transaction has not ended so far.
+	// undecided has, by producer id, the records of open transactions whose key is in lacking.
 	undecided map[int64][]keyAt
-	// open has the producers of which a replica has records, and no marker after them so far.
+	// open has each replica's producers with an open transaction.
 	open       map[writer]bool
 	mirrorTxns openTxns
 }
@@ -80,7 +80,7 @@ func newComparison(compacted bool) *comparison {
 	}
 }
 
-// report adds a finding, or lengthens one that it continues.
+// report adds a finding, or extends an earlier one that ends where it begins.
 func (c *comparison) report(f Finding) {
 	for i, old := range c.findings {
 		if old.Text == f.Text && slices.Equal(old.Brokers, f.Brokers) && (old.To == f.From || len(c.findings) >= maxFindings) {
@@ -91,7 +91,7 @@ func (c *comparison) report(f Finding) {
 	c.findings = append(c.findings, f)
 }
 
-// compare takes the versions of the replicas whose logs include an offset. At least one must have a batch.
+// compare compares the batches that the replicas have at one offset. At least one batch must not be nil.
 func (c *comparison) compare(versions []version) {
 	var intact []version
 	var without []int32
@@ -125,7 +125,7 @@ func (c *comparison) compare(versions []version) {
 	}
 }
 
-// minority returns the brokers whose version is not that of more than half. If there is no such version, that is all.
+// minority returns the brokers whose version differs from the majority's, or all brokers if there is no majority.
 func minority[V interface{ brokerID() int32 }](versions []V, same func(a, b V) bool) (brokers []int32) {
 	for _, v := range versions {
 		votes := 0
@@ -150,7 +150,7 @@ func (c *comparison) haveSameOrigin(a, b batch.Batch) bool {
 		a.IsTransactional() == b.IsTransactional() && a.IsControl() == b.IsControl()
 }
 
-// record is what one replica has of a record.
+// record is one replica's copy of a record, with hashes in place of its bytes.
 type record struct {
 	broker       int32
 	key, content keyHash
@@ -161,7 +161,7 @@ type record struct {
 
 func (r record) brokerID() int32 { return r.broker }
 
-// compareRecords compares batches of a compacted log that have the same origin.
+// compareRecords compares batches of a compacted log record by record. Their headers must agree; see haveSameOrigin.
 func (c *comparison) compareRecords(versions []version, without []int32) {
 	b := versions[0].batch
 	allEqual := len(without) == 0 && !slices.ContainsFunc(versions, func(v version) bool { return !bytes.Equal(v.batch, b) })
@@ -181,7 +181,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		if isCommit = r.isCommit; b.IsControl() || !c.keys.has(r.key) {
 			continue
 		}
-		if !b.IsTransactional() { // Otherwise it replaces earlier records only when it is committed.
+		if !b.IsTransactional() { // A transactional record replaces earlier ones only at its commit.
 			delete(c.lacking, r.key)
 		}
 		lack := slices.Clone(without)
@@ -192,7 +192,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		}
 		if len(lack) > 0 && !r.mayVanish {
 			c.lacking[r.key] = append(c.lacking[r.key], blameMinority(versions, lack, offset))
-		} else if len(lack) > 0 && r.isTombstone { // For checkTombstones.
+		} else if len(lack) > 0 && r.isTombstone { // checkTombstones decides later whether this matters.
 			c.lacking[r.key] = append(c.lacking[r.key], Finding{Brokers: lack, From: offset, To: offset + 1, Text: textTombstone})
 		}
 		if b.IsTransactional() && len(c.lacking[r.key]) > 0 {
@@ -206,7 +206,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 	}
 }
 
-// blameMinority returns the finding for a record that the brokers in lack do not have, in case nothing explains that.
+// blameMinority returns the finding for a record that the brokers in lack do not have. It names the smaller group of replicas.
 func blameMinority(versions []version, lack []int32, offset int64) Finding {
 	f := Finding{From: offset, To: offset + 1}
 	var have []int32
@@ -264,8 +264,8 @@ func hashOf(parts ...[]byte) keyHash {
 	return keyHash(h.Sum(nil))
 }
 
-// endTransaction forgets the lacking records that a record of the transaction with the same key explains. A commit
-// explains the earlier ones, and an abort the record itself. explains gets the offsets of both.
+// endTransaction drops the missing records that the end of a transaction explains: a commit replaces earlier records of its keys,
+// and an abort removes its own. explains gets the offset of the missing record, and that of the transaction's record.
 func (c *comparison) endTransaction(producer int64, explains func(lacking, written int64) bool) {
 	for _, k := range c.undecided[producer] {
 		if c.lacking[k.key] = slices.DeleteFunc(c.lacking[k.key], func(f Finding) bool { return explains(f.From, k.offset) }); len(c.lacking[k.key]) == 0 {
@@ -282,10 +282,9 @@ func (c *comparison) countLacking() (n int) {
 	return n
 }
 
-// finish returns the findings. Lacking records from the offset end on do not count, because their successors were not read.
+// finish returns the findings. It ignores missing records from the offset end on, because later records may have replaced them.
 func (c *comparison) finish(end int64) []Finding {
-	// Compaction removes the records of a transaction only after its end. If no replica has shown that end, those with
-	// the records have missed it, unless a replica could not be read.
+	// If a replica could not be read, it may have the marker of an open transaction, so do not report the records that this would explain.
 	unread := slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Unchecked })
 	for producer := range c.undecided {
 		c.endTransaction(producer, func(lacking, written int64) bool { return unread && lacking <= written })

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A cleaner removes a tombstone only after the earlier values of its key, and a marker only after the records of its
-// transaction. A log that has copied a gap may lack the former, and still have the latter.
+// A cleaner removes a tombstone only after the earlier values of its key, and a marker only after the records of its transaction. So
+// a missing tombstone or marker is a finding if the replica still has those records.
 
 // readFunc reads one replica again, from its start up to at least the offset end.
 type readFunc func(end int64, visit func(batch.Batch)) error
@@ -27,7 +27,7 @@ func (c *comparison) checkTombstones(broker int32, read readFunc) error {
 	if len(lacked) == 0 {
 		return nil
 	}
-	alive := map[keyHash]int64{}              // The offset of the last value.
+	alive := map[keyHash]int64{}              // For each key that is not deleted, the offset of its last value.
 	deleting := map[int64]map[keyHash]int64{} // The tombstones of each producer's open transaction.
 	err := read(end, func(b batch.Batch) {
 		if b.CheckCRC() != nil { // The first pass has reported the errors.
@@ -70,20 +70,21 @@ func (c *comparison) checkTombstones(broker int32, read readFunc) error {
 	return nil
 }
 
-// writer is a producer in one replica.
+// writer identifies one producer in one replica.
 type writer struct {
 	broker   int32
 	producer int64
 }
 
-// checkMarkers takes the intact versions of an offset, and the replicas without a batch there.
+// checkMarkers reports each replica that lacks a marker although it has records of that transaction. versions has the valid batches
+// at one offset, and without has the replicas that have none.
 func (c *comparison) checkMarkers(versions []version, without []int32) {
 	var marker batch.Batch
 	without = slices.Clone(without)
 	for _, v := range versions {
 		switch b, w := v.batch, (writer{v.broker, v.batch.ProducerID()}); {
 		case b.RecordCount() == 0:
-			if without = append(without, v.broker); b.IsControl() { // An emptied marker ends nothing, but shows where one was.
+			if without = append(without, v.broker); b.IsControl() { // A marker that the cleaner has emptied counts as missing.
 				marker = b
 			}
 		case b.IsControl():

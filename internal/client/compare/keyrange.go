@@ -12,10 +12,10 @@ const maxLackingKeys = 400_000
 
 const keySpace = 1 << 32
 
-// keyRange has the keys of one pass over a partition: those whose hashes begin with a number in [from, from+width).
+// keyRange selects the keys of one pass over a partition: those whose hashes begin with a number in [from, from+width).
 type keyRange struct {
 	from, width uint64
-	maxKeys     int // In memory at a time.
+	maxKeys     int // How many keys a pass may keep in memory.
 }
 
 func allKeys(maxKeys int) keyRange { return keyRange{0, keySpace, maxKeys} }
@@ -24,7 +24,7 @@ func (r keyRange) has(key keyHash) bool {
 	return uint64(binary.BigEndian.Uint32(key[:]))-r.from < r.width
 }
 
-// narrowKeys leaves half of the keys to later passes, if there are too many.
+// narrowKeys halves the key range while too many keys are in memory. A later pass checks the keys that it drops.
 func (c *comparison) narrowKeys() {
 	for len(c.lacking) > c.keys.maxKeys && c.keys.width > 1 {
 		c.keys.width /= 2
@@ -32,7 +32,7 @@ func (c *comparison) narrowKeys() {
 	}
 }
 
-// inPasses calls pass until each key has had one.
+// inPasses calls pass once for each key range until all keys are checked, and merges the findings.
 func inPasses(compacted bool, maxKeys int, pass func(*comparison) []Finding) (all []Finding) {
 	for keys := allKeys(maxKeys); keys.from < keySpace; keys.from += keys.width {
 		c := newComparison(compacted)

@@ -10,11 +10,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// sharedMetadataAge is short, because a leader that was replaced may still answer.
+// sharedMetadataAge is how long a cached response is used. It is short, because a deposed leader may still answer.
 const sharedMetadataAge = time.Second
 
-// sharedMetadata lets the cursors of one cluster share the last answer about a topic. An answer has all partitions, so one
-// for each cursor would cost the square of their number. Any goroutine may call it.
+// sharedMetadata caches the last Metadata response for the cursors of one cluster. Each response lists all partitions of a topic, so
+// one request per partition would have quadratic cost. It is safe for concurrent use.
 type sharedMetadata struct {
 	mu struct {
 		sync.Mutex
@@ -25,7 +25,7 @@ type sharedMetadata struct {
 	}
 }
 
-// read returns an answer that the caller must not change. With mustAsk, it is a new one.
+// read returns the metadata of a topic, which the caller must not change. mustAsk bypasses the cache.
 func (s *sharedMetadata) read(ctx context.Context, cl *client.Client, topic string, mustAsk bool) (*kmsg.MetadataResponse, error) {
 	s.mu.Lock()
 	answer, isFresh := s.mu.answer, s.mu.topic == topic && time.Since(s.mu.at) < sharedMetadataAge

@@ -22,7 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// The two clusters take the places of two replicas in a comparison.
+// A comparison treats the two clusters as replicas with these broker ids.
 const atSource, atMirror = 0, 1
 
 var sideNames = [...]string{atSource: "the source", atMirror: "the mirror"}
@@ -70,15 +70,15 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 	return slices.Concat(found...), ctx.Err()
 }
 
-// CheckSource returns nil if the source gives the first records of each partition. Their links must name the topics that it has now.
-// It names those that begin with a gap although they are not compacted.
+// CheckSource returns an error unless it can fetch the first records of each partition from the source. The links must have the
+// source's present topic ids. withGap names the uncompacted partitions that have no batch at their log start.
 func CheckSource(ctx context.Context, source *client.Client, partitions []Mirrored) (withGap []string, _ error) {
 	withGap = make([]string, len(partitions))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var running sync.WaitGroup
 	var metadata sharedMetadata
-	slots := make(chan struct{}, 4*parallel) // Each reads only once.
+	slots := make(chan struct{}, 4*parallel) // Each partition needs only one fetch, so more can run at once.
 	for i, p := range partitions {
 		if slots <- struct{}{}; ctx.Err() != nil {
 			break
@@ -103,7 +103,7 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 }
 
 func compareMirror(ctx context.Context, c *comparison, source, mirror *leaderCursor) []Finding {
-	// The mirror first, because both of its bounds follow the source's.
+	// Read the mirror's offsets first, so that they cannot be newer than the source's.
 	err := mirror.retry(ctx, mirror.readBounds)
 	if err == nil {
 		err = source.retry(ctx, source.readBounds)
@@ -142,8 +142,8 @@ func compareMirror(ctx context.Context, c *comparison, source, mirror *leaderCur
 	return findings
 }
 
-// readLaterRecords looks for the records that came meanwhile, for which compaction may have removed the lacking ones. Until
-// the mirror has them, too, it serves an older value, which may be that of a deleted key.
+// readLaterRecords reads the source's newest records, which may explain why compaction has removed a missing one. If they do, it
+// waits until the mirror has them too, because until then the mirror serves an outdated value.
 func readLaterRecords(ctx context.Context, c *comparison, source, mirror *leaderCursor) error {
 	if err := source.retry(ctx, source.readBounds); err != nil {
 		return err
@@ -183,7 +183,7 @@ func rewordForMirror(f Finding) string {
 
 func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*leaderCursor) error {
 	for {
-		at, next := int64(math.MaxInt64), int64(0) // Of the first batch. A log may start within it.
+		at, next := int64(math.MaxInt64), int64(0) // The offsets of the lowest unread batch. A log may start within it.
 		for _, cur := range cursors {
 			for len(cur.ready) == 0 && cur.next < end {
 				if err := cur.retry(ctx, cur.fetch); err != nil {
@@ -206,7 +206,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 				versions = append(versions, version{cur.side, nil})
 			}
 		}
-		// Only compaction explains a missing batch, and it needs keys.
+		// Compaction cannot explain a missing record that has no key.
 		if c.compacted && slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
 			reportKeyless(c, versions)
 		}
@@ -225,7 +225,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 	}
 }
 
-// reportThinner takes the two versions of a batch, which may be nil.
+// reportFewerRecords reports a batch that has fewer records in the mirror than at the source. Either batch may be nil.
 func reportThinner(c *comparison, source, mirror batch.Batch) {
 	if source != nil && !source.IsControl() && source.RecordCount() > 0 && (mirror == nil || mirror.RecordCount() < source.RecordCount()) {
 		c.report(Finding{From: source.BaseOffset(), To: source.NextOffset(), Text: "the mirror lacks records, and the source does not " +
@@ -263,7 +263,7 @@ type leaderCursor struct {
 	ready            []batch.Batch
 	emptyFetches     int
 	split            splitTxns
-	halvings         int // Of fetchBytes.
+	halvings         int // How often the fetch size is halved, after failed fetches.
 }
 
 func (cur *leaderCursor) reread(ctx context.Context, from int64) readFunc {
@@ -280,7 +280,7 @@ func (cur *leaderCursor) reread(ctx context.Context, from int64) readFunc {
 	}
 }
 
-// retry finds the leader again after each error.
+// retry calls do until it succeeds or fails for good, and finds the leader again after each error.
 func (cur *leaderCursor) retry(ctx context.Context, do func(context.Context) error) error {
 	for tries := 0; ; tries++ {
 		err := cur.locate(ctx, tries > 0)
@@ -344,7 +344,7 @@ func (cur *leaderCursor) readBounds(ctx context.Context) error {
 
 const maxHalvings = 6
 
-// emptyFetchesForGap gives a broker some seconds to load tiered records.
+// emptyFetchesForGap is how many empty responses in a row indicate a gap. They give a broker time to load tiered records.
 const emptyFetchesForGap = 10
 
 func (cur *leaderCursor) fetch(ctx context.Context) error {
@@ -363,20 +363,20 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 		cur.halvings = max(cur.halvings-1, 0)
 	}
 	if err != nil {
-		cur.halvings = min(cur.halvings+2, maxHalvings) // A thin link may not carry so much before the timeout.
+		cur.halvings = min(cur.halvings+2, maxHalvings) // The network may be too slow for a fetch of this size.
 		return err
 	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A quota has held the records back.
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A throttled response has no partitions.
 		return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errBehind)
 	}
 	p := &resp.Topics[0].Partitions[0]
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
-	case errors.Is(err, kerr.OffsetOutOfRange): // Retention may have overtaken the cursor.
+	case errors.Is(err, kerr.OffsetOutOfRange): // Retention may have deleted the records at the cursor.
 		if err := cur.readBounds(ctx); err != nil || cur.start <= cur.next {
 			return cmp.Or(err, errBehind)
 		}
 		cur.next = cur.start
-		clear(cur.split.first) // Their markers may be gone.
+		clear(cur.split.first) // The markers of the open transactions may be deleted too.
 		return nil
 	case err != nil:
 		return err
@@ -384,14 +384,14 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 		return client.ErrRedirected
 	case len(p.RecordBatches) == 0 && p.HighWatermark <= cur.next:
 		return errBehind
-	case len(p.RecordBatches) == 0 && resp.ThrottleMillis > 0: // That is no gap. The client waits before its next request.
+	case len(p.RecordBatches) == 0 && resp.ThrottleMillis > 0: // The response was throttled. The client waits before its next request.
 		return nil
 	case len(p.RecordBatches) == 0:
 		if cur.emptyFetches++; cur.emptyFetches < emptyFetchesForGap {
 			return nil
 		}
 		mayBeLoading := cur.IsPolicyUnknown && client.MayBeTiered(ctx, cur.cl.Raw.Broker(int(cur.leader)), cur.Topic, cur.Partition, cur.next)
-		if cur.emptyFetches = 0; cur.IsWhole || mayBeLoading || cur.side == atMirror { // A mirror has empty batches in its gaps.
+		if cur.emptyFetches = 0; cur.IsWhole || mayBeLoading || cur.side == atMirror { // A mirror fills its gaps with empty batches, so it never answers empty.
 			return fmt.Errorf("it gives no records at offset %d", cur.next)
 		}
 		cur.next = p.HighWatermark
@@ -402,12 +402,12 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 	return cur.add(p.RecordBatches, p.HighWatermark)
 }
 
-// fetchByName is for a cluster that has no topic ids, although its brokers know the versions that need them.
+// fetchByName limits a fetch to version 12, for a cluster that supports later versions but has no topic ids.
 type fetchByName struct{ *kmsg.FetchRequest }
 
 func (fetchByName) MaxVersion() int16 { return 12 }
 
-// add takes the whole batches of a response, without what differs between clusters.
+// add queues the whole batches of a response, and resets the header fields that differ between a mirror and its source.
 func (cur *leaderCursor) add(records []byte, highWatermark int64) error {
 	before := cur.next
 	for b, rest, err := batch.ParseFetched(records); err == nil && b.NextOffset() > cur.next; b, rest, err = batch.ParseFetched(rest) {

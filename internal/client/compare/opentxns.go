@@ -2,14 +2,14 @@ package compare
 
 import "github.com/moldau-broker/moldau/protocol/batch"
 
-// openTxns follows the transactions of a mirror. Equal records can be committed on only one side if their marker lies at or after a
-// difference. An operator saves the records from the first finding on, so one must begin with them.
+// openTxns tracks the open transactions of a mirror. If one is open at a difference, only one cluster may have committed it. So a
+// finding must begin at its first record, because the operator saves the records from the first finding on.
 type openTxns struct {
-	first      map[int64]int64 // By producer id.
+	first      map[int64]int64 // The first offset of each producer's open transaction.
 	isReported bool
 }
 
-// step takes the next batch of the mirror.
+// step processes the next batch of the mirror.
 func (o *openTxns) step(b batch.Batch) {
 	if _, isOpen := o.first[b.ProducerID()]; b.IsControl() {
 		delete(o.first, b.ProducerID())
@@ -18,7 +18,7 @@ func (o *openTxns) step(b batch.Batch) {
 	}
 }
 
-// reportOpenTxns is for a difference at an offset. Only the first one counts, because no later one reaches further back.
+// reportOpenTxns reports the transactions that are open at the first difference. Those of later differences cannot begin earlier.
 func (c *comparison) reportOpenTxns(at int64) {
 	from := at
 	for _, first := range c.mirrorTxns.first {
@@ -30,15 +30,15 @@ func (c *comparison) reportOpenTxns(at int64) {
 	c.mirrorTxns.isReported = true
 }
 
-// splitTxns finds a transaction that a topic has begun itself, and whose end it has lost and copied from its former mirror.
-// The batches are equal but for the mark in their producer id. The first part stays open, so a later marker decides about it.
+// splitTxns finds a transaction that a local producer began, and whose marker was lost and copied back from a former mirror. The
+// marker then has a mirrored producer id, so the transaction stays open, and a later marker decides it.
 type splitTxns struct {
 	openTxns
 
-	found *Finding // The first.
+	found *Finding // The first such transaction, or nil.
 }
 
-// step takes the next batch of a mirror as it is stored.
+// step processes the next batch of a mirror, before its producer id is reset.
 func (s *splitTxns) step(b batch.Batch) {
 	if s.first == nil {
 		s.first = map[int64]int64{}

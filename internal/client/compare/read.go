@@ -39,7 +39,7 @@ type Partition struct {
 	sizeBytes int64 // Of all replicas; 0 if unknown.
 }
 
-// Whole returns the partition for a comparison in which each replica must have each record.
+// Whole returns the partition marked as not compacted, so that any missing record is a finding.
 func (p Partition) Whole() Partition {
 	p.compacted = false
 	return p
@@ -127,14 +127,14 @@ type reader struct {
 	Partition
 
 	cl     *client.Client
-	silent *sync.Map // The brokers that have not answered, with the error. Each partition would wait for them again.
+	silent *sync.Map // The errors of brokers that did not answer, so that other partitions do not wait for them.
 	onRead func(bytes int)
 }
 
 // cursor is the position in one replica.
 type cursor struct {
 	broker int32
-	next   int64         // The offsets below are read, or the replica begins after them.
+	next   int64         // The next offset to fetch.
 	start  int64         // The start of the replica's log.
 	ready  []batch.Batch // Fetched, and not yet compared.
 	failed bool
@@ -193,7 +193,7 @@ func (r *reader) highWatermark(ctx context.Context) (int64, error) {
 
 func (r *reader) compareUpTo(ctx context.Context, c *comparison, cursors []*cursor, end int64) {
 	for ctx.Err() == nil {
-		at, next := int64(math.MaxInt64), int64(0) // Of the first batch. A log may start within it.
+		at, next := int64(math.MaxInt64), int64(0) // The offsets of the lowest unread batch. A log may start within it.
 		for _, cur := range cursors {
 			if err := r.fill(ctx, cur, end); err != nil {
 				cur.failed = true
@@ -228,7 +228,7 @@ var (
 func (r *reader) fill(ctx context.Context, cur *cursor, end int64) error {
 	for tries := 0; len(cur.ready) == 0 && cur.next < end && !cur.failed; {
 		err := r.fetch(ctx, cur, end)
-		if errors.Is(err, kerr.OffsetOutOfRange) { // Retention may have overtaken the cursor.
+		if errors.Is(err, kerr.OffsetOutOfRange) { // Retention may have deleted the records at the cursor.
 			cur.start, err = -1, errBehind
 		}
 		if err == nil {
@@ -261,7 +261,7 @@ func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 		return err
 	}
 	resp := answer.(*kmsg.FetchResponse)
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A quota has held the records back.
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A throttled response has no partitions.
 		return errors.Join(errBehind, kerr.ErrorForCode(resp.ErrorCode))
 	}
 	p := &resp.Topics[0].Partitions[0]
@@ -277,19 +277,19 @@ func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 		return client.ErrRedirected
 	case p.HighWatermark < end:
 		return errBehind
-	case resp.ThrottleMillis > 0: // A quota has held the records back. The client waits before its next request.
+	case resp.ThrottleMillis > 0: // The response was throttled. The client waits before its next request.
 		return nil
 	}
 	start, err := r.firstOffsetOnDisk(ctx, cur.broker)
-	if err == nil && start > cur.next { // The records have gone to the bucket meanwhile, and are being loaded.
+	if err == nil && start > cur.next { // The records have moved to tiered storage meanwhile, so skip them.
 		cur.start, cur.next = start, start
 	} else if err == nil {
-		cur.next = end // The replica has no batch up to there.
+		cur.next = end // Compaction has removed all batches up to end.
 	}
 	return err
 }
 
-// firstOffsetOnDisk leaves out what a tiered topic has only in its bucket, because all replicas read the same objects.
+// firstOffsetOnDisk returns a replica's local log start. Tiered records are not compared, because all replicas share them.
 func (r *reader) firstOffsetOnDisk(ctx context.Context, broker int32) (start int64, err error) {
 	const earliestLocal, earliest = -4, -2 // Kafka before 3.5 knows only the second.
 	for _, which := range []int64{earliestLocal, earliest} {
@@ -304,20 +304,20 @@ func (r *reader) firstOffsetOnDisk(ctx context.Context, broker int32) (start int
 	return start, err
 }
 
-// add takes the whole batches of a response.
+// add queues the whole batches of a response.
 func (cur *cursor) add(records []byte) error {
 	for before := cur.next; len(records) > 0; {
 		b, rest, err := batch.ParseFirstBatch(records)
 		if err != nil || b.NextOffset() <= cur.next {
-			if len(cur.ready) > 0 || cur.next > before { // The next fetch begins here. A broker may also cut the last batch short.
+			if len(cur.ready) > 0 || cur.next > before { // A broker may truncate the last batch. The next fetch begins with it.
 				return nil
 			}
 			return errGarbled
 		}
-		if records = rest; !b.IsFiller() || b.CheckCRC() != nil { // A cleaner drops the batches that fill the gaps of a mirror.
+		if records = rest; !b.IsFiller() || b.CheckCRC() != nil { // Skip a mirror's empty batches, which a cleaner may drop at any time.
 			cur.ready = append(cur.ready, b)
 		}
-		if cur.next = b.NextOffset(); b.CheckCRC() != nil { // The number of its records may be wrong, too.
+		if cur.next = b.NextOffset(); b.CheckCRC() != nil { // A corrupt batch may have a wrong last offset, so trust the next batch.
 			if following, _, err := batch.ParseFirstBatch(rest); err == nil && following.BaseOffset() > b.BaseOffset() {
 				cur.next = following.BaseOffset()
 			}

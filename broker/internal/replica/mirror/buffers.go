@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// largeBuffers is how many responses with records can arrive from a source at a time.
+	// largeBuffers is how many large responses of one source can be in memory at a time.
 	largeBuffers = 8
-	// smallBufferBytes is what each lane has for itself.
+	// smallBufferBytes is the largest response that a lane reads without waiting for a shared buffer.
 	smallBufferBytes = 64 << 10
-	// maxFetchBytes fills a link with 100 ms of round trip, if all buffers are in use.
+	// maxFetchBytes limits one fetch. With all large buffers in use, that saturates a connection with a round trip of 100 ms.
 	maxFetchBytes = 8 << 20
 )
 
@@ -19,24 +19,24 @@ const (
 type buffers struct {
 	fetchBytes int           // The limit of a fetch.
 	large      chan struct{} // Holds a value for each buffer in use.
-	huge       chan struct{} // The same for the one response that may be larger, because a batch is.
+	huge       chan struct{} // Holds a value while a response is read that exceeds a large buffer.
 	free       sync.Pool
-	isLinkSlow atomic.Bool // A large fetch has timed out, so a new lane begins with small ones.
+	isLinkSlow atomic.Bool // A large fetch has timed out, so new lanes begin with small fetches.
 }
 
 func newBuffers(maxResponseBytes int) *buffers {
 	return &buffers{fetchBytes: max(min(maxFetchBytes, maxResponseBytes/12), smallBufferBytes), large: make(chan struct{}, largeBuffers), huge: make(chan struct{}, 1)}
 }
 
-// A lease is the memory of one connection. The owner only, one at a time.
+// A lease holds the buffer for the current response of one connection. It is not safe for concurrent use.
 type lease struct {
 	from  *buffers
 	small []byte
 	large *[]byte
-	slot  chan struct{} // Nil if it holds none.
+	slot  chan struct{} // The channel, large or huge, in which the lease holds a place, or nil.
 }
 
-// take is peer.Options.Buffer. The memory of the last call becomes invalid.
+// take returns a buffer for a response, and waits if none is free. The previous buffer becomes invalid. It is a peer.Options.Buffer.
 func (l *lease) take(ctx context.Context, sizeBytes int) ([]byte, error) {
 	l.release()
 	if sizeBytes <= smallBufferBytes {
@@ -55,7 +55,7 @@ func (l *lease) take(ctx context.Context, sizeBytes int) ([]byte, error) {
 		return nil, context.Cause(ctx)
 	}
 	if l.slot = slot; sizeBytes > largeBytes {
-		return nil, nil // The reader grows it as the bytes arrive.
+		return nil, nil // Allocate nothing in advance: the reader grows the buffer as bytes arrive.
 	}
 	if l.large, _ = l.from.free.Get().(*[]byte); l.large == nil {
 		l.large = new(make([]byte, 0, largeBytes))

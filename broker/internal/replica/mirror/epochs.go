@@ -13,7 +13,7 @@ import (
 // minEpochEndVersion is the first version of OffsetForLeaderEpoch that a consumer may send.
 const minEpochEndVersion = 3
 
-// epochCheck is a result of follow.Partition.EpochToCheck. It counts only for the route of its fetch.
+// epochCheck asks the source where a leader epoch ends; see follow.Partition.EpochToCheck. The answer is dropped if the route changes.
 type epochCheck struct {
 	*partition
 	fetchPosition
@@ -29,7 +29,7 @@ func (c epochCheck) answer(end int64) {
 	}
 }
 
-// askEpochEnds gives no answer to a partition whose error may pass. That partition asks again after its next fetch.
+// askEpochEnds sends OffsetForLeaderEpoch for the checks. A partition that gets a temporary error asks again after its next fetch.
 func (l *lane) askEpochEnds(ctx context.Context, checks []epochCheck) error {
 	if len(checks) == 0 || l.client.MaxVersion(kmsg.OffsetForLeaderEpoch) < minEpochEndVersion {
 		for _, c := range checks {

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// A failure is the reason why a partition has no way to its source.
+// A failure is the reason why a partition cannot be fetched from its source.
 type failure struct {
 	reason mirrorstate.Reason
 	detail string
@@ -21,7 +21,7 @@ func (f failure) Error() string { return f.detail }
 
 var errRedirected = failure{mirrorstate.Unreachable, "the source sends the mirror to a follower; let its replica.selector.class choose the leader for a client without a rack"}
 
-// retryPause is short for a few seconds, because a failover at the source ends within them.
+// retryPause returns the wait after some failures in a row. It stays short for a few seconds, the usual length of an election.
 func (f failure) retryPause(failures int) time.Duration {
 	if failures > 30 || f.reason.NeedsOperator() && failures > 3 {
 		return 2 * time.Second
@@ -29,7 +29,7 @@ func (f failure) retryPause(failures int) time.Duration {
 	return retry.Doubling(10*time.Millisecond, 150*time.Millisecond)(failures)
 }
 
-// classify takes the error of a request, or of a partition in a response.
+// classify converts the error of a request, or of one partition in a response, to a failure.
 func classify(err error) failure {
 	if known, ok := errors.AsType[failure](err); ok {
 		return known
@@ -45,7 +45,7 @@ func classify(err error) failure {
 	return failure{mirrorstate.Unreachable, err.Error()}
 }
 
-// checkCluster compares the id in the metadata of a source with that in a link.
+// checkCluster returns a failure if the cluster id in a source's metadata is not the one that the mirror was created from.
 func checkCluster(address string, got *string, want string) error {
 	if got == nil {
 		got = new("")

@@ -19,7 +19,7 @@ import (
 type Options struct {
 	NodeID  int32
 	Sources []string
-	// Login is called for new connections, so that a new password needs no restart.
+	// Login returns the addresses and credentials of a source. It is called for each connection, so a new password needs no restart.
 	Login func(source string) (host.Endpoint, error)
 	// MaxResponseBytes limits one response. The responses of a source take at most twice as much memory together.
 	MaxResponseBytes int
@@ -65,7 +65,7 @@ func (f *Fetchers) Run(ctx context.Context) {
 // SetRate sets moldau.mirror.bytes.per.second.
 func (f *Fetchers) SetRate(bytesPerSecond int64) { f.limiter.SetRate(time.Now(), bytesPerSecond) }
 
-// OnPartitionChanged is replica.Options.Mirror.
+// OnPartitionChanged starts or stops copying a partition after its leader or its settings have changed. It is replica.Options.Mirror.
 func (f *Fetchers) OnPartitionChanged(r *replica.Partition) {
 	log, leads := r.AsMirror()
 	f.mu.Lock()
@@ -95,7 +95,7 @@ func (f *Fetchers) partitionsOf(source string) (list []*partition) {
 	return list
 }
 
-// Report takes the coordinator's hints, and describes the partitions of a source in any order.
+// Report applies the coordinator's hints, and returns a report on each partition of a source, in any order.
 func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
 	hints := make(map[mirrorstate.Key]mirrorstate.Hint, len(ask.Hints))
 	for _, h := range ask.Hints {
@@ -116,7 +116,7 @@ func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
 			p.recheckAtRest()
 		}
 		if reports[i] = p.report(hints[p.key()]); ask.Timestamps {
-			if last, _ := p.log.LastBatch(); last != nil { // Without it, the time is unknown.
+			if last, _ := p.log.LastBatch(); last != nil { // After an error, the timestamp stays 0.
 				reports[i].LastTimestampMs = max(last.MaxTimestamp(), 0)
 			}
 		}

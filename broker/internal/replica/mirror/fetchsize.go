@@ -2,10 +2,11 @@ package mirror
 
 import "time"
 
-// slowFetch is how long a fetch should take at most.
+// slowFetch is the duration above which a lane makes its fetches smaller.
 const slowFetch = fetchTimeout / 4
 
-// fetchSize fits the fetches of a lane to its link. A fetch that times out loses all that it has received. The owner only, one at a time.
+// fetchSize adapts the size of a lane's fetches to the speed of the network, because a fetch that times out loses all that it has
+// received. It is not safe for concurrent use.
 type fetchSize struct {
 	of    *buffers
 	bytes int // The limit of the next fetch.

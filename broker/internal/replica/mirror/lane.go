@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// maxWait is also how long a new partition waits. To cancel a fetch would close the connection, and all would anchor again.
+	// maxWait is the max wait of a fetch. It is short because a newly assigned partition must wait for the running fetch to end.
 	maxWait = 250 * time.Millisecond
-	// fetchTimeout must cover the largest batch on a slow link.
+	// fetchTimeout must be long enough for the largest batch on a slow network.
 	fetchTimeout = time.Minute
-	// anchorBytes keeps the fetches of a stopped partition small.
+	// anchorBytes limits a fetch that begins with the log's last batch, because a stopped partition repeats that fetch in vain.
 	anchorBytes = 1<<20 + 1<<10
-	// maxFetchesAlone is how many partitions get a fetch of their own between two fetches of the session.
+	// maxFetchesAlone is how many partitions get a separate fetch between two fetches of the session; see fetchStarved.
 	maxFetchesAlone = 8
 	// blockedEndsInterval is how often a lane asks for the source's end of the partitions that it cannot write.
 	blockedEndsInterval = 5 * time.Second
@@ -43,7 +43,7 @@ type lane struct {
 	router *router
 	stop   context.CancelFunc
 	wake   chan struct{}
-	// quietAt is when the last fetch of the session was sent whose whole answer has been delivered.
+	// quietAt is when the last fully processed fetch of the session was sent. Idle partitions were up to date at that time.
 	quietAt   atomic.Pointer[time.Time]
 	busySince atomic.Pointer[time.Time] // Nil unless a request waits for its answer.
 
@@ -54,13 +54,13 @@ type lane struct {
 	}
 
 	// Only the goroutine of run uses these.
-	client  *peer.Client // Nil until the cluster at the other end has been checked.
+	client  *peer.Client // Nil while the lane is disconnected.
 	memory  lease
-	version int16 // Of Fetch.
+	version int16 // The version of the Fetch requests.
 	session *fetchsession.FollowerFetchSession
 	members map[*partition]*member
-	asked   map[fetchsession.PartitionKey]*member // The members that the session has.
-	hungry  map[*member]struct{}                  // Those of them that expect an answer.
+	asked   map[fetchsession.PartitionKey]*member // The members that are in the fetch session.
+	hungry  map[*member]struct{}                  // The members in the session that are not idle.
 	paused  map[*partition]time.Time
 	fetches uint64
 	size    fetchSize
@@ -74,10 +74,10 @@ type member struct {
 	fetchPosition
 
 	sessionKey fetchsession.PartitionKey
-	fedIn      uint64    // The last fetch that had records for it, or only asked for it.
-	seenAt     time.Time // When the last fetch was sent that had an answer for it.
-	isWatched  bool      // The session has had it since then.
-	endToldIn  uint64    // The ticket under which the leader has told its end to ListOffsets, or 0.
+	fedIn      uint64    // The number of the last fetch that had records for it, or asked only for it.
+	seenAt     time.Time // When the last fetch was sent whose response included it.
+	isWatched  bool      // It has been in the session without a break since seenAt.
+	endToldIn  uint64    // The ticket of the route on which ListOffsets has succeeded, or 0.
 }
 
 func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
@@ -89,7 +89,7 @@ func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
 	return l
 }
 
-// notify makes the lane look at a partition again. It does not block, and l may be nil.
+// notify makes the lane check again what a partition needs. It does not block, and l may be nil.
 func (l *lane) notify(p *partition) {
 	if l != nil {
 		l.mu.Lock()
@@ -121,7 +121,7 @@ func (l *lane) disconnect() {
 	clear(l.hungry)
 }
 
-// work sends one fetch of the session, and the requests that its answer calls for. After an error the connection is gone.
+// work sends one fetch of the session, and any follow-up requests. After an error, the caller must close the connection.
 func (l *lane) work(ctx context.Context) error {
 	resume := l.takeNews()
 	if len(l.members) > 0 && l.client == nil {
@@ -159,14 +159,14 @@ func (l *lane) work(ctx context.Context) error {
 	l.session.OnFetchSucceeded(resp.SessionID)
 	sizeBytes, err := l.deliver(ctx, resp, sent, false)
 	l.size.onAnswered(took, sizeBytes)
-	if resp.ThrottleMillis > 0 { // A quota may have emptied the answer.
+	if resp.ThrottleMillis > 0 { // A throttled response may omit partitions that have records, so it confirms nothing.
 		waitUntil(ctx, nil, sent.Add(min(time.Duration(resp.ThrottleMillis)*time.Millisecond, fetchTimeout)))
 		return err
 	}
 	if err != nil {
 		return err
 	}
-	l.noteLook(sent, sent.Add(took))            // First, because quietAt confirms the idle partitions.
+	l.noteLook(sent, sent.Add(took))            // This must come before quietAt marks the idle partitions as up to date.
 	if l.quietAt.Store(&sent); sizeBytes == 0 { // A source that answers at once must not keep a core busy.
 		waitUntil(ctx, nil, sent.Add(min(wait, 5*time.Millisecond)))
 	}
@@ -176,7 +176,7 @@ func (l *lane) work(ctx context.Context) error {
 	return nil
 }
 
-// connect makes sure that the address leads to the right cluster.
+// connect opens the connection, and checks that the broker belongs to the expected cluster.
 func (l *lane) connect(ctx context.Context) error {
 	login, err := l.router.f.opt.Login(l.router.source)
 	if err != nil {
@@ -201,13 +201,13 @@ func (l *lane) ask(ctx context.Context, req kmsg.Request, minVersion int16) (kms
 	l.busySince.Store(new(time.Now()))
 	defer l.busySince.Store(nil)
 	resp, err := l.client.DoWithMinVersion(ctx, req, minVersion)
-	if err == nil && l.client.Connections() > 1 { // The login has expired. Another broker may have answered.
+	if err == nil && l.client.Connections() > 1 { // The client has reconnected by itself, so another broker may have answered.
 		return nil, errReconnected
 	}
 	return resp, err
 }
 
-// takeNews updates the session, and returns when the first pause ends.
+// takeNews updates the session for the partitions that were notified or whose pause is over. It returns when the next pause ends.
 func (l *lane) takeNews() (resume time.Time) {
 	l.mu.Lock()
 	news := slices.Collect(maps.Keys(l.mu.news))
@@ -230,7 +230,7 @@ func (l *lane) takeNews() (resume time.Time) {
 	return resume
 }
 
-// update makes the session ask for what a partition needs now.
+// update adds a partition to the fetch session with its current offset, or removes it if it is paused or has left the lane.
 func (l *lane) update(p *partition) {
 	m := l.members[p]
 	if m == nil {
@@ -290,7 +290,7 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
 	}
 	if l.fetches++; l.hasAnchor() {
-		req.UnknownTags.Set(tagged.CheckedRead, nil) // Only then, because it costs the source a check of each batch.
+		req.UnknownTags.Set(tagged.CheckedRead, nil) // Ask a Moldau source to report corrupt ranges. That is costly, so only anchors do it.
 	}
 	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
 	if err != nil {
@@ -309,7 +309,7 @@ func (l *lane) hasAnchor() bool {
 	return false
 }
 
-// deliver passes each part of an answer to its partition, and returns the size of the records.
+// deliver passes each partition of a response to its state machine, and returns the total size of the records.
 func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
 	var outOfRange, unconfirmed []*member
 	var checks []epochCheck
@@ -338,7 +338,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 					log.OpenTxns = m.openTxns()
 				}
 				eff := m.mu.state.OnResponse(now, log, r)
-				if r.Blind > 0 && eff.Pause == 0 { // Without topic ids, the anchors can be most of the traffic.
+				if r.Blind > 0 && eff.Pause == 0 { // Count repeated anchors toward the rate limit, because they can be most of the traffic.
 					m.f.limiter.Charge(now, max(len(r.Records)-len(eff.Append), 0))
 				}
 				if epoch, isDue := m.mu.state.EpochToCheck(log); isDue {
@@ -372,14 +372,14 @@ func (l *lane) fetchAlone(ctx context.Context, m *member, params fetchsession.Pa
 	return l.fetch(ctx, fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: params}}}, 0, maxBytes)
 }
 
-// probeLastOffset sets isHeldBack in an empty result of fetchAlone, unless the source has no batch at its last offset either.
-// It may hold records back for a reason that we do not know. Confluent, for one, also tiers compacted topics.
+// probeLastOffset fetches the source's last offset after an empty response. If a batch is there, the response showed no compacted
+// range, and it sets resp.isHeldBack. For example, Confluent answers empty while it loads tiered records of a compacted topic.
 func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchResponse) error {
 	end, isEmpty := resp.emptyUpTo()
 	if !isEmpty || end-1 <= m.offset {
 		return nil
 	}
-	resp.topics = slices.Clone(resp.topics) // The next answer takes its memory.
+	resp.topics = slices.Clone(resp.topics) // The next response reuses the buffer.
 	last, err := l.fetchAlone(ctx, m, fetchsession.PartitionFetchParams{Offset: end - 1, MaxBytes: 1, CurrentEpoch: m.leaderEpoch}, 1)
 	if err != nil {
 		return err
@@ -390,8 +390,8 @@ func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchRespon
 	return nil
 }
 
-// feedHungry sends a fetch of its own for each partition that has got nothing although there was room. A session leaves a
-// partition out if its answer is the same as before, and a broker loads only one tiered partition for a fetch.
+// fetchStarved sends a separate fetch for each partition that expected records and got none, although the response had room. A
+// session omits a partition whose answer is unchanged, and a broker loads only one tiered partition per fetch.
 func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 	current := l.fetches
 	hungry := slices.DeleteFunc(slices.Collect(maps.Keys(l.hungry)), func(m *member) bool { return m.fedIn == current })
@@ -418,7 +418,8 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 // The timestamps with which ListOffsets asks for the bounds of a log.
 const earliest, latest = -2, -1
 
-// confirmEnds is for follow.Response.IsEndUnconfirmed. A partition that gets an error asks again after its next fetch.
+// confirmEnds sends ListOffsets, which a leader answers only once its high watermark is reliable; see
+// follow.Response.IsEndUnconfirmed. A partition that gets an error asks again after its next fetch.
 func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
 	if len(members) == 0 {
 		return nil
@@ -439,7 +440,7 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 	l.nextBlockedEnds = time.Now().Add(blockedEndsInterval)
 	var blocked []*member
 	for p := range l.paused {
-		// The lane's own member has no route before its first fetch.
+		// Build a new member, because the lane's own has no route before its first fetch.
 		if to, isBlocked := p.blockedRoute(l); isBlocked {
 			blocked = append(blocked, &member{partition: p, route: to})
 		}
@@ -451,14 +452,14 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 	for _, m := range blocked {
 		if end, ok := ends[m]; ok {
 			m.setListedEnd(l, end)
-		} else if err == nil { // No fetch would notice that the source has another leader.
+		} else if err == nil { // Reroute it, because no fetch would notice a new leader at the source.
 			m.interrupt(l, errNoOffsets)
 		}
 	}
 	return err
 }
 
-// askBounds asks where the logs of some partitions begin and end.
+// askBounds gets the source's log start and high watermark for partitions whose fetch was out of range, and passes them to their states.
 func (l *lane) askBounds(ctx context.Context, members []*member) error {
 	sent := time.Now()
 	starts, err := l.listOffsets(ctx, members, earliest)
@@ -483,7 +484,7 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 	return nil
 }
 
-// listOffsets leaves out the partitions that have an error.
+// listOffsets returns the earliest or latest offset of each member, and omits those with an error.
 func (l *lane) listOffsets(ctx context.Context, members []*member, which int64) (map[*member]int64, error) {
 	req, byKey := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1}, map[mirrorstate.Key]*member{}
 	for _, m := range members {

@@ -3,33 +3,33 @@ package mirror
 import "time"
 
 const (
-	// stallTime is well above the time between two looks of an idle lane.
+	// stallTime is the time between two fetches that counts as a stall. An idle lane normally fetches much more often.
 	stallTime = time.Second + maxWait
-	// On a thin or long link the anchors themselves are a stall, so the pauses between rechecks grow.
+	// The pause between two rechecks grows, because on a slow network the rechecks themselves cause stalls.
 	firstRecheckPause, maxRecheckPause = 10 * time.Second, 10 * time.Minute
 )
 
-// looks has the times between the fetches of a session. The source reads its log at any time between a request and its
-// answer, so each gap lasts from one request to the next answer. The owner only, one at a time.
+// fetchGaps records how long the source's logs went unobserved between the fetches of a session. The source may read at any time
+// between request and response, so a gap lasts from one request to the next response. It is not safe for concurrent use.
 type looks struct {
-	sent         time.Time // Of the last fetch.
-	gaps         []gap     // Each is shorter than the one before it, so they are few.
-	hasStalled   bool      // The idle partitions have not anchored since a gap above stallTime.
-	recheckAt    time.Time // They do not anchor again before that.
+	sent         time.Time // When the last fetch was sent.
+	gaps         []gap     // Oldest first. A gap is dropped once a longer one follows.
+	hasStalled   bool      // A gap has exceeded stallTime since the last recheck.
+	recheckAt    time.Time // The earliest time of the next recheck.
 	recheckPause time.Duration
 }
 
 type gap struct {
-	next   time.Time // When the fetch was sent whose answer ends it.
+	next   time.Time // When the fetch was sent whose response ended the gap.
 	length time.Duration
 }
 
-// add takes a fetch, and reports whether the idle partitions must anchor.
+// add records a fetch, and reports whether the idle partitions must compare their last batch with the source's again.
 func (l *looks) add(sent, answered time.Time) bool {
 	if !l.sent.IsZero() {
 		length := answered.Sub(l.sent)
 		if length > stallTime && !l.hasStalled {
-			if l.hasStalled = true; l.sent.After(l.recheckAt) { // The link was well for a whole pause.
+			if l.hasStalled = true; l.sent.After(l.recheckAt) { // There was no stall during a whole pause.
 				l.recheckPause = 0
 			}
 		}
@@ -46,7 +46,7 @@ func (l *looks) add(sent, answered time.Time) bool {
 	return true
 }
 
-// longestGap looks at the fetches that were sent after a time, and at the gap that is still open.
+// longestGap returns the longest gap since a time, including the one that is still open.
 func (l *looks) longestGap(after, now time.Time) time.Duration {
 	for _, g := range l.gaps {
 		if g.next.After(after) {
@@ -56,7 +56,8 @@ func (l *looks) longestGap(after, now time.Time) time.Duration {
 	return now.Sub(l.sent)
 }
 
-// blindTime returns follow.Response.Blind. A session leaves out a partition that has no news, but not one that is deleted or shorter.
+// unobservedTime returns follow.Response.Unobserved. A partition in the session counts as observed even if a response omits it,
+// because the source would report a deleted or shorter log.
 func (l *lane) blindTime(m *member, now time.Time) time.Duration {
 	if l.version > lastFetchVersionWithNames && m.leaderEpoch >= 0 {
 		return 0
@@ -68,7 +69,7 @@ func (l *lane) blindTime(m *member, now time.Time) time.Duration {
 	return max(blind, time.Nanosecond)
 }
 
-// noteLook takes a fetch of the session that has been delivered.
+// noteFetch records a processed fetch of the session. After a stall, it makes the idle partitions compare their last batches again.
 func (l *lane) noteLook(sent, answered time.Time) {
 	if !l.looks.add(sent, answered) {
 		return

@@ -14,19 +14,21 @@ const (
 	bucketCheckTimeout = 30 * time.Second
 )
 
-// ownTxnCheck is the state of replica.MirrorLog.CheckNoForgottenOwnTxn, which comes before the first anchor of a leader.
+// ownTxnCheck tracks the search of a log's tiered segments for an open transaction of a local producer. Each leader runs it once,
+// before it copies; see replica.MirrorLog.CheckNoForgottenOwnTxn.
 type ownTxnCheck struct {
 	hasBegun, runs bool
 	err            error // Nil or replica.ErrTxnAtDamage.
 }
 
-// awaitsOwnTxnCheckLocked begins the check if it is due. It runs in the background, because the lane has other partitions.
+// awaitsOwnTxnCheckLocked starts the search if it is needed, and reports whether it is running. It runs in the background, so that
+// it does not block the lane's other partitions.
 func (p *partition) awaitsOwnTxnCheckLocked(ctx context.Context) bool {
 	c := &p.mu.ownTxn
 	if c.hasBegun && c.err == nil {
 		return c.runs
 	}
-	if !p.log.MayHaveForgottenOwnTxn() { // Also after the log has begun again behind its tiered records.
+	if !p.log.MayHaveForgottenOwnTxn() { // This also clears an old error once the tiered records are deleted.
 		c.err = nil
 	} else if !c.hasBegun {
 		c.runs = true
@@ -37,12 +39,12 @@ func (p *partition) awaitsOwnTxnCheckLocked(ctx context.Context) bool {
 }
 
 func (p *partition) askForOwnTxn(ctx context.Context) {
-	limited, cancel := context.WithTimeout(ctx, bucketCheckTimeout) // With the wait for a slot, or a bucket that hangs would hold the last for hours.
+	limited, cancel := context.WithTimeout(ctx, bucketCheckTimeout) // The timeout includes the wait for a slot, so that the waits do not add up.
 	defer cancel()
 	p.router.bucketSlots <- struct{}{}
 	err := p.log.CheckNoForgottenOwnTxn(limited)
 	<-p.router.bucketSlots
-	// An outage of the bucket must not stop the copy. A comparison finds such a transaction, too.
+	// An outage of the bucket must not stop the copy. `moldau mirror verify` finds such a transaction too.
 	if err != nil && !errors.Is(err, replica.ErrTxnAtDamage) {
 		if ctx.Err() == nil {
 			p.f.warn.Warn(ctx, "a mirror goes on although its bucket has not told the open transactions; if the sides have changed, run moldau mirror verify",
@@ -52,5 +54,5 @@ func (p *partition) askForOwnTxn(ctx context.Context) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.ownTxn = ownTxnCheck{hasBegun: ctx.Err() == nil, err: err} // If the lane has ended, the next one asks again.
+	p.mu.ownTxn = ownTxnCheck{hasBegun: ctx.Err() == nil, err: err} // If the lane has stopped, the next lane repeats the search.
 }

@@ -19,8 +19,7 @@ import (
 )
 
 const (
-	// maxUncommittedBytes is how far a leader may be ahead of its followers, about. Otherwise a fast source would push them
-	// out of the ISR.
+	// maxUncommittedBytes is roughly how far a leader may get ahead of its followers, so that a fast source cannot push them out of the ISR.
 	maxUncommittedBytes = 32 << 20
 	commitPause         = 5 * time.Millisecond
 	restartPause        = 100 * time.Millisecond
@@ -29,51 +28,51 @@ const (
 // partition is a mirror partition that this broker leads. It is replaced when the leader epoch or the topic's link changes.
 type partition struct {
 	f      *Fetchers
-	router *router // Nil if the partition does not copy.
+	router *router // Nil if the mirror is paused, or its source is not configured.
 	log    replica.MirrorLog
-	since  time.Time // When this leader has begun.
-	// retire uses only these two, because its caller holds the replica's lock.
+	since  time.Time // When this broker became the leader.
+	// These two are atomic because retire must not take mu: its caller holds the replica's lock.
 	isRetired atomic.Bool
 	lane      atomic.Pointer[lane] // Nil while the router has the partition. It changes only while mu is held.
 
-	// mu orders the steps of the state and the writes that they ask for.
+	// mu is held during each step of the state machine and the resulting write, to keep them in order.
 	mu struct {
 		sync.Mutex
 
 		state *follow.Partition
 		route route
-		// ticket rises with each route. An answer counts only for the ticket and the offset of its fetch.
+		// ticket increases whenever the route changes. A response to a fetch with an older ticket is dropped.
 		ticket     uint64
-		answeredIn int32 // The leader epoch of the route of the last answer.
-		// isListening is true if each fetch of the lane that does not name the partition confirms it.
+		answeredIn int32 // The source's leader epoch at the last response.
+		// isListening is true while the partition is idle in its lane's session, so that a response which omits it means "no change".
 		isListening bool
 		pausedUntil time.Time
 		isBlocked   bool // The last write has failed.
 		lacksBucket bool // The last answer could not be compared, because the bucket is unavailable.
-		// wantedStart is the hint of a blocked partition, or 0. It lets one fetch pass, because only an anchor allows a deletion,
-		// and only a deletion empties a full disk.
+		// wantedStart is the log start that the coordinator allows while writes are blocked, or 0. The lane then fetches once anyway,
+		// because the leader must check the source before it deletes records to free the disk.
 		wantedStart  int64
-		failures     int       // Of routes in a row.
-		failingSince time.Time // Of the first of those.
+		failures     int       // How many routes in a row have failed.
+		failingSince time.Time // When the first of those failed.
 		logged       mirrorstate.Reason
 		ownTxn       ownTxnCheck
 		// listedEnd is the source's high watermark as ListOffsets has reported it since the last fetch, or
 		// mirrorstate.Unknown. It counts only for the lag, because it does not show that the source's log continues this one.
 		listedEnd int64
 
-		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
+		mustCommit int64 // The leader pauses if too many bytes (laterBytes) follow this offset before it is committed.
 		laterBytes int
 	}
 }
 
-// route is the way to a partition at the source.
+// route says where and how a partition is fetched from the source.
 type route struct {
 	laneKind
 	leaderEpoch int32    // -1 if the source does not tell.
 	topicID     [16]byte // Zero unless byID is set.
 }
 
-// fetchPosition is what a lane asks for.
+// fetchPosition is the route and the offset of a partition's next fetch.
 type fetchPosition struct {
 	route
 	ticket   uint64
@@ -106,11 +105,11 @@ func (p *partition) retire() {
 	p.lane.Load().notify(p)
 }
 
-// localLog reads the high watermark before the end, so that it is not above it.
+// localLog returns the offsets of the local log. It reads the high watermark before the end, so that it cannot exceed the end.
 func (p *partition) localLog() follow.Log {
 	r := p.log.Partition
 	for {
-		end := r.LogEndOffset() // The upkeep can restart the log at any time.
+		end := r.LogEndOffset() // Retry if the end moves, because another goroutine may restart the log.
 		if log := (follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset()}); log.End == end {
 			return log
 		}
@@ -147,7 +146,7 @@ func (p *partition) leaveLaneLocked() {
 	p.lane.Swap(nil).notify(p)
 }
 
-// interrupt gives the partition back to the router. A lane passes itself, and the router nil.
+// interrupt records a failure, and returns the partition to the router. by is the calling lane, or nil if the router calls.
 func (p *partition) interrupt(by *lane, why failure) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +162,8 @@ func (p *partition) interrupt(by *lane, why failure) {
 	p.router.request(p, why.retryPause(p.mu.failures))
 }
 
-// catchUpLocked tells the state of the last fetch that had no news. So an idle partition costs nothing in a fetch.
+// catchUpLocked tells an idle partition's state when the lane last fetched. Doing this lazily keeps idle partitions out of each
+// fetch's work.
 func (p *partition) catchUpLocked() {
 	if p.mu.isListening {
 		if sent := p.lane.Load().quietAt.Load(); sent != nil {
@@ -172,7 +172,7 @@ func (p *partition) catchUpLocked() {
 	}
 }
 
-// recheck is follow.Partition.Recheck.
+// recheck calls follow.Partition.Recheck, if the partition still belongs to the lane.
 func (p *partition) recheck(by *lane, blind time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +182,7 @@ func (p *partition) recheck(by *lane, blind time.Duration) bool {
 	return isDue
 }
 
-// recheckAtRest is follow.Partition.RecheckAtRest.
+// recheckAtRest calls follow.Partition.RecheckAtRest, and wakes the lane if the partition must fetch its last batch again.
 func (p *partition) recheckAtRest() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -192,7 +192,7 @@ func (p *partition) recheckAtRest() {
 	}
 }
 
-// nextFetch returns false if the lane must not fetch the partition. If retry is not zero, it must ask again then.
+// nextFetch returns what the lane must fetch. If ok is false, the lane must ask again at retry, or drop the partition if retry is zero.
 func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -240,11 +240,11 @@ func (p *partition) setListedEnd(by *lane, end int64) {
 	}
 }
 
-// step passes an answer to the state, and does what that returns.
+// step passes a response to the state machine through decide, and performs the effects. It drops the response to an outdated fetch.
 func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// An anchor before the marker of a local transaction would prove a log that then changes. Ask before the end is read.
+	// Wait for local transactions to end, because their markers still change the log. Check that before reading the log end.
 	err := p.log.CheckNoOwnTxn()
 	now, log, s := time.Now(), p.localLog(), p.mu.state
 	if at.ticket != p.mu.ticket || at.offset != s.NextOffset(log) || at.isAnchor != s.NeedsLastBatch(log) || p.isRetired.Load() {
@@ -278,7 +278,7 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	if eff.RestartAt > 0 {
 		return p.log.RequestRestart(now, end, eff.RestartAt)
 	}
-	// Also after an anchor without records, so that the stop lasts. Another reason comes first, because recopy deletes records.
+	// Return the error even without records, so that the partition stays stopped. But do not hide another reason to stop.
 	if reason, _ := p.mu.state.Reason(); p.mu.ownTxn.err != nil && (reason == "" || len(eff.Append) > 0) {
 		return p.mu.ownTxn.err
 	}
@@ -291,14 +291,14 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	return p.log.Append(now, end, eff.Append)
 }
 
-// advanceStartLocked deletes records below an offset that the coordinator has allowed, or none for 0.
+// advanceStartLocked advances the log start toward the offset that the coordinator allows. It does nothing if that is 0.
 func (p *partition) advanceStartLocked(now time.Time, allowed int64) {
 	if allowed == 0 {
 		return
 	}
 	log := p.localLog()
 	if start := p.mu.state.LimitStart(now, log, p.log.Partition.LastStableOffset(), allowed); start > log.Start {
-		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint. A failed log reports itself.
+		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint, and a failed log reports its own error.
 	}
 }
 
@@ -331,7 +331,7 @@ func (p *partition) logAttrs(more ...slog.Attr) []slog.Attr {
 	return append([]slog.Attr{slog.String("source", p.log.Link.Source), slog.String("topic", key.Topic), slog.Int("partition", int(key.Index))}, more...)
 }
 
-// report takes a hint, which may be zero, and describes the partition.
+// report applies a hint of the coordinator, which may be zero, and returns the state of the partition.
 func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -368,7 +368,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		r.LossEpoch = loss.Epoch + 1
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {
-		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.
+		// Do not report Diverged yet: the operator would save the records, and the consumer would stop at the open transaction.
 		if r.HasOwnTxn = true; r.Reason == mirrorstate.Diverged {
 			r.Reason, r.Detail = mirrorstate.Waiting, err.Error()
 		}

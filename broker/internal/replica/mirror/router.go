@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	// refreshInterval finds a leader that still answers although it was replaced. overdueAfter finds one that is frozen.
+	// The router rereads the metadata every refreshInterval, in case a deposed leader still answers, and after overdueAfter if a fetch hangs.
 	refreshInterval, overdueAfter = 10 * time.Second, 2 * time.Second
-	// A broker of the source may have old metadata, so the router asks another after this time, and sooner after errors.
+	// metadataBrokerLifetime is how long the router asks the same broker for metadata. It rotates, because one broker's may be outdated.
 	metadataBrokerLifetime = time.Minute
 	metadataTimeout        = 5 * time.Second
 	metadataPause          = 10 * time.Millisecond
-	// metadataTopics bounds the size of a response.
+	// metadataTopics limits the topics in one Metadata request, and so the size of the response.
 	metadataTopics   = 1000
 	maxMetadataBytes = 8 << 20
 	warnAfter        = 15 * time.Second
@@ -39,13 +39,13 @@ const (
 
 // router finds the leaders of one source, and gives each partition to a lane.
 type router struct {
-	// isSilent is true if no address of the source has answered in a whole turn. A change of leaders does not explain that.
+	// isSilent is true if every address of the source has failed in turn, which a leader election would not explain.
 	isSilent atomic.Bool
 	f        *Fetchers
 	source   string
 	buffers  *buffers
 	wake     chan struct{}
-	// bucketSlots has an element for each partition that asks the bucket.
+	// bucketSlots limits how many partitions search the bucket at a time; see ownTxnCheck.
 	bucketSlots chan struct{}
 	running     sync.WaitGroup
 
@@ -58,17 +58,17 @@ type router struct {
 	// Only the goroutine of run uses these.
 	client       *peer.Client // Nil after an error.
 	connectedAt  time.Time
-	brokers      []peer.Endpoint // From the last answer.
+	brokers      []peer.Endpoint // The brokers in the last Metadata response.
 	tries        int
-	addresses    int // How many take turns.
-	unanswered   int // Requests for metadata in a row.
+	addresses    int // How many addresses the router rotates through.
+	unanswered   int // How many Metadata requests in a row have failed.
 	lanes        map[laneKind][]*lane
 	assigned     map[laneKind]int
 	failingSince time.Time
 	warned       bool
 }
 
-// laneKind says which partitions can share a lane.
+// laneKind is what partitions must have in common to share a lane.
 type laneKind struct {
 	at      peer.Endpoint
 	cluster string
@@ -84,7 +84,7 @@ func newRouter(f *Fetchers, source string) *router {
 	return r
 }
 
-// request asks for a route after a pause. It does not block.
+// request makes the router find a route for the partition after a pause. It does not block.
 func (r *router) request(p *partition, pause time.Duration) {
 	r.mu.Lock()
 	r.mu.due[p] = time.Now().Add(pause)
@@ -99,7 +99,7 @@ func wakeUp(c chan struct{}) {
 	}
 }
 
-// waitUntil returns at a time, if that is not zero, or after a wake-up.
+// waitUntil returns at the time t, unless that is zero, or earlier if wake receives a value or ctx ends.
 func waitUntil(ctx context.Context, wake <-chan struct{}, t time.Time) {
 	var due <-chan time.Time
 	if !t.IsZero() {
@@ -166,7 +166,7 @@ func (r *router) hasOverdueLane() bool {
 	return false
 }
 
-// stopUnusedLanes returns the partitions that have a lane.
+// stopUnusedLanes stops the lanes without partitions, and returns the partitions of the other lanes.
 func (r *router) stopUnusedLanes() (routed []*partition) {
 	used := map[*lane]bool{}
 	for _, p := range r.f.partitionsOf(r.source) {
@@ -220,7 +220,7 @@ func (r *router) findRoutes(ctx context.Context, partitions []*partition) {
 
 func (r *router) routePartition(ctx context.Context, p *partition, m *metadata, unanswered error) {
 	if unanswered != nil {
-		if p.lane.Load() == nil { // Otherwise its leader may still answer.
+		if p.lane.Load() == nil { // A partition with a lane keeps it, because its leader may still answer.
 			p.interrupt(nil, classify(unanswered))
 		}
 		return
@@ -233,7 +233,7 @@ func (r *router) routePartition(ctx context.Context, p *partition, m *metadata, 
 	p.assign(to, func() *lane { return r.chooseLane(ctx, to.laneKind) })
 }
 
-// chooseLane lets the lanes of a broker take turns. One connection cannot fill a long link.
+// chooseLane spreads a broker's partitions over several lanes, because one connection cannot saturate a long-distance network.
 func (r *router) chooseLane(ctx context.Context, kind laneKind) *lane {
 	if len(r.lanes[kind]) < max(2, largeBuffers/max(len(r.brokers), 1)) {
 		ctx, stop := context.WithCancel(ctx)
@@ -279,7 +279,7 @@ func (r *router) disconnect() {
 	}
 }
 
-// connectToNextBroker lets the known brokers and the bootstrap addresses take turns.
+// connectToNextBroker connects to the next address in a rotation of the known brokers and the bootstrap servers.
 func (r *router) connectToNextBroker() error {
 	login, err := r.f.opt.Login(r.source)
 	if err != nil {
@@ -296,16 +296,16 @@ func (r *router) connectToNextBroker() error {
 	return nil
 }
 
-// metadata is an answer of the source.
+// metadata is a Metadata response of the source, indexed for routeOf.
 type metadata struct {
 	address    string
 	cluster    *string
 	brokers    map[int32]peer.Endpoint
 	topics     map[string]*kmsg.MetadataResponseTopic
-	partitions map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition // Without SinceMs.
+	partitions map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition // The keys have no SinceMs.
 }
 
-// newMetadataRequest needs version 4. In an older one, the request could create the topics.
+// newMetadataRequest returns a request that must be sent with version 4 or later, because an older one could auto-create the topics.
 func newMetadataRequest(topics []string) *kmsg.MetadataRequest {
 	req := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}}
 	for _, name := range topics {
@@ -324,7 +324,7 @@ func (r *router) readMetadata(ctx context.Context, topics []string) (*metadata, 
 	}
 	answer, err := r.client.DoWithMinVersion(ctx, newMetadataRequest(topics), minMetadataVersion)
 	resp, _ := answer.(*kmsg.MetadataResponse)
-	if err == nil && len(resp.Brokers) == 0 { // A broker with ZooKeeper then denies all topics.
+	if err == nil && len(resp.Brokers) == 0 { // A ZooKeeper-based broker without metadata reports all topics as unknown.
 		err = fmt.Errorf("%s has no metadata yet", r.client.Endpoint())
 	}
 	if err != nil {

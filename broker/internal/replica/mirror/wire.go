@@ -13,13 +13,13 @@ import (
 // The versions of Fetch. Version 4 has transactions, and version 13 names topics by their ids.
 const minFetchVersion, lastFetchVersionWithNames, maxFetchVersion = 4, 12, 13
 
-// fetchRequest gets a fetchResponse.
+// fetchRequest is a Fetch request whose response is decoded as a fetchResponse.
 type fetchRequest struct{ *kmsg.FetchRequest }
 
 func (fetchRequest) ResponseKind() kmsg.Response { return new(fetchResponse) }
 
-// fetchResponse keeps the partitions as bytes. kmsg would allocate each array by the length that the source claims, which
-// takes a hundred times the size of the response.
+// fetchResponse leaves the partitions undecoded. kmsg allocates each array by its declared length, so a hostile response could take
+// a hundred times its size in memory.
 type fetchResponse struct {
 	kmsg.FetchResponse // Without Topics.
 
@@ -29,16 +29,17 @@ type fetchResponse struct {
 
 // fetchedPartition is one partition of a fetchResponse.
 type fetchedPartition struct {
-	fetchsession.PartitionKey // It has either the name or the id.
+	fetchsession.PartitionKey // Either the topic's name or its id is set.
 
 	errorCode               int16
-	isRedirected            bool // It names a preferred read replica in place of records.
+	isRedirected            bool // The source has sent a preferred read replica instead of records.
 	highWatermark, logStart int64
 	records                 []byte
 	losses                  []byte // See tagged.Losses.
 }
 
-// hasLost reports whether the source has given up an offset as damaged. A range without an end only says that it does not compact.
+// hasLost reports whether the source has lost an offset to corruption. It ignores a range without an end, which only means that the
+// topic is not compacted.
 func (p *fetchedPartition) hasLost(offset int64) bool {
 	for from, to := range tagged.Ranges(p.losses) {
 		if from <= offset && offset < to && to < math.MaxInt64 {
@@ -60,7 +61,7 @@ func (r *fetchResponse) ReadFrom(body []byte) error {
 	return r.forEachPartition(func(fetchedPartition) {})
 }
 
-// emptyUpTo returns the high watermark of the only partition, and whether that has neither records nor a reason to lack them.
+// emptyUpTo returns the high watermark of the only partition. isEmpty is true if it has no records, error, redirect or throttle.
 func (r *fetchResponse) emptyUpTo() (end int64, isEmpty bool) {
 	_ = r.forEachPartition(func(p fetchedPartition) {
 		end, isEmpty = p.highWatermark, len(p.records) == 0 && p.errorCode == 0 && !p.isRedirected && r.ThrottleMillis == 0
@@ -68,7 +69,7 @@ func (r *fetchResponse) emptyUpTo() (end int64, isEmpty bool) {
 	return end, isEmpty
 }
 
-// forEachPartition fails only in ReadFrom.
+// forEachPartition decodes the partitions. It cannot fail once ReadFrom has succeeded.
 func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 	in, flexible := kbin.Reader{Src: r.topics}, r.IsFlexible()
 	length, text, bytes, readTags := in.ArrayLen, in.String, in.NullableBytes, func() []byte { return nil }

@@ -28,7 +28,7 @@ func mirrorCommand(a *app) *cobra.Command {
 	return c
 }
 
-// withMirrors calls do with a function that sends a command. Each has its own time limit.
+// withMirrors calls do with a function that sends a command to the mirror coordinator. Each command gets its own timeout.
 func (a *app) withMirrors(cmd *cobra.Command, do func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error) error {
 	return a.runWithClient(cmd, func(_ context.Context, cl *client.Client) error {
 		return do(func(c mirrorstate.Command) (mirrorstate.Reply, error) {
@@ -50,10 +50,10 @@ func (a *app) withMirrors(cmd *cobra.Command, do func(send func(mirrorstate.Comm
 	})
 }
 
-// forTerminal escapes a text that may come from a source.
+// forTerminal escapes control characters, because the text may come from an untrusted source cluster.
 func forTerminal(text string) string { return string(appendForTerminal(nil, []byte(text))) }
 
-// newMirrorChange returns a command that has a preview. Its flags may fill in c.
+// newMirrorChange returns a subcommand that sends c, as a preview unless --apply is set. The caller may bind flags to c.
 func (a *app) newMirrorChange(c *mirrorstate.Command, short string) *cobra.Command {
 	var ok consent
 	cmd := &cobra.Command{
@@ -64,7 +64,7 @@ func (a *app) newMirrorChange(c *mirrorstate.Command, short string) *cobra.Comma
 				reply, err := send(*c)
 				if err != nil && (len(reply.Changes) == 0 || c.Action != mirrorstate.Promote || !c.Apply) {
 					for _, note := range reply.Notes {
-						if c.Apply && strings.HasPrefix(note, "WARNING") { // A part of the change may be made.
+						if c.Apply && strings.HasPrefix(note, "WARNING") { // The failed command may have made some of its changes.
 							fmt.Fprintln(cmd.ErrOrStderr(), "note:", forTerminal(note))
 						}
 					}
@@ -203,7 +203,7 @@ func (a *app) printMirrorFindings(cmd *cobra.Command, p *mirrorstate.Progress) e
 	return nil
 }
 
-// mirrorRisk gives the exit code ExitAtRisk.
+// mirrorRisk is an error that makes the command exit with ExitAtRisk.
 type mirrorRisk struct{ text string }
 
 func (e *mirrorRisk) Error() string { return e.text }

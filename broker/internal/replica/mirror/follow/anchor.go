@@ -12,20 +12,20 @@ import (
 // maxRecordBytes bounds the memory for one record of a compressed anchor.
 const maxRecordBytes = 64 << 20
 
-// anchor compares the last batch of the log with the source's. It needs neither leader epochs nor topic ids. If the
-// partition may go on, it begins to copy, and anchor returns the records that follow.
+// anchor compares the last batch of the local log with the source's batch at that offset. It needs neither leader epochs nor topic
+// ids. If the partition may continue, anchor switches it to copying, and returns the records after that batch.
 func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	ok := false
 	switch theirs, after, err := parseBatch(r.Records); {
 	case log.isEmpty() && (log.End == 0 || r.LogStart >= log.Start):
 		ok, rest, p.isProven = true, r.Records, true
 		p.unanchoredEnd = log.End
-	case log.isEmpty(): // The source has older records, as a topic does that was made again.
+	case log.isEmpty(): // The source has older records, so it may have recreated the topic.
 		rest = r.Records
-		ok, eff = p.mayGoOnUnproven(log) // A crash can bring our deleted records back, in the place of those.
-	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A limit of size has kept the batch back.
+		ok, eff = p.mayGoOnUnproven(log) // A crash could bring back our deleted records at those offsets.
+	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A size limit has truncated the batch, so fetch again.
 	case r.IsOffsetLost && hasRecords(log.Last) && (err != nil || theirs.BaseOffset() >= log.End || !hasRecords(theirs)):
-		// It looks like compaction, but may have taken the marker of a transaction that only this log still has.
+		// Do not treat this as compaction, because the source may have lost a transaction marker that only this log still has.
 		eff = p.diverge(fmt.Sprintf("the source has lost the record at offset %d to damage", log.End-1))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		ok, eff = p.mayGoOnUnproven(log)
@@ -35,7 +35,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		rest = r.Records
 		ok, eff = p.mayGoOnWithoutAnchor(log)
 	case log.Last == nil || log.Last.IsFiller() || theirs.IsFiller():
-		// Another replica of the source may not have been compacted yet.
+		// One side has only a filler, so there is nothing to compare. The replicas of the source may be compacted differently.
 		if rest = after; theirs.NextOffset() > log.End && theirs.IsFiller() {
 			rest = r.Records
 		} else if theirs.NextOffset() > log.End {
@@ -46,7 +46,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok && shareARecord(log.Last, theirs) {
 			rest = after
 			ok, eff = p.mayGoOnWithAnchor(log, theirs)
-		} else if ok { // Two clusters give the same ids to their producers, so equal headers prove nothing.
+		} else if ok { // Equal headers alone prove nothing, because two clusters assign the same producer ids.
 			rest = after
 			ok, eff = p.mayGoOnUnproven(log)
 		}
@@ -62,8 +62,8 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 
 func hasRecords(b batch.Batch) bool { return b != nil && b.RecordCount() > 0 }
 
-// compare allows that compaction has thinned either batch. It keeps the first offset of a batch, but not that of a
-// compressed message of the old formats.
+// compare reports whether two batches agree, and stops the partition if not. Compaction may have removed records from either. It
+// preserves a batch's base offset, except in a compressed message of the old formats.
 func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effects, agree bool) {
 	at := min(ours.BaseOffset(), theirs.BaseOffset())
 	if ours.LastOffset() == theirs.LastOffset() && (ours.BaseOffset() == theirs.BaseOffset() || isOldFormat) && batch.HaveSameWriter(ours, theirs) {
@@ -78,7 +78,7 @@ func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effec
 	return p.diverge(fmt.Sprintf("the source has another record at offset %d, and perhaps before it", at)), false
 }
 
-// shareARecord reports whether compaction has left both batches a record at the same offset.
+// shareARecord reports whether both batches still have a record at some common offset.
 func shareARecord(a, b batch.Batch) bool {
 	x, y := a.Records(maxRecordBytes), b.Records(maxRecordBytes)
 	defer x.Close()
@@ -91,21 +91,21 @@ func shareARecord(a, b batch.Batch) bool {
 			more = y.Next()
 		}
 	}
-	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil // compare has found equal bytes then.
+	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil // Unreadable records count too, because compare has found their bytes equal.
 }
 
 func (p *Partition) diverge(detail string) Effects {
 	p.doubt, p.isProven = stop{mirrorstate.Diverged, detail}, false
 	p.askForComparison()
-	p.pending, p.confirmed = mark{}, mark{} // A round must not count on this log.
+	p.pending, p.confirmed = mark{}, mark{} // Withdraw the confirmations, so that no round ends on this log.
 	return p.stopWith(p.doubt)
 }
 
-// mayGoOnWithAnchor is for a source that has our last batch. A doubt may end before the coordinator has heard of it, so
-// the partition waits until that has stored the need for a comparison.
+// mayGoOnWithAnchor decides whether to continue if the source has the log's last batch. After any sign of a loss at the source, it
+// first waits until the coordinator has stored that the partition needs a comparison.
 func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effects) {
 	found := sourceBatch{theirs.NextOffset(), theirs.LeaderEpoch()}
-	if p.last.end == found.end && p.last != found { // The source has written the batch again.
+	if p.last.end == found.end && p.last != found { // The same batch has a new leader epoch, so the source lost it and a producer resent it.
 		p.askForComparison()
 	}
 	if p.last = found; p.mustCompare && (p.history == nil || p.history.GapsBelow < min(log.End+1, p.sourceEnd)) {
@@ -116,7 +116,7 @@ func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effect
 	return true, Effects{}
 }
 
-// mayGoOnWithoutAnchor is for a source that has later records, but not our last batch.
+// mayGoOnWithoutAnchor decides whether to continue if the source has later records, but not the log's last batch.
 func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 	if h := p.history; h != nil && h.Cleanup == mirrorstate.NotCompacted && log.Last != nil && !log.Last.IsFiller() {
 		return false, p.diverge(fmt.Sprintf("the source has no record at offset %d, although it does not compact the topic", log.End-1))
@@ -124,14 +124,14 @@ func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 	return p.mayGoOnUnproven(log)
 }
 
-// mayGoOnUnproven decides if the logs have nothing to compare at the end of ours. The source may still have earlier
-// records, which need not be ours. So this counts as a gap: the coordinator must first store that it needs a comparison.
+// mayGoOnUnproven decides whether to continue if the last batch cannot be compared. The earlier records may differ, so the
+// coordinator must first store that the partition needs a comparison, as for a gap.
 func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	if p.isAtRest && log.End == p.sourceEnd {
 		return true, Effects{}
 	}
 	ok, eff := p.checkNoDoubt(log)
-	// Beyond our end, so that no running comparison covers it.
+	// Require GapsBelow past the log end, so that a comparison which is already running cannot clear it.
 	if p.history == nil && p.doubt.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
@@ -140,8 +140,8 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	return ok, eff
 }
 
-// checkNoDoubt is enough if no offset has a record on both sides. Nothing then speaks against the copy, unless this leader
-// or an earlier one has seen a difference.
+// checkNoConflict reports whether the partition may continue because neither this leader nor an earlier one has seen a difference. A
+// topic that existed before it became a mirror must also have matched the source once.
 func (p *Partition) checkNoDoubt(log Log) (bool, Effects) {
 	switch h := p.history; {
 	case p.doubt.reason != "":

@@ -2,33 +2,34 @@ package follow
 
 import "time"
 
-// Before Kafka 3.1 a fetch has only the name of a topic. The source may delete the topic and make it again between two fetches.
+// Before Kafka 3.1, a fetch names a topic without its id. This file detects that the source has recreated the topic between two fetches.
 
-// timeToReplace is less than a source needs to fill a new log up to our end. A fetch from a shorter log fails.
+// timeToReplace returns a lower bound of the time that the source needs to recreate the topic and fill it up to the local log end.
+// Before that, a fetch from the new log would fail as out of range.
 func timeToReplace(log Log) time.Duration {
 	const perRecord = time.Second / 5_000_000
-	const twoElections = 5 * time.Second // Without leader epochs, those may replace only the end.
+	const twoElections = 5 * time.Second // Without leader epochs, two elections can replace just the tail in this time.
 	return min(time.Duration(log.End), twoElections/perRecord) * perRecord
 }
 
-// batchHead has the offset, the size and the checksum of a batch, in each format.
+// batchHead is the start of a batch. It includes the offset, the size and the checksum in every message format.
 type batchHead [21]byte
 
-// noteNext takes the records that follow the log. A broker cuts its answer at any byte, so they mostly have a head.
+// noteNext remembers the head of the first batch in records. A broker usually truncates its response within the next batch to fetch.
 func (p *Partition) noteNext(records []byte) {
 	if len(records) >= len(p.next) {
 		p.next = batchHead(records)
 	}
 }
 
-// acceptRecords reports whether records that come without an anchor are of the same log. If not, the partition anchors.
+// acceptRecords reports whether fetched records surely continue the same log. If not, the partition compares its last batch first.
 func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	switch {
 	case len(records) < len(p.next):
-	case p.blind <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // The last has no anchor.
+	case p.blind <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // In the third case, the source has no earlier batch to compare.
 		p.blind = 0
 	default:
-		// The anchor may come alone, as at the end of a segment. It then shows that this batch was of the same log.
+		// Remember this batch, so that it is accepted after the anchor even if the anchor's response does not include it.
 		p.noteNext(records)
 		p.beginAnchor()
 		return false
@@ -36,13 +37,13 @@ func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	return true
 }
 
-// hasStartFallen is the only sign of a new log if ours is empty. The start of one leader's log never falls.
+// hasStartFallen reports whether the source's log start has moved back. If the local log is empty, nothing else reveals a recreated topic.
 func (p *Partition) hasStartFallen(log Log, start int64) bool {
 	return p.continues(log) && log.isEmpty() && p.blind > 0 && 0 <= start && start < p.sourceStart
 }
 
-// Recheck makes an idle partition anchor if the source has had the time to replace its log by one with the same end.
-// blind is as in Response. It reports whether the partition anchors.
+// Recheck makes an idle partition compare its last batch again, if the source has had time to replace its log by one with the same
+// end. unobserved is as in Response. It reports whether the partition will compare.
 func (p *Partition) Recheck(log Log, blind time.Duration) bool {
 	isDue := p.IsIdle(log) && !log.isEmpty() && max(p.blind, blind) > timeToReplace(log)
 	if isDue {
@@ -51,8 +52,8 @@ func (p *Partition) Recheck(log Log, blind time.Duration) bool {
 	return isDue
 }
 
-// RecheckAtRest makes an idle partition anchor before a planned promotion. If compaction has left nothing to compare, it goes on.
-// Otherwise each run of the command would ask for another comparison.
+// RecheckAtRest makes an idle partition compare its last batch again before a planned promotion. If compaction has removed that
+// batch, the partition simply continues, or each attempt to promote would require a new `moldau mirror verify`.
 func (p *Partition) RecheckAtRest(log Log) bool {
 	if !p.IsIdle(log) || log.isEmpty() {
 		return false

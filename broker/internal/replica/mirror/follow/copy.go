@@ -11,17 +11,16 @@ import (
 )
 
 const (
-	// maxOffset leaves room, so that no sum of offsets overflows.
+	// maxOffset is the highest offset that the source may send. It keeps sums of offsets from overflowing.
 	maxOffset = 1 << 62
-	// maxGap takes a thousand empty batches, each of which needs its own segment.
+	// maxGap is the largest accepted gap. Filling it takes hundreds of empty batches, each in its own segment.
 	maxGap = 1 << 40
-	// emptyFetchesForGap is more than one, because a mistake would skip records.
+	// emptyFetchesForGap is how many empty responses in a row indicate a gap. One is not enough, because a mistake would skip records.
 	emptyFetchesForGap = 3
 )
 
-// copyBatches returns the batches of a response that continue the log, up to the first that stops the partition.
-//
-// Each gap gets empty batches. So the replicas of this cluster never have to guess in which leader epoch a gap lies.
+// copyBatches returns the batches of a response to append, up to the first one that stops the partition. It fills each gap with
+// empty batches, so that every offset of the local log belongs to a known leader epoch.
 func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects) {
 	p.stop = stop{}
 	if len(r.Records) == 0 && r.HighWatermark > log.End && p.isGapAtEnd() {
@@ -35,10 +34,10 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 	for rest := r.Records; len(rest) > 0; {
 		p.noteNext(rest)
 		b, after, err := parseBatch(rest)
-		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may cut the last batch short.
+		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may truncate the last batch of a response.
 			break
 		}
-		// The start of a log can be within a batch.
+		// A batch may begin before the expected offset only if it is a filler, or the log is empty and starts within it.
 		if err == nil && (b.NextOffset() <= p.end || b.BaseOffset() < p.end && !b.IsFiller() && (!log.isEmpty() || p.end > log.End)) {
 			err = fmt.Errorf("it has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
 		}
@@ -58,7 +57,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
 			ok := false
 			if ok, eff = p.mayPassGap(now, log, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && (p.needsHistory || p.NeedsEndConfirmed()) {
-				p.end = log.End // The log stays empty, so that the wait cannot make it stale.
+				p.end = log.End // Append nothing, because an empty log cannot become stale while it waits.
 				return eff
 			} else if !ok {
 				break
@@ -88,7 +87,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 func parseBatch(records []byte) (b batch.Batch, rest []byte, err error) {
 	b, rest, err = batch.ParseFetched(records)
 	if corrupt, ok := errors.AsType[*batch.CorruptError](err); ok {
-		return nil, nil, errors.New(corrupt.Error()) // It may wrap io.ErrUnexpectedEOF.
+		return nil, nil, errors.New(corrupt.Error()) // Do not wrap it, because io.ErrUnexpectedEOF would mean a merely truncated batch.
 	}
 	switch {
 	case err != nil:
@@ -108,11 +107,11 @@ func (p *Partition) refuseBatch(offset int64, why error) Effects {
 	return p.stopWith(stop{mirrorstate.Damage, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
 }
 
-// SuspectsGap reports whether one more empty answer may count as a gap. The caller must then find out Response.IsHeldBack.
+// SuspectsGap reports whether one more empty response would count as a gap. The caller must then set Response.IsHeldBack correctly.
 func (p *Partition) SuspectsGap() bool { return p.emptyFetches+1 >= emptyFetchesForGap }
 
-// isGapAtEnd reports whether compaction has left no batch up to the source's high watermark. An empty answer alone does
-// not show that: a broker also gives it while it loads tiered records. But Apache Kafka tiers no compacted topic.
+// isGapAtEnd reports whether compaction has removed all batches up to the source's high watermark. A broker also answers empty while
+// it loads tiered records, so the topic must be known to be compacted; Apache Kafka does not tier such topics.
 func (p *Partition) isGapAtEnd() bool {
 	if p.emptyFetches < emptyFetchesForGap {
 		return false
@@ -121,13 +120,12 @@ func (p *Partition) isGapAtEnd() bool {
 	return p.history != nil && p.history.Cleanup == mirrorstate.Compacted
 }
 
-// mayPassGap is called if the source lacks records at or before an offset. A tombstone or a marker stays there for
-// delete.retention.ms, so none is missing that was written since the log last had all records.
-//
-// isFirstAnswer is true for the first records of a log. The source has read them all at once, so they agree with each other.
-// But if the log has lost its records, a mirror of this one still has them, and continues them with the new copy.
+// mayPassGap decides whether the partition may skip records that the source lacks at or before an offset. The source keeps
+// tombstones and markers for delete.retention.ms, so none is missed if the log was caught up within that time. isFirstAnswer is true
+// for the first response to an empty log, which needs no such limit unless the log has lost records: its readers may still have
+// those.
 func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
-	if p.synced.leader != p.leader { // That leader may have been cut off, while this one took the tombstones.
+	if p.synced.leader != p.leader { // The previous leader at the source may have been isolated, so do not trust its high watermark.
 		p.synced = p.vouched
 	}
 	switch h := p.history; {
@@ -136,13 +134,13 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 	case h == nil || isFirstAnswer && p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
-	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
+	case h.Stop == mirrorstate.Stale: // Stay stale, because a longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
 	case (isFirstAnswer || p.synced.isVacuous) && h.ReachedEnd > log.Start && now.Sub(p.historyAt)+h.ReachedAgo >= h.DeleteRetention:
 		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has lost its records, and has been behind for more than delete.retention.ms (%v), "+
 			"so its readers and its own mirrors may miss tombstones or markers", h.DeleteRetention)})
 	case isFirstAnswer:
-	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.
+	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // Ignore the present cleanup.policy: the gap proves that the source has compacted.
 		detail := fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)
 		if p.synced.isVacuous {
@@ -153,7 +151,7 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}
-	if p.isEndUnconfirmed { // The records that have replaced those in the gap may lie above it.
+	if p.isEndUnconfirmed { // The newer records that caused the gap may lie above an unconfirmed high watermark.
 		return false, p.wait("the source's leader must confirm its high watermark, and may lack in-sync replicas")
 	}
 	p.thinnedEnd = p.sourceEnd
@@ -171,10 +169,10 @@ func appendFillers(dst []byte, from, to int64) []byte {
 	return dst
 }
 
-// output collects batches. It copies nothing as long as they are the first bytes of the response.
+// output collects the batches to append. It copies no bytes as long as they are a prefix of the response.
 type output struct {
 	records []byte
-	size    int // Of those first bytes.
+	size    int // The length of that prefix.
 	copied  []byte
 }
 

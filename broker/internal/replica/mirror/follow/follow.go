@@ -1,17 +1,25 @@
-// Package follow decides what the leader of one mirror partition does with the answers of the source. It is pure.
+// Package follow decides what the leader of one mirror partition does with the source's responses. It does no I/O.
 //
-// A partition is either anchoring or copying. It anchors whenever the source may have changed unseen: it fetches its own
-// last batch again, and goes on only if both agree (anchor.go). It then copies, and fills each gap in the offsets with
-// an empty batch (copy.go). If the logs alone do not show that it may go on, it asks the coordinator for its history.
-// blind.go has the rules for a source that takes no topic ids, and thinning.go those for a loss at the source after a gap.
-// forgotten.go has those for a transaction that the source no longer knows.
+// A partition either anchors or copies. To anchor, it fetches its own last batch from the source, and compares the two (anchor.go).
+// It does so whenever the source may have changed unnoticed. Then it copies, and fills each gap that compaction has left in the
+// offsets with an empty batch (copy.go). For example, the local log ends at 100, with the batch 95-99:
+//
+//  1. The partition connects to the source's leader in epoch 7, and fetches offset 99. The batch 95-99 is equal, so it copies
+//     100-119.
+//  2. That leader fails. A replica that ends at 110 wins an unclean election, and writes other records to 110-129 in epoch 8.
+//  3. The partition reconnects and fetches offset 119. The batch differs, so it stops as diverged, and keeps its own 110-119.
+//
+// Suppose instead that the source compacts the topic, and answers a fetch of 120 with the batch 150-159:
+//
+//  1. The gap 120-149 may have held a tombstone, so the partition asks the coordinator for its history (mirrorstate.History).
+//  2. If the log was last caught up more than delete.retention.ms ago, the tombstone may be gone. The partition stops as stale.
+//  3. Otherwise the coordinator stores that the partition needs a comparison (`moldau mirror verify`), because that setting may have
+//     been lower meanwhile. The partition then appends an empty batch 120-149, and the batch 150-159.
 //
 // The invariants (docs/internals/adr/0037-mirrors.md):
-//   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
-//   - It passes a gap only if no tombstone or marker that it needs can have been there (M8). The settings that
-//     tell this may have been different meanwhile, so the coordinator must first store that the partition needs a comparison.
-//   - The same holds if it goes on without an anchor, or after a sign that the source has lost records.
-//   - The partition tries again after each reason, and the next anchor decides anew. But once stale, it passes no gap.
+//   - Each batch that the partition returns continues the source's log. It never removes records from the end (M1, M2).
+//   - It passes a gap only if no tombstone or marker that it needs can have been there (M8).
+//   - A stopped partition keeps retrying, and each anchor decides again. But once stale, it passes no gap.
 package follow
 
 import (
@@ -25,14 +33,14 @@ import (
 )
 
 const (
-	// A stopped partition fetches records that it cannot use, so its pauses grow.
+	// A stopped partition retries with growing pauses, because each retry fetches records that it cannot use.
 	firstStopPause, maxStopPause = time.Second, 30 * time.Second
 	waitPause                    = 250 * time.Millisecond
-	// historyPause is long, because the caller ends it when the history arrives.
+	// historyPause is the pause while waiting for the coordinator's history. It can be long, because the caller ends it when that arrives.
 	historyPause = 5 * time.Second
-	// historyLifetime bounds how long the source's settings count as known.
+	// historyLifetime is how long a history stays valid. It expires because it includes the source's settings.
 	historyLifetime = time.Minute
-	// maxStartHold is four times the default of transaction.max.timeout.ms. A transaction that hangs must not fill the disk.
+	// maxStartHold is how long an open transaction may hold back the log start: four times the default transaction.max.timeout.ms.
 	maxStartHold = time.Hour
 )
 
@@ -42,7 +50,7 @@ type Log struct {
 	HighWatermark int64
 	// Last is the last batch. It is nil if the log has none, and needed only if Partition.NeedsLastBatch is true.
 	Last batch.Batch
-	// IsBlocked is true if the log takes no records now. An answer then only shows whether its start may follow the source's.
+	// IsBlocked is true if the log accepts no writes now. The response is then only checked, so that the log start can still advance.
 	IsBlocked bool
 	// OpenTxns has the open transactions by producer id. It is needed only if the source's log begins later. OnResponse changes it.
 	OpenTxns map[int64]OpenTxn
@@ -54,67 +62,67 @@ func (l Log) isEmpty() bool { return l.Start == l.End }
 type Response struct {
 	Sent                    time.Time // When the fetch was sent. The source has read its log after that.
 	HighWatermark, LogStart int64     // LogStart is -1 if the source did not report it.
-	Records                 []byte    // OnResponse changes them.
-	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
+	Records                 []byte    // OnResponse modifies these bytes in place.
+	// Alone is true if the fetch had no other partition, so that no size limit explains an empty response.
 	Alone bool
-	// IsHeldBack is true if the answer is empty, but one for the source's last offset was not. See Partition.SuspectsGap.
+	// IsHeldBack is true if the response is empty although the source has a batch at its last offset. See Partition.SuspectsGap.
 	IsHeldBack bool
-	// Blind is the longest time since the last answer in which the source could replace the log unseen. It is 0 if the source
-	// would then refuse the fetch.
+	// Unobserved is the longest time since the last response in which the source could have replaced the log unnoticed. It is 0 if the
+	// fetch has a topic id and a leader epoch, because the source would then reject it.
 	Blind time.Duration
-	// IsOffsetLost is true if the source has given up the requested offset as damaged. Only a Moldau tells that.
+	// IsOffsetLost is true if the source has lost the requested offset to corruption. Only Moldau reports that.
 	IsOffsetLost bool
-	// IsEndUnconfirmed is true unless this leader had told its end to ListOffsets before the fetch. A new leader refuses that
-	// while its high watermark may be lower than an earlier one, and so lower than what it has compacted.
+	// IsEndUnconfirmed is true unless the source's leader has answered ListOffsets before this fetch. A new leader rejects that request
+	// while its high watermark may be too low, even below records that it has compacted.
 	IsEndUnconfirmed bool
 }
 
 // Effects says what the caller must do, in the order of the fields. It must report a failed write to OnWriteFailed.
 type Effects struct {
-	// RestartAt, if not 0, means that the source has deleted the next records. The log must begin anew at this offset.
-	// That may take a while; see AwaitsRestart.
+	// RestartAt, if not 0, is the offset at which the log must start again, because the source has deleted the next records. That may
+	// take a while; see AwaitsRestart.
 	RestartAt int64
-	// Append has whole batches without a gap, the first of which has the end of the log.
+	// Append has whole, contiguous batches. The first one includes the log end offset.
 	Append []byte
 	// Pause is the time before the next fetch.
 	Pause time.Duration
 }
 
-// Partition is the state of one leader of a mirror partition. The owner only, one at a time.
+// Partition is the state machine of a mirror partition's leader. It is not safe for concurrent use.
 type Partition struct {
 	isAdopted bool
-	// isIdentified is true if the source tells the id of the topic and the epoch of its leader.
+	// isIdentified is true if the source reports topic ids and leader epochs.
 	isIdentified bool
-	// leader rises whenever another broker of the source may answer. leaderEpoch is that of the last one, or -1.
+	// leader increases whenever the source's leader may have changed. leaderEpoch is the epoch of the present one, or -1.
 	leader      int
 	leaderEpoch int32
 
 	isCopying bool
 	end       int64 // While isCopying, the end that the log must have.
-	restart   mark  // Effects.RestartAt, until the log has reached it or the partition anchors.
-	probesEnd bool  // The next fetch finds out whether the source's log is shorter, or only its high watermark lower.
-	isAtRest  bool  // RecheckAtRest has begun the last anchor.
-	// emptyFetches counts the answers in a row that had no records although the source's end is higher.
+	restart   mark  // A pending Effects.RestartAt, with the time of its fetch.
+	probesEnd bool  // The next fetch tests whether the source's log is shorter, or only its high watermark.
+	isAtRest  bool  // The present anchor was started by RecheckAtRest.
+	// emptyFetches counts the empty responses in a row, while the source's high watermark stays the same.
 	emptyFetches int
 	isProven     bool // An anchor has agreed, and none has disagreed since.
-	doubt        stop // Why it must not go on without an anchor that agrees.
-	// mustCompare is true if the source may have other records before an anchor that agrees. A producer that repeats its
-	// last batch after a loss at the source can bring the same bytes to the same offset.
+	doubt        stop // A difference that was seen. Only a matching anchor clears it.
+	// mustCompare is true if a matching anchor is no proof, because the source may have lost earlier records. A producer that resends
+	// its last batch after such a loss can put the same bytes at the same offset.
 	mustCompare bool
-	last        sourceBatch   // The last one that this leader has copied or compared.
+	last        sourceBatch   // The last batch that this leader has copied or compared.
 	blind       time.Duration // The longest Response.Blind since the last anchor or records.
-	next        batchHead     // Of a batch that has come with the last records, or before the last anchor.
+	next        batchHead     // The head of the batch that is expected next; see acceptRecords.
 
 	sourceStart, sourceEnd    int64
 	isEndUnconfirmed          bool  // See Response.
-	thinnedEnd                int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
+	thinnedEnd                int64 // See mirrorstate.Partition. It starts at math.MaxInt64, because earlier leaders' gaps are unknown.
 	resumedEnd, unanchoredEnd int64 // See mirrorstate.Partition.
-	hasResumed                bool  // An answer over the present connection has continued the log.
-	confirmed                 mark  // The last answer that continued the log.
-	pending                   mark  // An earlier one, whose records are not all committed yet.
-	synced                    mark  // The last one whose records are.
-	vouched                   mark  // The last one that counts for any leader: the log was empty, or a round has confirmed it.
-	heldStart                 mark  // Since when an open transaction holds the log start at this offset.
+	hasResumed                bool  // A response over the present connection has matched the log.
+	confirmed                 mark  // The last response that matched the log.
+	pending                   mark  // An earlier such response, whose high watermark is not committed here yet.
+	synced                    mark  // The last such response whose high watermark is committed here.
+	vouched                   mark  // Like synced, but still valid after the source's leader has changed.
+	heldStart                 mark  // The offset at which an open transaction holds the log start, and since when.
 
 	thinning          thinning
 	lacksReplacements bool // See mirrorstate.Partition.
@@ -132,12 +140,12 @@ type Partition struct {
 type mark struct {
 	at     time.Time
 	end    int64
-	leader int // The Partition.leader that has told it.
-	// isVacuous is true if the log was only empty then, so that it could miss no tombstone. It may have been far behind.
+	leader int // The value of Partition.leader when the source reported it.
+	// isVacuous is true if the log was empty at that time. It could miss no tombstone then, but may have been far behind.
 	isVacuous bool
 }
 
-// sourceBatch has what the log does not keep of a batch. It is zero if there is none.
+// sourceBatch has a batch's end, and its leader epoch at the source, which the local log does not keep.
 type sourceBatch struct {
 	end         int64
 	leaderEpoch int32
@@ -148,12 +156,12 @@ type stop struct {
 	detail string
 }
 
-// New returns the state of a new leader. isAdopted is that of the topic's config.MirrorLink.
+// New returns the state of a new leader. isAdopted is true if the topic existed before it became a mirror.
 func New(isAdopted bool) *Partition {
 	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, thinnedEnd: math.MaxInt64, stop: stop{reason: mirrorstate.Starting}}
 }
 
-// Connect says that the next fetch goes to another leader, or over another connection. leaderEpoch is -1 if the source does not tell.
+// Connect reports a new connection or a new leader at the source, after which the partition anchors. leaderEpoch is -1 if unknown.
 func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
 	if leaderEpoch < 0 || leaderEpoch != p.leaderEpoch {
 		p.leader, p.leaderEpoch = p.leader+1, leaderEpoch
@@ -167,10 +175,10 @@ func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
 func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	p.beginAnchor()
 	p.stop = stop{reason, detail}
-	if reason == mirrorstate.Deleted && !p.isIdentified { // Only the records can tell it from a new topic of that name.
+	if reason == mirrorstate.Deleted && !p.isIdentified { // Without topic ids, a recreated topic would look the same.
 		p.doubt, p.isProven = p.stop, false
 	}
-	if reason == mirrorstate.Diverged { // Otherwise the next outage would end what the coordinator has stored.
+	if reason == mirrorstate.Diverged { // Remember it, or a later outage would replace this reason.
 		p.doubt, p.isProven = p.stop, false
 	}
 	if reason == mirrorstate.OtherCluster || p.doubt == p.stop {
@@ -178,7 +186,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	}
 }
 
-// askForComparison drops the history, because a comparison may have passed since it was told.
+// askForComparison sets mustCompare. It drops the history, whose GapsBelow a comparison may have reset since.
 func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
@@ -198,25 +206,25 @@ func (p *Partition) NeedsLastBatch(log Log) bool {
 	return !p.continues(log) && !p.probesEnd && !log.isEmpty()
 }
 
-// continues is false if another writer has moved the end of the log, as the marker of a local transaction does.
+// continues reports whether the partition is copying, and no other write, such as a local transaction marker, has moved the log end.
 func (p *Partition) continues(log Log) bool { return p.isCopying && p.end == log.End }
 
 // AwaitsRestart reports whether the log has not reached Effects.RestartAt yet. The caller must not fetch meanwhile.
 func (p *Partition) AwaitsRestart(log Log) bool { return p.restart.end > log.End }
 
-// IsIdle reports whether the log has all that the source has told of.
+// IsIdle reports whether the partition is copying, and has reached the source's last reported high watermark.
 func (p *Partition) IsIdle(log Log) bool {
 	return p.continues(log) && p.sourceEnd == log.End && p.stop.reason == ""
 }
 
-// OnQuiet says that a fetch of an idle partition has brought no news.
+// OnQuiet reports that a fetch sent at the given time has brought no change for this partition.
 func (p *Partition) OnQuiet(log Log, sent time.Time) {
 	if p.IsIdle(log) && sent.After(p.confirmed.at) {
 		p.confirm(log, sent)
 	}
 }
 
-// OnResponse takes an answer of the source.
+// OnResponse processes the source's response to a fetch, and returns what the caller must do.
 func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects) {
 	p.noteRestart(log)
 	if now.Sub(p.historyAt) > historyLifetime {
@@ -225,7 +233,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	if len(r.Records) > 0 || r.IsHeldBack || r.HighWatermark != p.sourceEnd {
 		p.emptyFetches = 0
 	} else if r.Alone {
-		if p.emptyFetches++; p.emptyFetches == emptyFetchesForGap { // Only newer settings show that the records are not in a bucket.
+		if p.emptyFetches++; p.emptyFetches == emptyFetchesForGap { // Get fresh settings, because the topic may have become tiered instead of compacted.
 			p.history = nil
 		}
 	}
@@ -236,7 +244,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	p.sourceStart, p.sourceEnd, p.isEndUnconfirmed, p.probesEnd = r.LogStart, r.HighWatermark, r.IsEndUnconfirmed, false
 	switch {
 	case r.HighWatermark < log.End:
-		// A new leader learns the high watermark only from its followers. If it lacks records, it refuses the probe.
+		// A new leader's high watermark can lag. Fetch from the local end next, which fails as out of range if records are lost.
 		p.beginAnchor()
 		p.probesEnd = !wasProbe
 		return p.wait(fmt.Sprintf("the source's high watermark is %d, and the mirror has copied up to %d", r.HighWatermark, log.End))
@@ -257,8 +265,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	return p.copyBatches(now, log, r)
 }
 
-// OnOutOfRange takes the source's first and last offset, after it has refused a fetch as out of range.
-// blind is as in Response.
+// OnOutOfRange processes the source's log start and high watermark after a fetch was out of range. unobserved is as in Response.
 func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, start, end int64) (eff Effects) {
 	p.noteRestart(log)
 	wasCopying := p.continues(log) && max(p.blind, blind) <= timeToReplace(log)
@@ -276,7 +283,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, s
 			return eff
 		}
 	}
-	p.blind, p.thinning = 0, thinning{} // The source has deleted the offsets of all gaps.
+	p.blind, p.thinning = 0, thinning{} // The source has deleted all earlier records, so the gaps no longer matter.
 	if p.isCopying, p.end, p.stop, p.doubt = true, start, (stop{}), (stop{}); start > log.End {
 		p.restart = mark{at: sent, end: start}
 		return Effects{RestartAt: start}
@@ -286,7 +293,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, s
 	return eff
 }
 
-// noteRestart counts the answer that has led to a restart only when the log is empty. The controller may never store it.
+// noteRestart completes a pending restart once the log has reached its offset. Only then does the response count as a match.
 func (p *Partition) noteRestart(log Log) {
 	if r := p.restart; r.end > 0 && r.end == log.End {
 		p.restart, p.isProven = mark{}, true
@@ -300,12 +307,12 @@ func (p *Partition) OnWriteFailed(why string) Effects {
 	return p.wait(why)
 }
 
-// OnLogDamaged is OnWriteFailed for a log that refuses the next batches because of its own damage.
+// OnLogCorrupt is like OnWriteFailed, for a write that has failed because the local log is corrupt.
 func (p *Partition) OnLogDamaged(why string) Effects {
 	return p.stopWith(stop{mirrorstate.Damage, why})
 }
 
-// SetHistory takes what the coordinator knows.
+// SetHistory passes on what the coordinator knows from earlier leaders.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
 	if h.LacksReplacements {
@@ -319,9 +326,8 @@ func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	}
 }
 
-// LimitStart returns how far the log start may rise if the coordinator allows an offset. stable is the last stable offset.
-//
-// The start waits at an open transaction. A replica that begins behind that would not know it, and not abort it at a promotion.
+// LimitStart returns how far the log start may advance, at most to the offset that the coordinator allows. It stops at the last
+// stable offset, because a replica that starts after an open transaction's records could not abort it at a promotion.
 func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) int64 {
 	if !p.continues(log) {
 		return log.Start
@@ -341,7 +347,7 @@ func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) in
 	return stable
 }
 
-// Describe fills in what the partition knows.
+// Describe fills in the fields of a report that the state machine knows.
 func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition) {
 	p.noteRestart(log)
 	p.settle(log)
@@ -355,11 +361,11 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	into.LacksReplacements = p.lacksReplacements
 	into.ResumedEnd, into.UnanchoredEnd, into.SourceStart = p.resumedEnd, p.unanchoredEnd, p.sourceStart
-	// The next turn of a partition that lags may come only after the lifetime, and then again after each new history.
+	// Renew the history early, or it could expire before each fetch of a lagging partition.
 	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
 		into.NeedsHistory = true
 	}
-	// An outage may follow before the coordinator has heard of the doubt, and the next leader would not know it.
+	// Report a conflict even during an outage, so that the coordinator stores it for the next leader.
 	isAnchoring := p.needsHistory && p.stop.reason == mirrorstate.Waiting
 	isLasting := slices.Contains([]mirrorstate.Reason{mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Deleted}, p.stop.reason)
 	if p.doubt.reason != "" && !isAnchoring && !isLasting {
@@ -385,7 +391,7 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 }
 
 func (p *Partition) confirm(log Log, sent time.Time) {
-	p.doubt = stop{} // An empty log goes on without an anchor.
+	p.doubt = stop{} // An empty log gets here without a matching anchor.
 	p.settle(log)
 	p.thinnedEnd = min(max(p.thinnedEnd, p.thinning.end), p.sourceEnd)
 	if !p.hasResumed || p.sourceEnd < p.resumedEnd {
@@ -394,13 +400,14 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	if p.confirmed = (mark{at: sent, end: p.sourceEnd, leader: p.leader}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}
-	if log.isEmpty() { // It has no record whose deletion it could miss.
+	if log.isEmpty() { // An empty log cannot miss a tombstone, so it counts as caught up.
 		p.synced = mark{sent, log.End, p.leader, p.sourceEnd > log.End}
 		p.vouched = p.synced
 	}
 }
 
-// settle moves the lag in time forward. The pending mark lets it move also if the log never reaches the newest end.
+// settle advances synced to the newest response whose high watermark is committed here. It also checks the older pending one,
+// because a log under constant load never reaches the newest.
 func (p *Partition) settle(log Log) {
 	for _, m := range []mark{p.pending, p.confirmed} {
 		if m.end <= log.HighWatermark && (m.at.After(p.synced.at) || p.synced.isVacuous && m.at.Equal(p.synced.at)) {

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A source that has deleted the records of an open transaction forgets it if it loses its log. No marker may come then. If the
-// source is a promoted mirror, its own producers get the same ids, and their first commit would also commit those records here.
+// A source can forget an open transaction whose records it has deleted, and then never writes its marker. If a new producer there
+// gets the same id, as on a promoted mirror, its first commit would also commit the old records here. This file prevents that.
 
 // OpenTxn describes the last batch of a transaction that is open in the local log.
 type OpenTxn struct {
@@ -17,15 +17,15 @@ type OpenTxn struct {
 	LastOffset   int64
 }
 
-// checkSameProducer takes the next batch, with its mirrored producer id. It returns a stop if another producer would continue
-// a transaction whose records only this log has. The logs alone show that, so each leader finds it again.
+// checkSameProducer returns a stop if the batch comes from a new producer that reuses the id of an open transaction whose records
+// the source has deleted. b must already have its mirrored producer id.
 func (p *Partition) checkSameProducer(log Log, b batch.Batch) (_ stop, ok bool) {
 	txn, isOpen := log.OpenTxns[b.ProducerID()]
-	delete(log.OpenTxns, b.ProducerID()) // After this batch, the transaction has ended, or the source knows it.
+	delete(log.OpenTxns, b.ProducerID()) // Only the producer's first batch needs the check.
 	if !isOpen || b.IsControl() || txn.LastOffset < log.Start || txn.LastOffset >= p.sourceStart {
 		return stop{}, true
 	}
-	// Compaction may have removed sequences in between.
+	// The same producer may skip sequence numbers, because compaction removes batches.
 	if b.ProducerEpoch() == txn.Epoch && b.BaseSequence() >= batch.IncrementSequence(txn.LastSequence, 1) {
 		return stop{}, true
 	}
