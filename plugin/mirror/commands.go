@@ -159,7 +159,7 @@ func (c *command) recopy(ctx context.Context) error {
 		return err
 	}
 	if c.rounds.Newest == nil { // Only a round shows which mirrors lack records.
-		if _, err := c.look(ctx, false); err != nil {
+		if _, err := c.poll(ctx, false); err != nil {
 			return err
 		}
 	}

@@ -49,15 +49,15 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 			return fmt.Errorf("the source did not report where the leader epochs of its groups end: %w", err)
 		}
 	}
-	var found []plan.Doubt
+	var found []plan.FailoverWarning
 	for group, offsets := range round.Offsets {
 		for p, o := range offsets {
 			if end, isPast := past[p][o.Epoch]; isPast && 0 <= end && end < o.At {
-				found = append(found, plan.Doubt{Kind: plan.BeyondEpoch, Name: group, Topic: p.Topic, Index: p.Partition, From: end})
+				found = append(found, plan.FailoverWarning{Kind: plan.BeyondEpoch, Name: group, Topic: p.Topic, Index: p.Partition, From: end})
 			}
 		}
 	}
-	r.doubts.Note(round, plan.BeyondEpoch, found)
+	r.warnings.Note(round, plan.BeyondEpoch, found)
 	return nil
 }
 
@@ -95,9 +95,9 @@ func (r *runner) askEpochEnds(ctx context.Context, epochs map[client.TopicPartit
 }
 
 // describeBeyondEpoch describes the copied offsets in the sorted topics that lie past the end of their leader epoch, or returns "".
-func (r *runner) describeBeyondEpoch(topics []string, view plan.DoubtView) string {
+func (r *runner) describeBeyondEpoch(topics []string, view plan.WarningView) string {
 	var found []string
-	for _, d := range r.doubts.Of(plan.BeyondEpoch, view) {
+	for _, d := range r.warnings.Of(plan.BeyondEpoch, view) {
 		at := client.TopicPartition{Topic: d.Topic, Partition: d.Index}
 		if _, isChosen := slices.BinarySearch(topics, d.Topic); isChosen && !r.groups.HasLeftCopy(d.Name, at) {
 			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", d.Name, at, d.From))

@@ -136,16 +136,16 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 	}
 	unknown, err := c.watch(ctx, promoted)
 	if err != nil {
-		return c.doubt("the topics that were promoted earlier cannot be checked: "+err.Error(), "")
+		return c.refuseUnlessLoose("the topics that were promoted earlier cannot be checked: "+err.Error(), "")
 	}
 	var hidden, givenUp, lacking []string
 	for _, name := range promoted {
 		p, isUnknown := c.topics[name].Promotion, slices.Contains(unknown, name)
 		switch hasGoneOn := len(p.Beyond)+len(p.Shortened) > 0; {
-		case c.echoes[name] || w.Source[name].Partitions == 0: // Copying the topic again would not bring the records.
+		case c.reverseMirrors[name] || w.Source[name].Partitions == 0: // Copying the topic again would not bring the records.
 			if hasGoneOn && movesGroups && !w.HasLostPromoted(name) && !w.WereOwnAfter(topics, p.At) {
 				givenUp = append(givenUp, name)
-			} else if isUnknown && !c.echoes[name] {
+			} else if isUnknown && !c.reverseMirrors[name] {
 				hidden = append(hidden, name)
 			}
 		case hasGoneOn || isUnknown || w.HasLostPromoted(name) && isAsked(name):
@@ -157,7 +157,7 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 		c.note(text, units.Abridge(hidden))
 	}
 	if len(givenUp) > 0 {
-		if err := c.doubt("the source had gone on with "+units.Abridge(givenUp)+" after their promotion, so the groups that write to them would be ahead",
+		if err := c.refuseUnlessLoose("the source had gone on with "+units.Abridge(givenUp)+" after their promotion, so the groups that write to them would be ahead",
 			"; reset the offsets of those at the source, and add --allow-inconsistent"); err != nil {
 			return err
 		}
@@ -169,12 +169,12 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 	if movesGroups {
 		advice = "or add --allow-inconsistent if no group that fails over now writes to them, because it would be ahead of what it has written"
 	}
-	return c.doubt(units.Abridge(lacking)+" were promoted earlier, and may lack records that the source has",
+	return c.refuseUnlessLoose(units.Abridge(lacking)+" were promoted earlier, and may lack records that the source has",
 		"; delete them here, with all that was written here since, and run moldau mirror start again, "+advice)
 }
 
 // refuseUnlessLoose returns the problem as an error. With --allow-inconsistent, it adds a warning to the reply and returns nil.
-func (c *command) doubt(problem, advice string) error {
+func (c *command) refuseUnlessLoose(problem, advice string) error {
 	if !c.Loose {
 		return errors.New(problem + advice)
 	}
@@ -207,30 +207,30 @@ func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem
 }
 
 // refuseIfUnsafe returns one error with all the risks that --allow-inconsistent would accept. The caller must poll the source first.
-func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
-	var doubts []error
+func (c *command) refuseIfUnsafe(ctx context.Context, topics []string) error {
+	var risks []error
 	if problem, advice := c.checkOwnsBucket(ctx, topics); problem != "" {
-		doubts = append(doubts, c.doubt(problem, advice))
+		risks = append(risks, c.refuseUnlessLoose(problem, advice))
 	}
 	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Check all groups, because any may produce to the topics.
-		doubts = append(doubts, c.doubt(describeBehind(behind), ", or add --allow-inconsistent"))
+		risks = append(risks, c.refuseUnlessLoose(describeBehind(behind), ", or add --allow-inconsistent"))
 	}
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
-		doubts = append(doubts, c.doubt("the source's topics "+units.Abridge(chained)+" are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --allow-inconsistent"))
+		risks = append(risks, c.refuseUnlessLoose("the source's topics "+units.Abridge(chained)+" are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --allow-inconsistent"))
 	}
 	if disputed := c.groups.DisputedWriters(c.rounds.Newest, topics); len(disputed) > 0 {
-		doubts = append(doubts, c.doubt(describeDisputed(disputed), "; --allow-inconsistent keeps them as they are"))
+		risks = append(risks, c.refuseUnlessLoose(describeDisputed(disputed), "; --allow-inconsistent keeps them as they are"))
 	}
 	if text := c.describeBeyondEpoch(topics, plan.AtSource); text != "" {
-		doubts = append(doubts, c.doubt(text, "; do that at the source, or add --allow-inconsistent"))
+		risks = append(risks, c.refuseUnlessLoose(text, "; do that at the source, or add --allow-inconsistent"))
 	}
-	if strayed := c.doubts.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 {
-		doubts = append(doubts, c.doubt(describeStrayed(strayed), ", or add --allow-inconsistent"))
+	if strayed := c.warnings.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 {
+		risks = append(risks, c.refuseUnlessLoose(describeStrayed(strayed), ", or add --allow-inconsistent"))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
-		doubts = append(doubts, c.doubt(err.Error(), "; wait until it is compacted, raise the setting at the source, or add --allow-inconsistent"))
+		risks = append(risks, c.refuseUnlessLoose(err.Error(), "; wait until it is compacted, raise the setting at the source, or add --allow-inconsistent"))
 	}
-	if err := errors.Join(doubts...); err != nil {
+	if err := errors.Join(risks...); err != nil {
 		return refusePromotion("%s", strings.ReplaceAll(err.Error(), "\n", ". Also, "))
 	}
 	return nil
@@ -356,7 +356,7 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 		}
 	}
 	if len(unknown) > 0 {
-		return c.doubt("the source did not report where the log of "+units.Abridge(unknown)+" ends", "; run the command again, or add --allow-inconsistent")
+		return c.refuseUnlessLoose("the source did not report where the log of "+units.Abridge(unknown)+" ends", "; run the command again, or add --allow-inconsistent")
 	}
 	return nil
 }
@@ -404,7 +404,7 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 
 // makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still have all
 // records of the round and that the groups still have their offsets. It returns the reports that came with the fsync.
-func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
+func (c *command) makeDurable(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
 		before := c.askLeaders(ctx, false) // Check before the fsync too, because a follower syncs only what it already has.
 		if hints := round.StartHints(before, topics); len(hints) > 0 {

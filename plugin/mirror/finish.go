@@ -204,7 +204,7 @@ func (r *runner) noteOwnID(w plan.World) error {
 	}
 	if len(r.ownIDs) > 0 {
 		for _, name := range w.Mirrors() {
-			r.topicOf(w, name).Doubt(time.Now())
+			r.topicOf(w, name).RequireComparison(time.Now())
 		}
 		if err := r.storeTopics(w.Mirrors()); err != nil {
 			return err
@@ -305,17 +305,17 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	if r.rounds.End(round); round.Incomplete != nil {
 		return nil
 	}
-	var vouched []string
+	var covered []string
 	for name, seen := range round.Topics {
-		if t := r.topics[name]; t != nil && !seen.IsGone() && t.SinceMs == seen.SinceMs && t.Vouch(round.Began) {
-			vouched = append(vouched, name)
+		if t := r.topics[name]; t != nil && !seen.IsGone() && t.SinceMs == seen.SinceMs && t.NoteCovered(round.Began) {
+			covered = append(covered, name)
 		}
 	}
 	if round == r.rounds.Newest { // Its commits have just copied the rewound offsets.
-		r.doubts.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
+		r.warnings.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
 	}
-	r.doubts.OnEnded(round)
-	if err := errors.Join(r.storeTopics(vouched), r.storeDoubts()); err != nil {
+	r.warnings.OnEnded(round)
+	if err := errors.Join(r.storeTopics(covered), r.storeFailoverWarnings()); err != nil {
 		return err
 	}
 	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded && r.spec.Choice.Groups != ""

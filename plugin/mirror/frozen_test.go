@@ -14,7 +14,7 @@ func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozenJSON[plan.Topic](t, "mirror-topic", 1)
 	formattest.CheckFrozenJSON[plan.Group](t, "mirror-group", 1)
 	formattest.CheckFrozenJSON[[]client.ACL](t, "mirror-acls", 1)
-	formattest.CheckFrozenJSON[[]plan.Doubt](t, "mirror-doubts", 1)
+	formattest.CheckFrozenJSON[[]plan.FailoverWarning](t, "mirror-doubts", 1)
 	formattest.CheckFrozenJSON[[]string](t, "mirror-own-ids", 1)
-	formattest.CheckFrozen(t, "mirror-keys", 1, fmt.Appendln(nil, specKind, topicKind, groupKind, doubtsKind, aclsKind, adoptedKind, ownIDsKind), nil)
+	formattest.CheckFrozen(t, "mirror-keys", 1, fmt.Appendln(nil, specKind, topicKind, groupKind, warningsKind, aclsKind, adoptedKind, ownIDsKind), nil)
 }

@@ -20,7 +20,7 @@ import (
 
 // This file has the requests that read groups and their offsets. Like those of source.go, they work with Kafka 1.0.
 
-// listGroups returns the states of the chosen groups. A state is empty before Kafka 2.6. After an error, some may be missing.
+// listGroups returns the states of the matching groups. A state is empty before Kafka 2.6. After an error, some may be missing.
 func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern) (states map[string]string, share map[string]bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -244,7 +244,7 @@ func (c *command) groupsThatRead(ctx context.Context, topics []string) (active [
 		return nil
 	})
 	if errors.Is(err, errRebalancing) {
-		err = c.doubt("the groups "+units.Abridge(unknown)+" are rebalancing at the source, which hides the topics that they read",
+		err = c.refuseUnlessLoose("the groups "+units.Abridge(unknown)+" are rebalancing at the source, which hides the topics that they read",
 			"; run the command again, or add --allow-inconsistent")
 	}
 	return active, err

@@ -175,7 +175,7 @@ func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") 
 func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Partition) {
 	var copying []string
 	for _, p := range partitions {
-		if t := c.topics[p.Topic]; w.IsMirror(p.Topic) && (t == nil || t.VouchedMs != t.SinceMs && !t.IsHandedOver) && p.Lag() != 0 {
+		if t := c.topics[p.Topic]; w.IsMirror(p.Topic) && (t == nil || t.CoveredMs != t.SinceMs && !t.IsHandedOver) && p.Lag() != 0 {
 			copying = append(copying, client.TopicPartition{Topic: p.Topic, Partition: p.Index}.String())
 		}
 	}
@@ -284,7 +284,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	w := c.world()
 	lacking := w.Uncopied()
 	if w.Source == nil {
-		lacking = slices.Compact(slices.Sorted(slices.Values(slices.Concat(strings.Fields(c.spec.Taken), c.doubts.Names(plan.Uncopied, plan.AtSource)))))
+		lacking = slices.Compact(slices.Sorted(slices.Values(slices.Concat(strings.Fields(c.spec.Taken), c.warnings.Names(plan.Uncopied, plan.AtSource)))))
 	}
 	if len(lacking) > 0 {
 		c.note("WARNING: %s have partitions at the source of which nothing was copied; if the source returns, save all their records", units.Abridge(lacking))
@@ -301,7 +301,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.problems["records"] != "" {
 		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
 	}
-	if strayed := c.doubts.Names(plan.Strayed, plan.Here); len(strayed) > 0 {
+	if strayed := c.warnings.Names(plan.Strayed, plan.Here); len(strayed) > 0 {
 		c.note("WARNING: %s", describeStrayed(strayed))
 	}
 	goneOn := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
@@ -317,10 +317,10 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
 		c.note("WARNING: %s", text)
 	}
-	if rewound := c.doubts.Names(plan.Rewound, plan.Here); len(rewound) > 0 {
+	if rewound := c.warnings.Names(plan.Rewound, plan.Here); len(rewound) > 0 {
 		c.note("WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets", units.Abridge(rewound))
 	}
-	if orphans := c.doubts.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
+	if orphans := c.warnings.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))
 	}
 	if slices.Contains(topics, client.DefaultRegistryTopic) {
@@ -340,7 +340,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	all = slices.Clone(s.Partitions)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked, late []string
+	var alive, unproven, leaderless, stale, corrupt, skipping, kept, unplaced, expired, undated, short, unchecked, late []string
 	retained := c.findRetained(ctx, w, s.Partitions)
 	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
@@ -370,8 +370,8 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		} else if expires && first.At < 0 {
 			expired, first.At = append(expired, at.String()), p.End
 		}
-		if w.IsDamaged(p) {
-			damaged = append(damaged, at.String())
+		if w.HasCorruption(p) {
+			corrupt = append(corrupt, at.String())
 		}
 		if p.MayBeShort {
 			short = append(short, at.String())
@@ -398,7 +398,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
 		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.DisputedWriters(c.rounds.Newest, topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
 		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
-		"WARNING: %s have lost records through corruption":                                                                               damaged,
+		"WARNING: %s have lost records through corruption":                                                                               corrupt,
 		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
 		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
 		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,

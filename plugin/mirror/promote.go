@@ -81,8 +81,8 @@ func (c *command) promote(ctx context.Context) error {
 		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
 			spec.Ended, spec.Paused, spec.Lacking, c.heldBy = true, false, "", ""
 			clear(c.problems)
-			c.doubts = plan.Doubts{}
-			err = errors.Join(c.storeSpec(spec), c.storeDoubts())
+			c.warnings = plan.FailoverWarnings{}
+			err = errors.Join(c.storeSpec(spec), c.storeFailoverWarnings())
 		}
 	}
 	if err != nil || c.Reverse == "" {
@@ -97,7 +97,7 @@ func refusePromotion(format string, args ...any) error {
 
 // promoteAsPlanned promotes the named topics, or all if none is named. It refuses if a record or an offset could be lost.
 func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
-	round, topics, err := c.lookBeforePromotion(ctx, named)
+	round, topics, err := c.pollBeforePromotion(ctx, named)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}
-	if err := c.refuseDoubts(ctx, topics); err != nil { // Refuse before the handover makes the source's topics read-only.
+	if err := c.refuseIfUnsafe(ctx, topics); err != nil { // Refuse before the handover makes the source's topics read-only.
 		return err
 	}
 	ends, err := c.askSourceToHandOver(ctx, topics)
@@ -131,7 +131,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 		return nil
 	}
 	if err == nil {
-		round, err = c.lookAgain(ctx, topics, named)
+		round, err = c.pollAgain(ctx, topics, named)
 	}
 	for _, name := range topics {
 		if err == nil && !slices.Equal(round.Topics[name].Marks, ends[name]) {
@@ -150,11 +150,11 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 }
 
 // pollBeforePromotion begins a round, and returns it with the topics to promote. It fails if the operator must fix something first.
-func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
+func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
 	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // The reports decide which settings the poll copies.
 		return nil, nil, err
 	}
-	round, err := c.look(ctx, true)
+	round, err := c.poll(ctx, true)
 	if err != nil {
 		return nil, nil, refusePromotion("%w; if the source is permanently gone, add --source-is-lost", err)
 	}
@@ -197,7 +197,7 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 		return nil, nil, refusePromotion("the leaders of %s have not found yet that its records are those of the source", topics[i])
 	}
 	if round.Incomplete != nil {
-		if err := c.doubt(round.Incomplete.Error(), "; fix that, or add --allow-inconsistent"); err != nil {
+		if err := c.refuseUnlessLoose(round.Incomplete.Error(), "; fix that, or add --allow-inconsistent"); err != nil {
 			return nil, nil, refusePromotion("%w", err)
 		}
 	}
@@ -228,12 +228,12 @@ func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) erro
 	if err != nil || len(active) == 0 {
 		return err
 	}
-	return c.doubt("these groups still read promoted topics at the source: "+units.Abridge(active), "; stop them, or add --allow-inconsistent")
+	return c.refuseUnlessLoose("these groups still read promoted topics at the source: "+units.Abridge(active), "; stop them, or add --allow-inconsistent")
 }
 
 // pollAgain repeats pollBeforePromotion, and fails if the set of topics to promote has changed.
-func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.Round, error) {
-	round, now, err := c.lookBeforePromotion(ctx, named)
+func (c *command) pollAgain(ctx context.Context, topics, named []string) (*plan.Round, error) {
+	round, now, err := c.pollBeforePromotion(ctx, named)
 	if err == nil && !slices.Equal(topics, now) {
 		err = refusePromotion("new topics are still being created at the source")
 	}
@@ -256,14 +256,14 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Even a healthy round needs this long to end.
 				return errors.New(held)
 			}
-			return c.doubt("group offsets are waiting for "+held, "; --allow-inconsistent takes them without waiting")
+			return c.refuseUnlessLoose("group offsets are waiting for "+held, "; --allow-inconsistent takes them without waiting")
 		}
 		return nil
 	})
 	if c.Reverse == "" { // With --reverse, the handover has already stopped the producers.
 		_ = retry.Sleep(ctx, quietTime-time.Since(round.MarkedAt))
 	}
-	later, err := c.lookAgain(ctx, topics, named)
+	later, err := c.pollAgain(ctx, topics, named)
 	if err != nil {
 		return err
 	}
@@ -303,12 +303,12 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 			return refusePromotion("%w", err)
 		}
 	}
-	if err := c.refuseDoubts(ctx, topics); err != nil {
+	if err := c.refuseIfUnsafe(ctx, topics); err != nil {
 		return err
 	}
 	c.describeOutcome(ctx, later, topics)
 	if c.Apply {
-		if reports, err = c.secure(ctx, later, topics); err != nil {
+		if reports, err = c.makeDurable(ctx, later, topics); err != nil {
 			return refusePromotion("%w; run the command again", err)
 		}
 	}
@@ -334,7 +334,7 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 	c.warnOfAges(ctx, topics)
 	c.warnOfTombstones(c.askLeaders(ctx, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
-	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
+	if orphans := c.warnings.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))
 	}
 	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
@@ -507,7 +507,7 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	}
 	for _, name := range topics {
 		if c.Apply && c.Reverse != "" { // The source's topic now mirrors this one.
-			c.echoes[name] = true
+			c.reverseMirrors[name] = true
 		}
 		c.change("promote", "topic", name, "it now accepts writes")
 	}

@@ -180,7 +180,7 @@ func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) er
 	if err := c.refreshSettings(ctx, following); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(following, func(name string) bool { return !c.echoes[name] && !c.chained[name] }); i >= 0 {
+	if i := slices.IndexFunc(following, func(name string) bool { return !c.reverseMirrors[name] && !c.chained[name] }); i >= 0 {
 		return fmt.Errorf("its topic %s already follows %s, where it does not see a mirror", following[i], c.name)
 	}
 	return nil

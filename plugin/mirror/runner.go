@@ -21,13 +21,13 @@ import (
 const (
 	// confirmTime is how long an idle leader needs to finish one fetch and send another, which a round waits for.
 	confirmTime = 600 * time.Millisecond
-	lookTimeout = time.Minute
+	pollTimeout = time.Minute
 	// lossPatience is how long `promote --source-is-lost` waits for a running planned promotion or recopy before it cancels that command.
 	lossPatience = 15 * time.Second
 )
 
 // The kinds of stored records.
-const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, doubtsKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts"
+const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, warningsKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts"
 
 // runner coordinates the mirror of one source.
 type runner struct {
@@ -38,8 +38,8 @@ type runner struct {
 	summary atomic.Pointer[mirrorstate.Source] // The status without partitions, for readers that do not hold turn.
 	// marked has the start time and the topics of the newest round, for readers that do not hold turn.
 	marked atomic.Pointer[plan.Round]
-	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
-	endLook atomic.Pointer[context.CancelFunc]
+	// endPoll cancels the periodic work, so that a command does not wait for a source that is gone.
+	endPoll atomic.Pointer[context.CancelFunc]
 	// endCommand cancels the latest long-running command, which is a planned promotion or a recopy.
 	endCommand atomic.Pointer[context.CancelCauseFunc]
 	waiting    atomic.Int32  // The number of commands that wait for turn.
@@ -50,45 +50,45 @@ type runner struct {
 	isStarted bool
 	topics    map[string]*plan.Topic
 	groups    *plan.Groups
-	doubts    plan.Doubts
+	warnings  plan.FailoverWarnings
 	acls      []client.ACL // The local ACLs that the mirror has created.
 	adopted   []client.ACL // See plan.AdoptACLs.
 	ownIDs    []string     // All ids that this cluster has had. Each restore gives it a new one.
 
-	source        *client.Client // Nil after an error.
-	seen          map[string]plan.SourceTopic
-	leftBehind    []string // The source's topics that appeared after the mirror had ended.
-	unwatched     error    // Why the last check of the source for writes to promoted topics has failed.
-	rounds        plan.Rounds
-	roundNumber   int
-	storedRound   time.Time
-	storedDoubts  []plan.Doubt
-	areEpochsDue  bool              // The next look must call findBeyondEpoch.
-	areOrphansDue bool              // The next look must call findOrphans.
-	wasShare      map[string]bool   // The share groups that this coordinator has seen at the source.
-	listed        map[string]string // The state of each group at the source that --groups matches.
-	// settings has the copied settings by topic. The value is nil if the source does not tell them.
-	settings map[string]map[string]string
-	echoes   map[string]bool // The source's topics that mirror this cluster.
+	source         *client.Client // Nil after an error.
+	seen           map[string]plan.SourceTopic
+	leftBehind     []string // The source's topics that appeared after the mirror had ended.
+	unwatched      error    // Why the last check of the source for writes to promoted topics has failed.
+	rounds         plan.Rounds
+	roundNumber    int
+	storedRound    time.Time
+	storedWarnings []plan.FailoverWarning
+	areEpochsDue   bool              // The next poll must call findBeyondEpoch.
+	areOrphansDue  bool              // The next poll must call findOrphans.
+	wasShare       map[string]bool   // The share groups that this coordinator has seen at the source.
+	listed         map[string]string // The state of each group at the source that --groups matches.
+	// settings has the copied settings by topic. The value is nil if the source does not report that.
+	settings       map[string]map[string]string
+	reverseMirrors map[string]bool // The source's topics that mirror this cluster.
 	// unclearReverseMirrors has the source's mirrors of topics that this cluster lacks, perhaps only because of a restore or a failed
 	// handover. They may be the only copy, so they count as missing, but are not copied until the operator decides.
-	unclearEchoes map[string]bool
-	setsRetention map[string]bool // The source's topics that had their own retention.ms at the last look.
-	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
-	slowAt        time.Time
-	heldBy        string
-	heldFor       time.Duration
-	behindCleaner []string             // See plan.Groups.BehindCompaction.
-	problems      map[string]string    // The present problem of each kind of work, such as "topics" or "acls".
-	failingSince  map[string]time.Time // When each problem began; see hasOutlastedFailover.
-	warned        string
+	unclearReverseMirrors map[string]bool
+	setsRetention         map[string]bool // The source's topics that had their own retention.ms at the last poll.
+	chained               map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
+	slowAt                time.Time
+	heldBy                string
+	heldFor               time.Duration
+	behindCleaner         []string             // See plan.Groups.BehindCompaction.
+	problems              map[string]string    // The present problem of each kind of work, such as "topics" or "acls".
+	failingSince          map[string]time.Time // When each problem began; see hasOutlastedFailover.
+	warned                string
 }
 
 func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
-		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, setsRetention: map[string]bool{}, wasShare: map[string]bool{},
+		reverseMirrors: map[string]bool{}, unclearReverseMirrors: map[string]bool{}, chained: map[string]bool{}, setsRetention: map[string]bool{}, wasShare: map[string]bool{},
 		failingSince: map[string]time.Time{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
@@ -115,9 +115,9 @@ func (r *runner) load(kind, name string, value []byte) error {
 		group := plan.Group{}
 		r.groups.ByName[name] = group
 		return json.Unmarshal(value, &group)
-	case doubtsKind:
-		err := json.Unmarshal(value, &r.storedDoubts)
-		r.doubts = plan.LoadDoubts(r.storedDoubts)
+	case warningsKind:
+		err := json.Unmarshal(value, &r.storedWarnings)
+		r.warnings = plan.LoadFailoverWarnings(r.storedWarnings)
 		return err
 	case aclsKind:
 		return loadACLs(&r.acls, value)
@@ -155,13 +155,13 @@ func (r *runner) storeGroups() error {
 	return r.store(values)
 }
 
-func (r *runner) storeDoubts() error {
-	now := r.doubts.Stored()
-	if slices.Equal(now, r.storedDoubts) {
+func (r *runner) storeFailoverWarnings() error {
+	now := r.warnings.Stored()
+	if slices.Equal(now, r.storedWarnings) {
 		return nil
 	}
-	r.storedDoubts = now
-	return r.store(map[string]any{r.key(doubtsKind, ""): now})
+	r.storedWarnings = now
+	return r.store(map[string]any{r.key(warningsKind, ""): now})
 }
 
 // localTopics returns the topics in this broker's metadata.
@@ -175,7 +175,7 @@ func (r *runner) localTopics() map[string]plan.LocalTopic {
 
 // world returns this cluster as it is now, and the source as it was last seen.
 func (r *runner) world() plan.World {
-	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics, Echoes: r.echoes}
+	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics, ReverseMirrors: r.reverseMirrors}
 }
 
 func (r *runner) connect() (err error) {
@@ -198,7 +198,7 @@ func (r *runner) run() {
 	r.work(r.finish, "cluster")
 	for r.life.Err() == nil {
 		began := time.Now()
-		r.work(func(ctx context.Context) error { return r.lookIfNeeded(ctx) }, "source")
+		r.work(func(ctx context.Context) error { return r.pollIfNeeded(ctx) }, "source")
 		_ = retry.Sleep(r.life, min(confirmTime, r.interval/2))
 		r.work(r.finish, "cluster")
 		_ = retry.Sleep(r.life, max(r.interval-time.Since(began), r.interval/4))
@@ -215,10 +215,10 @@ func (r *runner) work(do func(context.Context) error, subject string) {
 	}
 	ctx, cancel := context.WithCancel(r.life)
 	defer cancel()
-	if r.endLook.Store(&cancel); r.waiting.Load() > 0 || !r.isStarted {
+	if r.endPoll.Store(&cancel); r.waiting.Load() > 0 || !r.isStarted {
 		return
 	}
-	limited, stop := context.WithTimeout(ctx, lookTimeout)
+	limited, stop := context.WithTimeout(ctx, pollTimeout)
 	defer stop()
 	err := do(limited)
 	if ctx.Err() != nil {
@@ -259,7 +259,7 @@ func (r *runner) hasOutlastedFailover(subject string) bool {
 func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
 	r.waiting.Add(1)
 	defer r.waiting.Add(-1)
-	if cancel := r.endLook.Load(); cancel != nil {
+	if cancel := r.endPoll.Load(); cancel != nil {
 		(*cancel)()
 	}
 	select {

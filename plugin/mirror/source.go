@@ -25,7 +25,7 @@ const earliest, latest = client.Earliest, client.Latest
 // logEnd is like latest, but includes the records that the followers have not copied yet.
 const logEnd = math.MinInt64
 
-// debuggingReplica is the replica id that makes a leader tell its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
+// debuggingReplica is the replica id that makes a leader report its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
 const debuggingReplica = -2
 
 // sourceMetadata is a Metadata response of the source, indexed by topic.
@@ -35,7 +35,7 @@ type sourceMetadata struct {
 	topics     map[string]plan.SourceTopic
 	partitions map[string][]kmsg.MetadataResponseTopicPartition
 	// coordinatorsDiffer is true if the source's brokers disagree on the leaders of __consumer_offsets. ListGroups may then miss groups.
-	doubtsCoordinators bool
+	coordinatorsDiffer bool
 }
 
 const groupsTopic = "__consumer_offsets"
@@ -52,7 +52,7 @@ func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 
 // lacksGroupCoordinator reports whether ListGroups may miss groups. It can tell only if the login may describe __consumer_offsets.
 func (m *sourceMetadata) lacksGroupCoordinator() bool {
-	return m.doubtsCoordinators || slices.Contains(leaderIDs(m.partitions[groupsTopic]), -1)
+	return m.coordinatorsDiffer || slices.Contains(leaderIDs(m.partitions[groupsTopic]), -1)
 }
 
 func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
@@ -92,14 +92,14 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 }
 
 // brokersToAsk is how many of the source's brokers readAgain asks. It is small because each response lists all partitions.
-const witnesses = 3
+const brokersToAsk = 3
 
 // readAgain reads the metadata from several brokers, because one may be outdated, and returns each topic and partition that any of
 // them knows. Unless asksAll is true, turn selects which brokers to ask.
 func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int, asksAll bool) (joined *sourceMetadata, _ error) {
 	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
 	if !asksAll {
-		asked = slices.Concat(asked, asked)[turn%len(asked):][:min(len(asked), witnesses)]
+		asked = slices.Concat(asked, asked)[turn%len(asked):][:min(len(asked), brokersToAsk)]
 	}
 	views, failures := client.AskBrokers(asked, func(id int32) (*sourceMetadata, error) {
 		resp, err := cl.ReadMetadata(ctx, id, nil)
@@ -119,7 +119,7 @@ func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn 
 	for _, view := range views {
 		joined = cmp.Or(joined, view)
 		if ours, theirs := joined.partitions[groupsTopic], view.partitions[groupsTopic]; !slices.Equal(leaderIDs(ours), leaderIDs(theirs)) {
-			joined.doubtsCoordinators = true
+			joined.coordinatorsDiffer = true
 		}
 		for name, t := range view.topics {
 			if known, has := joined.topics[name]; !has || t.Partitions > known.Partitions {

@@ -39,21 +39,21 @@ func (c *command) start(ctx context.Context) error {
 	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // Keep the warnings, because the promoted topics stay promoted.
 		w.Spec.Warnings = c.spec.Warnings
 	}
-	w.Echoes = nil
+	w.ReverseMirrors = nil
 	missing, existing := w.Unmirrored()
 	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
 		return err
 	}
-	if lost := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !c.echoes[name] }); len(lost) > 0 {
+	if lost := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !c.reverseMirrors[name] }); len(lost) > 0 {
 		c.note("the source's topics %s are mirrors of topics that this cluster no longer has, and are not copied; "+
 			"if this cluster has lost them, promote them there with --source-is-lost", units.Abridge(lost))
 	}
-	if missing, err = c.leaveOutEchoes(missing); err != nil {
+	if missing, err = c.leaveOutReverseMirrors(missing); err != nil {
 		c.note("%v", err)
 	}
 	was := c.world()
 	isOwn := func(name string) bool {
-		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
+		return c.reverseMirrors[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
 	}
 	if c.Existing { // Convert the topics that were promoted before a restore of the source only if no mirror is left, as in a failback.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
@@ -258,16 +258,16 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		if err := checkNotPromoted(was, name); err != nil {
 			return nil, err
 		}
-		here, isEcho := w.Local[name], c.isOwnID(config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster)
+		here, isReverseMirror := w.Local[name], c.isOwnID(config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster)
 		switch _, isTold := settings[name]; {
 		case !isTold:
 			return nil, fmt.Errorf("the source did not return the settings of %s; run the command again when all its leaders are available", name)
 		case here.Link.IsSet() && !w.IsMirror(name):
 			return nil, fmt.Errorf("the topic %s is a mirror of the source %s; promote it first", name, here.Link.Source)
-		case isEcho && hasMirrors && !here.Link.IsSet(): // The source mirrors this topic from here, so it must stay writable.
+		case isReverseMirror && hasMirrors && !here.Link.IsSet(): // The source mirrors this topic from here, so it must stay writable.
 			own = append(own, name)
 			continue
-		case isEcho:
+		case isReverseMirror:
 			return nil, fmt.Errorf("the source's topic %s is a mirror of this cluster, so nobody could write to either; promote it there first", name)
 		case here.Partitions > w.Source[name].Partitions:
 			return nil, fmt.Errorf("the topic %s has %d partitions here, and only %d at the source; add the others there with moldau topics alter, "+

@@ -102,7 +102,7 @@ func (r *runner) publish() {
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
-	if strayed := r.doubts.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 && len(w.Mirrors()) > 0 {
+	if strayed := r.warnings.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 && len(w.Mirrors()) > 0 {
 		s.Notes = append(s.Notes, describeStrayed(strayed))
 	}
 	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
@@ -114,7 +114,7 @@ func (r *runner) publish() {
 	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
 		s.Notes = append(s.Notes, text)
 	}
-	if orphans := r.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 && len(w.Mirrors()) > 0 {
+	if orphans := r.warnings.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 && len(w.Mirrors()) > 0 {
 		s.Notes = append(s.Notes, describeOrphans(orphans))
 	}
 	if len(r.behindCleaner) > 0 {

@@ -36,7 +36,7 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	if err := r.noteMirrors(w); err != nil { // Notice a deleted mirror before it is created again.
 		return err
 	}
-	w.Echoes = nil // Check them again, because the source may have promoted one.
+	w.ReverseMirrors = nil // Check them again, because the source may have promoted one.
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 		_, isKnown := r.settings[name]
@@ -58,11 +58,11 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	if r.spec.Paused {
 		missing = nil
 	}
-	missing, doubt := r.leaveOutEchoes(missing)
+	missing, unclear := r.leaveOutReverseMirrors(missing)
 	if err := r.noteDiscarded(missing); err != nil {
 		return err
 	}
-	return errors.Join(r.copySettings(ctx, w, read), doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w), silence)
+	return errors.Join(r.copySettings(ctx, w, read), unclear, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w), silence)
 }
 
 // isAtSource reports whether the source still shows the topic that a mirror has copied.
@@ -139,20 +139,20 @@ func addChanges(changes map[string]map[string]*string, topic string, settings ma
 
 // leaveOutReverseMirrors removes the topics that are, or may be, mirrors of this cluster. The error names one for which the operator
 // must decide. The caller must have refreshed the settings of the topics.
-func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
+func (r *runner) leaveOutReverseMirrors(topics []string) (_ []string, unclear error) {
 	topics = slices.DeleteFunc(topics, func(name string) bool {
 		if t := r.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && r.settings[name] == nil {
-			doubt = fmt.Errorf("the source's topic %s may be a mirror of one that was deleted here; delete it there, or grant the mirror's user DescribeConfigs on it", name)
+			unclear = fmt.Errorf("the source's topic %s may be a mirror of one that was deleted here; delete it there, or grant the mirror's user DescribeConfigs on it", name)
 			return true
 		}
-		if r.unclearEchoes[name] {
-			doubt = fmt.Errorf("the source's topic %s is a mirror of this cluster, which lacks it; after a restore or a "+
+		if r.unclearReverseMirrors[name] {
+			unclear = fmt.Errorf("the source's topic %s is a mirror of this cluster, which lacks it; after a restore or a "+
 				"failed failover it may be the only copy; to get it back, promote it there with --source-is-lost; if it was "+
 				"deleted here, delete it there, too", name)
 		}
-		return r.echoes[name] || r.unclearEchoes[name]
+		return r.reverseMirrors[name] || r.unclearReverseMirrors[name]
 	})
-	return topics, doubt
+	return topics, unclear
 }
 
 // refreshSettings reads the settings of topics at the source, and notes which topics are mirrors there. It forgets the settings of a
@@ -174,17 +174,17 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isOurs := r.isOwnID(link.Cluster)
 		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // After a handover, the source has the original records.
-		delete(r.echoes, name)
-		delete(r.unclearEchoes, name)
+		delete(r.reverseMirrors, name)
+		delete(r.unclearReverseMirrors, name)
 		delete(r.chained, name)
 		switch _, isHere := local[name]; {
 		case !isOurs && link.IsSet():
 			r.chained[name] = true
 		case !isOurs:
 		case !isHere && (mayBeHandedOver || link.Cluster != r.node.Metadata().ClusterID()):
-			r.unclearEchoes[name] = true
+			r.unclearReverseMirrors[name] = true
 		case !mayBeHandedOver:
-			r.echoes[name] = true
+			r.reverseMirrors[name] = true
 		}
 		// A restore here has undone a promotion, so each cluster mirrors the other. Treat the source as a mirror that may lack records.
 		if isOurs && link.Cluster != r.node.Metadata().ClusterID() && local[name].Link.Source == r.name {

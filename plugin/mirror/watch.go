@@ -50,10 +50,10 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {
 			unknown = append(unknown, name)
 		}
-		if p, isHidden := r.topics[name].Promotion, len(unknown) > 0 && unknown[len(unknown)-1] == name && !w.Echoes[name]; p.IsHidden != isHidden && ctx.Err() == nil {
+		if p, isHidden := r.topics[name].Promotion, len(unknown) > 0 && unknown[len(unknown)-1] == name && !w.ReverseMirrors[name]; p.IsHidden != isHidden && ctx.Err() == nil {
 			p.IsHidden, changed = isHidden, append(changed, name)
 		}
-		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {
+		if !w.IsMirror(name) && !w.ReverseMirrors[name] && r.topics[name].Promotion.Watch(ends) {
 			found = append(found, name)
 		}
 	}
@@ -69,7 +69,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 func (r *runner) noteHidden(ctx context.Context, topics []string) error {
 	var changed []string
 	for _, name := range topics {
-		if t := r.topics[name]; t.IsPromoted() && !t.Promotion.IsHidden && !r.echoes[name] && !errors.Is(ctx.Err(), context.Canceled) {
+		if t := r.topics[name]; t.IsPromoted() && !t.Promotion.IsHidden && !r.reverseMirrors[name] && !errors.Is(ctx.Err(), context.Canceled) {
 			t.Promotion.IsHidden, changed = true, append(changed, name)
 		}
 	}
@@ -99,12 +99,12 @@ func (r *runner) findLeftBehind(ctx context.Context) error {
 		return nil
 	}
 	w := r.world()
-	w.Spec.Ended, w.Echoes = false, nil
+	w.Spec.Ended, w.ReverseMirrors = false, nil
 	missing, taken := w.Unmirrored()
 	found := slices.DeleteFunc(slices.Concat(missing, taken), func(name string) bool { return r.topics[name].IsPromoted() })
 	if err := r.refreshSettings(ctx, found); err != nil {
 		return err
 	}
-	r.leftBehind = slices.DeleteFunc(found, func(name string) bool { return r.echoes[name] })
+	r.leftBehind = slices.DeleteFunc(found, func(name string) bool { return r.reverseMirrors[name] })
 	return nil
 }

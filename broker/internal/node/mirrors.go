@@ -22,10 +22,10 @@ type mirrorRole struct {
 
 	node     *Node
 	fetching host.Service
-	warned   atomic.Bool // About a mirror on a broker without sources.
+	warned   atomic.Bool // It has logged that it has a mirror but no sources.
 }
 
-// newMirrorRole starts nothing.
+// newMirrorRole creates the fetchers. They do not run before Start.
 func newMirrorRole(n *Node) *mirrorRole {
 	coordinator, service := findService[host.Mirrors](n.services)
 	if service == nil {
@@ -62,7 +62,7 @@ func (r *mirrorRole) Stop() {
 	r.fetching.Stop()
 }
 
-// minMirrorResponseBytes is for a node with little memory, or a low socket.request.max.bytes.
+// minMirrorResponseBytes is the lowest limit for a response of a source, even with little memory or a low socket.request.max.bytes.
 const minMirrorResponseBytes = 16 << 20
 
 // Answer implements api.Mirrors.

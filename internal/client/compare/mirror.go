@@ -211,7 +211,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 			reportKeyless(c, versions)
 		}
 		if cursors[0].IsPolicyUnknown && len(versions) == 2 {
-			reportThinner(c, versions[atSource].batch, versions[atMirror].batch)
+			reportFewerRecords(c, versions[atSource].batch, versions[atMirror].batch)
 		}
 		before := len(c.findings)
 		if c.compare(versions); len(c.findings) > before {
@@ -226,7 +226,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 }
 
 // reportFewerRecords reports a batch that has fewer records in the mirror than at the source. Either batch may be nil.
-func reportThinner(c *comparison, source, mirror batch.Batch) {
+func reportFewerRecords(c *comparison, source, mirror batch.Batch) {
 	if source != nil && !source.IsControl() && source.RecordCount() > 0 && (mirror == nil || mirror.RecordCount() < source.RecordCount()) {
 		c.report(Finding{From: source.BaseOffset(), To: source.NextOffset(), Text: "the mirror lacks records, and the source does not " +
 			"tell whether it compacts the topic; grant the mirror's user DescribeConfigs, or use recopy"})

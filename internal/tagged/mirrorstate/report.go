@@ -87,7 +87,7 @@ type History struct {
 	GapsBelow int64 `json:"gaps_below,omitempty"`
 }
 
-// Cleanup says whether the source compacts a topic. It is empty if the source does not tell.
+// Cleanup says whether the source compacts a topic. It is empty if the source does not report that.
 type Cleanup string
 
 // The known values of Cleanup.
@@ -123,10 +123,10 @@ type Partition struct {
 	SourceEnd int64 `json:"source_end"`
 	// ConfirmedAgo is the time since the last fetch that showed that the source's log still continues the local one.
 	ConfirmedAgo time.Duration `json:"confirmed_ago"`
-	// SourceEpoch is the leader epoch in which the source has last answered, or -1 if it does not tell.
+	// SourceEpoch is the leader epoch in which the source has last answered, or -1 if the source does not report that.
 	SourceEpoch int32 `json:"source_epoch"`
 	// ReplacementsEnd is the offset up to which the log must be copied to get the newer records for which the source compacted its gaps.
-	ThinnedEnd int64 `json:"thinned_end,omitempty"`
+	ReplacementsEnd int64 `json:"thinned_end,omitempty"`
 	// ResumedEnd is the first high watermark that the source has reported over the present connection.
 	ResumedEnd int64 `json:"resumed_end,omitempty"`
 	// UnanchoredEnd is the last offset at which this leader resumed without comparing a batch, because either log had none left, or 0.
@@ -150,7 +150,7 @@ type Partition struct {
 	// The source has deleted the offsets from MissedFrom up to MissedTo before they were copied.
 	MissedFrom      int64 `json:"missed_from,omitempty"`
 	MissedTo        int64 `json:"missed_to,omitempty"`
-	HasHole         bool  `json:"has_hole,omitempty"`     // The leader's log has corruption that is not repaired yet.
+	HasCorruptRange bool  `json:"has_hole,omitempty"`     // The leader's log has corruption that is not repaired yet.
 	LostEnd         int64 `json:"lost_end,omitempty"`     // The offset after the last record that corruption has destroyed.
 	HasOwnTxn       bool  `json:"has_own_txn,omitempty"`  // A producer of this cluster has an open transaction in it.
 	MayBeShort      bool  `json:"may_be_short,omitempty"` // The log may have lost its newest records, and has not caught up since.
@@ -182,13 +182,13 @@ const (
 	Deleted      Reason = "deleted"       // The source no longer has the topic.
 	Diverged     Reason = "diverged"      // The source has different or fewer records, or has recreated the topic.
 	Stale        Reason = "stale"         // Compaction at the source may have removed a tombstone or a marker before it was copied.
-	Damage       Reason = "damage"        // A batch is corrupt, at the source or in the local log.
+	Corrupt      Reason = "damage"        // A batch is corrupt, at the source or in the local log.
 )
 
 // Reasons lists all reasons, from the least to the most serious.
-var Reasons = []Reason{Starting, Paused, Waiting, NoLeader, Unreachable, Denied, OtherCluster, Deleted, Diverged, Stale, Damage}
+var Reasons = []Reason{Starting, Paused, Waiting, NoLeader, Unreachable, Denied, OtherCluster, Deleted, Diverged, Stale, Corrupt}
 
 // NeedsOperator reports whether a reason usually stays until a person acts.
 func (r Reason) NeedsOperator() bool {
-	return r == Denied || r == OtherCluster || r == Deleted || r == Diverged || r == Stale || r == Damage
+	return r == Denied || r == OtherCluster || r == Deleted || r == Diverged || r == Stale || r == Corrupt
 }

@@ -48,10 +48,10 @@ type codec struct {
 func (c *codec) report(p *Partition) {
 	c.texts(&p.Topic, (*string)(&p.Reason), &p.Detail)
 	numbers(c, &p.Index, &p.Broker, &p.LeaderEpoch, &p.SourceEpoch)
-	numbers(c, &p.SinceMs, &p.Start, &p.End, &p.Committed, &p.Stable, &p.ReplicasStart, &p.SourceEnd, &p.ThinnedEnd, &p.SyncedEnd,
+	numbers(c, &p.SinceMs, &p.Start, &p.End, &p.Committed, &p.Stable, &p.ReplicasStart, &p.SourceEnd, &p.ReplacementsEnd, &p.SyncedEnd,
 		&p.MissedFrom, &p.MissedTo, &p.LostEnd, &p.WantsGapsBelow, &p.LastTimestampMs, &p.CompactedEnd)
 	numbers(c, &p.ConfirmedAgo, &p.SyncedAgo)
-	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
+	c.flags(&p.Proven, &p.HasCorruptRange, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
 	numbers(c, &p.FollowerStart)
 	c.flags(&p.WaitsForBucket, &p.LacksReplacements)
 	numbers(c, &p.LossEpoch)

@@ -27,7 +27,7 @@ func fullReport() (p Partition) {
 
 func TestReportsKeepEachField(t *testing.T) {
 	var tags kmsg.Tags
-	want := []Partition{fullReport(), {Topic: "t", HasHole: true}}
+	want := []Partition{fullReport(), {Topic: "t", HasCorruptRange: true}}
 	ReportField.Put(&tags, want)
 	if got, ok := ReportField.Get(&tags); !ok || !cmp.Equal(want, got) {
 		t.Error(ok, cmp.Diff(want, got))

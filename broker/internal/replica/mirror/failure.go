@@ -40,7 +40,7 @@ func classify(err error) failure {
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return failure{mirrorstate.Denied, err.Error()}
 	case errors.Is(err, kerr.CorruptMessage):
-		return failure{mirrorstate.Damage, "the source cannot read its own records"}
+		return failure{mirrorstate.Corrupt, "the source cannot read its own records"}
 	}
 	return failure{mirrorstate.Unreachable, err.Error()}
 }

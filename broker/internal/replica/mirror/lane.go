@@ -54,17 +54,17 @@ type lane struct {
 	}
 
 	// Only the goroutine of run uses these.
-	client  *peer.Client // Nil while the lane is disconnected.
-	memory  lease
-	version int16 // The version of the Fetch requests.
-	session *fetchsession.FollowerFetchSession
-	members map[*partition]*member
-	asked   map[fetchsession.PartitionKey]*member // The members that are in the fetch session.
-	hungry  map[*member]struct{}                  // The members in the session that are not idle.
-	paused  map[*partition]time.Time
-	fetches uint64
-	size    fetchSize
-	looks   looks
+	client    *peer.Client // Nil while the lane is disconnected.
+	memory    lease
+	version   int16 // The version of the Fetch requests.
+	session   *fetchsession.FollowerFetchSession
+	members   map[*partition]*member
+	asked     map[fetchsession.PartitionKey]*member // The members that are in the fetch session.
+	expecting map[*member]struct{}                  // The members in the session that are not idle.
+	paused    map[*partition]time.Time
+	fetches   uint64
+	size      fetchSize
+	fetchGaps fetchGaps
 
 	nextBlockedEnds time.Time // When listBlockedEnds is due.
 }
@@ -74,7 +74,7 @@ type member struct {
 	fetchPosition
 
 	sessionKey fetchsession.PartitionKey
-	fedIn      uint64    // The number of the last fetch that had records for it, or asked only for it.
+	servedIn   uint64    // The number of the last fetch that had records for it, or asked only for it.
 	seenAt     time.Time // When the last fetch was sent whose response included it.
 	isWatched  bool      // It has been in the session without a break since seenAt.
 	endToldIn  uint64    // The ticket of the route on which ListOffsets has succeeded, or 0.
@@ -83,7 +83,7 @@ type member struct {
 func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
 	l := &lane{
 		laneKind: kind, router: r, stop: stop, wake: make(chan struct{}, 1), memory: lease{from: r.buffers}, size: newFetchSize(r.buffers),
-		members: map[*partition]*member{}, asked: map[fetchsession.PartitionKey]*member{}, hungry: map[*member]struct{}{}, paused: map[*partition]time.Time{},
+		members: map[*partition]*member{}, asked: map[fetchsession.PartitionKey]*member{}, expecting: map[*member]struct{}{}, paused: map[*partition]time.Time{},
 	}
 	l.mu.news = map[*partition]struct{}{}
 	return l
@@ -116,9 +116,9 @@ func (l *lane) disconnect() {
 	if l.memory.release(); l.client != nil {
 		l.client.Close()
 	}
-	l.client, l.session, l.looks = nil, nil, looks{}
+	l.client, l.session, l.fetchGaps = nil, nil, fetchGaps{}
 	clear(l.asked)
-	clear(l.hungry)
+	clear(l.expecting)
 }
 
 // work sends one fetch of the session, and any follow-up requests. After an error, the caller must close the connection.
@@ -166,12 +166,12 @@ func (l *lane) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.noteLook(sent, sent.Add(took))            // This must come before quietAt marks the idle partitions as up to date.
+	l.noteFetch(sent, sent.Add(took))           // This must come before quietAt marks the idle partitions as up to date.
 	if l.quietAt.Store(&sent); sizeBytes == 0 { // A source that answers at once must not keep a core busy.
 		waitUntil(ctx, nil, sent.Add(min(wait, 5*time.Millisecond)))
 	}
 	if sizeBytes < maxBytes/2 {
-		return l.feedHungry(ctx, maxBytes)
+		return l.fetchStarved(ctx, maxBytes)
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func (l *lane) update(p *partition) {
 		l.members[p] = m
 	}
 	delete(l.paused, p)
-	delete(l.hungry, m)
+	delete(l.expecting, m)
 	wasAsked := l.asked[m.sessionKey] == m
 	if wasAsked {
 		delete(l.asked, m.sessionKey)
@@ -261,7 +261,7 @@ func (l *lane) update(p *partition) {
 		}
 		l.asked[m.sessionKey], m.isWatched = m, m.isWatched && wasAsked
 		if l.session.SetPartition(m.sessionKey, l.paramsOf(m)); !isIdle {
-			l.hungry[m] = struct{}{}
+			l.expecting[m] = struct{}{}
 		}
 	}
 }
@@ -290,7 +290,7 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
 	}
 	if l.fetches++; l.hasAnchor() {
-		req.UnknownTags.Set(tagged.CheckedRead, nil) // Ask a Moldau source to report corrupt ranges. That is costly, so only anchors do it.
+		req.UnknownTags.Set(tagged.CheckedRead, nil) // A Moldau source then reports lost offsets. Only anchors ask, because it is costly.
 	}
 	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
 	if err != nil {
@@ -301,7 +301,7 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 }
 
 func (l *lane) hasAnchor() bool {
-	for m := range l.hungry {
+	for m := range l.expecting {
 		if m.isAnchor {
 			return true
 		}
@@ -321,7 +321,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 			return
 		}
 		if answered[m] = true; len(part.records) > 0 {
-			m.fedIn, sizeBytes = l.fetches, sizeBytes+len(part.records)
+			m.servedIn, sizeBytes = l.fetches, sizeBytes+len(part.records)
 		}
 		switch part.errorCode {
 		case 0:
@@ -330,7 +330,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 				break
 			}
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
-			r.Blind, r.IsHeldBack = l.blindTime(m, now), resp.isHeldBack
+			r.Unobserved, r.IsHeldBack = l.unobservedTime(m, now), resp.isHeldBack
 			m.seenAt, m.isWatched = sent, true
 			r.IsOffsetLost, r.IsEndUnconfirmed = part.hasLost(m.offset), m.endToldIn != m.ticket
 			m.step(ctx, m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
@@ -338,7 +338,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 					log.OpenTxns = m.openTxns()
 				}
 				eff := m.mu.state.OnResponse(now, log, r)
-				if r.Blind > 0 && eff.Pause == 0 { // Count repeated anchors toward the rate limit, because they can be most of the traffic.
+				if r.Unobserved > 0 && eff.Pause == 0 { // Count repeated anchors toward the rate limit, because they can be most of the traffic.
 					m.f.limiter.Charge(now, max(len(r.Records)-len(eff.Append), 0))
 				}
 				if epoch, isDue := m.mu.state.EpochToCheck(log); isDue {
@@ -392,11 +392,11 @@ func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchRespon
 
 // fetchStarved sends a separate fetch for each partition that expected records and got none, although the response had room. A
 // session omits a partition whose answer is unchanged, and a broker loads only one tiered partition per fetch.
-func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
+func (l *lane) fetchStarved(ctx context.Context, maxBytes int) error {
 	current := l.fetches
-	hungry := slices.DeleteFunc(slices.Collect(maps.Keys(l.hungry)), func(m *member) bool { return m.fedIn == current })
-	slices.SortFunc(hungry, func(a, b *member) int { return int(a.fedIn - b.fedIn) })
-	for _, m := range hungry[:min(len(hungry), maxFetchesAlone)] {
+	expecting := slices.DeleteFunc(slices.Collect(maps.Keys(l.expecting)), func(m *member) bool { return m.servedIn == current })
+	slices.SortFunc(expecting, func(a, b *member) int { return int(a.servedIn - b.servedIn) })
+	for _, m := range expecting[:min(len(expecting), maxFetchesAlone)] {
 		sent := time.Now()
 		if allowed, _ := l.router.f.limiter.Allowance(sent); allowed == 0 {
 			break
@@ -405,7 +405,7 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 		if err == nil && m.suspectsGap() {
 			err = l.probeLastOffset(ctx, m, resp)
 		}
-		if m.fedIn = l.fetches; err == nil {
+		if m.servedIn = l.fetches; err == nil {
 			_, err = l.deliver(ctx, resp, sent, true)
 		}
 		if err != nil || time.Since(*l.quietAt.Load()) > slowFetch {
@@ -474,7 +474,7 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 		start, hasStart := starts[m]
 		if end, hasEnd := ends[m]; hasStart && hasEnd {
 			m.step(ctx, m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
-				return m.mu.state.OnOutOfRange(log, sent, l.blindTime(m, now), start, end)
+				return m.mu.state.OnOutOfRange(log, sent, l.unobservedTime(m, now), start, end)
 			})
 		} else {
 			m.interrupt(l, errNoOffsets)

@@ -68,7 +68,7 @@ type partition struct {
 // route says where and how a partition is fetched from the source.
 type route struct {
 	laneKind
-	leaderEpoch int32    // -1 if the source does not tell.
+	leaderEpoch int32    // -1 if the source does not report that.
 	topicID     [16]byte // Zero unless byID is set.
 }
 
@@ -173,11 +173,11 @@ func (p *partition) catchUpLocked() {
 }
 
 // recheck calls follow.Partition.Recheck, if the partition still belongs to the lane.
-func (p *partition) recheck(by *lane, blind time.Duration) bool {
+func (p *partition) recheck(by *lane, unobserved time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.catchUpLocked()
-	isDue := p.lane.Load() == by && p.mu.state.Recheck(p.localLog(), blind)
+	isDue := p.lane.Load() == by && p.mu.state.Recheck(p.localLog(), unobserved)
 	p.mu.isListening = p.mu.isListening && !isDue
 	return isDue
 }
@@ -306,9 +306,9 @@ func (p *partition) noteWriteLocked(now time.Time, err error) {
 	if p.mu.isBlocked = err != nil; err != nil {
 		failed := p.mu.state.OnWriteFailed
 		if errors.Is(err, replica.ErrTxnAtDamage) {
-			failed = p.mu.state.OnLogDamaged
+			failed = p.mu.state.OnLogCorrupt
 		} else if _, isCorrupt := errors.AsType[*logstore.DamagedError](err); isCorrupt { // The last batch cannot be read.
-			failed = p.mu.state.OnLogDamaged
+			failed = p.mu.state.OnLogCorrupt
 			err = fmt.Errorf("%w; unless a repair or a salvage follows, run: moldau mirror recopy %s %s", err, p.log.Link.Source, p.log.Partition.Topic())
 		}
 		p.mu.isListening, p.mu.pausedUntil = false, now.Add(failed(err.Error()).Pause)
@@ -350,7 +350,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	log = p.localLog()
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: log.Start, End: log.End,
-		Committed: log.HighWatermark, Stable: min(p.log.Partition.LastStableOffset(), log.HighWatermark), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
+		Committed: log.HighWatermark, Stable: min(p.log.Partition.LastStableOffset(), log.HighWatermark), HasCorruptRange: p.log.HasHole(), LostEnd: p.log.LostEnd(),
 		CompactedEnd: p.log.CompactedEnd(),
 	}
 	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()

@@ -158,13 +158,13 @@ func TestTrap10SourceDeletesRecordsBeforeTheyAreCopied(t *testing.T) {
 	withMirror(t, 3, "", func(a, b *cluster) {
 		end := a.begin("x", "t", "k=0")
 		b.awaitSame(a, "t")
-		a.setCut(true)
+		a.setDisconnected(true)
 		end(true)
 		both := a.client(kgo.ProducerLinger(time.Second))
 		a.produce("t", "k=2")
 		a.must(both.Raw.ProduceSync(a.ctx(), newRecord("t", 0, "k=3"), newRecord("t", 0, "k=4")).FirstErr())
 		a.must(a.tryDeleteRecords("t", 0, 4)) // Within a batch.
-		a.setCut(false)
+		a.setDisconnected(false)
 		b.awaitReason("a", "t", "", "has deleted the offsets 1 to 3 before they were copied")
 		for range 3 { // The marker of the transaction is among them, and it must not stay open on any replica.
 			b.awaitRecords("t", committed, "4:k=4")
@@ -210,7 +210,7 @@ func TestTrap12InvalidBatches(t *testing.T) {
 				a.add("t", 2, bad)
 				a.addRecords("other", 0, "0")
 				b := w.start("b", 1).mirror("a")
-				b.awaitReason("a", "t", mirrorstate.Damage, "offset 1")
+				b.awaitReason("a", "t", mirrorstate.Corrupt, "offset 1")
 				b.awaitRecords("t", uncommitted, "0:k0=0")
 				a.addRecords("other", 1, "1")
 				b.awaitRecords("other", uncommitted, "0:k0=0 1:k1=1")
@@ -284,11 +284,11 @@ func TestTrap14SourceLosesRecords(t *testing.T) {
 				a.stop()
 				a.start().produce("t", "k=1 k=2")
 				b.awaitSame(a, "t")
-				a.setCut(true)
+				a.setDisconnected(true)
 				a.cutPower()
 				a.start().produce("t", later)
 				a.commit("g", "t", 1)
-				a.setCut(false)
+				a.setDisconnected(false)
 				b.awaitReason("a", "t", mirrorstate.Diverged, "offset")
 				if findings := b.verify("a"); len(findings) == 0 || findings[0].From != 1 {
 					t.Errorf("verify finds %+v", findings)

@@ -36,7 +36,7 @@ type drawing struct {
 	writable    atomic.Pointer[cluster] // Where the producers go next.
 }
 
-func TestDrawnDamage(t *testing.T) {
+func TestDrawnCorruption(t *testing.T) {
 	if *drawnSeeds == 0 {
 		t.Skip("run it with: make check WHAT=mirrors/drawn")
 	}
@@ -99,18 +99,18 @@ func (d *drawing) step() {
 		d.note("a power cut keeps a part of the writes", c.name, node, mode)
 		c.crash(d.rng, mode, []int{node})
 	case kind >= 20:
-		d.damageLog(c, oneOf(d.sim, "__consumer_offsets-0", "__transaction_state-0", "__moldau_mirrors-0"))
+		d.corruptLog(c, oneOf(d.sim, "__consumer_offsets-0", "__transaction_state-0", "__moldau_mirrors-0"))
 	case kind < 4:
 		d.crashOne(c)
 	case kind < 5 && c.isWhole():
 		d.note("the bad node is killed", c.name)
 		c.kill(d.badNode[c])
-		d.damage(c)
+		d.corrupt(c)
 	case kind < 9:
 		d.note("heal", d.command(mirrorstate.Resume))
 		d.heal()
 	case kind < 10:
-		oneOf(d.sim, d.cutLink, d.pauseTopic)()
+		oneOf(d.sim, d.disconnect, d.pauseTopic)()
 	case kind < 12:
 		d.note("the bad node is to lead", c.name, c.moveLead(d.badNode[c]))
 	case kind < 13:
@@ -118,15 +118,15 @@ func (d *drawing) step() {
 		d.source, d.target = d.target, d.source
 		d.writable.Store(d.source)
 	default:
-		d.damage(c)
+		d.corrupt(c)
 	}
 }
 
-func (d *drawing) damage(c *cluster) {
-	d.damageLog(c, fmt.Sprintf("%s-%d", drawn.Topic, d.rng.IntN(drawn.Partitions)))
+func (d *drawing) corrupt(c *cluster) {
+	d.corruptLog(c, fmt.Sprintf("%s-%d", drawn.Topic, d.rng.IntN(drawn.Partitions)))
 }
 
-func (d *drawing) damageLog(c *cluster, name string) {
+func (d *drawing) corruptLog(c *cluster, name string) {
 	n := c.nodes[d.badNode[c]-1]
 	what, err := drawn.Damage(d.rng, n.disk, "/data/"+name, n.broker == nil)
 	if d.must(err); what != "" {

@@ -7,6 +7,6 @@ var (
 	manyTopics = flag.Int("mirror.topics", 300, "the topics of trap 23")
 	firstSeed  = flag.Uint64("mirror.first", 1, "the first seed of the simulation")
 	seeds      = flag.Uint64("mirror.seeds", 4, "how many seeds to play")
-	drawnSeeds = flag.Uint64("mirror.drawn", 0, "how many seeds TestDrawnDamage runs, from -mirror.first on")
+	drawnSeeds = flag.Uint64("mirror.drawn", 0, "how many seeds TestDrawnCorruption runs, from -mirror.first on")
 	plant      = flag.Bool("mirror.faults", false, "build the simulation with planted faults, and expect it to find each")
 )

@@ -227,12 +227,12 @@ func TestPowerCutTakesCopiedOffsets(t *testing.T) {
 			a.commit("g", "t", offset)
 			b.awaitOffset("g", "t", offset)
 		}
-		a.setCut(true)
+		a.setDisconnected(true)
 		b.cutPower()
 		if got := b.start().offset("g", "t").At; got != 1 {
 			t.Fatalf("the power cut has left the offset %d", got)
 		}
-		a.setCut(false)
+		a.setDisconnected(false)
 		b.awaitOffset("g", "t", 3)
 	})
 }

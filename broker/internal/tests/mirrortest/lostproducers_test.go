@@ -37,7 +37,7 @@ func (c *cluster) loseSeals() {
 }
 
 func TestPromotionAbortsATransactionThatOnlyTheBucketKnows(t *testing.T) {
-	for _, pause := range []time.Duration{0, 10 * time.Second} { // The leader has confirmed its ledger after the pause.
+	for _, pause := range []time.Duration{0, 10 * time.Second} { // The leader has confirmed its segment manifest after the pause.
 		t.Run(pause.String(), func(t *testing.T) {
 			withTieredTxn(t, true, func(a, b *cluster) {
 				a.stop()
@@ -103,7 +103,7 @@ func TestOldSideDoesNotSplitItsTransaction(t *testing.T) {
 	for localBytes, lost := range map[string]string{"1": ".log", "100": "2.log"} {
 		withOldSide(t, localBytes, func(a, b *cluster) {
 			a.restartWithout(lost, ".snapshot")
-			if p := a.awaitReason("b", "t", mirrorstate.Damage, "moldau mirror recopy b t"); p.End != 2 {
+			if p := a.awaitReason("b", "t", mirrorstate.Corrupt, "moldau mirror recopy b t"); p.End != 2 {
 				t.Errorf("the mirror has copied up to offset %d", p.End)
 			}
 			a.do(mirrorstate.Recopy, "b", "t")

@@ -63,10 +63,10 @@ func TestCopyThatAPowerCutBringsBackIsNoMove(t *testing.T) {
 			a.commit("g", "t", offset)
 			b.awaitOffset("g", "t", offset)
 		}
-		a.setCut(true)
+		a.setDisconnected(true)
 		b.cutPower()
 		b.start().awaitOffset("g", "t", 4)
-		a.setCut(false)
+		a.setDisconnected(false)
 		b.awaitOffset("g", "t", 2)
 	})
 }
@@ -121,7 +121,7 @@ func TestCopiedOffsetDoesNotExpire(t *testing.T) {
 		b := w.start("b", 1, "offsets.retention.minutes=1 offsets.retention.check.interval.ms=1000").mirror("a")
 		b.awaitOffset("g", "t", 0)
 		sleep(50 * time.Second)
-		w.setCut(true)
+		w.setDisconnected(true)
 		sleep(20 * time.Second)
 		b.expectOffsetStays("g", "t", 0)
 	})
@@ -313,11 +313,11 @@ func TestOffsetsOfBothSidesAreDisputed(t *testing.T) {
 				a.produce("t", "k=0 k=1 k=2 k=3 k=4")
 				a.commit("g", "t", 2)
 				b.awaitOffset("g", "t", 2)
-				a.setCut(c.isAtOnce)
+				a.setDisconnected(c.isAtOnce)
 				b.commit("g", "t", c.here)
 				sleep(3 * time.Second)
 				a.commit("g", "t", c.there)
-				a.setCut(false)
+				a.setDisconnected(false)
 				b.expectOffsetStays("g", "t", c.here)
 				b.kill()
 				b.start().expectRefusal(promoteA, "do not continue those of the source: g")
@@ -437,10 +437,10 @@ func TestTrialThatAPowerCutBringsBackIsNoMove(t *testing.T) {
 				a.createTopic("other", 1)
 				a.commit("g", "other", 0) // The coordinator stores the group again.
 				b.awaitOffset("g", "other", 0)
-				a.setCut(true)
+				a.setDisconnected(true)
 				b.cutPower()
 				b.start().awaitOffset("g", "t", 4)
-				a.setCut(false)
+				a.setDisconnected(false)
 				b.awaitOffset("g", "t", c.want)
 			})
 		})
@@ -448,7 +448,7 @@ func TestTrialThatAPowerCutBringsBackIsNoMove(t *testing.T) {
 }
 
 func TestTrialStaysEndedWhileTheSourceLacksItsGroup(t *testing.T) {
-	for name, isCutFirst := range map[string]bool{"the power cut is first": true, "the power cut is second": false} {
+	for name, isPowerCutFirst := range map[string]bool{"the power cut is first": true, "the power cut is second": false} {
 		t.Run(name, func(t *testing.T) {
 			withMirror(t, 1, "", func(a, b *cluster) {
 				a.produce("t", "k=0 k=1 k=2 k=3")
@@ -461,13 +461,13 @@ func TestTrialStaysEndedWhileTheSourceLacksItsGroup(t *testing.T) {
 				a.commit("g", "t", 2)
 				b.awaitOffset("g", "t", 2)
 				sleep(3 * time.Second)
-				a.setCut(isCutFirst)
+				a.setDisconnected(isPowerCutFirst)
 				_, err := a.cl.DeleteGroup(a.ctx(), "g")
 				a.must(err)
 				sleep(5 * time.Second)
 				b.cutPower()
 				b.start().awaitOffset("g", "t", 4)
-				a.setCut(false)
+				a.setDisconnected(false)
 				sleep(10 * time.Second)
 				a.commit("g", "t", 3)
 				b.awaitOffset("g", "t", 3)

@@ -131,9 +131,9 @@ func TestPlannedPromotionRefuses(t *testing.T) {
 			time.AfterFunc(500*time.Millisecond, write.do)
 			b.expectRefusal(promoteA, write.refusal)
 		}
-		a.setCut(true)
+		a.setDisconnected(true)
 		b.expectRefusal(promoteA, "add --source-is-lost")
-		a.setCut(false)
+		a.setDisconnected(false)
 		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "does not mirror the source b")
 		if err := b.tryProduce("t", 0, "x"); !errors.Is(err, kerr.PolicyViolation) {
 			t.Fatalf("after the refusals, a producer gets %v", err)
@@ -241,7 +241,7 @@ func TestDisasterAndTheWayBack(t *testing.T) {
 		a.begin("x", "open", "k=open")
 		b := w.start("b", 3).mirror("a")
 		b.awaitSame(a, "whole", "stranded", "open")
-		w.setCut(true)
+		w.setDisconnected(true)
 		a.produce("stranded", "k=stranded")
 		a.kill()
 
@@ -254,7 +254,7 @@ func TestDisasterAndTheWayBack(t *testing.T) {
 		}
 		b.awaitRecords("open", committed, "0:k=0 3:k=new")
 
-		w.setCut(false)
+		w.setDisconnected(false)
 		back := mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything}
 		if reply, err := a.start().try(back); err != nil || len(a.status("b").Partitions) > 0 || !strings.Contains(fmt.Sprint(reply.Notes), "--existing") {
 			t.Fatalf("without --existing: %+v, %v", reply, err)
@@ -337,12 +337,12 @@ func TestMirrorThatBeginsLaterIsNotPromoted(t *testing.T) {
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
 		w.must(err)
 		b.awaitText("a", "t-0 begins at offset 2 here, and at 0 at the source")
-		w.setCut(true)
+		w.setDisconnected(true)
 		b.kill()
 		if preview, err := b.start().cl.Mirror(w.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true}); !strings.Contains(fmt.Sprint(preview.Notes), "begins at offset 2") {
 			t.Errorf("after a disaster the notes are %q, %v", preview.Notes, err)
 		}
-		w.setCut(false)
+		w.setDisconnected(false)
 		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}, "begins at offset 2")
 		w.must(a.tryProduce("t", 0, "3"))
 		b.do(mirrorstate.Recopy, "a")
@@ -384,7 +384,7 @@ func TestOldSideLosesPowerAfterTheChange(t *testing.T) {
 		time.AfterFunc(3*time.Second, func() { end(true) }) // The topic is read-only by then.
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"})
 		b.must(err)
-		a.setCut(true)
+		a.setDisconnected(true)
 		a.cutPower()
 		a.start().awaitRecords("t", committed, "0:k=0")
 	})
@@ -408,7 +408,7 @@ func TestChangeOfSidesKeepsWhatTheOldSideMirrors(t *testing.T) {
 	})
 }
 
-func TestLastPromotionLooksForNewTopics(t *testing.T) {
+func TestLastPromotionChecksForNewTopics(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		b.do(mirrorstate.Promote, "a", "t")
 		b.do(mirrorstate.Pause, "a")
@@ -478,7 +478,7 @@ func TestPromotionOfAnOutputTakesItsGroupAlong(t *testing.T) {
 	})
 }
 
-func TestPromotionNamesATopicThatWasCutOff(t *testing.T) {
+func TestPromotionNamesATopicThatWasPromotedTooEarly(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.createTopic("trial", 1)
 		b.awaitSame(a, "trial")
@@ -529,11 +529,11 @@ func TestUnknownEndsAreNoProof(t *testing.T) {
 					t.Errorf("the notes are %q, %v", reply.Notes, err)
 				}
 				b.start()
-				w.setCut(true)
+				w.setDisconnected(true)
 				if a.produce("t", "k=0"); c == a {
 					c.stop(leader)
 				}
-				w.setCut(false)
+				w.setDisconnected(false)
 				sleep(15 * time.Second)
 				b.expectRefusal(promoteA, "t were promoted earlier")
 			})
@@ -566,17 +566,17 @@ func TestNextLeaderTakesTheRestartOfAMirror(t *testing.T) {
 			a.commit("g", "t", 1)
 			b := w.start("b", 3, "default.replication.factor=3 replica.lag.time.max.ms=600000").mirror("a")
 			b.awaitOffset("g", "t", 1)
-			w.setCut(true)
+			w.setDisconnected(true)
 			a.produce("t", "k=1 k=2")
 			w.must(a.tryDeleteRecords("t", 0, 3))
-			w.rewire(func() { w.mu.cut, w.mu.noOffsets = false, "b" })
+			w.rewire(func() { w.mu.isDisconnected, w.mu.noOffsets = false, "b" })
 			w.await(func() error {
 				if r := b.status("a").Partitions[0]; r.Start != 3 || r.ReplicasStart != 0 || r.MissedFrom != 1 {
 					return fmt.Errorf("the leader reports %+v", r)
 				}
 				return nil
 			})
-			w.setCut(true)
+			w.setDisconnected(true)
 			old := b.leader("t")
 			if promotesFirst {
 				b.promoteAfterLoss("a")
@@ -620,7 +620,7 @@ func TestDisasterWarnsAlsoIfTheLastMirrorWasDeleted(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0")
 		b.awaitSame(a, "t")
-		b.setCut(true)
+		b.setDisconnected(true)
 		b.deleteTopic("t")
 		b.expectWarningAfterLoss(a, "WARNING")
 	})

@@ -23,7 +23,7 @@ func TestRestoredSourceLacksWhatHasReplacedAGap(t *testing.T) {
 				a.createTopic("t", 1, compacted)
 				b := w.start("b", 1).mirror("a")
 				earlier := lagAfterGap(a, b)
-				w.setCut(!wasStale)
+				w.setDisconnected(!wasStale)
 				a.kill()
 				a.nodes[0].disk = earlier // So the only restore points lack k=3.
 				a.nodes[0].Settings["moldau.backup.enable"], a.nodes[0].Settings["moldau.backup.interval.ms"] = "true", "1000"
@@ -32,7 +32,7 @@ func TestRestoredSourceLacksWhatHasReplacedAGap(t *testing.T) {
 					b.awaitReason("a", "t", mirrorstate.Stale, "older values")
 				}
 				a.loseAndRestore()
-				w.setCut(false)
+				w.setDisconnected(false)
 				if notes := fmt.Sprint(b.convert("a").Notes); !strings.Contains(notes, "t-0 stop as stale") {
 					t.Errorf("the notes are %s", notes)
 				}

@@ -29,12 +29,12 @@ func TestRoundEndsWithTheHistoryOfItsSource(t *testing.T) {
 		a.produce("t", "k=lost")
 		a.commit("g", "t", 2)
 		sleep(5 * time.Second)
-		a.setCut(true)
+		a.setDisconnected(true)
 		a.cutPower()
 		a.start().produce("t", "k=new")
 		a.awaitOffset("g", "t", 1)
 		a.begin("x", "out", "k=open") // It holds all later rounds.
-		a.setCut(false)
+		a.setDisconnected(false)
 		b.do(mirrorstate.Resume, "a", "t")
 		b.awaitRecords("t", committed, "0:k=0 1:k=new")
 		b.expectOffsetStays("g", "t", 1)
@@ -160,7 +160,7 @@ func withOldMetadata(t *testing.T, nodes int, alone string, replicas map[string]
 }
 
 // Two brokers agree on the old leader, so only its replicas know better.
-func TestRoundDoesNotBelieveALeaderThatIsCutOff(t *testing.T) {
+func TestRoundDoesNotBelieveAnIsolatedLeader(t *testing.T) {
 	withOldMetadata(t, 5, "a1 a2", map[string][]int32{"__consumer_offsets": {3, 4}, "in": {1}, "out": {1, 3, 4}}, "out")
 }
 
@@ -169,7 +169,7 @@ func TestRoundDoesNotBelieveTheTopicsOfOneBroker(t *testing.T) {
 }
 
 // The mirror reaches only the old leader, while the new one takes a tombstone and removes it.
-func TestLeaderThatIsCutOffDoesNotPreventStale(t *testing.T) {
+func TestIsolatedLeaderDoesNotPreventStale(t *testing.T) {
 	slow.Test(t)
 	for name, c := range map[string]struct {
 		pause             time.Duration

@@ -144,7 +144,7 @@ func TestShareGroupSkipsOnlyTheChunkThatIsNamedAsLost(t *testing.T) {
 	for offset := int64(gapEnd); offset < end; offset++ {
 		offsets = append(offsets, offset)
 	}
-	for damaged, position := range map[int64]int{0: 0, 1: size, gapEnd: size + batch.HeaderLen} { // 1 is a filler.
+	for corrupt, position := range map[int64]int{0: 0, 1: size, gapEnd: size + batch.HeaderLen} { // 1 is a filler.
 		for bit := range 5 {
 			inWorld(t, func(w *world) {
 				w.startOldSource().change("t", func(t *oldTopic) {
@@ -155,7 +155,7 @@ func TestShareGroupSkipsOnlyTheChunkThatIsNamedAsLost(t *testing.T) {
 				})
 				b := w.start("b", 1).mirror("a")
 				b.awaitNoLag("a")
-				b.harmAt(func([]byte) int { return position + 7 }, string([]byte{byte(damaged) ^ 1<<bit}))
+				b.harmAt(func([]byte) int { return position + 7 }, string([]byte{byte(corrupt) ^ 1<<bit}))
 				w.must(b.cl.AlterShareOffsets(w.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 0}))
 				member := b.client(kgo.ShareGroup("queue"), kgo.ConsumeTopics("t"))
 				ctx, cancel := context.WithTimeout(w.ctx(), time.Minute)
@@ -165,10 +165,10 @@ func TestShareGroupSkipsOnlyTheChunkThatIsNamedAsLost(t *testing.T) {
 					member.Raw.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, r.Offset) })
 				}
 				if len(got) > 0 {
-					t.Errorf("bit %d of offset %d: the group gets %v", bit, damaged, got)
+					t.Errorf("bit %d of offset %d: the group gets %v", bit, corrupt, got)
 				}
 				if !regexp.MustCompile("records lost.*first_offset=0 last_offset=29").MatchString(w.logged()) {
-					t.Errorf("bit %d of offset %d: the log does not name the loss", bit, damaged)
+					t.Errorf("bit %d of offset %d: the log does not name the loss", bit, corrupt)
 				}
 			})
 		}

@@ -276,7 +276,7 @@ func TestWayBackKeepsWhatTheNewSourceLacks(t *testing.T) {
 }
 
 // The restored cluster cannot know whether it has deleted the topic, or has made it after its cut.
-func TestTopicFromAfterTheCutIsNotLeftOut(t *testing.T) {
+func TestTopicFromAfterTheRestorePointIsNotLeftOut(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, b := w.start("a", 1), w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=20000")
 		a.createTopic("t", 1)
@@ -457,13 +457,13 @@ func TestSecondRestoreKnowsTheIDOfTheFirst(t *testing.T) {
 		b.createTopic("own", 1)
 		b.mirror("a")
 		sleep(5 * time.Second)
-		cut := time.Now()
+		restorePoint := time.Now()
 		sleep(2 * time.Second)
 		b.produce("own", "k=0") // For another cut.
 		sleep(5 * time.Second)
 		b.restoreAt(time.Time{}, false)
 		a.mirror("b").awaitSame(b, "own")
-		b.restoreAt(cut, false)
+		b.restoreAt(restorePoint, false)
 		b.deleteTopic("own")
 		if sleep(30 * time.Second); b.has(client.TopicPartition{Topic: "own"}) {
 			w.t.Fatal("the deleted topic is back")

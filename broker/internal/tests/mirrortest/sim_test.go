@@ -161,7 +161,7 @@ func (s *sim) step() {
 		{4, func() { s.crashOne(s.target) }},
 		{1, s.crashSource},
 		{2, s.crashTarget},
-		{2, s.cutLink},
+		{2, s.disconnect},
 		{3, s.pauseTopic},
 		{1, s.holdRequests},
 		{1, s.outage},
@@ -243,9 +243,9 @@ func (s *sim) crashTarget() {
 	s.target.start()
 }
 
-func (s *sim) cutLink() {
+func (s *sim) disconnect() {
 	s.note("the link is cut")
-	s.setCut(true)
+	s.setDisconnected(true)
 }
 
 func (s *sim) command(action mirrorstate.Action, topics ...string) error {
@@ -282,7 +282,7 @@ func (s *sim) releaseRequests() {
 func (s *sim) outage() {
 	s.note("a long outage")
 	if s.oneIn(2) {
-		s.setCut(true)
+		s.setDisconnected(true)
 	} else {
 		_ = s.command(mirrorstate.Pause, "kv")
 	}
@@ -294,7 +294,7 @@ func (s *sim) mendOne() {
 	switch s.rng.IntN(4) {
 	case 0:
 		s.note("the link is mended")
-		s.setCut(false)
+		s.setDisconnected(false)
 	case 1:
 		s.note("all topics are resumed", s.command(mirrorstate.Resume))
 	case 2:

@@ -33,8 +33,8 @@ func (s *sim) tier() {
 	s.note("a topic is tiered", c.name, topic, c.alter(topic, allTiered))
 }
 
-// newestCut returns the time of the cut that a restore would take, or zero.
-func (c *cluster) newestCut() (at time.Time) {
+// newestRestorePoint returns the time of the cut that a restore would take, or zero.
+func (c *cluster) newestRestorePoint() (at time.Time) {
 	l, err := backup.Reader{Store: c.store, Tries: 1}.List(c.ctx(), "")
 	c.must(err)
 	for name, noted := range l.Times(time.Now()) {
@@ -55,20 +55,20 @@ func (s *sim) loseAndRestore(c *cluster) {
 
 // restoreTarget may go back to before the last change of sides, or to before the first copy.
 func (s *sim) restoreTarget() {
-	cut := s.target.newestCut()
-	if cut.IsZero() {
+	restorePoint := s.target.newestRestorePoint()
+	if restorePoint.IsZero() {
 		return
 	}
 	s.note("the mirror is restored")
 	s.loseAndRestore(s.target)
 	clear(s.ends)
-	s.mayHaveMissed, s.mayHaveOldTrial = true, s.mayHaveOldTrial || cut.Before(s.trialEndedAt)
-	if cut.Before(s.settledAt) { // The cut has all that was allowed then.
+	s.mayHaveMissed, s.mayHaveOldTrial = true, s.mayHaveOldTrial || restorePoint.Before(s.trialEndedAt)
+	if restorePoint.Before(s.settledAt) { // The restore point has all that was allowed then.
 		s.onTargetLoss()
-		s.settledAt = cut
+		s.settledAt = restorePoint
 		s.expectStranded()
 	}
-	if cut.Before(s.mirroredAt) {
+	if restorePoint.Before(s.mirroredAt) {
 		s.note("a restore undoes the mirror")
 		s.heal()
 		s.removeWhatOnlyTheOldSideHas()
@@ -81,8 +81,8 @@ func (s *sim) restoreTarget() {
 
 // restoreSource may go back to before a topic was made, or to when the source was itself the mirror.
 func (s *sim) restoreSource() {
-	cut := s.source.newestCut()
-	if !cut.After(s.beganAt) {
+	restorePoint := s.source.newestRestorePoint()
+	if !restorePoint.After(s.beganAt) {
 		return
 	}
 	s.note("the source is restored")
@@ -90,7 +90,7 @@ func (s *sim) restoreSource() {
 	s.dropPipeline()
 	s.loseAndRestore(s.source)
 	s.onSourceLoss()
-	if s.heal(); cut.Before(s.tookOverAt) {
+	if s.heal(); restorePoint.Before(s.tookOverAt) {
 		s.note("a restore undoes a promotion")
 		s.source.promoteAfterLoss(s.target.name)
 		s.tookOverAt = time.Now()
@@ -118,7 +118,7 @@ func (s *sim) convertTarget() {
 func (s *sim) expectStranded() {
 	s.rememberSource()
 	stranded := history{}
-	for p, logs := range s.look(s.target).logs {
+	for p, logs := range s.readView(s.target).logs {
 		stranded[p] = [2][]record{logs[uncommitted].records}
 	}
 	s.histories, s.hasLost, s.hasEverLost, s.mayBeAhead = append([]history{stranded}, s.histories...), true, true, true

@@ -112,7 +112,7 @@ type view struct {
 	logs    map[client.TopicPartition][2]partitionLog
 }
 
-func (s *sim) look(c *cluster) view {
+func (s *sim) readView(c *cluster) view {
 	v := view{c.offsetsIn(), map[client.TopicPartition][2]partitionLog{}}
 	for _, p := range s.logPartitions() {
 		if c.has(p) {
@@ -138,7 +138,7 @@ func (v view) results() map[string]int {
 // audit checks what must hold at any time.
 func (s *sim) audit() {
 	s.note("an audit")
-	v := s.look(s.target)
+	v := s.readView(s.target)
 	s.rememberSource()
 	s.checkRecords(v)
 	s.checkGroup(v)
@@ -190,7 +190,7 @@ func (s *sim) probeTarget() {
 }
 
 func (s *sim) heal() {
-	s.setCut(false)
+	s.setDisconnected(false)
 	s.releaseRequests()
 	s.source.start()
 	s.target.start()

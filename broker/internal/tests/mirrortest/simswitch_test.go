@@ -155,12 +155,12 @@ func (s *sim) loseSource() bool {
 		sleep(2 * time.Second) // The followers that it has held back still raise the high watermark.
 	}
 	s.rememberSource()
-	s.setCut(true)
+	s.setDisconnected(true)
 	s.dropPipeline()
 	s.source.kill()
 	sleep(s.upTo(2 * time.Second))
 	sleep(time.Until(s.fullUntil.Add(5 * time.Second))) // Followers that were full still raise the high watermark.
-	before := s.look(s.target)
+	before := s.readView(s.target)
 	s.promote(mirrorstate.Command{SourceIsLost: true})
 	s.checkAfterLoss(before)
 
@@ -188,7 +188,7 @@ func (s *sim) loseLeaderAtRestart() {
 	if len(s.target.nodes) == 1 || !s.target.isWhole() || s.hasLost {
 		return
 	}
-	s.setCut(true)
+	s.setDisconnected(true)
 	s.feed()
 	s.rememberSource()
 	had, end := s.target.readPartition("in", 0, uncommitted).end, s.source.readPartition("in", 0, committed).stable
@@ -196,10 +196,10 @@ func (s *sim) loseLeaderAtRestart() {
 		return
 	}
 	s.mayHaveMissed, s.purged[0] = true, end
-	s.rewire(func() { s.mu.cut, s.mu.noOffsets = false, s.target.name })
+	s.rewire(func() { s.mu.isDisconnected, s.mu.noOffsets = false, s.target.name })
 	defer s.rewire(func() { s.mu.noOffsets = "" })
 	sleep(3 * time.Second)
-	s.setCut(true)
+	s.setDisconnected(true)
 	if start := s.target.readPartition("in", 0, uncommitted).start; start == end {
 		s.note("a leader dies at a restart", had, start)
 		s.target.kill(s.target.leader("in"))
@@ -246,7 +246,7 @@ func (s *sim) removeWhatOnlyTheOldSideHas() (deleted []string) {
 func (s *sim) checkAfterLoss(before view) {
 	var after view
 	s.expectSoon("M7", func() error {
-		after = s.look(s.target)
+		after = s.readView(s.target)
 		for p, logs := range after.logs {
 			if l := logs[committed]; l.stable < l.end {
 				return fmt.Errorf("%v has a transaction that is open since offset %d", p, l.stable)
@@ -285,7 +285,7 @@ func (s *sim) takeOver() {
 	}
 	s.drain()
 	s.rememberSource()
-	results, invariant := s.look(s.source).results(), map[bool]string{false: "M6", true: "M5"}[s.mayRepeat]
+	results, invariant := s.readView(s.source).results(), map[bool]string{false: "M6", true: "M5"}[s.mayRepeat]
 	for _, p := range s.partitionsOf("in") {
 		for _, r := range s.current()[p][committed] {
 			switch n := results[r.key()]; {

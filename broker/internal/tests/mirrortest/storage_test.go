@@ -61,7 +61,7 @@ func TestPromotionNeedsTheBucket(t *testing.T) {
 	}
 }
 
-func TestPromotionKnowsTheDamageThatAConsumerHasMetInTheBucket(t *testing.T) {
+func TestPromotionKnowsTheCorruptionThatAConsumerHasMetInTheBucket(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1, "segment.bytes=200")
@@ -122,7 +122,7 @@ func TestPromotionSyncsTheLogStart(t *testing.T) {
 	}
 }
 
-func TestMirrorWithAHoleIsNotPromoted(t *testing.T) {
+func TestMirrorWithACorruptRangeIsNotPromoted(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=harmed k=1 k=2 k=3 k=4 k=5")
 		b.awaitSame(a, "t")
@@ -432,7 +432,7 @@ func TestRestoredMirrorCanOutliveItsRetention(t *testing.T) {
 }
 
 // The abort marker and its index are gone, so the aborted records seem to belong to the producer's open transaction.
-func TestCommitDoesNotPassDamage(t *testing.T) {
+func TestCommitDoesNotPassCorruption(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		cl := a.client(kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		a.must(cl.Raw.BeginTransaction())
@@ -454,7 +454,7 @@ func TestCommitDoesNotPassDamage(t *testing.T) {
 		a.must(cl.Raw.BeginTransaction())
 		a.produceWith(cl, "t", "k=good")
 		a.must(cl.Raw.EndTransaction(a.ctx(), kgo.TryCommit))
-		b.awaitReason("a", "t", mirrorstate.Damage, "moldau mirror recopy a t")
+		b.awaitReason("a", "t", mirrorstate.Corrupt, "moldau mirror recopy a t")
 		if got, _ := b.tryRead("t", 0, committed); strings.Contains(fmt.Sprint(got), "aborted") {
 			t.Errorf("a reader gets %v", got)
 		}
@@ -482,14 +482,14 @@ func TestLostMarkerOfAPromotedTopicIsNamed(t *testing.T) {
 
 // The producer snapshot of the clean shutdown shows that the transaction has ended, and no index lists an abort.
 func TestDisasterAfterALostEnd(t *testing.T) {
-	for name, damage := range map[string]string{"a flipped bit": "\x01", "more damage": "HARMED"} {
+	for name, corruption := range map[string]string{"a flipped bit": "\x01", "more damage": "HARMED"} {
 		t.Run(name, func(t *testing.T) {
 			withMirror(t, 1, "", func(a, b *cluster) {
 				a.begin("x", "t", "k=committed")(true)
 				b.awaitSame(a, "t")
-				a.setCut(true)
+				a.setDisconnected(true)
 				b.stop()
-				b.harmAt(func(data []byte) int { return len(data) - 78 + 23 }, damage) // In the marker.
+				b.harmAt(func(data []byte) int { return len(data) - 78 + 23 }, corruption) // In the marker.
 				if notes := fmt.Sprint(b.start().promoteAfterLoss("a").Notes); !strings.Contains(notes, "t-0 have lost records through corruption") {
 					t.Errorf("the notes are %s", notes)
 				}
@@ -584,7 +584,7 @@ func TestDisasterNamesATransactionThatBeganInTheBucket(t *testing.T) {
 		a.begin("x", "t", "k=1 k=2 k=3 k=4 k=5 k=6")(true)
 		b.awaitTiered("t", 4)
 		sleep(5 * time.Second)
-		a.setCut(true)
+		a.setDisconnected(true)
 		leader := b.leader("t")
 		b.cutPower()
 		b.nodes = slices.Delete(b.nodes, leader-1, leader)

@@ -65,12 +65,12 @@ func TestRestoreKeepsATieredTransactionOpen(t *testing.T) {
 	})
 }
 
-func TestRestoreTakesNoAbortFromAfterItsCut(t *testing.T) {
+func TestRestoreTakesNoAbortFromAfterItsRestorePoint(t *testing.T) {
 	slow.Test(t)
 	for name, c := range map[string]struct {
-		cut     string
-		isDrill bool
-		want    string
+		restorePoint string
+		isDrill      bool
+		want         string
 	}{
 		"a restore has the commit":         {"committed", false, "0:k=0"},
 		"a drill has the commit":           {"committed", true, "0:k=0"},
@@ -83,10 +83,10 @@ func TestRestoreTakesNoAbortFromAfterItsCut(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTieredTxn(t, true, func(a, b *cluster) {
-				cuts := map[string]time.Time{}
+				restorePoints := map[string]time.Time{}
 				note := func(state string) {
 					sleep(10 * time.Second)
-					cuts[state] = time.Now().Add(-2 * time.Second)
+					restorePoints[state] = time.Now().Add(-2 * time.Second)
 				}
 				note("committed")
 				a.stop()
@@ -98,19 +98,19 @@ func TestRestoreTakesNoAbortFromAfterItsCut(t *testing.T) {
 				b.awaitTiered("t", 2)
 				note("tiered")
 
-				b.restoreAt(cuts[c.cut], c.isDrill)
-				if c.cut == "open" && c.isDrill {
+				b.restoreAt(restorePoints[c.restorePoint], c.isDrill)
+				if c.restorePoint == "open" && c.isDrill {
 					if l, err := b.tryRead("t", 0, committed); err == nil || !strings.Contains(err.Error(), "no records at offset 0") {
 						b.t.Errorf("a reader passes the open transaction: %v, %v", l, err)
 					}
 					return
 				}
-				if c.cut == "open" {
+				if c.restorePoint == "open" {
 					a.start()
 					b.do(mirrorstate.Resume, "a")
 				}
 				b.awaitRecords("t", committed, c.want)
-				if c.cut == "aborted" && !c.isDrill { // The abort must outlast its marker on the disk.
+				if c.restorePoint == "aborted" && !c.isDrill { // The abort must outlast its marker on the disk.
 					b.produce("t", "k=other")
 					b.awaitTiered("t", 2)
 					b.awaitRecords("t", committed, "2:k=other")

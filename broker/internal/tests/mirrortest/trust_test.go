@@ -106,11 +106,11 @@ func TestRestoredMirrorMustBeVerified(t *testing.T) {
 
 func TestNewPartitionNeedsNoComparison(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
-		a.setCut(true)
+		a.setDisconnected(true)
 		_, err := a.cl.UpdatePartitions(a.ctx(), 2, "t")
 		a.must(err)
 		a.await(func() error { return a.tryProduce("t", 1, "0") })
-		a.setCut(false)
+		a.setDisconnected(false)
 		b.await(func() error { return b.compareWith(a, "t", 1) })
 		b.do(mirrorstate.Promote, "a")
 	})
@@ -219,14 +219,14 @@ func TestDeletedRecordsThatReturnMustBeCompared(t *testing.T) {
 					w.must(a.tryDeleteRecords("t", 0, 2))
 					b.awaitRecords("t", committed, "")
 				}
-				a.setCut(true)
+				a.setDisconnected(true)
 				a.loseLog()
 				_, err := a.cl.ElectLeaders(a.ctx(), kadm.ElectLiveReplica, kadm.TopicsSet{"t": {0: {}}})
 				w.must(err)
 				if a.produce("t", "k=0 k=new k=2"); deleted != "old" {
 					w.must(a.tryDeleteRecords("t", 0, 2))
 				}
-				a.setCut(false)
+				a.setDisconnected(false)
 				b.awaitRecords("t", committed, "2:k=2")
 				sleep(10 * time.Second)
 				a.undoDeletions()

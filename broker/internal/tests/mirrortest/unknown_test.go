@@ -98,7 +98,7 @@ func TestCopyDoesNotOvertakeAnOffsetInATransaction(t *testing.T) {
 	})
 }
 
-func TestNamedTopicThatWasCutOffStopsAPromotion(t *testing.T) {
+func TestNamedTopicThatWasPromotedTooEarlyStopsAPromotion(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.createTopic("u", 1)
 		b.awaitSame(a, "u")

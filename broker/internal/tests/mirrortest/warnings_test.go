@@ -394,7 +394,7 @@ func TestSlowPromotionPromisesNoLaterRecords(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=1")
 		b.awaitSame(a, "t")
-		a.setCut(true)
+		a.setDisconnected(true)
 		lostAt := time.Now()
 		b.hold()
 		time.AfterFunc(4*time.Second, b.release)
@@ -410,7 +410,7 @@ func TestDisasterNotesWhatOnlyALeaderKnows(t *testing.T) {
 		a := w.start("a", 1)
 		a.createTopic("t", 1)
 		a.produce("t", "k=0")
-		b := w.start("b", 1, "internal.moldau.mirror.interval.ms=600000").mirror("a") // As if a look hung.
+		b := w.start("b", 1, "internal.moldau.mirror.interval.ms=600000").mirror("a") // As if a poll hung.
 		b.awaitSame(a, "t")
 		sleep(time.Minute)
 		a.deleteTopic("t")

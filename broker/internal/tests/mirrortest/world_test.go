@@ -43,16 +43,16 @@ type world struct {
 	mu struct {
 		sync.Mutex
 
-		log         bytes.Buffer
-		conns       map[*conn]bool
-		down        map[string]bool // Hosts that reach nobody.
-		cut         bool            // No cluster reaches another.
-		alone       string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
-		takesMirror bool            // The other cluster reaches only the nodes in alone, and the test's clients only the others.
-		held        chan struct{}   // Not nil while the requests of mirrors are held back.
-		noOffsets   string          // Hosts whose requests for the offsets of their leaders fail, so that they cannot follow a new start.
-		aliases     map[string]string
-		breaks      func(request []byte) bool // Closes the connection of a request to another cluster.
+		log            bytes.Buffer
+		conns          map[*conn]bool
+		down           map[string]bool // Hosts that reach nobody.
+		isDisconnected bool            // No cluster reaches another.
+		alone          string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
+		takesMirror    bool            // The other cluster reaches only the nodes in alone, and the test's clients only the others.
+		held           chan struct{}   // Not nil while the requests of mirrors are held back.
+		noOffsets      string          // Hosts whose requests for the offsets of their leaders fail, so that they cannot follow a new start.
+		aliases        map[string]string
+		breaks         func(request []byte) bool // Closes the connection of a request to another cluster.
 	}
 }
 
@@ -194,7 +194,7 @@ func (c *conn) Close() error {
 }
 
 func (w *world) isBrokenLocked(from, to string) bool {
-	return w.mu.down[from] || w.mu.down[to] || w.mu.cut && from != "test" && from[0] != to[0] ||
+	return w.mu.down[from] || w.mu.down[to] || w.mu.isDisconnected && from != "test" && from[0] != to[0] ||
 		w.mu.takesMirror && from == "test" && strings.Contains(w.mu.alone, to) ||
 		w.mu.takesMirror && from != "test" && from[0] != to[0] && !strings.Contains(w.mu.alone, to) ||
 		from[0] == to[0] && strings.Contains(w.mu.alone, from) != strings.Contains(w.mu.alone, to)
@@ -234,7 +234,9 @@ func (w *world) rewire(change func()) {
 	}
 }
 
-func (w *world) setCut(cut bool) { w.rewire(func() { w.mu.cut = cut }) }
+func (w *world) setDisconnected(isDisconnected bool) {
+	w.rewire(func() { w.mu.isDisconnected = isDisconnected })
+}
 
 // hold keeps back the requests with which coordinators change their clusters, until release.
 func (w *world) hold() {

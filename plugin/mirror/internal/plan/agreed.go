@@ -49,20 +49,20 @@ func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 // StrayedBelow lists the groups whose offset in a promoted topic has changed at the source, but is still below the local one.
 // inReverseMirrors lists the groups with a lower offset in a reverse mirror; the caller must find out whether that offset is only a
 // lagging copy. Both lists are sorted.
-func (w World) StrayedBelow(source, local Offsets) (groups, inEchoes []string) {
+func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		sums := w.checksums(source[group])
 		for p, there := range source[group] {
 			switch t := w.Topics[p.Topic]; {
 			case w.IsMirror(p.Topic), there.At >= local.of(group, p).At, t.IsPromoted() && t.Promotion.Agreed[group] == sums[p.Topic]:
-			case w.Echoes[p.Topic]:
-				inEchoes = append(inEchoes, group)
+			case w.ReverseMirrors[p.Topic]:
+				inReverseMirrors = append(inReverseMirrors, group)
 			case t.IsPromoted():
 				groups = append(groups, group)
 			}
 		}
 	}
-	return slices.Compact(groups), slices.Compact(inEchoes)
+	return slices.Compact(groups), slices.Compact(inReverseMirrors)
 }
 
 // StrayedInChains lists the groups whose offsets differ between the two clusters in a topic that both have copied from a third

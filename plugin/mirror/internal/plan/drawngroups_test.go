@@ -156,7 +156,7 @@ func (s *story) local() Offsets {
 	return local
 }
 
-func (s *story) look(isQuiet bool) *Round {
+func (s *story) poll(isQuiet bool) *Round {
 	local := s.local()
 	if !isQuiet && s.rng.IntN(5) == 0 {
 		s.tell("a look begins")
@@ -212,7 +212,7 @@ func (s *story) step() {
 	case n < 14:
 		s.act()
 	case n < 24:
-		s.look(false)
+		s.poll(false)
 	case n < 33 && len(s.pending) > 0:
 		s.finish(s.pending[s.rng.IntN(len(s.pending))], false)
 	case n < 35:
@@ -231,10 +231,10 @@ func (s *story) cutPower() {
 	s.here, s.unsynced = s.unsynced[i], nil
 	s.tell("a power cut")
 	s.restart()
-	// A known limit: if such a group works on before the next look, nothing tells with which offset it has begun.
+	// A known limit: if such a group works on before the next poll, nothing tells with which offset it has begun.
 	if s.isShare || slices.ContainsFunc(s.here[:], func(o ownOffset) bool { return o.work != nil && o.work.isGivenUp }) {
 		s.hasMembers = false
-		s.finish(s.look(true), true)
+		s.finish(s.poll(true), true)
 	}
 }
 
@@ -252,8 +252,8 @@ func (s *story) discard() {
 
 // promote reports whether a planned promotion passes.
 func (s *story) promote() bool {
-	s.look(true)
-	s.finish(s.look(true), true)
+	s.poll(true)
+	s.finish(s.poll(true), true)
 	return s.Behind(nil, 1) == nil && s.Disputed(nil) == nil
 }
 
@@ -280,7 +280,7 @@ func (s *story) check() string {
 func (s *story) play() string {
 	s.highest, s.hasHad, s.hasHadHere = s.source, map[[2]int64]bool{{0, s.source[0]}: true, {1, s.source[1]}: true}, map[[2]int64]bool{}
 	s.deleteHere()
-	s.finish(s.look(true), true)
+	s.finish(s.poll(true), true)
 	s.unsynced = nil
 	for range 1 + s.rng.IntN(30) {
 		s.step()

@@ -101,7 +101,7 @@ type Groups struct {
 	Changed map[string]bool
 
 	retention time.Duration
-	looked    map[string]RoundTopic // The topics of the last look that has read all groups.
+	polled    map[string]RoundTopic // The topics of the last poll that has read all groups.
 }
 
 // NewGroups returns Groups without any. retention is this cluster's offsets.retention.minutes.
@@ -141,7 +141,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 	if round.Incomplete != nil {
 		return
 	}
-	g.looked = round.Topics
+	g.polled = round.Topics
 	// A moved group's offsets expire at the source. Keep following its local offsets, because they can end a dispute.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if _, has := round.offset(name, p); has {
@@ -160,7 +160,7 @@ func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bo
 		t := g.ByName[name][p.Topic]
 		if t == nil || len(t.Partitions) == 0 || t.SinceMs != round.Topics[p.Topic].SinceMs {
 			// A first offset in a topic counts as a change only if the last poll has asked for that topic.
-			before, wasAsked := g.looked[p.Topic]
+			before, wasAsked := g.polled[p.Topic]
 			hasChanged = hasChanged || t == nil && len(g.ByName[name]) > 0 && wasAsked && before.SinceMs == round.Topics[p.Topic].SinceMs
 			continue
 		}

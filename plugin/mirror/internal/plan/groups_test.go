@@ -86,15 +86,15 @@ func TestEndOfATrial(t *testing.T) {
 	offsets := func(first, second Offset) Offsets {
 		return Offsets{"g": {{Topic: "t"}: first, {Topic: "t", Partition: 1}: second}}
 	}
-	look := func(g *Groups, number int, source int64, here Offset) []Commit {
+	poll := func(g *Groups, number int, source int64, here Offset) []Commit {
 		round := &Round{Number: number, Offsets: offsets(Offset{At: source}, Offset{At: 10})}
 		g.Observe(round, offsets(here, here))
 		return g.Due(round, func(client.TopicPartition) int64 { return 200 })["g"]
 	}
 	begin := func() (*Groups, []Commit) {
 		g := NewGroups(time.Hour)
-		look(g, 1, 5, Offset{At: 10, CommitMs: 1})
-		return g, look(g, 2, 7, Offset{At: 10, CommitMs: 1})
+		poll(g, 1, 5, Offset{At: 10, CommitMs: 1})
+		return g, poll(g, 2, 7, Offset{At: 10, CommitMs: 1})
 	}
 
 	g, due := begin()
@@ -111,7 +111,7 @@ func TestEndOfATrial(t *testing.T) {
 		t.Error("a group with copies counts as moved")
 	}
 	g, _ = begin()
-	if due := look(g, 3, 7, Offset{At: 10, CommitMs: 2}); len(due) > 0 {
+	if due := poll(g, 3, 7, Offset{At: 10, CommitMs: 2}); len(due) > 0 {
 		t.Errorf("a group that has come as far as the trial is set back: %v", due)
 	}
 }

@@ -29,7 +29,7 @@ type Topic struct {
 	// failover with --reverse, and earlier after a restore of the source.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
 	// CoveredMs equals SinceMs once a round that included the topic has ended. Until then, groups may be ahead of its records.
-	VouchedMs int64 `json:"vouched_ms,omitempty"`
+	CoveredMs int64 `json:"vouched_ms,omitempty"`
 	// NeededEnds has the source's high watermarks in the last round that committed offsets. A shorter log may lack a group's output.
 	NeededEnds []int64 `json:"needed_ends,omitempty"`
 	// IsPassedOver is true if the last round has not waited for the topic, because the source had deleted it.
@@ -49,9 +49,9 @@ type Topic struct {
 	synced map[int32]syncState
 
 	// These times are not stored, because they only concern this coordinator's own comparisons and rounds.
-	lossSeenAt time.Time           // When a leader last reported a higher LossEpoch.
-	doubtedAt  time.Time           // When RequireComparison was last called.
-	failedAt   map[int32]time.Time // By partition: a comparison that began before this time does not count.
+	lossSeenAt   time.Time           // When a leader last reported a higher LossEpoch.
+	distrustedAt time.Time           // When RequireComparison was last called.
+	failedAt     map[int32]time.Time // By partition: a comparison that began before this time does not count.
 }
 
 // Progress is the coordinator's stored record of one partition. A new leader gets most of it as a mirrorstate.History.
@@ -261,7 +261,7 @@ func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Par
 		was, p := w.progress(name, i), reports.Of(name, i, w.Local[name].Link.SinceMs)
 		needed := was.ComparedEnd
 		if was.GapsBelow > 0 {
-			needed = max(needed, was.GapsBelow, p.ThinnedEnd)
+			needed = max(needed, was.GapsBelow, p.ReplacementsEnd)
 		}
 		if was.LacksReplacements || p.LacksReplacements || needed > 0 && (p.Reason == mirrorstate.NoLeader || p.Start < p.End && p.Committed < needed) {
 			found = append(found, p)

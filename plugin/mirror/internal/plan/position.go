@@ -21,7 +21,7 @@ type Position struct {
 	// the highest one seen. A lower offset there does not count, because the source may have lost a commit.
 	Moved  bool  `json:"moved,omitempty"`
 	Source int64 `json:"source,omitempty"`
-	// Seen is the source's offset at the last look.
+	// Seen is the source's offset at the last poll.
 	Seen int64 `json:"seen"`
 	// IsDisputed is true if the source's offset may be newer than the group's own local one. A later local commit clears it.
 	IsDisputed bool  `json:"is_disputed,omitempty"`

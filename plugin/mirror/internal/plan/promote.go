@@ -115,7 +115,7 @@ func remedy(source, topic string, reason mirrorstate.Reason) string {
 		return "fix the credentials or their permissions at the source"
 	case mirrorstate.OtherCluster:
 		return "fix the source's address in " + config.MirrorSources
-	case mirrorstate.Damage:
+	case mirrorstate.Corrupt:
 		return fmt.Sprintf("repair the topic at the source, run `moldau mirror recopy %s %s` if the corruption is here", source, topic)
 	}
 	return fmt.Sprintf("save the records that the source lacks and run `moldau mirror recopy %s %s`", source, topic)
@@ -169,7 +169,7 @@ func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []st
 	}
 	for _, name := range topics {
 		for i, start := range r.Topics[name].Starts {
-			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.HasHole {
+			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.HasCorruptRange {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d is corrupt here, which another replica may still repair", name, i))
 			} else if end := w.LostEnd(p); end > max(start, 0) {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d has lost records before offset %d through corruption", name, i, end))
@@ -202,7 +202,7 @@ func (t RoundTopic) hasStart(partition int32) bool {
 	return int(partition) < len(t.Starts) && t.Starts[partition] >= 0
 }
 
-// UnknownStart names a partition of the topics whose log start the source has not told, or returns "".
+// UnknownStart names a partition of the topics whose log start the source has not reported, or returns "".
 func (r *Round) UnknownStart(topics []string) string {
 	for _, name := range topics {
 		t := r.Topics[name]
@@ -268,7 +268,7 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 // such an offset.
 func (w World) Strayed(source, local Offsets) (groups []string) {
 	w.eachFurtherAtSource(source, local, func(group, topic string) {
-		if w.Topics[topic].IsPromoted() || w.Echoes[topic] {
+		if w.Topics[topic].IsPromoted() || w.ReverseMirrors[topic] {
 			groups = append(groups, group)
 		}
 	})
@@ -277,7 +277,7 @@ func (w World) Strayed(source, local Offsets) (groups []string) {
 
 // MayBeReverseMirrors lists the topics that the mirror does not copy, and in which a group is further at the source. The caller must
 // read their settings at the source before it calls Strayed.
-func (w World) MayBeEchoes(source, local Offsets) (topics []string) {
+func (w World) MayBeReverseMirrors(source, local Offsets) (topics []string) {
 	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
 	w.eachFurtherAtSource(source, local, func(_, topic string) {
 		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {

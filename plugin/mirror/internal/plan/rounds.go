@@ -163,7 +163,7 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, ep
 	// Also wait for the source's end at the last reconnect, because a source restored from a disk snapshot reuses its epochs.
 	mark = max(mark, p.ResumedEnd)
 	// Also wait for the newer records for which compaction may have removed a group's output.
-	switch mark = max(mark, p.ThinnedEnd); {
+	switch mark = max(mark, p.ReplacementsEnd); {
 	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // The new leader may have lost records that were not copied yet.
 		return "its leader at the source has changed since the sync cycle began"
 	case isConfirmed && p.Stable >= mark:
@@ -245,7 +245,7 @@ func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 // Ready returns the newest round whose offsets may be committed, or nil.
 func (r *Rounds) Ready(reports Reports) *Round {
 	for _, round := range slices.Backward(r.pending) {
-		if round.CommitsHeldBy(reports) == "" && !round.isOvertaken(r.Newest, reports) {
+		if round.CommitsHeldBy(reports) == "" && !round.wouldSkipRecords(r.Newest, reports) {
 			return round
 		}
 	}
@@ -254,7 +254,7 @@ func (r *Rounds) Ready(reports Reports) *Round {
 
 // wouldSkipRecords reports whether an offset of this round lies below the local log start, because the source has deleted those
 // records before they were copied. The caller then waits for a later round, which has the group's later offset.
-func (r *Round) isOvertaken(newest *Round, reports Reports) bool {
+func (r *Round) wouldSkipRecords(newest *Round, reports Reports) bool {
 	for _, offsets := range r.Offsets {
 		for p, o := range offsets {
 			if r.Topics[p.Topic].IsReplaced { // The offset belongs to the new topic.

@@ -12,23 +12,23 @@ import (
 // broker/internal/tests/mirrortest has the cases that whole brokers can show.
 
 func TestRoundsOfAnotherHistoryDoNotEnd(t *testing.T) {
-	type look struct {
+	type poll struct {
 		mark  int64
 		epoch int32
 	}
 	for name, c := range map[string]struct {
-		looks []look
+		polls []poll
 		epoch int32 // In which the mirror has copied up to the offset 20.
 		ready int
 	}{
-		"the same leader":                       {[]look{{10, 1}, {20, 1}, {30, 1}}, 1, 2},
-		"a new leader":                          {[]look{{10, 1}, {30, 2}}, 2, 0},
-		"its disk was rolled back":              {[]look{{30, 2}, {10, 1}, {10, 1}, {10, 1}, {10, 1}}, 1, 5},
-		"a source without epochs has lost some": {[]look{{20, -1}, {15, -1}, {30, -1}}, -1, 2},
+		"the same leader":                       {[]poll{{10, 1}, {20, 1}, {30, 1}}, 1, 2},
+		"a new leader":                          {[]poll{{10, 1}, {30, 2}}, 2, 0},
+		"its disk was rolled back":              {[]poll{{30, 2}, {10, 1}, {10, 1}, {10, 1}, {10, 1}}, 1, 5},
+		"a source without epochs has lost some": {[]poll{{20, -1}, {15, -1}, {30, -1}}, -1, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var rounds Rounds
-			for i, l := range c.looks {
+			for i, l := range c.polls {
 				rounds.Add(&Round{Number: i + 1, Began: time.Unix(int64(60*i), 0), Topics: map[string]RoundTopic{"t": {Marks: []int64{l.mark}, Epochs: []int32{l.epoch}}}})
 			}
 			reports := Reports{AskedAt: time.Unix(1, 0), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}

@@ -75,7 +75,7 @@ func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
 		return mirrorstate.Unknown
 	}
 	if t != nil { // Compaction may have removed an old record in favor of one that is not copied yet.
-		if gaps := t.progress(p.Index).GapsBelow; gaps > 0 && p.Stable < max(gaps, p.ThinnedEnd) {
+		if gaps := t.progress(p.Index).GapsBelow; gaps > 0 && p.Stable < max(gaps, p.ReplacementsEnd) {
 			return mirrorstate.Unknown
 		}
 	}

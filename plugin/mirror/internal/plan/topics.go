@@ -67,7 +67,7 @@ type World struct {
 	Local  map[string]LocalTopic
 	Topics map[string]*Topic
 	// ReverseMirrors has the source's topics that are themselves mirrors of this cluster. They are never copied back.
-	Echoes map[string]bool
+	ReverseMirrors map[string]bool
 }
 
 // IsMirror reports whether a local topic is a mirror of this source.
@@ -103,7 +103,7 @@ func (w World) PausedByRestore() []string {
 func (w World) Unmirrored() (missing, taken []string) {
 	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
-		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) || w.Echoes[name] {
+		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) || w.ReverseMirrors[name] {
 			continue
 		}
 		if _, exists := w.Local[name]; exists {
@@ -166,7 +166,7 @@ func (w World) Grown() []string {
 	})
 }
 
-// Uncopied returns the chosen topics of the source that have partitions without a mirror.
+// Uncopied returns the topics that match --topics and have partitions without a mirror.
 func (w World) Uncopied() []string {
 	missing, taken := w.Unmirrored()
 	return slices.Concat(missing, taken, w.Grown())

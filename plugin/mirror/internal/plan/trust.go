@@ -24,8 +24,8 @@ func (t *Topic) TrustEmpty(from, to int32) (isChanged bool) {
 }
 
 // RequireComparison makes each partition untrusted until it passes a comparison that begins after now.
-func (t *Topic) Doubt(now time.Time) {
-	t.doubtedAt = now
+func (t *Topic) RequireComparison(now time.Time) {
+	t.distrustedAt = now
 	for _, p := range t.Partitions {
 		p.IsTrusted = false
 	}
@@ -50,14 +50,14 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 		t.voidComparisons(p.Index, now)
 		t.change(p.Index).IsTrusted = false
 		return was.IsTrusted
-	case was.isComplete() || began.Before(t.doubtedAt) || began.Before(t.failedAt[p.Index]) || p.Committed < max(was.GapsBelow, p.ThinnedEnd):
+	case was.isComplete() || began.Before(t.distrustedAt) || began.Before(t.failedAt[p.Index]) || p.Committed < max(was.GapsBelow, p.ReplacementsEnd):
 		return false
-	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A new leader does not know ThinnedEnd yet.
+	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A new leader does not know ReplacementsEnd yet.
 		return false
 	}
 	next := t.change(p.Index)
 	if next.GapsBelow > 0 {
-		next.ComparedEnd = max(next.ComparedEnd, next.GapsBelow, p.ThinnedEnd)
+		next.ComparedEnd = max(next.ComparedEnd, next.GapsBelow, p.ReplacementsEnd)
 	}
 	next.IsTrusted, next.GapsBelow = true, 0
 	return true
@@ -104,8 +104,8 @@ func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 }
 
 // NoteCovered records that a round has ended that waited for the topic. It reports whether the topic must be stored.
-func (t *Topic) Vouch(roundBegan time.Time) (changed bool) {
-	changed, t.VouchedMs = t.VouchedMs != t.SinceMs, t.SinceMs
+func (t *Topic) NoteCovered(roundBegan time.Time) (changed bool) {
+	changed, t.CoveredMs = t.CoveredMs != t.SinceMs, t.SinceMs
 	for _, p := range t.Partitions {
 		if p.MayBeShort && roundBegan.After(t.lossSeenAt) {
 			p.MayBeShort, changed = false, true
@@ -131,13 +131,13 @@ func (p Progress) isComplete() bool { return p.IsTrusted && p.GapsBelow == 0 }
 
 // IsComplete reports whether a partition is known to lack none of the source's records between its start and its end.
 func (w World) IsComplete(p mirrorstate.Partition) bool {
-	return w.progress(p.Topic, p.Index).isComplete() && !w.IsDamaged(p) && !w.HasStopped(p.Topic, p.Index) && w.UndonePromotion(p.Topic) == nil &&
+	return w.progress(p.Topic, p.Index).isComplete() && !w.HasCorruption(p) && !w.HasStopped(p.Topic, p.Index) && w.UndonePromotion(p.Topic) == nil &&
 		!slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Stale}, p.Reason)
 }
 
 // HasCorruption reports whether corruption has destroyed records of a partition above its log start.
-func (w World) IsDamaged(p mirrorstate.Partition) bool {
-	return p.HasHole || w.LostEnd(p) > max(p.Start, 0)
+func (w World) HasCorruption(p mirrorstate.Partition) bool {
+	return p.HasCorruptRange || w.LostEnd(p) > max(p.Start, 0)
 }
 
 // Unverified lists the topics that have a partition which needs a comparison.
@@ -151,7 +151,7 @@ func (w World) Unverified(topics []string) []string {
 func (w World) BeforeGap(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {
-			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < max(w.progress(name, i).GapsBelow, p.ThinnedEnd) {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < max(w.progress(name, i).GapsBelow, p.ReplacementsEnd) {
 				at := client.TopicPartition{Topic: name, Partition: i}.String()
 				if p.Reason != "" {
 					at += ", which has the state " + Explain(p) + ","
@@ -169,7 +169,7 @@ func (w World) BeforeGap(reports Reports, topics []string) string {
 func (t *Topic) NoteCompaction(now time.Time, source map[string]string, endsHere bool) bool {
 	was := t.SourceCompacts
 	if t.SourceCompacts = Compacts(source); endsHere || was && !t.SourceCompacts {
-		t.Doubt(now)
+		t.RequireComparison(now)
 	}
 	t.WasCompacted = t.WasCompacted || endsHere
 	return endsHere || was != t.SourceCompacts

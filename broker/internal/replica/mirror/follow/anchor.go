@@ -52,7 +52,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		}
 	}
 	if ok {
-		ok, eff = p.checkThinning(log)
+		ok, eff = p.checkCompactedRange(log)
 	}
 	if ok {
 		p.isCopying, p.isAtRest, p.end = true, false, log.End
@@ -95,10 +95,10 @@ func shareARecord(a, b batch.Batch) bool {
 }
 
 func (p *Partition) diverge(detail string) Effects {
-	p.doubt, p.isProven = stop{mirrorstate.Diverged, detail}, false
+	p.conflict, p.isProven = stop{mirrorstate.Diverged, detail}, false
 	p.askForComparison()
 	p.pending, p.confirmed = mark{}, mark{} // Withdraw the confirmations, so that no round ends on this log.
-	return p.stopWith(p.doubt)
+	return p.stopWith(p.conflict)
 }
 
 // mayGoOnWithAnchor decides whether to continue if the source has the log's last batch. After any sign of a loss at the source, it
@@ -112,7 +112,7 @@ func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effect
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}
-	p.isProven, p.doubt, p.mustCompare = true, stop{}, false
+	p.isProven, p.conflict, p.mustCompare = true, stop{}, false
 	return true, Effects{}
 }
 
@@ -130,9 +130,9 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	if p.isAtRest && log.End == p.sourceEnd {
 		return true, Effects{}
 	}
-	ok, eff := p.checkNoDoubt(log)
+	ok, eff := p.checkNoConflict(log)
 	// Require GapsBelow past the log end, so that a comparison which is already running cannot clear it.
-	if p.history == nil && p.doubt.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
+	if p.history == nil && p.conflict.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}
@@ -142,10 +142,10 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 
 // checkNoConflict reports whether the partition may continue because neither this leader nor an earlier one has seen a difference. A
 // topic that existed before it became a mirror must also have matched the source once.
-func (p *Partition) checkNoDoubt(log Log) (bool, Effects) {
+func (p *Partition) checkNoConflict(log Log) (bool, Effects) {
 	switch h := p.history; {
-	case p.doubt.reason != "":
-		return false, p.stopWith(p.doubt)
+	case p.conflict.reason != "":
+		return false, p.stopWith(p.conflict)
 	case h == nil:
 		return false, p.waitForHistory()
 	case h.Stop != "" && !p.isProven:

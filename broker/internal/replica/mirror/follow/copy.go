@@ -13,7 +13,7 @@ import (
 const (
 	// maxOffset is the highest offset that the source may send. It keeps sums of offsets from overflowing.
 	maxOffset = 1 << 62
-	// maxGap is the largest accepted gap. Filling it takes hundreds of empty batches, each in its own segment.
+	// maxGap is the largest accepted gap. Filling it takes a thousand empty batches, each in its own segment.
 	maxGap = 1 << 40
 	// emptyFetchesForGap is how many empty responses in a row indicate a gap. One is not enough, because a mistake would skip records.
 	emptyFetchesForGap = 3
@@ -104,7 +104,7 @@ func parseBatch(records []byte) (b batch.Batch, rest []byte, err error) {
 }
 
 func (p *Partition) refuseBatch(offset int64, why error) Effects {
-	return p.stopWith(stop{mirrorstate.Damage, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
+	return p.stopWith(stop{mirrorstate.Corrupt, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
 }
 
 // SuspectsGap reports whether one more empty response would count as a gap. The caller must then set Response.IsHeldBack correctly.
@@ -126,7 +126,7 @@ func (p *Partition) isGapAtEnd() bool {
 // those.
 func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
 	if p.synced.leader != p.leader { // The previous leader at the source may have been isolated, so do not trust its high watermark.
-		p.synced = p.vouched
+		p.synced = p.verified
 	}
 	switch h := p.history; {
 	case offset-p.end > maxGap:
@@ -154,8 +154,8 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 	if p.isEndUnconfirmed { // The newer records that caused the gap may lie above an unconfirmed high watermark.
 		return false, p.wait("the source's leader must confirm its high watermark, and may lack in-sync replicas")
 	}
-	p.thinnedEnd = p.sourceEnd
-	p.thinning = thinning{max(p.thinning.end, p.sourceEnd), p.leaderEpoch}
+	p.replacementsEnd = p.sourceEnd
+	p.compactedRange = compactedRange{max(p.compactedRange.end, p.sourceEnd), p.leaderEpoch}
 	return true, Effects{}
 }
 

@@ -69,7 +69,7 @@ type Response struct {
 	IsHeldBack bool
 	// Unobserved is the longest time since the last response in which the source could have replaced the log unnoticed. It is 0 if the
 	// fetch has a topic id and a leader epoch, because the source would then reject it.
-	Blind time.Duration
+	Unobserved time.Duration
 	// IsOffsetLost is true if the source has lost the requested offset to corruption. Only Moldau reports that.
 	IsOffsetLost bool
 	// IsEndUnconfirmed is true unless the source's leader has answered ListOffsets before this fetch. A new leader rejects that request
@@ -105,26 +105,26 @@ type Partition struct {
 	// emptyFetches counts the empty responses in a row, while the source's high watermark stays the same.
 	emptyFetches int
 	isProven     bool // An anchor has agreed, and none has disagreed since.
-	doubt        stop // A difference that was seen. Only a matching anchor clears it.
+	conflict     stop // A difference that was seen. Only a matching anchor clears it.
 	// mustCompare is true if a matching anchor is no proof, because the source may have lost earlier records. A producer that resends
 	// its last batch after such a loss can put the same bytes at the same offset.
 	mustCompare bool
 	last        sourceBatch   // The last batch that this leader has copied or compared.
-	blind       time.Duration // The longest Response.Blind since the last anchor or records.
+	unobserved  time.Duration // The longest Response.Unobserved since the last anchor or records.
 	next        batchHead     // The head of the batch that is expected next; see acceptRecords.
 
 	sourceStart, sourceEnd    int64
 	isEndUnconfirmed          bool  // See Response.
-	thinnedEnd                int64 // See mirrorstate.Partition. It starts at math.MaxInt64, because earlier leaders' gaps are unknown.
+	replacementsEnd           int64 // See mirrorstate.Partition. It starts at math.MaxInt64, because earlier leaders' gaps are unknown.
 	resumedEnd, unanchoredEnd int64 // See mirrorstate.Partition.
 	hasResumed                bool  // A response over the present connection has matched the log.
 	confirmed                 mark  // The last response that matched the log.
 	pending                   mark  // An earlier such response, whose high watermark is not committed here yet.
 	synced                    mark  // The last such response whose high watermark is committed here.
-	vouched                   mark  // Like synced, but still valid after the source's leader has changed.
+	verified                  mark  // Like synced, but still valid after the source's leader has changed.
 	heldStart                 mark  // The offset at which an open transaction holds the log start, and since when.
 
-	thinning          thinning
+	compactedRange    compactedRange
 	lacksReplacements bool // See mirrorstate.Partition.
 
 	history      *mirrorstate.History
@@ -158,7 +158,7 @@ type stop struct {
 
 // New returns the state of a new leader. isAdopted is true if the topic existed before it became a mirror.
 func New(isAdopted bool) *Partition {
-	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, thinnedEnd: math.MaxInt64, stop: stop{reason: mirrorstate.Starting}}
+	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, replacementsEnd: math.MaxInt64, stop: stop{reason: mirrorstate.Starting}}
 }
 
 // Connect reports a new connection or a new leader at the source, after which the partition anchors. leaderEpoch is -1 if unknown.
@@ -176,12 +176,12 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	p.beginAnchor()
 	p.stop = stop{reason, detail}
 	if reason == mirrorstate.Deleted && !p.isIdentified { // Without topic ids, a recreated topic would look the same.
-		p.doubt, p.isProven = p.stop, false
+		p.conflict, p.isProven = p.stop, false
 	}
 	if reason == mirrorstate.Diverged { // Remember it, or a later outage would replace this reason.
-		p.doubt, p.isProven = p.stop, false
+		p.conflict, p.isProven = p.stop, false
 	}
-	if reason == mirrorstate.OtherCluster || p.doubt == p.stop {
+	if reason == mirrorstate.OtherCluster || p.conflict == p.stop {
 		p.askForComparison()
 	}
 }
@@ -238,7 +238,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 		}
 	}
 	wasProbe := p.probesEnd
-	if p.blind = max(p.blind, r.Blind); p.hasStartFallen(log, r.LogStart) {
+	if p.unobserved = max(p.unobserved, r.Unobserved); p.hasStartFallen(log, r.LogStart) {
 		return p.diverge(fmt.Sprintf("the source's log begins at offset %d, and began at %d, so the topic was made again", r.LogStart, p.sourceStart))
 	}
 	p.sourceStart, p.sourceEnd, p.isEndUnconfirmed, p.probesEnd = r.LogStart, r.HighWatermark, r.IsEndUnconfirmed, false
@@ -255,7 +255,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 		if r.Records, eff = p.anchor(log, r); !p.continues(log) {
 			return eff
 		}
-		p.blind = 0
+		p.unobserved = 0
 	case !p.acceptRecords(log, r.Records):
 		return eff
 	}
@@ -266,9 +266,9 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 }
 
 // OnOutOfRange processes the source's log start and high watermark after a fetch was out of range. unobserved is as in Response.
-func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, start, end int64) (eff Effects) {
+func (p *Partition) OnOutOfRange(log Log, sent time.Time, unobserved time.Duration, start, end int64) (eff Effects) {
 	p.noteRestart(log)
-	wasCopying := p.continues(log) && max(p.blind, blind) <= timeToReplace(log)
+	wasCopying := p.continues(log) && max(p.unobserved, unobserved) <= timeToReplace(log)
 	p.beginAnchor()
 	p.sourceStart, p.sourceEnd = start, end
 	switch {
@@ -279,12 +279,12 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, s
 	case p.lacksReplacements:
 		return p.stopWith(replacementsLost)
 	case !wasCopying && log.End > 0:
-		if ok, eff := p.checkNoDoubt(log); !ok {
+		if ok, eff := p.checkNoConflict(log); !ok {
 			return eff
 		}
 	}
-	p.blind, p.thinning = 0, thinning{} // The source has deleted all earlier records, so the gaps no longer matter.
-	if p.isCopying, p.end, p.stop, p.doubt = true, start, (stop{}), (stop{}); start > log.End {
+	p.unobserved, p.compactedRange = 0, compactedRange{} // The source has deleted all earlier records, so the gaps no longer matter.
+	if p.isCopying, p.end, p.stop, p.conflict = true, start, (stop{}), (stop{}); start > log.End {
 		p.restart = mark{at: sent, end: start}
 		return Effects{RestartAt: start}
 	}
@@ -308,8 +308,8 @@ func (p *Partition) OnWriteFailed(why string) Effects {
 }
 
 // OnLogCorrupt is like OnWriteFailed, for a write that has failed because the local log is corrupt.
-func (p *Partition) OnLogDamaged(why string) Effects {
-	return p.stopWith(stop{mirrorstate.Damage, why})
+func (p *Partition) OnLogCorrupt(why string) Effects {
+	return p.stopWith(stop{mirrorstate.Corrupt, why})
 }
 
 // SetHistory passes on what the coordinator knows from earlier leaders.
@@ -319,9 +319,9 @@ func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 		p.loseReplacements()
 	}
 	// After an unclean election or a power cut here, the log may lack records that it once had.
-	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.vouched.at) {
-		if p.vouched = (mark{at: at, end: h.SyncedEnd, isVacuous: h.SyncedEnd == 0}); at.After(p.synced.at) {
-			p.synced = p.vouched
+	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.verified.at) {
+		if p.verified = (mark{at: at, end: h.SyncedEnd, isVacuous: h.SyncedEnd == 0}); at.After(p.synced.at) {
+			p.synced = p.verified
 		}
 	}
 }
@@ -368,14 +368,14 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	// Report a conflict even during an outage, so that the coordinator stores it for the next leader.
 	isAnchoring := p.needsHistory && p.stop.reason == mirrorstate.Waiting
 	isLasting := slices.Contains([]mirrorstate.Reason{mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Deleted}, p.stop.reason)
-	if p.doubt.reason != "" && !isAnchoring && !isLasting {
-		into.Reason, into.Detail = p.doubt.reason, p.doubt.detail
+	if p.conflict.reason != "" && !isAnchoring && !isLasting {
+		into.Reason, into.Detail = p.conflict.reason, p.conflict.detail
 	}
 	if p.AwaitsRestart(log) {
 		into.Reason, into.Detail = mirrorstate.Waiting, fmt.Sprintf("the controller must store that the partition begins at offset %d", p.restart.end)
 	}
 	if !p.confirmed.at.IsZero() {
-		into.ThinnedEnd = p.thinnedEnd
+		into.ReplacementsEnd = p.replacementsEnd
 	}
 	if p.isAtGap {
 		into.WantsGapsBelow = p.sourceEnd
@@ -391,9 +391,9 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 }
 
 func (p *Partition) confirm(log Log, sent time.Time) {
-	p.doubt = stop{} // An empty log gets here without a matching anchor.
+	p.conflict = stop{} // An empty log gets here without a matching anchor.
 	p.settle(log)
-	p.thinnedEnd = min(max(p.thinnedEnd, p.thinning.end), p.sourceEnd)
+	p.replacementsEnd = min(max(p.replacementsEnd, p.compactedRange.end), p.sourceEnd)
 	if !p.hasResumed || p.sourceEnd < p.resumedEnd {
 		p.hasResumed, p.resumedEnd = true, p.sourceEnd
 	}
@@ -402,7 +402,7 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	}
 	if log.isEmpty() { // An empty log cannot miss a tombstone, so it counts as caught up.
 		p.synced = mark{sent, log.End, p.leader, p.sourceEnd > log.End}
-		p.vouched = p.synced
+		p.verified = p.synced
 	}
 }
 

@@ -105,7 +105,7 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
-func TestWhichReasonADoubtReports(t *testing.T) {
+func TestWhichReasonAConflictReports(t *testing.T) {
 	now, log := time.Unix(1, 0), Log{End: 1, HighWatermark: 1}
 	diverge := func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0) }
 	outage := func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }

@@ -11,10 +11,10 @@ import (
 func TestWhichRecordsNeedNoAnchor(t *testing.T) {
 	const end = 5_000_000
 	for name, c := range map[string]struct {
-		blind   time.Duration
-		tail    []byte
-		start   int64
-		appends bool
+		unobserved time.Duration
+		tail       []byte
+		start      int64
+		appends    bool
 	}{
 		"no log is filled so fast":     {time.Second, nil, 0, true},
 		"one may be":                   {2 * time.Second, nil, 0, false},
@@ -26,7 +26,7 @@ func TestWhichRecordsNeedNoAnchor(t *testing.T) {
 		if p.OnResponse(now, log, Response{HighWatermark: end, Records: slices.Concat(newBatch(end-1), c.tail)}); !p.continues(log) {
 			t.Fatalf("%s: %v", name, p.stop)
 		}
-		eff := p.OnResponse(now, log, Response{HighWatermark: end + 1, LogStart: c.start, Records: newBatch(end), Blind: c.blind})
+		eff := p.OnResponse(now, log, Response{HighWatermark: end + 1, LogStart: c.start, Records: newBatch(end), Unobserved: c.unobserved})
 		if eff.Append != nil != c.appends {
 			t.Errorf("%s: it appends %d bytes", name, len(eff.Append))
 		}
@@ -38,7 +38,7 @@ func TestEmptyLogIsMadeAgain(t *testing.T) {
 	p.OnResponse(now, log, Response{HighWatermark: 5, LogStart: 5})
 	for range 3 {
 		p.SetHistory(now, log, mirrorstate.History{})
-		if p.OnResponse(now, log, Response{HighWatermark: 6, Records: newBatch(5), Blind: time.Second}).Append != nil {
+		if p.OnResponse(now, log, Response{HighWatermark: 6, Records: newBatch(5), Unobserved: time.Second}).Append != nil {
 			t.Fatal("it appends the new topic")
 		}
 	}

@@ -56,13 +56,13 @@ func TestSourceLosesWhatHasReplacedAGap(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withMirror(t, 1, compacted, func(a, b *cluster) {
 				earlier := lagAfterGap(a, b)
-				a.setCut(true)
+				a.setDisconnected(true)
 				a.kill()
 				a.nodes[0].disk = earlier
 				a.start().produceOtherKeys(later)
 				a.commit("g", "t", 3)
 				b.limitCopy("1000000")
-				a.setCut(false)
+				a.setDisconnected(false)
 				for range 2 { // The second leader knows it only from the coordinator.
 					b.expectOffsetStays("g", "t", -1)
 					b.awaitReason("a", "t", mirrorstate.Stale, "older values")

@@ -4,7 +4,7 @@ import "github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 
 // A compactedRange records that this leader has passed gaps, and that the newer records which caused them lie below end. If the
 // source loses those before they are copied, an uncompacted replica brings the old values back, and the anchor would not notice.
-type thinning struct {
+type compactedRange struct {
 	end   int64
 	epoch int32 // A leader epoch in which the source had all records below end, or -1.
 }
@@ -21,13 +21,13 @@ func (p *Partition) NeedsEndConfirmed() bool {
 // EpochToCheck returns a past leader epoch whose end offset the caller must ask the source for, and pass to OnEpochEnd. That offset
 // shows whether an election has lost records; the high watermark does not, because the log may have grown again.
 func (p *Partition) EpochToCheck(log Log) (epoch int32, isDue bool) {
-	t := p.thinning
+	t := p.compactedRange
 	return t.epoch, !log.isEmpty() && log.End < t.end && 0 <= t.epoch && t.epoch < p.leaderEpoch
 }
 
 // OnEpochEnd processes the end offset of the epoch from EpochToCheck, or -1 if the source cannot report it.
 func (p *Partition) OnEpochEnd(end int64) {
-	if p.thinning.epoch = p.leaderEpoch; 0 <= end && end < p.thinning.end {
+	if p.compactedRange.epoch = p.leaderEpoch; 0 <= end && end < p.compactedRange.end {
 		p.loseReplacements()
 	}
 }
@@ -39,7 +39,7 @@ func (p *Partition) loseReplacements() {
 
 // checkCompactedRange reports whether the source still has the records that replaced those in the gaps. It runs after the anchor, so
 // that a divergence is reported first.
-func (p *Partition) checkThinning(log Log) (bool, Effects) {
+func (p *Partition) checkCompactedRange(log Log) (bool, Effects) {
 	if p.lacksReplacements {
 		return false, p.stopWith(replacementsLost)
 	}

@@ -17,7 +17,7 @@ import (
 
 // This file is about what the looks at the source have found, and a promotion must still tell when the source is gone.
 
-func TestNewCoordinatorKnowsTheDoubts(t *testing.T) {
+func TestNewCoordinatorKnowsTheFailoverWarnings(t *testing.T) {
 	slow.Test(t)
 	for name, c := range map[string]struct {
 		play func(a, b *cluster)
@@ -133,7 +133,7 @@ func TestNewCoordinatorNamesAGroupThatMayMissATombstone(t *testing.T) {
 		a.compactAway("t", 2*time.Minute)
 		a.commit("g", "t", 1)
 		b.awaitOffset("g", "t", 1)
-		w.setCut(true)
+		w.setDisconnected(true)
 		b.stop()
 		b.start().expectWarningAfterLoss(a, "have read at the source: g (t-0)")
 	})
@@ -160,7 +160,7 @@ func TestGroupThatMayMissATombstoneIsNamedAfterAChangeOfSides(t *testing.T) {
 func TestMirrorCannotBeMadeAgainWithItsOwnSettings(t *testing.T) {
 	withMirror(t, 1, "", func(_, b *cluster) {
 		link := b.setting("t", "moldau.mirror")
-		b.setCut(true)
+		b.setDisconnected(true)
 		b.deleteTopic("t")
 		if _, err := b.cl.CreateTopic(b.ctx(), 1, 1, map[string]*string{"moldau.mirror": &link}, "t"); !errors.Is(err, kerr.PolicyViolation) {
 			t.Errorf("CreateTopics gives %v", err)
@@ -234,7 +234,7 @@ func TestDisasterWarnsOfAGroupThatWasSetBack(t *testing.T) {
 	}
 }
 
-func TestLowerOffsetThatHasArrivedIsNoDoubt(t *testing.T) {
+func TestCopiedLowerOffsetCausesNoWarning(t *testing.T) {
 	withPipeline(t, func(a, b *cluster) {
 		a.commit("g", "t", 0)
 		b.awaitOffset("g", "t", 0)
@@ -294,7 +294,7 @@ func TestDisasterWarnsOfADeletedTopicThatLacksResults(t *testing.T) {
 
 // On the way back, a consumer at the old side commits the offset from before the disaster again.
 func TestOldOffsetThatIsCommittedAfterARecopyIsDisputed(t *testing.T) {
-	for name, groups := range map[string]string{"a look has read the group": ".*", "none has": ""} {
+	for name, groups := range map[string]string{"a poll has read the group": ".*", "none has": ""} {
 		t.Run(name, func(t *testing.T) {
 			withPipeline(t, func(a, b *cluster) {
 				a.produce("t", "k=2")

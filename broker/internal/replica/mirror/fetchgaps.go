@@ -11,7 +11,7 @@ const (
 
 // fetchGaps records how long the source's logs went unobserved between the fetches of a session. The source may read at any time
 // between request and response, so a gap lasts from one request to the next response. It is not safe for concurrent use.
-type looks struct {
+type fetchGaps struct {
 	sent         time.Time // When the last fetch was sent.
 	gaps         []gap     // Oldest first. A gap is dropped once a longer one follows.
 	hasStalled   bool      // A gap has exceeded stallTime since the last recheck.
@@ -25,7 +25,7 @@ type gap struct {
 }
 
 // add records a fetch, and reports whether the idle partitions must compare their last batch with the source's again.
-func (l *looks) add(sent, answered time.Time) bool {
+func (l *fetchGaps) add(sent, answered time.Time) bool {
 	if !l.sent.IsZero() {
 		length := answered.Sub(l.sent)
 		if length > stallTime && !l.hasStalled {
@@ -47,7 +47,7 @@ func (l *looks) add(sent, answered time.Time) bool {
 }
 
 // longestGap returns the longest gap since a time, including the one that is still open.
-func (l *looks) longestGap(after, now time.Time) time.Duration {
+func (l *fetchGaps) longestGap(after, now time.Time) time.Duration {
 	for _, g := range l.gaps {
 		if g.next.After(after) {
 			return max(g.length, now.Sub(l.sent))
@@ -58,24 +58,24 @@ func (l *looks) longestGap(after, now time.Time) time.Duration {
 
 // unobservedTime returns follow.Response.Unobserved. A partition in the session counts as observed even if a response omits it,
 // because the source would report a deleted or shorter log.
-func (l *lane) blindTime(m *member, now time.Time) time.Duration {
+func (l *lane) unobservedTime(m *member, now time.Time) time.Duration {
 	if l.version > lastFetchVersionWithNames && m.leaderEpoch >= 0 {
 		return 0
 	}
-	blind := now.Sub(m.seenAt)
+	unobserved := now.Sub(m.seenAt)
 	if m.isWatched {
-		blind = min(blind, l.looks.longestGap(m.seenAt, now))
+		unobserved = min(unobserved, l.fetchGaps.longestGap(m.seenAt, now))
 	}
-	return max(blind, time.Nanosecond)
+	return max(unobserved, time.Nanosecond)
 }
 
 // noteFetch records a processed fetch of the session. After a stall, it makes the idle partitions compare their last batches again.
-func (l *lane) noteLook(sent, answered time.Time) {
-	if !l.looks.add(sent, answered) {
+func (l *lane) noteFetch(sent, answered time.Time) {
+	if !l.fetchGaps.add(sent, answered) {
 		return
 	}
 	for p, m := range l.members {
-		if blind := l.blindTime(m, answered); blind > 0 && p.recheck(l, blind) {
+		if unobserved := l.unobservedTime(m, answered); unobserved > 0 && p.recheck(l, unobserved) {
 			l.update(p)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestRechecksAreRareOnALinkThatAlwaysStalls(t *testing.T) {
-	var l looks
+	var l fetchGaps
 	now := time.Unix(1, 0)
 	rechecksIn := func(total, each time.Duration) (n int) {
 		for range total / each {

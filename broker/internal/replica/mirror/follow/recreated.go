@@ -26,8 +26,8 @@ func (p *Partition) noteNext(records []byte) {
 func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	switch {
 	case len(records) < len(p.next):
-	case p.blind <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // In the third case, the source has no earlier batch to compare.
-		p.blind = 0
+	case p.unobserved <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // In the third case, the source has no earlier batch to compare.
+		p.unobserved = 0
 	default:
 		// Remember this batch, so that it is accepted after the anchor even if the anchor's response does not include it.
 		p.noteNext(records)
@@ -39,13 +39,13 @@ func (p *Partition) acceptRecords(log Log, records []byte) bool {
 
 // hasStartFallen reports whether the source's log start has moved back. If the local log is empty, nothing else reveals a recreated topic.
 func (p *Partition) hasStartFallen(log Log, start int64) bool {
-	return p.continues(log) && log.isEmpty() && p.blind > 0 && 0 <= start && start < p.sourceStart
+	return p.continues(log) && log.isEmpty() && p.unobserved > 0 && 0 <= start && start < p.sourceStart
 }
 
 // Recheck makes an idle partition compare its last batch again, if the source has had time to replace its log by one with the same
 // end. unobserved is as in Response. It reports whether the partition will compare.
-func (p *Partition) Recheck(log Log, blind time.Duration) bool {
-	isDue := p.IsIdle(log) && !log.isEmpty() && max(p.blind, blind) > timeToReplace(log)
+func (p *Partition) Recheck(log Log, unobserved time.Duration) bool {
+	isDue := p.IsIdle(log) && !log.isEmpty() && max(p.unobserved, unobserved) > timeToReplace(log)
 	if isDue {
 		p.beginAnchor()
 	}

@@ -18,17 +18,17 @@ import (
 
 // pollIfNeeded polls the source while something is copied, and checks recently promoted topics for new records there. While the
 // mirror is paused, it copies only settings and ACLs.
-func (r *runner) lookIfNeeded(ctx context.Context) error {
+func (r *runner) pollIfNeeded(ctx context.Context) error {
 	w, watched := r.world(), r.watchedTopics()
 	copies := !r.spec.Paused && !r.spec.Ended || slices.ContainsFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
 	if copies {
-		_, err := r.look(ctx, false)
+		_, err := r.poll(ctx, false)
 		if err != nil || len(watched) == 0 {
 			return err
 		}
 	}
-	if !copies && !r.spec.Ended && r.isSlowLookDue() {
-		r.lookDuringPause(ctx)
+	if !copies && !r.spec.Ended && r.isSlowPollDue() {
+		r.pollDuringPause(ctx)
 	}
 	if len(watched) == 0 {
 		r.disconnect()
@@ -49,13 +49,13 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 	return nil
 }
 
-func (r *runner) isSlowLookDue() bool {
+func (r *runner) isSlowPollDue() bool {
 	return time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
 }
 
 // pollDuringPause copies ACLs and safe settings while the mirror is paused. Clients can still read the topics, so a revoked
 // permission must be revoked here too. And the topics can still be promoted, so they need the settings that delete less.
-func (r *runner) lookDuringPause(ctx context.Context) {
+func (r *runner) pollDuringPause(ctx context.Context) {
 	_, err := r.readSource(ctx)
 	if r.slowAt = time.Now(); err != nil {
 		if r.spec.Choice.ACLs {
@@ -65,8 +65,8 @@ func (r *runner) lookDuringPause(ctx context.Context) {
 		return
 	}
 	w := r.world()
-	r.doubts.NoteUncopied(w)
-	if r.storeDoubts() != nil { // A failed store has ended the term.
+	r.warnings.NoteUncopied(w)
+	if r.storeFailoverWarnings() != nil { // A failed store has ended the term.
 		return
 	}
 	mirrors := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !isAtSource(w, name) })
@@ -97,7 +97,7 @@ func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
 
 // poll creates and updates the mirror topics, and begins a round. isFinal is true before a promotion: the poll then reads all
 // settings, and marks the round as incomplete if a group has an offset in an open transaction.
-func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err error) {
+func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err error) {
 	defer func() {
 		if err != nil {
 			r.disconnect()
@@ -108,7 +108,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if err != nil {
 		return nil, err
 	}
-	isSlow := isFinal || r.isSlowLookDue()
+	isSlow := isFinal || r.isSlowPollDue()
 	r.setProblem("topics", r.syncTopics(ctx, isSlow))
 	w := r.world()
 	r.roundNumber++
@@ -141,11 +141,11 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __share_group_state has no leader")
 	}
 	describeTopics(w, m, round, starts, marks)
-	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
-	r.doubts.NoteUncopied(w)
+	r.warnings.NoteNames(round, plan.Strayed, round.Strayed)
+	r.warnings.NoteUncopied(w)
 	rewound := append(r.groups.Rewound(round), r.groups.Raised(local)...)
 	r.groups.Observe(round, local) // A new coordinator learns the local offsets only here, so Rewound runs again below.
-	r.doubts.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
+	r.warnings.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
 	if err := r.storeGroups(); err != nil { // Store now, or the next coordinator cannot tell which cluster had the later commit.
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 			round.Incomplete = err
 		}
 	}
-	return round, r.storeDoubts()
+	return round, r.storeFailoverWarnings()
 }
 
 func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, marks map[string][]int64) {
@@ -237,7 +237,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	_, mayBeChained := w.StrayedInChains(offsets, local, func(string) bool { return true })
-	unasked := r.refreshSettings(ctx, union(w.MayBeEchoes(offsets, local), mayBeChained)) // This updates w.ReverseMirrors and r.chained.
+	unasked := r.refreshSettings(ctx, union(w.MayBeReverseMirrors(offsets, local), mayBeChained)) // This updates w.ReverseMirrors and r.chained.
 	if err := r.storeTopics(w.NoteAgreed(offsets, local)); err != nil {
 		return nil, err
 	}
@@ -272,15 +272,15 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 
 // findStrayed lists the groups that still commit at the source in topics whose offsets are not copied from there, sorted.
 func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local plan.Offsets, share map[string]bool) ([]string, error) {
-	strayed, inEchoes := w.StrayedBelow(source, local)
+	strayed, inReverseMirrors := w.StrayedBelow(source, local)
 	isChained := func(topic string) bool { return r.chained[topic] }
 	inChains, _ := w.StrayedInChains(source, local, isChained)
 	// A source with mirrors runs Moldau, so it can report who has committed each offset, except for share groups.
-	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(union(inEchoes, inChains), func(name string) bool { return share[name] }), nil, withOrigins)
+	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(union(inReverseMirrors, inChains), func(name string) bool { return share[name] }), nil, withOrigins)
 	inChains, _ = w.StrayedInChains(origins, local, isChained)
-	for _, name := range inEchoes {
+	for _, name := range inReverseMirrors {
 		for p, there := range origins[name] {
-			if w.Echoes[p.Topic] && !w.IsMirror(p.Topic) && !there.IsCopy && there.At < local[name][p].At {
+			if w.ReverseMirrors[p.Topic] && !w.IsMirror(p.Topic) && !there.IsCopy && there.At < local[name][p].At {
 				strayed = append(strayed, name)
 			}
 		}
@@ -302,7 +302,7 @@ func (r *runner) dropDeletedGroups(ctx context.Context, chosen mirrorstate.Patte
 // may be the only ones left. With isFinal, it also checks the groups that --groups no longer matches.
 func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal bool) {
 	if r.areOrphansDue = round.Incomplete != nil; round.Incomplete != nil || r.spec.Choice.Groups == "" && !isFinal {
-		r.doubts.Note(round, plan.Orphan, nil)
+		r.warnings.Note(round, plan.Orphan, nil)
 		return
 	}
 	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups)
@@ -311,7 +311,7 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal boo
 		listed = allGroups()
 	}
 	local, share, err := r.readLocalGroups(ctx, listed)
-	known := r.doubts.Names(plan.Orphan, plan.AtSource)
+	known := r.warnings.Names(plan.Orphan, plan.AtSource)
 	for name, offsets := range local {
 		_, isKnown := slices.BinarySearch(known, name)
 		isOwnShare := share[name] && !r.wasShare[name] && !isKnown // A share group never seen at the source is a local one.
@@ -322,10 +322,10 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal boo
 	if r.areOrphansDue = err != nil; err == nil { // After an error, keep the known warnings, and retry at the next poll.
 		known = nil
 	}
-	r.doubts.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
+	r.warnings.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
 }
 
-// readLocalGroups returns the offsets that the chosen groups have in this cluster. After an error it lacks some groups.
+// readLocalGroups returns the offsets that the matching groups have in this cluster. After an error it lacks some groups.
 func (r *runner) readLocalGroups(ctx context.Context, chosen mirrorstate.Pattern) (_ plan.Offsets, share map[string]bool, _ error) {
 	listed, share, unlisted := listGroups(ctx, r.local, chosen)
 	local, unread := readOffsets(ctx, r.local, slices.Collect(maps.Keys(listed)), share, withOrigins)

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
-func TestDoubtEndsWhenItsMendHasArrived(t *testing.T) {
-	var d Doubts
+func TestWarningEndsWhenItsCorrectionIsCopied(t *testing.T) {
+	var d FailoverWarnings
 	expect := func(when string, atSource, here int) {
 		t.Helper()
 		if a, b := d.Names(Orphan, AtSource), d.Names(Orphan, Here); len(a) != atSource || len(b) != here || len(d.Stored()) != here {
@@ -29,16 +29,16 @@ func TestDoubtEndsWhenItsMendHasArrived(t *testing.T) {
 	d.OnEnded(&Round{Number: 4})
 	d.OnEnded(partial(6))
 	expect("it is mended at the source", 0, 1)
-	if next := LoadDoubts(d.Stored()); !slices.Equal(next.Names(Orphan, AtSource), []string{"g"}) {
+	if next := LoadFailoverWarnings(d.Stored()); !slices.Equal(next.Names(Orphan, AtSource), []string{"g"}) {
 		t.Errorf("the next coordinator has %v", next)
 	}
 	d.OnEnded(&Round{Number: 7})
 	expect("the mend is here", 0, 0)
 }
 
-func TestManyDoubtsOfOneKindCrowdOutNoOther(t *testing.T) {
+func TestManyWarningsOfOneKindCrowdOutNoOther(t *testing.T) {
 	slow.Test(t)
-	var d Doubts
+	var d FailoverWarnings
 	var names []string
 	for i := range 100_000 {
 		names = append(names, fmt.Sprint("group-", i))
