@@ -45,7 +45,7 @@ func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mi
 		return err
 	}
 	c := &command{r, asked, reply}
-	c.Topics = slices.Compact(slices.Sorted(slices.Values(c.Topics)))
+	c.Topics = union(c.Topics)
 	do := map[mirrorstate.Action]func(context.Context) error{
 		mirrorstate.Start: c.start, mirrorstate.Pause: c.pauseOrResume, mirrorstate.Resume: c.pauseOrResume, mirrorstate.Recopy: c.recopy,
 		mirrorstate.Promote: c.promote, mirrorstate.HandOver: c.handOver, mirrorstate.Follow: c.follow,
@@ -68,6 +68,13 @@ func (c *command) change(action, kind, name, format string, args ...any) {
 
 func (c *command) note(format string, args ...any) {
 	c.reply.Notes = append(c.reply.Notes, fmt.Sprintf(format, args...))
+}
+
+// noteIfAny adds a note unless names is empty. The %s in format stands for the first few names.
+func (c *command) noteIfAny(names []string, format string) {
+	if len(names) > 0 {
+		c.note(format, units.Abridge(names))
+	}
 }
 
 // selectMirrors returns the named topics, or all mirrors.
@@ -214,9 +221,8 @@ func (c *command) recopy(ctx context.Context) error {
 	}
 	if c.describeDiscarded(ctx, chosen, chosen); !c.mayHaveOwnRecords(chosen) && c.spec.Choice.Groups != "" {
 		c.warnOfPromotedInput(chosen) // The source may have lost output that these groups had already committed.
-		if moved := c.groups.Moved(); len(moved) > 0 {
-			c.note("WARNING: the groups %s keep their own offsets in other topics; if the source no longer has what they have written to these topics, delete them here", units.Abridge(moved))
-		}
+		c.noteIfAny(c.groups.Moved(),
+			"WARNING: the groups %s keep their own offsets in other topics; if the source no longer has what they have written to these topics, delete them here")
 	}
 	c.warnOfOwnOffsets(ctx, chosen)
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
@@ -249,9 +255,7 @@ func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	own := local.GroupsIn(topics, func(group string, o plan.Offset) bool {
 		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // A share group's offset never shows IsCopy.
 	})
-	if len(own) > 0 {
-		c.note("WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records", units.Abridge(own))
-	}
+	c.noteIfAny(own, "WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records")
 	if err != nil {
 		c.note("some groups here cannot be read, and may lose offsets of their own: %v", err)
 	}
@@ -274,26 +278,21 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 			}
 		}
 	}
-	if len(unknown) > 0 {
-		c.note("WARNING: the groups %s have offsets here that the mirror does not follow; if they have written to the topics that are copied again, they are then ahead of their results; "+
-			"no promotion notices that, so reset their offsets", units.Abridge(slices.Compact(slices.Sorted(slices.Values(unknown)))))
-	}
+	c.noteIfAny(union(unknown), "WARNING: the groups %s have offsets here that the mirror does not follow; if they have written to the topics that are copied again, they are then ahead of their results; "+
+		"no promotion notices that, so reset their offsets")
 	if err != nil {
 		c.note("WARNING: some groups here cannot be read, and may be ahead of their results afterwards: %v", err)
 	}
-	if moved := c.groups.Moved(); len(moved) > 0 {
-		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", units.Abridge(moved))
-	}
+	c.noteIfAny(c.groups.Moved(),
+		"the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets")
 	c.warnOfPromotedInput(converted)
 }
 
 // warnOfPromotedInput warns that a group which reads a promoted topic keeps its offsets, although a new copy discards its output.
 func (c *command) warnOfPromotedInput(converted []string) {
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
-	if len(promoted) > 0 {
-		c.note("WARNING: a group that has offsets in %s, and has written to the topics that are copied again, is then ahead of its results; "+
-			"no promotion notices that, so reset its offsets", units.Abridge(promoted))
-	}
+	c.noteIfAny(promoted, "WARNING: a group that has offsets in %s, and has written to the topics that are copied again, is then ahead of its results; "+
+		"no promotion notices that, so reset its offsets")
 }
 
 // awaitVerdicts waits until the leader of each partition has compared its log with the source's. Only then can the operator have

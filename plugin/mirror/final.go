@@ -262,9 +262,7 @@ func (c *command) warnOfSizes(ctx context.Context, topics []string) {
 			names = append(names, name)
 		}
 	}
-	if len(names) > 0 {
-		c.note("WARNING: %s may be larger than their retention.bytes, which then deletes old records that the source keeps; raise it at the source first", units.Abridge(names))
-	}
+	c.noteIfAny(names, "WARNING: %s may be larger than their retention.bytes, which then deletes old records that the source keeps; raise it at the source first")
 }
 
 // warnOfAges warns about the records that retention.ms will delete after the promotion, and that the source may still keep.

@@ -255,7 +255,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 		}
 	}
 	// Read the settings again, because the source may have turned compaction on since the last poll.
-	isFresh := r.source != nil && r.refreshSettings(ctx, slices.Compact(slices.Sorted(slices.Values(asking)))) == nil
+	isFresh := r.source != nil && r.refreshSettings(ctx, union(asking)) == nil
 	hints, needs, now := map[int32][]mirrorstate.Hint{}, r.groups.Needs(), time.Now()
 	for _, p := range reports.Partitions {
 		t, hint := w.Local[p.Topic], mirrorstate.Hint{Key: p.Key}

@@ -44,7 +44,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		c.correctEnds(reports, synced)
 	}
 	behind := slices.Concat(c.groups.Behind(nil, 1), plan.Refused(groups.due))
-	if behind = slices.Compact(slices.Sorted(slices.Values(behind))); len(behind) > 0 {
+	if behind = union(behind); len(behind) > 0 {
 		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", units.Abridge(behind))
 	}
 	slices.Sort(c.reply.Notes)
@@ -68,9 +68,7 @@ func (c *command) correctEnds(earlier, synced plan.Reports) {
 		}
 		unsure = append(unsure, client.TopicPartition{Topic: told.Topic, Partition: told.Index}.String())
 	}
-	if len(unsure) > 0 {
-		c.note("WARNING: %s may have lost records during the promotion; check the offsets of the groups that use them, and on the way back, save all their records", units.Abridge(unsure))
-	}
+	c.noteIfAny(unsure, "WARNING: %s may have lost records during the promotion; check the offsets of the groups that use them, and on the way back, save all their records")
 }
 
 // ageReply adds the time that the promotion has taken to the lags in its reply. The client subtracts each lag from its own clock,
@@ -150,9 +148,7 @@ func (c *command) warnOfDeleted(w plan.World) {
 	deleted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
 		return w.IsMirror(name) || !w.HasLostPromoted(name) || c.topics[name].Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0
 	})
-	if len(deleted) > 0 {
-		c.note("WARNING: %s were deleted here after their promotion; only the source has their records, and the groups that wrote to them are ahead", units.Abridge(deleted))
-	}
+	c.noteIfAny(deleted, "WARNING: %s were deleted here after their promotion; only the source has their records, and the groups that wrote to them are ahead")
 }
 
 // giveUpFollowing ends a failover with --reverse whose old primary was lost before it began to mirror this cluster.
@@ -179,9 +175,7 @@ func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Parti
 			copying = append(copying, client.TopicPartition{Topic: p.Topic, Partition: p.Index}.String())
 		}
 	}
-	if len(copying) > 0 {
-		c.note("WARNING: the copy of %s has not caught up since it began, so the groups that write to them may be ahead; reset their offsets", units.Abridge(copying))
-	}
+	c.noteIfAny(copying, "WARNING: the copy of %s has not caught up since it began, so the groups that write to them may be ahead; reset their offsets")
 	if deleted := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsPassedOver }); len(deleted) > 0 {
 		c.note("WARNING: the source has deleted %s, perhaps before all was copied, so the groups that wrote to them may be ahead", units.Abridge(deleted))
 	}
@@ -231,12 +225,10 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
 		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
 	}
-	if raised := c.groups.Raised(local); len(raised) > 0 {
-		c.note("WARNING: the groups %s were set back, and this cluster seems to have lost that commit; they may be ahead of what they have written, so reset their offsets", units.Abridge(raised))
-	}
-	if unseen := c.groups.Recall(w, local, unread); len(unseen) > 0 {
-		c.note("WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets", units.Abridge(unseen))
-	}
+	c.noteIfAny(c.groups.Raised(local),
+		"WARNING: the groups %s were set back, and this cluster seems to have lost that commit; they may be ahead of what they have written, so reset their offsets")
+	c.noteIfAny(c.groups.Recall(w, local, unread),
+		"WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets")
 	chosen, _ := mirrorstate.NewPattern(c.spec.Choice.Groups)
 	if left := local.GroupsIn(topics, func(group string, o plan.Offset) bool { return o.IsCopy && !chosen.Matches(group) }); len(left) > 0 {
 		c.note("WARNING: the groups %s keep old offsets, because --groups leaves them out; they repeat records, or skip some if the log now begins later", units.Abridge(left))
@@ -284,11 +276,9 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	w := c.world()
 	lacking := w.Uncopied()
 	if w.Source == nil {
-		lacking = slices.Compact(slices.Sorted(slices.Values(slices.Concat(strings.Fields(c.spec.Taken), c.warnings.Names(plan.Uncopied, plan.AtSource)))))
+		lacking = union(strings.Fields(c.spec.Taken), c.warnings.Names(plan.Uncopied, plan.AtSource))
 	}
-	if len(lacking) > 0 {
-		c.note("WARNING: %s have partitions at the source of which nothing was copied; if the source returns, save all their records", units.Abridge(lacking))
-	}
+	c.noteIfAny(lacking, "WARNING: %s have partitions at the source of which nothing was copied; if the source returns, save all their records")
 	if c.spec.HasNewGroups && c.spec.IsRoundOutdated() {
 		c.note("WARNING: no sync cycle has completed since --groups was changed, so the groups that it added may have no offsets")
 	}
@@ -317,9 +307,8 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
 		c.note("WARNING: %s", text)
 	}
-	if rewound := c.warnings.Names(plan.Rewound, plan.Here); len(rewound) > 0 {
-		c.note("WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets", units.Abridge(rewound))
-	}
+	c.noteIfAny(c.warnings.Names(plan.Rewound, plan.Here),
+		"WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets")
 	if orphans := c.warnings.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))
 	}
@@ -411,9 +400,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
 		"WARNING: the age of the records of %s is unknown, so retention may delete them after the promotion":                             undated,
 	} {
-		if len(partitions) > 0 {
-			c.note(text, units.Abridge(partitions))
-		}
+		c.noteIfAny(partitions, text)
 	}
 	return all
 }

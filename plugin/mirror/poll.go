@@ -345,6 +345,7 @@ func firstOf(errs map[string]error) error {
 	return fmt.Errorf("group %s: %w", name, errs[name])
 }
 
+// union returns the names in all lists, sorted and without duplicates.
 func union(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }

@@ -322,9 +322,7 @@ func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topi
 	if active, err := c.groupsWithMembers(ctx, groups); err == nil {
 		groups = active
 	}
-	if len(groups) > 0 {
-		c.note("the groups %s may still be active at the source; if one writes to these topics, stop it and wait for a later sync cycle before you start it here, or it repeats records", units.Abridge(groups))
-	}
+	c.noteIfAny(groups, "the groups %s may still be active at the source; if one writes to these topics, stop it and wait for a later sync cycle before you start it here, or it repeats records")
 }
 
 // describeOutcome adds the warnings of a planned promotion to the reply, also in a preview.

@@ -198,7 +198,7 @@ func (r *runner) run() {
 	r.work(r.finish, "cluster")
 	for r.life.Err() == nil {
 		began := time.Now()
-		r.work(func(ctx context.Context) error { return r.pollIfNeeded(ctx) }, "source")
+		r.work(r.pollIfNeeded, "source")
 		_ = retry.Sleep(r.life, min(confirmTime, r.interval/2))
 		r.work(r.finish, "cluster")
 		_ = retry.Sleep(r.life, max(r.interval-time.Since(began), r.interval/4))

@@ -154,9 +154,7 @@ func (c *command) findUnreplaced(ctx context.Context, links map[string]config.Mi
 			found, names = append(found, p), append(names, at.String())
 		}
 	}
-	if len(names) > 0 {
-		c.note("WARNING: %s stop as stale until moldau mirror recopy, because the source may have lost records for which compaction had removed older values", units.Abridge(names))
-	}
+	c.noteIfAny(names, "WARNING: %s stop as stale until moldau mirror recopy, because the source may have lost records for which compaction had removed older values")
 	return found, nil
 }
 
@@ -281,12 +279,8 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		links[name] = link
 		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source deletes")
 	}
-	if len(own) > 0 {
-		c.note("%s still accept writes here, because the source's topics are mirrors of them", units.Abridge(own))
-	}
-	if len(paused) > 0 {
-		c.note("%s stay paused until moldau mirror resume", units.Abridge(paused))
-	}
+	c.noteIfAny(own, "%s still accept writes here, because the source's topics are mirrors of them")
+	c.noteIfAny(paused, "%s stay paused until moldau mirror resume")
 	return links, nil
 }
 
@@ -316,7 +310,7 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen m
 	}
 	if len(own) > 0 {
 		c.note("the groups %s have offsets here that those of the source replace, also with lower ones; leave a group out of --groups if it works here",
-			units.Abridge(slices.Compact(slices.Sorted(slices.Values(own)))))
+			units.Abridge(union(own)))
 	}
 	if err != nil {
 		c.note("the offsets of the source replace those that groups have here, and some of those groups cannot be read: %v", err)
@@ -358,7 +352,7 @@ func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *source
 		c.note("%s", describeUnreadSettings(unread))
 	}
 	if len(dropped) > 0 {
-		c.note("these settings of the source's topics are not copied: %s", strings.Join(slices.Compact(slices.Sorted(slices.Values(dropped))), ", "))
+		c.note("these settings of the source's topics are not copied: %s", strings.Join(union(dropped), ", "))
 	}
 	if denied := c.unreadableTopics(ctx, topics); len(denied) > 0 {
 		c.note("the mirror's user at the source lacks Read permission on %s; they stay empty until it has that permission", units.Abridge(denied))
@@ -430,7 +424,7 @@ func (c *command) describeGroupsAndACLs(ctx context.Context, w plan.World, chose
 		principals = append(principals, a.Principal)
 	}
 	if len(principals) > 0 {
-		c.note("passwords cannot be read from a source; these principals need credentials here: %s", strings.Join(slices.Compact(slices.Sorted(slices.Values(principals))), ", "))
+		c.note("passwords cannot be read from a source; these principals need credentials here: %s", strings.Join(union(principals), ", "))
 	}
 	for _, a := range acls.left {
 		c.note("not copied as it is, because it covers more than the mirror's topics and groups: %s, %s", a.Principal, a.Right())

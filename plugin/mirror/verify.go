@@ -94,7 +94,7 @@ func (j *verifyJobs) forget(name string) {
 // verify starts or finds a comparison, waits for up to progressTime, and replies with its progress. Other commands can run meanwhile.
 func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
 	w := plan.World{Name: r.name, Local: r.localTopics()}
-	topics, err := selectMirrors(w, slices.Compact(slices.Sorted(slices.Values(c.Topics))))
+	topics, err := selectMirrors(w, union(c.Topics))
 	if err == nil && len(topics) == 0 {
 		err = notFoundError("this cluster has no mirror of the source " + r.name)
 	}

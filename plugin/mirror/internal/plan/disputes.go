@@ -11,13 +11,11 @@ import (
 
 // Disputed lists the groups whose own local offsets in the topics cannot be trusted: they are below the source's, may be older than
 // the source's, or the records that the group produced were deleted. Nil means all topics. Both lists are sorted.
-func (g *Groups) Disputed(topics []string) (names []string) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, found := slices.BinarySearch(topics, p.Topic); at.Moved && (at.Here < at.Seen || (at.IsDisputed || at.MayLackResults) && at.Here > at.Seen) && (found || topics == nil) {
-			names = append(names, name)
-		}
+func (g *Groups) Disputed(topics []string) []string {
+	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
+		_, found := slices.BinarySearch(topics, p.Topic)
+		return at.Moved && (at.Here < at.Seen || (at.IsDisputed || at.MayLackResults) && at.Here > at.Seen) && (found || topics == nil)
 	})
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // DisputedWriters lists the disputed groups that matter when the topics are promoted. Groups that read other mirrors count too,
@@ -37,13 +35,10 @@ func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 
 // Tried lists the groups that may have skipped records, sorted: their local offset is ahead of the source's, and nothing shows that
 // they resumed here where they had stopped at the source.
-func (g *Groups) Tried() (names []string) {
-	g.each(func(name string, _ client.TopicPartition, at *Position) {
-		if at.Moved && (at.MayBeTrial || at.IsUnproven) && at.Here > at.Seen {
-			names = append(names, name)
-		}
+func (g *Groups) Tried() []string {
+	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool {
+		return at.Moved && (at.MayBeTrial || at.IsUnproven) && at.Here > at.Seen
 	})
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // OnDiscarded records that locally produced records were deleted. It flags all groups, because any may have produced them.
@@ -57,25 +52,21 @@ func (g *Groups) OnDiscarded() {
 
 // Unconfirmed lists the groups whose offset at the source has caught up with their own local one only after the round last. The
 // records that they produced at the source may not be copied yet. last may be nil. Both lists are sorted.
-func (g *Groups) Unconfirmed(last *Round, topics []string) (names []string) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
+func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
+	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
 		ended, has := last.offset(name, p)
-		if _, found := slices.BinarySearch(topics, p.Topic); found && at.Moved && (at.IsDisputed || at.MayBeTrial) && at.Here == at.Seen && (!has || ended.At < at.Here) {
-			names = append(names, name)
-		}
+		_, found := slices.BinarySearch(topics, p.Topic)
+		return found && at.Moved && (at.IsDisputed || at.MayBeTrial) && at.Here == at.Seen && (!has || ended.At < at.Here)
 	})
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // Behind lists the groups that keep an outdated copied offset in the topics, because they have local members and the given number of
 // commits in a row was rejected. Nil means all topics. Both lists are sorted.
-func (g *Groups) Behind(topics []string, times int) (names []string) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, found := slices.BinarySearch(topics, p.Topic); !at.Moved && at.refusals >= times && (found || topics == nil) {
-			names = append(names, name)
-		}
+func (g *Groups) Behind(topics []string, times int) []string {
+	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
+		_, found := slices.BinarySearch(topics, p.Topic)
+		return !at.Moved && at.refusals >= times && (found || topics == nil)
 	})
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // Undone lists the groups of a round whose local offset in the topics was lost or changed since the coordinator last saw it, unless

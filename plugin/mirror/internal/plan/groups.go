@@ -208,13 +208,10 @@ func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen
 }
 
 // Raised lists the groups for which this cluster has lost a commit that lowered a copied offset, sorted. Call it before Observe.
-func (g *Groups) Raised(local Offsets) (names []string) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if at.isRaisedTo(local.of(name, p)) {
-			names = append(names, name)
-		}
+func (g *Groups) Raised(local Offsets) []string {
+	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
+		return at.isRaisedTo(local.of(name, p))
 	})
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // Relink carries the positions in a topic over to the new link that a mirror gets when its source was restored from a backup.
@@ -296,13 +293,10 @@ func (g *Groups) Forget(topic string) {
 }
 
 // Moved lists the groups whose own consumers have committed here, sorted.
-func (g *Groups) Moved() (names []string) {
-	g.each(func(name string, _ client.TopicPartition, at *Position) {
-		if at.Moved {
-			names = append(names, name)
-		}
+func (g *Groups) Moved() []string {
+	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool {
+		return at.Moved
 	})
-	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // HasMoved reports whether the group's own consumers have committed its local offset in a partition.
@@ -318,6 +312,16 @@ func (g *Groups) HasLeftCopy(group string, p client.TopicPartition) bool {
 	}
 	at := g.ByName[group][p.Topic].Partitions[p.Partition]
 	return at.Here != at.Seen
+}
+
+// where lists the groups that have a matching position, sorted.
+func (g *Groups) where(matches func(group string, p client.TopicPartition, at *Position) bool) (names []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if matches(name, p, at) {
+			names = append(names, name)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 func (g *Groups) each(visit func(group string, p client.TopicPartition, at *Position)) {
