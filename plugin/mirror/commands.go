@@ -165,7 +165,7 @@ func (c *command) recopy(ctx context.Context) error {
 	if _, err := c.readSource(ctx); err != nil {
 		return err
 	}
-	if c.rounds.Newest == nil { // Only a round shows which mirrors lack records.
+	if c.rounds.Newest == nil { // Poll first, because finding missing records needs the source's log starts.
 		if _, err := c.poll(ctx, false); err != nil {
 			return err
 		}

@@ -65,7 +65,7 @@ func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	w, reports := c.world(), c.askLeaders(ctx, false)
 	err := c.noteReports(w, reports)
 	if err == nil {
-		_ = c.sendHints(ctx, w, reports) // The caller sees which leaders still wait.
+		_ = c.sendHints(ctx, w, reports) // Ignore the error: the caller retries while a leader still waits.
 	}
 	return reports, err
 }

@@ -139,7 +139,7 @@ func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirr
 			bySince[since] = append(bySince[since], client.TopicPartition{Topic: p.Topic, Partition: p.Index})
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime) // The bucket may be down.
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime) // The lookups may read the bucket, which may be down.
 	defer cancel()
 	retained := map[client.TopicPartition]client.OffsetLookupResult{}
 	var compacted []client.TopicPartition

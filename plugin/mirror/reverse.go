@@ -296,7 +296,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if mirrorsOthers {
 		was, more := c.spec.Choice, spec.Choice
 		spec = c.spec
-		spec.Choice = mirrorstate.Choice{ // checkJoinedChoice has required the same Exclude.
+		spec.Choice = mirrorstate.Choice{ // checkJoinedChoice has made sure that both have the same Exclude.
 			Topics: either(was.Topics, more.Topics), Exclude: was.Exclude, Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs,
 		}
 	}

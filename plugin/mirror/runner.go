@@ -55,7 +55,7 @@ type runner struct {
 	adopted   []client.ACL // See plan.AdoptACLs.
 	ownIDs    []string     // All ids that this cluster has had. Each restore gives it a new one.
 
-	source         *client.Client // Nil after an error.
+	source         *client.Client // The client of the source, or nil while disconnected.
 	seen           map[string]plan.SourceTopic
 	leftBehind     []string // The source's topics that appeared after the mirror had ended.
 	unwatched      error    // Why the last check of the source for writes to promoted topics has failed.

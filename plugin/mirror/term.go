@@ -164,7 +164,7 @@ func (t *term) isOwn(p journal.Partition) bool {
 	return p.Exists && p.TopicID == t.at.TopicID && p.Epoch == t.at.Epoch
 }
 
-// maxStoreBytes is far below the topic's max.message.bytes.
+// maxStoreBytes is the approximate size of one write to __moldau_mirrors, far below that topic's max.message.bytes.
 const maxStoreBytes = 1 << 20
 
 // store writes values to __moldau_mirrors, not atomically. A nil value deletes its key. It takes no context from the caller, because

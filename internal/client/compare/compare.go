@@ -57,7 +57,7 @@ type comparison struct {
 	// lacking has, by the hash of the key, the records that some replicas lack and that no later record has replaced yet.
 	lacking map[keyHash][]Finding
 	keys    keyRange // The keys that this pass checks.
-	// oldEnd is the end of the last message of the formats 0 and 1. Compaction changes the first and the last offset of those.
+	// oldEnd is the offset after the last message in format v0 or v1. Compaction can change the first and last offset of such a message.
 	oldEnd int64
 	// undecided has, by producer id, the records of open transactions whose key is in lacking.
 	undecided map[int64][]keyAt

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// maxLackingKeys bounds the memory of a comparison, which may run in a broker. If only one side has compacted, each key waits in memory
-// for its next record.
+// maxLackingKeys limits the memory of a comparison, which may run in a broker. A key stays in memory from a record that only some
+// replicas have until the next record with that key.
 const maxLackingKeys = 400_000
 
 const keySpace = 1 << 32

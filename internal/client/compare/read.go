@@ -36,7 +36,7 @@ type Partition struct {
 
 	topicID   [16]byte
 	compacted bool
-	sizeBytes int64 // Of all replicas; 0 if unknown.
+	sizeBytes int64 // The total size of all replicas, or 0 if unknown.
 }
 
 // Whole returns the partition marked as not compacted, so that any missing record is a finding.
@@ -66,7 +66,7 @@ func ListPartitions(ctx context.Context, cl *client.Client, topics ...string) (l
 		return nil, err
 	}
 	sizes := map[client.TopicPartition]int64{}
-	dirs, _ := cl.DescribeAllLogDirs(ctx, details.TopicsSet()) // Only the progress needs them.
+	dirs, _ := cl.DescribeAllLogDirs(ctx, details.TopicsSet()) // Ignore errors, because the sizes only serve the progress bar.
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
 			sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] += p.Size
@@ -150,7 +150,7 @@ func (r *reader) compare(ctx context.Context, c *comparison) []Finding {
 		cursors = append(cursors, &cursor{broker: id, start: -1})
 	}
 	r.compareUpTo(ctx, c, cursors, end)
-	if len(c.lacking) > 0 { // Compaction may have removed these records for others that came meanwhile.
+	if len(c.lacking) > 0 { // Read on, because newer records may explain why compaction has removed these.
 		later, _ := r.highWatermark(ctx)
 		r.compareUpTo(ctx, c, cursors, later)
 	}
@@ -291,7 +291,7 @@ func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 
 // firstOffsetOnDisk returns a replica's local log start. Tiered records are not compared, because all replicas share them.
 func (r *reader) firstOffsetOnDisk(ctx context.Context, broker int32) (start int64, err error) {
-	const earliestLocal, earliest = -4, -2 // Kafka before 3.5 knows only the second.
+	const earliestLocal, earliest = -4, -2 // Kafka before 3.5 does not support earliestLocal.
 	for _, which := range []int64{earliestLocal, earliest} {
 		var resp kmsg.Response
 		if resp, err = r.ask(ctx, broker, r.listOffsets(anyReplica, which)); err != nil {

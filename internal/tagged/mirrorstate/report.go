@@ -66,7 +66,7 @@ type Hint struct {
 // History is what the coordinator knows about a partition from earlier leaders, and the source's present settings. A leader asks for
 // it if comparing the two logs does not prove that it may continue.
 type History struct {
-	// Stop is Diverged, Stale or Deleted if the partition has stopped for that reason, and no leader has proven it wrong since.
+	// Stop is Diverged, Stale or Deleted if a leader has stopped for that reason and no later check has cleared it.
 	Stop   Reason `json:"stop,omitempty"`
 	Detail string `json:"detail,omitempty"`
 	// Proven is true if a leader has seen that the log agrees with the source's.
@@ -152,7 +152,7 @@ type Partition struct {
 	MissedTo        int64 `json:"missed_to,omitempty"`
 	HasCorruptRange bool  `json:"has_hole,omitempty"`     // The leader's log has corruption that is not repaired yet.
 	LostEnd         int64 `json:"lost_end,omitempty"`     // The offset after the last record that corruption has destroyed.
-	HasOwnTxn       bool  `json:"has_own_txn,omitempty"`  // A producer of this cluster has an open transaction in it.
+	HasOwnTxn       bool  `json:"has_own_txn,omitempty"`  // A local producer's transaction from before the mirror is still open.
 	MayBeShort      bool  `json:"may_be_short,omitempty"` // The log may have lost its newest records, and has not caught up since.
 	NeedsHistory    bool  `json:"needs_history,omitempty"`
 	WantsGapsBelow  int64 `json:"wants_gaps_below,omitempty"` // The value of History.GapsBelow that the leader needs to continue.
@@ -174,7 +174,7 @@ type Reason string
 const (
 	Starting     Reason = "starting"      // The source has not answered this leader yet.
 	Paused       Reason = "paused"        // An operator, a restore or a handover has paused the topic.
-	Waiting      Reason = "waiting"       // For in-sync replicas, room on the disk, a new leader at the source, or the coordinator.
+	Waiting      Reason = "waiting"       // It waits for in-sync replicas, disk space, a new source leader, or the coordinator.
 	NoLeader     Reason = "no-leader"     // No broker of this cluster reports the partition.
 	Unreachable  Reason = "unreachable"   // The source does not answer, or has no leader for the partition.
 	Denied       Reason = "denied"        // The source rejects the login, or a permission is missing.

@@ -28,7 +28,7 @@ const (
 	anchorBytes = 1<<20 + 1<<10
 	// maxFetchesAlone is how many partitions get a separate fetch between two fetches of the session; see fetchStarved.
 	maxFetchesAlone = 8
-	// blockedEndsInterval is how often a lane asks for the source's end of the partitions that it cannot write.
+	// blockedEndsInterval is how often a lane reads the source's high watermark for partitions whose logs accept no writes.
 	blockedEndsInterval = 5 * time.Second
 )
 
@@ -167,7 +167,7 @@ func (l *lane) work(ctx context.Context) error {
 		return err
 	}
 	l.noteFetch(sent, sent.Add(took))           // This must come before quietAt marks the idle partitions as up to date.
-	if l.quietAt.Store(&sent); sizeBytes == 0 { // A source that answers at once must not keep a core busy.
+	if l.quietAt.Store(&sent); sizeBytes == 0 { // Avoid a busy loop if the source answers empty fetches at once.
 		waitUntil(ctx, nil, sent.Add(min(wait, 5*time.Millisecond)))
 	}
 	if sizeBytes < maxBytes/2 {
@@ -315,7 +315,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 	var checks []epochCheck
 	answered := map[*member]bool{}
 	now := time.Now()
-	_ = resp.forEachPartition(func(part fetchedPartition) { // ReadFrom has checked the bytes.
+	_ = resp.forEachPartition(func(part fetchedPartition) { // ReadFrom has already validated the response.
 		m := l.asked[part.PartitionKey]
 		if m == nil || answered[m] {
 			return

@@ -36,7 +36,7 @@ func (f *Fetchers) Collect(out chan<- prometheus.Metric) {
 	for _, p := range f.partitionsOf("") {
 		report := p.report(mirrorstate.Hint{})
 		t := topic{p.log.Link.Source, report.Topic}
-		// A negative value means that it is unknown.
+		// Skip the lags that are unknown, which are negative.
 		if lag := report.Lag(); lag >= 0 {
 			offsets[t] += float64(lag)
 		}

@@ -307,7 +307,7 @@ func (p *partition) noteWriteLocked(now time.Time, err error) {
 		failed := p.mu.state.OnWriteFailed
 		if errors.Is(err, replica.ErrTxnAtDamage) {
 			failed = p.mu.state.OnLogCorrupt
-		} else if _, isCorrupt := errors.AsType[*logstore.DamagedError](err); isCorrupt { // The last batch cannot be read.
+		} else if _, isCorrupt := errors.AsType[*logstore.DamagedError](err); isCorrupt { // The local log's last batch is corrupt.
 			failed = p.mu.state.OnLogCorrupt
 			err = fmt.Errorf("%w; unless a repair or a salvage follows, run: moldau mirror recopy %s %s", err, p.log.Link.Source, p.log.Partition.Topic())
 		}

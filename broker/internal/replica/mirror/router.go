@@ -72,7 +72,7 @@ type router struct {
 type laneKind struct {
 	at      peer.Endpoint
 	cluster string
-	byID    bool // A session names either all topics by their ids, or none.
+	byID    bool // A fetch session uses topic ids either for all topics or for none.
 }
 
 func newRouter(f *Fetchers, source string) *router {
@@ -125,7 +125,7 @@ func (r *router) run(ctx context.Context) {
 		}
 		if len(partitions) > 0 {
 			r.findRoutes(ctx, partitions)
-			_ = retry.Sleep(ctx, metadataPause) // More partitions may fail meanwhile, and share the next request.
+			_ = retry.Sleep(ctx, metadataPause) // Let more failed partitions gather, so that they share the next request.
 			continue
 		}
 		if check := time.Now().Add(overdueAfter / 2); len(r.lanes) > 0 && (next.IsZero() || check.Before(next)) {

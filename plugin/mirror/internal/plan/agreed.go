@@ -26,7 +26,7 @@ func (w World) checksums(offsets map[client.TopicPartition]Offset) map[string]ui
 	return sums
 }
 
-// NoteAgreed keeps Promotion.Agreed up to date, and returns the topics that must be stored.
+// NoteAgreed updates Promotion.Agreed for the groups whose offsets are equal in both clusters. It returns the topics to store.
 func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		here := w.checksums(local[group])

@@ -10,7 +10,7 @@ import (
 )
 
 // Disputed lists the groups whose own local offsets in the topics cannot be trusted: they are below the source's, may be older than
-// the source's, or the records that the group produced were deleted. Nil means all topics. Both lists are sorted.
+// the source's, or the records that the group produced were deleted. Nil means all topics. topics and the result are sorted.
 func (g *Groups) Disputed(topics []string) []string {
 	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
 		_, found := slices.BinarySearch(topics, p.Topic)
@@ -51,7 +51,7 @@ func (g *Groups) OnDiscarded() {
 }
 
 // Unconfirmed lists the groups whose offset at the source has caught up with their own local one only after the round last. The
-// records that they produced at the source may not be copied yet. last may be nil. Both lists are sorted.
+// records that they produced at the source may not be copied yet. last may be nil. topics and the result are sorted.
 func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
 		ended, has := last.offset(name, p)
@@ -61,7 +61,7 @@ func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
 }
 
 // Behind lists the groups that keep an outdated copied offset in the topics, because they have local members and the given number of
-// commits in a row was rejected. Nil means all topics. Both lists are sorted.
+// commits in a row was rejected. Nil means all topics. topics and the result are sorted.
 func (g *Groups) Behind(topics []string, times int) []string {
 	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
 		_, found := slices.BinarySearch(topics, p.Topic)
@@ -70,7 +70,7 @@ func (g *Groups) Behind(topics []string, times int) []string {
 }
 
 // Undone lists the groups of a round whose local offset in the topics was lost or changed since the coordinator last saw it, unless
-// the group itself has committed since. Both lists are sorted.
+// the group itself has committed since. topics and the result are sorted.
 func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []string) {
 	for name, offsets := range round.Offsets {
 		for p := range offsets {
@@ -88,7 +88,7 @@ func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []s
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// BeyondEnd names each group and partition whose local offset is past the log end, as after a power cut. Both lists are sorted.
+// BeyondEnd names each group and partition whose local offset is past the log end, as after a power cut. topics and the result are sorted.
 func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead []string) {
 	for group, offsets := range local {
 		for p, o := range offsets {

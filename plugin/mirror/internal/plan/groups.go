@@ -33,7 +33,7 @@ func (o Offsets) of(group string, p client.TopicPartition) Offset {
 	return Offset{At: NoOffset}
 }
 
-// GroupsIn lists the groups that have an offset in one of the topics for which counts is true. Both lists are sorted.
+// GroupsIn lists the groups that have an offset in one of the topics for which counts is true. topics and the result are sorted.
 func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) bool) (groups []string) {
 	for group, partitions := range o {
 		for p, at := range partitions {

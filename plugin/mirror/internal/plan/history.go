@@ -381,7 +381,7 @@ func (t *Topic) endAtLink(index int32) int64 {
 	return 0
 }
 
-// maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes, or keep it from being compacted.
+// maxSizeHold is how long the records that groups need are protected from retention.bytes and compaction while no round ends.
 const maxSizeHold = time.Hour
 
 // Start returns how far the log start of a mirror partition may advance. needs is the result of Groups.Needs. The source may delete

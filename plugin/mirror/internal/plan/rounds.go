@@ -71,7 +71,7 @@ func (r Reports) Of(topic string, index int32, sinceMs int64) mirrorstate.Partit
 	}
 }
 
-// Add keeps the report of the newest leader.
+// Add adds a report. If two brokers report the same partition, it keeps the one with the higher leader epoch.
 func (r Reports) Add(p mirrorstate.Partition) {
 	if was, ok := r.Partitions[p.Key]; !ok || was.LeaderEpoch < p.LeaderEpoch {
 		r.Partitions[p.Key] = p
@@ -257,7 +257,7 @@ func (r *Rounds) Ready(reports Reports) *Round {
 func (r *Round) wouldSkipRecords(newest *Round, reports Reports) bool {
 	for _, offsets := range r.Offsets {
 		for p, o := range offsets {
-			if r.Topics[p.Topic].IsReplaced { // The offset belongs to the new topic.
+			if r.Topics[p.Topic].IsReplaced { // The offset belongs to the recreated topic, not to this log.
 				continue
 			}
 			start := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Start

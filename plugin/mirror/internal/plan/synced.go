@@ -85,7 +85,7 @@ func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
 	return max(p.SyncedAgo, now.Sub(t.synced[p.Index].at))
 }
 
-// noteUnconfirmed fills in RoundTopic.lastMarked. earlier may be nil.
+// noteUnconfirmed notes, for each partition whose high watermark is unknown, when an earlier round last read it. earlier may be nil.
 func (r *Round) noteUnconfirmed(earlier *Round) {
 	for name, t := range r.Topics {
 		if earlier == nil || earlier.Topics[name].SinceMs != t.SinceMs || !slices.Contains(t.Marks, mirrorstate.Unknown) {

@@ -194,7 +194,7 @@ var keepingValues = map[string]string{
 	config.CleanupPolicy: "", config.RetentionMs: "-1", config.RetentionBytes: "-1", config.DeleteRetentionMs: forever, config.MinCompactionLagMs: forever,
 }
 
-// redpandaKeepingValues has Redpanda's own spellings of keepingValues.
+// redpandaKeepingValues has the values with which Redpanda turns these deletions off. They are translated without a warning.
 var redpandaKeepingValues = map[string]string{config.CleanupPolicy: "none", config.DeleteRetentionMs: "-1"}
 
 // CopiedSettings returns the settings that a mirror takes from those in effect at the source. It returns nil if these

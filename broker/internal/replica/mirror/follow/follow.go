@@ -52,7 +52,8 @@ type Log struct {
 	Last batch.Batch
 	// IsBlocked is true if the log accepts no writes now. The response is then only checked, so that the log start can still advance.
 	IsBlocked bool
-	// OpenTxns has the open transactions by producer id. It is needed only if the source's log begins later. OnResponse changes it.
+	// OpenTxns has the open transactions by producer id. The caller must set it if the source's log starts later than the local one.
+	// OnResponse modifies the map.
 	OpenTxns map[int64]OpenTxn
 }
 
@@ -98,13 +99,13 @@ type Partition struct {
 	leaderEpoch int32
 
 	isCopying bool
-	end       int64 // While isCopying, the end that the log must have.
+	end       int64 // The expected log end offset while isCopying is true.
 	restart   mark  // A pending Effects.RestartAt, with the time of its fetch.
 	probesEnd bool  // The next fetch tests whether the source's log is shorter, or only its high watermark.
 	isAtRest  bool  // The present anchor was started by RecheckAtRest.
 	// emptyFetches counts the empty responses in a row, while the source's high watermark stays the same.
 	emptyFetches int
-	isProven     bool // An anchor has agreed, and none has disagreed since.
+	isProven     bool // The last batch has matched the source's, and no later check has failed.
 	conflict     stop // A difference that was seen. Only a matching anchor clears it.
 	// mustCompare is true if a matching anchor is no proof, because the source may have lost earlier records. A producer that resends
 	// its last batch after such a loss can put the same bytes at the same offset.
@@ -130,7 +131,7 @@ type Partition struct {
 	history      *mirrorstate.History
 	historyAt    time.Time
 	needsHistory bool
-	isAtGap      bool // The history is needed for a gap, or to go on without an anchor.
+	isAtGap      bool // The partition waits for the coordinator to raise History.GapsBelow.
 
 	stop      stop
 	stopPause time.Duration
@@ -301,7 +302,7 @@ func (p *Partition) noteRestart(log Log) {
 	}
 }
 
-// OnWriteFailed says that the caller could not do what the Effects have asked for.
+// OnWriteFailed reports that the caller could not perform the Effects. The partition pauses, and then anchors again.
 func (p *Partition) OnWriteFailed(why string) Effects {
 	p.beginAnchor()
 	return p.wait(why)
