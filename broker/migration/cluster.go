@@ -3,6 +3,7 @@ package migration
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
+
+// ErrStopped means that the state of the cluster or of a node stops the migration.
+var ErrStopped = errors.New("the migration is not possible yet")
 
 // Hidden stands for a value that a broker does not tell. It is also a valid value of moldau.users.
 const Hidden = "hidden:hidden"

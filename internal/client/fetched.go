@@ -1,13 +1,16 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"iter"
 	"math"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged"
@@ -18,6 +21,15 @@ import (
 // ErrRedirected stands for a Fetch response that names a preferred read replica (KIP-392). It has no records, so it looks like a gap.
 // A selector of Apache Kafka may also choose a follower for a client without a rack.
 var ErrRedirected = errors.New("the leader sends this client to a follower; let its replica.selector.class choose the leader for a client without a rack")
+
+// CloneRecord returns a record for a producer that shares no memory with from.
+func CloneRecord(timestampMs int64, from *batch.Record) *kgo.Record {
+	record := &kgo.Record{Timestamp: time.UnixMilli(timestampMs), Key: bytes.Clone(from.Key), Value: bytes.Clone(from.Value)}
+	for _, h := range from.Headers {
+		record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: bytes.Clone(h.Value)})
+	}
+	return record
+}
 
 // ExplainFetchError returns the error of a franz-go poll as a command should print it. If franz-go cannot decode a
 // record, its error recommends a Go method, so the result recommends commands instead. Other errors, and nil, are unchanged.

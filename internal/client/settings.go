@@ -43,6 +43,9 @@ type Setting struct {
 	IsDefault bool
 }
 
+// TopicsPerSettingsRequest keeps a response of DescribeConfigs at a few megabytes.
+const TopicsPerSettingsRequest = 500
+
 // ReadSettings returns some settings of resources, as one broker knows them. Only a broker itself can
 // tell its settings. A topic that does not exist has no settings.
 func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Resource, names ...string) (map[Resource]map[string]Setting, error) {

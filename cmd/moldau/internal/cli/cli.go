@@ -26,6 +26,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
@@ -76,7 +77,7 @@ func ExitCode(err error) int {
 	if errors.Is(err, errDamaged) {
 		return ExitDamaged
 	}
-	if errors.Is(err, errMoveStopped) {
+	if errors.Is(err, migration.ErrStopped) {
 		return ExitStopped
 	}
 	return ExitFailed

@@ -18,9 +18,6 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// errMoveStopped is the error of a check that has found something that stops the move.
-var errMoveStopped = errors.New("the migration is not possible yet")
-
 // NodeFlags reads the settings of a node as `moldau serve` does.
 type NodeFlags interface {
 	// Define defines the flags, and sets the command's Args to take the name of a settings file.
@@ -92,7 +89,7 @@ func migrateCheckCommand(a *app, node NodeFlags) *cobra.Command {
 		}
 		switch {
 		case r.Count(migration.Stops) > 0:
-			return errMoveStopped
+			return migration.ErrStopped
 		case *strict && r.Count(migration.Differs) > 0:
 			return errDiffers
 		}

@@ -9,12 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/migration"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/tieredimport"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
-
-// topicsPerRequest keeps a response of DescribeConfigs at a few megabytes.
-const topicsPerRequest = 500
 
 // readCluster asks a running cluster for all that migration.Report.CheckCluster needs. It reports the brokers that
 // are down. The user needs Describe and DescribeConfigs on the cluster and on all topics.
@@ -49,14 +47,14 @@ func readCluster(ctx context.Context, cl *client.Client, r *migration.Report) (m
 			return c, err
 		}
 	}
-	for some := range slices.Chunk(topics, topicsPerRequest) {
+	for some := range slices.Chunk(topics, client.TopicsPerSettingsRequest) {
 		if err := readSettings(ctx, cl, client.AnyBroker, &c, some...); err != nil {
 			return c, err
 		}
 	}
 	if c.TieredByApache && r.To.Kafka == 0 && len(down) == 0 && m.ClusterID != nil {
 		c.ID = *m.ClusterID
-		if c.Tiered, err = readTieredPartitions(ctx, cl, m, func(topic string) bool {
+		if c.Tiered, err = tieredimport.ReadPartitions(ctx, cl, m, func(topic string) bool {
 			set := c.Dynamic[migration.Resource(client.TopicResource(topic))]
 			return config.IsTiered(set) && config.IsCopyDisabled(set)
 		}); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
 )
@@ -32,7 +33,7 @@ func migrateStatusCommand(a *app) *cobra.Command {
 			if err := a.printSwitchover(cmd.OutOrStdout(), s); err != nil || s.Wait == "" {
 				return err
 			}
-			return fmt.Errorf("%w: %s", errMoveStopped, s.Wait)
+			return fmt.Errorf("%w: %s", migration.ErrStopped, s.Wait)
 		})
 	}
 	return a.addFormatFlag(c)

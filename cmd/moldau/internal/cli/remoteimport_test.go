@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/broker/migration"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/tieredimport"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -30,12 +32,12 @@ func TestRemoteImport(t *testing.T) {
 		}
 		c.awaitAllUploaded()
 		store := objectstore.NewMem()
-		run := func(r *remoteImport, product string, wantErr error, want ...string) {
+		run := func(r *tieredimport.Import, product string, wantErr error, want ...string) {
 			c.t.Helper()
 			var out strings.Builder
-			r.cl, r.log, r.parallel = c.cl, &out, 2
-			r.identify = func(context.Context, int32, string) (string, error) { return product, nil }
-			err := r.run(c.t.Context(), store, &out, true)
+			r.Client, r.Log, r.Parallel = c.cl, &out, 2
+			r.Identify = func(context.Context, int32, string) (string, error) { return product, nil }
+			err := runImport(c.t.Context(), r, store, &out, true)
 			for _, text := range append(want, "") {
 				if !errors.Is(err, wantErr) || !strings.Contains(out.String(), text) {
 					c.t.Fatalf("got %v, want %v and %q:\n%s", err, wantErr, text, &out)
@@ -43,33 +45,33 @@ func TestRemoteImport(t *testing.T) {
 			}
 		}
 		const kafka = "Apache Kafka"
-		run(&remoteImport{pause: true}, kafka, nil, `"imported": 0`, `"complete": false`, "Nothing was changed")
-		run(&remoteImport{apply: true}, "Moldau", errLedByMoldau)
-		run(&remoteImport{apply: true, finish: true}, "Moldau", errMoveStopped)
-		run(&remoteImport{apply: true, cancel: true}, "Moldau", errMoveStopped)
+		run(&tieredimport.Import{Pause: true}, kafka, nil, `"imported": 0`, `"complete": false`, "Nothing was changed")
+		run(&tieredimport.Import{Apply: true}, "Moldau", tieredimport.ErrLedByMoldau)
+		run(&tieredimport.Import{Apply: true, Finish: true}, "Moldau", migration.ErrStopped)
+		run(&tieredimport.Import{Apply: true, Cancel: true}, "Moldau", migration.ErrStopped)
 		if keys := store.Keys(); len(keys) > 0 {
 			c.t.Errorf("a preview or a refusal has stored %v", keys)
 		}
-		first, second := &remoteImport{apply: true}, &remoteImport{apply: true}
+		first, second := &tieredimport.Import{Apply: true}, &tieredimport.Import{Apply: true}
 		run(first, kafka, nil, `"missing": 0`, `"complete": false`, "--apply --pause")
 		run(second, kafka, nil, `"copied_bytes": 0`)
-		if first.progress.offsets != orderCount {
-			c.t.Errorf("%d of %d offsets were copied", first.progress.offsets, orderCount)
+		if first.Progress.Offsets != orderCount {
+			c.t.Errorf("%d of %d offsets were copied", first.Progress.Offsets, orderCount)
 		}
-		run(&remoteImport{apply: true, pause: true}, "Moldau", errMoveStopped)
+		run(&tieredimport.Import{Apply: true, Pause: true}, "Moldau", migration.ErrStopped)
 		paused := []kadm.AlterConfig{{Name: "remote.log.copy.disable", Value: new("true")}, {Name: "local.retention.ms", Value: new("-2")}}
 		if altered, err := c.cl.AlterTopicConfigs(c.t.Context(), paused, "orders"); err != nil || altered[0].Err != nil {
 			c.t.Fatal(altered, err)
 		}
 		<-time.After(5 * time.Second) // The brokers learn of the settings one by one.
 		const lasting = "does not have their old settings: orders"
-		run(&remoteImport{cancel: true}, kafka, nil, lasting)
-		run(&remoteImport{apply: true, cancel: true}, kafka, nil, "has not ended", lasting)
-		run(&remoteImport{apply: true, finish: true}, "Moldau", nil, lasting)
+		run(&tieredimport.Import{Cancel: true}, kafka, nil, lasting)
+		run(&tieredimport.Import{Apply: true, Cancel: true}, kafka, nil, "has not ended", lasting)
+		run(&tieredimport.Import{Apply: true, Finish: true}, "Moldau", nil, lasting)
 		if err := objectstore.PutBytes(c.t.Context(), store, objectstore.ClusterKey, []byte("moldau store 1\ncluster.id=other\n")); err != nil {
 			c.t.Fatal(err)
 		}
-		run(&remoteImport{apply: true}, kafka, objectstore.ErrForeign)
+		run(&tieredimport.Import{Apply: true}, kafka, objectstore.ErrForeign)
 	}, brokertest.Disk(), brokertest.Config("log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0", "moldau.remote.url=file://"+filepath.ToSlash(t.TempDir())))
 }
 

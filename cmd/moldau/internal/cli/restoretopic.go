@@ -7,29 +7,21 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
-	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/client/recordtext"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/topicrestore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/s3"
-	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -104,6 +96,7 @@ func RestoreTopicCommand() *cobra.Command {
 	return ReportInJSON(c)
 }
 
+// topicRestore has the flags of `moldau restore topic`, and prints what package topicrestore does.
 type topicRestore struct {
 	*restore.Topic
 	name                      string
@@ -111,39 +104,46 @@ type topicRestore struct {
 	resume, onlyGroups, apply bool
 	connection                string // See connectionArgs.
 	out                       io.Writer
-
-	groups       map[string]map[int32]int64 // The offsets in the backup, by group and partition.
-	client       *kgo.Client
-	patience     time.Duration // How long the cluster may take no records.
-	topicID      [16]byte
-	keepsOffsets bool
-	written      int64
-	answered     atomic.Int64 // The records that the cluster has taken or refused.
-	printed      time.Time
-}
-
-// largestBatch bounds the batches of the copy. A record that was compressed may need more than its topic allowed.
-const largestBatch = 64 << 20
-
-// keepsOffsetsMark is the max.message.bytes of a copy that keeps the offsets. A later run must go on in the same way.
-var keepsOffsetsMark = strconv.Itoa(largestBatch + 1)
-
-// copySettings are the settings of the topic while it is filled. They make it accept and keep each record as it is.
-// The retention stays off afterwards, because it may be what has deleted the records.
-var copySettings = map[string]string{
-	config.RetentionMs: "-1", config.RetentionBytes: "-1", config.CleanupPolicy: "delete", config.MessageTimestampType: "CreateTime",
-	config.MaxMessageBytes: strconv.Itoa(largestBatch), config.MessageTimestampBeforeMs: "", // See sourceMark.
-	config.MessageTimestampAfterMs: strconv.FormatInt(math.MaxInt64, 10), config.CompressionType: "producer",
 }
 
 func (r *topicRestore) run(ctx context.Context, a *app) error {
-	if client.IsCoordinatorTopic(r.name) {
-		return fmt.Errorf("the topic %s is internal, and only brokers write to it; a restore of the whole cluster brings the groups back, "+
-			"and --as makes a copy to read", r.name)
+	if err := topicrestore.CheckName(r.name); err != nil {
+		return err
 	}
-	if config.IsJournalTopic(r.name) { // This cluster would take the tables of another one for its own, and delete their files.
-		return fmt.Errorf("the topic %s is internal; only a restore of the whole cluster brings tables and mirrors back, and --as makes a copy to read", r.name)
+	r.printRestorePoint()
+	if r.resume && len(r.Losses) > 0 { // The first run may have begun at an earlier offset, so its count says nothing.
+		return fmt.Errorf("the store has lost records, so the copy cannot continue; delete the topic %s and begin again", r.name)
 	}
+	groups, err := r.readGroups(ctx)
+	if err != nil {
+		return err
+	}
+	if !r.apply {
+		fmt.Fprintf(r.out, "Nothing was changed. To restore this into the topic %s, run this command again with --apply.\n", r.name)
+		return nil
+	}
+	cl, err := a.newClient(ctx, topicrestore.ClientOptions()...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	work := &topicrestore.Restore{Topic: r.Topic, Name: r.name, Resume: r.resume, Client: cl, Log: r.out}
+	if r.onlyGroups {
+		var ends kadm.ListedOffsets
+		if ends, err = work.ReadEnds(ctx); err != nil {
+			return wrapTopicOrGroupError("topic", r.name, err)
+		}
+		err = work.CheckIsCopy(ctx, ends)
+	} else if err = work.Copy(ctx); err == nil {
+		r.printResult(work)
+	}
+	if err != nil || !work.KeepsOffsets || r.isRenamed && !r.onlyGroups {
+		return err
+	}
+	return work.CommitGroups(ctx, groups)
+}
+
+func (r *topicRestore) printRestorePoint() {
 	fmt.Fprintf(r.out, "Restore point %s contains the topic as of %s: %s with %s.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), units.Count(r.Partitions, "partition"), units.Count(r.Offsets, "offset"))
 	AddFact(r.out, "restore_point", r.Cut)
 	AddFact(r.out, "topic", r.name)
@@ -163,58 +163,44 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 		fmt.Fprintf(r.out, "The original topic had a table, but the copy will not. To create one, run afterwards: moldau topics alter %s --set %s=%s%s\n",
 			r.name, config.Table, r.Settings[config.Table], r.connection)
 	}
-	if r.resume && len(r.Losses) > 0 { // The first run may have begun at an earlier offset, so its count says nothing.
-		return fmt.Errorf("the store has lost records, so the copy cannot continue; delete the topic %s and begin again", r.name)
-	}
-	if err := r.readGroups(ctx); err != nil {
-		return err
-	}
-	if !r.apply {
-		fmt.Fprintf(r.out, "Nothing was changed. To restore this into the topic %s, run this command again with --apply.\n", r.name)
-		return nil
-	}
-	cl, err := a.newClient(ctx, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedBytes(2*largestBatch),
-		kgo.ProducerBatchMaxBytes(largestBatch), kgo.MaxBufferedRecords(2000))
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	r.client, r.printed, r.patience = cl.Raw, time.Now(), max(4*a.timeout, time.Second)
-	if r.onlyGroups {
-		err = r.checkIsCopy(ctx, cl)
-	} else {
-		err = r.copyTopic(ctx, a.timeout)
-	}
-	if err != nil || !r.keepsOffsets || r.isRenamed && !r.onlyGroups {
-		return err
-	}
-	return r.commitGroups(ctx, cl, a.timeout)
 }
 
-// copyTopic creates and fills the topic.
-func (r *topicRestore) copyTopic(ctx context.Context, timeout time.Duration) error {
-	have, err := r.createOrResume(ctx, timeout)
+// readGroups reads the groups' offsets from the backup, and prints them. Corruption there does not stop a copy of the records.
+func (r *topicRestore) readGroups(ctx context.Context) (map[string]map[int32]int64, error) {
+	groups, err := r.GroupOffsets(ctx)
 	if err != nil {
-		return err
+		if r.onlyGroups || ctx.Err() != nil {
+			return nil, fmt.Errorf("the offsets of the groups cannot be read: %w", err)
+		}
+		fmt.Fprintf(r.out, "WARNING: the offsets of the groups cannot be read, so they are not restored: %v\n", err)
+		return nil, nil
 	}
-	for partition, end := range have {
-		if err := r.checkLastRecord(ctx, partition, end); err != nil {
-			return err
+	AddFact(r.out, "group_offsets", groups)
+	if len(groups) == 0 {
+		fmt.Fprintln(r.out, "No consumer group had committed offsets for the topic.")
+		return nil, nil
+	}
+	t := newTable("GROUP", "PARTITION", "OFFSET")
+	for _, group := range slices.Sorted(maps.Keys(groups)) {
+		for _, partition := range slices.Sorted(maps.Keys(groups[group])) {
+			t.addRow(group, partition, groups[group][partition])
 		}
 	}
-	if err = r.chooseWay(ctx, have); err == nil {
-		err = r.copyAll(ctx, have)
+	if r.isRenamed && !r.onlyGroups { // The groups may not be meant to read the copy, and would have a lag there for ever.
+		fmt.Fprintf(r.out, "Consumer groups had committed these offsets. To restore them for a renamed topic, run the command again with --only-groups --restore-point %s.\n", r.Cut)
+	} else {
+		fmt.Fprintf(r.out, "These consumer group offsets will be restored for the topic %s. Stop their consumers first.\n", r.name)
 	}
-	if err == nil {
-		err = r.restoreSettings(ctx, timeout)
-	}
-	if err != nil {
-		return fmt.Errorf("the topic %s is not complete: %w; keep producers away from it, and continue with --resume --restore-point %s", r.name, err, r.Cut)
-	}
-	fmt.Fprintf(r.out, "Restored %s to the topic %s.\n", units.Count(r.written, "record"), r.name)
-	AddFact(r.out, "records", r.written)
-	AddFact(r.out, "keeps_offsets", r.keepsOffsets)
-	if r.keepsOffsets {
+	err = writeFirstRows(r.out, t, shownRows)
+	fmt.Fprintln(r.out)
+	return groups, err
+}
+
+func (r *topicRestore) printResult(work *topicrestore.Restore) {
+	fmt.Fprintf(r.out, "Restored %s to the topic %s.\n", units.Count(work.Records, "record"), r.name)
+	AddFact(r.out, "records", work.Records)
+	AddFact(r.out, "keeps_offsets", work.KeepsOffsets)
+	if work.KeepsOffsets {
 		fmt.Fprintln(r.out, "The records kept their original offsets.")
 	} else {
 		fmt.Fprintln(r.out, "WARNING: the offsets begin at 0 and have no gaps, so they may differ from the old ones. Only "+
@@ -230,172 +216,4 @@ func (r *topicRestore) copyTopic(ctx context.Context, timeout time.Duration) err
 		}
 	}
 	fmt.Fprintf(r.out, "The topic has retention.ms=-1 and retention.bytes=-1, so no records expire. To restore its original retention, run:\n  %s%s\n", strings.Join(command, " "), r.connection)
-	return nil
-}
-
-// createOrResume returns how many records each partition has already.
-func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration) (map[int32]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	admin := kadm.NewClient(r.client)
-	if !r.resume {
-		settings := map[string]*string{}
-		for name, value := range copySettings {
-			settings[name] = &value
-		}
-		settings[config.MessageTimestampBeforeMs] = new(r.sourceMark())
-		// Only the controller can count the brokers, because clients do not see those that are down.
-		replicas := r.Replicas
-		if replicas < config.SafeReplicas {
-			replicas = -1
-		}
-		_, err := admin.CreateTopic(ctx, r.Partitions, replicas, settings, r.name)
-		if replicas != -1 && errors.Is(err, kerr.InvalidReplicationFactor) {
-			_, err = admin.CreateTopic(ctx, r.Partitions, -1, settings, r.name)
-		}
-		if errors.Is(err, kerr.TopicAlreadyExists) {
-			return nil, fmt.Errorf("the topic %s exists, and a restore never overwrites data; choose another name with --as, "+
-				"or continue after an interruption with --resume and the --restore-point that the first run has printed", r.name)
-		}
-		return nil, err
-	}
-	described, err := admin.DescribeTopicConfigs(ctx, r.name)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := admin.ListEndOffsets(ctx, r.name)
-	if err := cmp.Or(err, ends.Error()); err != nil {
-		return nil, err
-	}
-	has := func(name, value string) bool {
-		return len(described) == 1 && slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool {
-			return c.Key == name && c.MaybeValue() == value
-		})
-	}
-	if !has(config.MessageTimestampBeforeMs, r.sourceMark()) || len(ends[r.name]) != int(r.Partitions) {
-		return nil, fmt.Errorf("the topic %s is not an unfinished restore of this topic from this restore point; choose another name with --as", r.name)
-	}
-	r.keepsOffsets = has(config.MaxMessageBytes, keepsOffsetsMark)
-	have := map[int32]int64{}
-	ends.Each(func(o kadm.ListedOffset) { have[o.Partition] = o.Offset })
-	return have, nil
-}
-
-// chooseWay lets a copy that has not begun keep the offsets, if the cluster can do that.
-func (r *topicRestore) chooseWay(ctx context.Context, have map[int32]int64) (err error) {
-	if r.keepsOffsets || slices.ContainsFunc(slices.Collect(maps.Values(have)), func(end int64) bool { return end > 0 }) {
-		return nil
-	}
-	if r.keepsOffsets, err = r.canKeepOffsets(ctx); !r.keepsOffsets {
-		return err
-	}
-	return r.alterSettings(ctx, r.patience, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: config.MaxMessageBytes, Value: &keepsOffsetsMark}})
-}
-
-func (r *topicRestore) printProgress(records int64) {
-	if time.Since(r.printed) >= 5*time.Second {
-		r.printed = time.Now()
-		fmt.Fprintf(r.out, "  copied %d of at most %s\n", records, units.Count(r.Offsets, "record"))
-	}
-}
-
-var errCopyStalled = errors.New("the cluster rejects the records")
-
-// copyAll gives up when records have waited for r.patience, and none was answered. kgo.RecordDeliveryTimeout cannot
-// do that: it counts from a record's timestamp, so old records would fail before they are sent.
-func (r *topicRestore) copyAll(ctx context.Context, have map[int32]int64) error {
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	go func() {
-		const checks = 10
-		for idle, answered := 0, int64(0); retry.Sleep(ctx, r.patience/checks) == nil; {
-			if n := r.answered.Load(); n > answered || r.client.BufferedProduceRecords() == 0 {
-				idle, answered = 0, n
-			} else if idle++; idle > checks {
-				stop(fmt.Errorf("%w, for %v now", errCopyStalled, r.patience))
-			}
-		}
-	}()
-	copyOne := r.copyPartition
-	if r.keepsOffsets {
-		copyOne = r.copyWithOffsets
-	}
-	for partition := range r.Partitions {
-		if err := copyOne(ctx, partition, have[partition]); err != nil {
-			return cmp.Or(context.Cause(ctx), err)
-		}
-	}
-	return nil
-}
-
-// copyPartition writes all records but the first ones. The n-th record must get the offset n, so that a later run can
-// tell from the end offset where to go on.
-func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have int64) error {
-	var failure atomic.Pointer[error]
-	var next int64
-	warned := false
-	err := r.ForEachRecord(ctx, partition, func(_, timestampMs int64, from *batch.Record) error {
-		offset := next
-		if next++; offset < have {
-			return nil
-		}
-		if err := failure.Load(); err != nil {
-			return *err
-		}
-		if timestampMs > recordtext.LastTimestampMs && !warned {
-			warned = true
-			fmt.Fprintf(r.out, "WARNING: partition %d has timestamps after the year 2262, first at offset %d of the copy. The copy changes them; a restore of the cluster does not.\n",
-				partition, offset)
-		}
-		record := cloneRecord(timestampMs, from)
-		record.Topic, record.Partition = r.name, partition
-		r.client.Produce(ctx, record, func(got *kgo.Record, err error) {
-			if r.answered.Add(1); err == nil && got.Offset != offset {
-				err = fmt.Errorf("record %d of partition %d got the offset %d; delete the topic and begin again", offset, partition, got.Offset)
-			}
-			if err != nil {
-				failure.CompareAndSwap(nil, &err)
-			}
-		})
-		if offset%1000 == 0 {
-			r.printProgress(r.written + offset)
-		}
-		return ctx.Err()
-	})
-	err = cmp.Or(err, r.client.Flush(ctx))
-	if failed := failure.Load(); failed != nil {
-		return *failed
-	}
-	if r.written += next; err == nil && have > next {
-		return fmt.Errorf("partition %d has %d records, and the backup only %d", partition, have, next)
-	}
-	return err
-}
-
-// restoreSettings gives the topic its old settings, without those about retention, tiering and moves, and without a table.
-func (r *topicRestore) restoreSettings(ctx context.Context, timeout time.Duration) error {
-	names := maps.Clone(copySettings)
-	maps.Copy(names, r.Settings)
-	var changes []kadm.AlterConfig
-	for name := range names {
-		switch value, ok := r.Settings[name]; {
-		case name == config.RetentionMs, name == config.RetentionBytes, name == config.TableRetention, strings.HasSuffix(name, ".throttled.replicas"):
-		case strings.HasPrefix(name, "remote."), strings.HasPrefix(name, "local."), name == config.Table: // The cluster may refuse them.
-		case ok:
-			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &value})
-		default:
-			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
-		}
-	}
-	return r.alterSettings(ctx, timeout, changes)
-}
-
-func (r *topicRestore) alterSettings(ctx context.Context, timeout time.Duration, changes []kadm.AlterConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	results, err := kadm.NewClient(r.client).AlterTopicConfigs(ctx, changes, r.name)
-	if err == nil && results[0].Err != nil {
-		err = fmt.Errorf("its settings were rejected: %w %s", results[0].Err, results[0].ErrMessage)
-	}
-	return err
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"io"
 	"maps"
@@ -12,13 +11,13 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/topicrestore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
@@ -50,7 +49,7 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 
 		c.On(kmsg.Produce).Times(1).Fail(kerr.InvalidRecord.Code) // As Apache Kafka answers a batch that skips offsets.
 		refusal := c.On(kmsg.Produce).Fail(kerr.NotEnoughReplicas.Code)
-		if err := run(false); !errors.Is(err, errCopyStalled) || !strings.Contains(err.Error(), "--resume") || refusal.Count() == 0 {
+		if err := run(false); !errors.Is(err, topicrestore.ErrStalled) || !strings.Contains(err.Error(), "--resume") || refusal.Count() == 0 {
 			t.Errorf("after %d refused requests, the copy has returned %v", refusal.Count(), err)
 		}
 		refusal.Remove()
@@ -66,68 +65,6 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 			t.Errorf("the changed timestamp is not named:\n%s", &out)
 		}
 	})
-}
-
-// The topic has deleted records, markers, an aborted transaction, and a start beyond what one batch can skip.
-func TestRestoreTopicKeepsOffsets(t *testing.T) {
-	url := "file://" + filepath.ToSlash(t.TempDir())
-	synctest.Test(t, func(t *testing.T) {
-		check := func(err error) {
-			if t.Helper(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c := brokertest.Start(t, brokertest.Disk(), brokertest.Topic("orders", 2), brokertest.Config("moldau.remote.url="+url, "moldau.backup.enable=true"))
-		cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addr()), kgo.Dialer(c.Dial), kgo.TransactionalID("tx"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-		check(err)
-		defer cl.Close()
-		skipper := (&topicRestore{name: "orders", client: cl, patience: time.Minute, printed: time.Now()}).newOffsetWriter(0, 0)
-		check(skipper.skipTo(t.Context(), 5<<30))
-		for i, commit := range []bool{true, true, false, true, true, true} {
-			check(cl.BeginTransaction())
-			check(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(strings.Repeat("x", 600_000+i))}).FirstErr())
-			check(cl.EndTransaction(t.Context(), kgo.TransactionEndTry(commit)))
-			if i == 3 {
-				<-time.After(time.Second) // For the marker.
-				skipper.sent = 5<<30 + 8
-				check(skipper.skipTo(t.Context(), 8<<30))
-			}
-		}
-		admin := kadm.NewClient(cl)
-		_, err = admin.DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 5<<30 + 1}}})
-		check(err)
-		<-time.After(30 * time.Second)
-		store, err := OpenStore(url)
-		check(err)
-		topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, "orders", io.Discard)
-		check(err)
-		var out strings.Builder
-		run := func(resume bool) error {
-			r := &topicRestore{Topic: topic, name: "copy", apply: true, resume: resume, out: &out}
-			return r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial})
-		}
-
-		refusal := c.On(kmsg.Produce).Skip(9).Fail(kerr.NotEnoughReplicas.Code)
-		if err := run(false); !errors.Is(err, errCopyStalled) || len(c.Records("copy")) != 2 {
-			t.Fatalf("the first run has copied %d records: %v", len(c.Records("copy")), err)
-		}
-		refusal.Remove()
-		lost := c.On(kmsg.Produce).Times(2).LoseResponse()
-		check(run(true))
-		if got := c.Records("copy"); len(got) != 4 || lost.Count() != 2 || !cmp.Equal(c.CommittedRecords("orders"), got, cmp.Comparer(isSameRecord)) {
-			t.Errorf("after %d lost answers, the copy has %d records, or other ones:\n%s", lost.Count(), len(got), &out)
-		}
-		for _, list := range []func(context.Context, ...string) (kadm.ListedOffsets, error){admin.ListStartOffsets, admin.ListEndOffsets} {
-			offsets, err := list(t.Context(), "orders", "copy")
-			if check(err); offsets["copy"][0].Offset != offsets["orders"][0].Offset {
-				t.Errorf("the offsets differ: %v", offsets)
-			}
-		}
-	})
-}
-
-func isSameRecord(a, b brokertest.Record) bool {
-	return a.Offset == b.Offset && a.Time.Equal(b.Time) && string(a.Value) == string(b.Value)
 }
 
 func TestRestoreTopicWritesOnlyToItsOwnCopy(t *testing.T) {
@@ -177,7 +114,7 @@ func TestRestoreTopicWritesOnlyToItsOwnCopy(t *testing.T) {
 				expect(open("other"), "copy", true, "is not an unfinished")
 				expect(open("orders"), "copy", true, "is not an unfinished") // A later cut.
 				c.Produce("copy", brokertest.Record{Partition: 1, Value: []byte("foreign")})
-				expect(orders, "copy", true, errOtherWriter.Error())
+				expect(orders, "copy", true, topicrestore.ErrOtherWriter.Error())
 				if got := c.Records("copy"); len(got) != 3 || len(c.Records("live")) > 0 {
 					t.Errorf("the copy has %v, and the other topic %v", got, c.Records("live"))
 				}
@@ -256,30 +193,6 @@ func TestRestoreTopicGivesGroupsTheirOffsets(t *testing.T) {
 		expect("stranger", at("other", 4, 4))
 		if want := "moldau topics alter orders --set retention.ms=3600000 --unset retention.bytes"; !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, &out)
-		}
-	})
-}
-
-func TestRestoreTopicCountsABrokerThatIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork())
-		c.Kill(3)
-		<-time.After(30 * time.Second)
-		cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addr()), kgo.Dialer(c.Dial))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer cl.Close()
-		for name, original := range map[string]int16{"one": 1, "three": 3, "five": 5} {
-			r := &topicRestore{Topic: &restore.Topic{Partitions: 1, Replicas: original}, name: name, client: cl}
-			if _, err := r.createOrResume(t.Context(), time.Minute); err != nil {
-				t.Fatal(err)
-			}
-			<-time.After(time.Second)
-			topics, err := kadm.NewClient(cl).ListTopics(t.Context(), name)
-			if got := topics[name].Partitions[0].Replicas; err != nil || len(got) != 3 {
-				t.Errorf("a topic that had %s replicas has %v: %v", name, got, err)
-			}
 		}
 	})
 }

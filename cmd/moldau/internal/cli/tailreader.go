@@ -1,12 +1,11 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -59,7 +58,7 @@ func (r *tailReader) forEachRecord(visit func(*kgo.Record) error) error {
 			if it.Offset() < r.from {
 				continue
 			}
-			record := cloneRecord(it.Timestamp(), it.Record())
+			record := client.CloneRecord(it.Timestamp(), it.Record())
 			record.Offset, record.LeaderEpoch, record.ProducerID, record.ProducerEpoch = it.Offset(), b.LeaderEpoch(), b.ProducerID(), b.ProducerEpoch()
 			if err := visit(record); err != nil {
 				return err
@@ -72,15 +71,7 @@ func (r *tailReader) forEachRecord(visit func(*kgo.Record) error) error {
 	})
 }
 
-// cloneRecord copies the key, the value and the headers of a stored record. What is null stays null.
-func cloneRecord(timestampMs int64, from *batch.Record) *kgo.Record {
-	record := &kgo.Record{Timestamp: time.UnixMilli(timestampMs), Key: bytes.Clone(from.Key), Value: bytes.Clone(from.Value)}
-	for _, h := range from.Headers {
-		record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: bytes.Clone(h.Value)})
-	}
-	return record
-}
-
+// client.CloneRecord copies the key, the value and the headers of a stored record. What is null stays null.
 func (r *tailReader) forEachBatch(onGap func(), visit func(batch.Batch) error) (err error) {
 	for got := (asidestate.Result{}); !got.IsLast; {
 		if got, err = r.fetch(got.Next); err != nil {

@@ -1,4 +1,4 @@
-package cli
+package topicrestore
 
 import (
 	"cmp"
@@ -25,7 +25,7 @@ const copyBatchBytes = 1 << 20
 
 // offsetWriter writes to one partition, one batch at a time.
 type offsetWriter struct {
-	*topicRestore
+	*Restore
 	partition int32
 	leader    int32 // -1 if it is not known.
 
@@ -34,12 +34,12 @@ type offsetWriter struct {
 	sent, next int64
 }
 
-func (r *topicRestore) newOffsetWriter(partition int32, end int64) *offsetWriter {
-	return &offsetWriter{topicRestore: r, partition: partition, leader: -1, sent: end, next: end}
+func (r *Restore) newOffsetWriter(partition int32, end int64) *offsetWriter {
+	return &offsetWriter{Restore: r, partition: partition, leader: -1, sent: end, next: end}
 }
 
 // canKeepOffsets sends each leader a batch whose condition cannot be true.
-func (r *topicRestore) canKeepOffsets(ctx context.Context) (bool, error) {
+func (r *Restore) canKeepOffsets(ctx context.Context) (bool, error) {
 	for partition := range r.Partitions {
 		if _, end := r.Range(partition); end >= batch.MaxConditionOffset {
 			return false, nil
@@ -64,7 +64,7 @@ func emptyBatch(offsets int64) batch.Batch {
 }
 
 // copyWithOffsets writes the records of a partition from an offset on.
-func (r *topicRestore) copyWithOffsets(ctx context.Context, partition int32, have int64) error {
+func (r *Restore) copyWithOffsets(ctx context.Context, partition int32, have int64) error {
 	w := r.newOffsetWriter(partition, have)
 	start, end := r.Range(partition)
 	if have > end {
@@ -74,7 +74,7 @@ func (r *topicRestore) copyWithOffsets(ctx context.Context, partition int32, hav
 		return err
 	}
 	err := r.ForEachRecord(ctx, partition, func(offset, timestampMs int64, record *batch.Record) error {
-		if r.written++; offset < have {
+		if r.Records++; offset < have {
 			return nil
 		}
 		return w.add(ctx, offset, timestampMs, record)
@@ -87,10 +87,10 @@ func (r *topicRestore) copyWithOffsets(ctx context.Context, partition int32, hav
 	}
 	return w.repeat(ctx, func(ctx context.Context) error {
 		var below kadm.Offsets
-		below.AddOffset(r.name, partition, start, -1)
-		deleted, err := kadm.NewClient(r.client).DeleteRecords(ctx, below)
+		below.AddOffset(r.Name, partition, start, -1)
+		deleted, err := r.Client.DeleteRecords(ctx, below)
 		if err = cmp.Or(err, deleted.Error()); errors.Is(err, kerr.TopicAuthorizationFailed) {
-			fmt.Fprintf(r.out, "WARNING: without Delete permission, partition %d begins at offset 0, and has no record below %d.\n", partition, start)
+			fmt.Fprintf(r.Log, "WARNING: without Delete permission, partition %d begins at offset 0, and has no record below %d.\n", partition, start)
 			return nil
 		}
 		return err
@@ -137,37 +137,35 @@ func (w *offsetWriter) send(ctx context.Context, b batch.Batch) error {
 			return err
 		}
 		// An earlier try may have been appended. It counts only when it is committed.
-		ends, err := kadm.NewClient(w.client).ListEndOffsets(ctx, w.name)
-		switch got, _ := ends.Lookup(w.name, w.partition); {
+		ends, err := w.Client.ListEndOffsets(ctx, w.Name)
+		switch got, _ := ends.Lookup(w.Name, w.partition); {
 		case err != nil || got.Err != nil:
 			return cmp.Or(err, got.Err)
 		case got.Offset == end && !isFirst:
 			return nil
 		case got.Offset != w.sent:
-			return fmt.Errorf("%w: partition %d ends at offset %d instead of %d; delete the topic and begin again", errOtherWriter, w.partition, got.Offset, w.sent)
+			return fmt.Errorf("%w: partition %d ends at offset %d instead of %d; delete the topic and begin again", ErrOtherWriter, w.partition, got.Offset, w.sent)
 		}
 		return kerr.RequestTimedOut
 	})
 	if err == nil {
 		w.sent = end
-		w.printProgress(w.written)
+		w.printProgress(w.Records)
 	}
 	return err
 }
 
-var errOtherWriter = errors.New("another producer is writing to the topic")
-
-// repeat makes a call until it works, fails for good, or has failed for the time of topicRestore.patience.
+// repeat makes a call until it works, fails for good, or has failed for the time of Restore.patience.
 func (w *offsetWriter) repeat(ctx context.Context, call func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(ctx, w.patience)
+	limited, cancel := context.WithTimeout(ctx, w.patience())
 	defer cancel()
 	for {
 		err := call(limited)
-		if refusal, ok := errors.AsType[*kerr.Error](err); err == nil || ok && !refusal.Retriable || errors.Is(err, errOtherWriter) {
+		if refusal, ok := errors.AsType[*kerr.Error](err); err == nil || ok && !refusal.Retriable || errors.Is(err, ErrOtherWriter) {
 			return err
 		}
 		if w.leader = -1; retry.Sleep(limited, 100*time.Millisecond) != nil {
-			return cmp.Or(ctx.Err(), fmt.Errorf("%w, for %v now: %w", errCopyStalled, w.patience, err))
+			return cmp.Or(ctx.Err(), fmt.Errorf("%w, for %v now: %w", ErrStalled, w.patience(), err))
 		}
 	}
 }
@@ -178,8 +176,8 @@ func (w *offsetWriter) findLeader(ctx context.Context) error {
 		return nil
 	}
 	ask := kmsg.NewPtrMetadataRequest()
-	ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &w.name}}
-	resp, err := ask.RequestWith(ctx, w.client)
+	ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &w.Name}}
+	resp, err := ask.RequestWith(ctx, w.Client.Raw)
 	if err != nil {
 		return err
 	}
@@ -201,11 +199,11 @@ func (w *offsetWriter) produce(ctx context.Context, b batch.Batch, offset int64)
 	}
 	b.SetAppendCondition(offset)
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, int32(w.patience.Milliseconds())
+	req.Acks, req.TimeoutMillis = -1, int32(w.patience().Milliseconds())
 	req.Topics = []kmsg.ProduceRequestTopic{{
-		Topic: w.name, TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: w.partition, Records: b}},
+		Topic: w.Name, TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: w.partition, Records: b}},
 	}}
-	resp, err := req.RequestWith(ctx, w.client.Broker(int(w.leader)))
+	resp, err := req.RequestWith(ctx, w.Client.Raw.Broker(int(w.leader)))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package cli
+package topicrestore
 
 import (
 	"bytes"
@@ -20,8 +20,8 @@ import (
 // This file makes sure that a copy goes on only in a topic that an earlier run has begun, and that nobody else has written to.
 
 // sourceMark is the message.timestamp.before.max.ms of an unfinished copy. It is so high that it limits nothing, and its low
-// bits name the topic and the cut. Kafka has no setting for a free text.
-func (r *topicRestore) sourceMark() string {
+// bits name the topic and the restore point. Kafka has no setting for a free text.
+func (r *Restore) sourceMark() string {
 	sum := fnv.New64a()
 	fmt.Fprint(sum, r.ID, r.Cut)
 	return strconv.FormatInt(math.MaxInt64-1-int64(sum.Sum64()&(1<<48-1)), 10)
@@ -29,13 +29,13 @@ func (r *topicRestore) sourceMark() string {
 
 // checkLastRecord compares the last record of a partition of the copy with the backup. A run stops at the first foreign
 // record, so the earlier ones need no check.
-func (r *topicRestore) checkLastRecord(ctx context.Context, partition int32, end int64) error {
-	if start, _ := r.Range(partition); end == 0 || r.keepsOffsets && end == start { // The copy deletes all below its start.
+func (r *Restore) checkLastRecord(ctx context.Context, partition int32, end int64) error {
+	if start, _ := r.Range(partition); end == 0 || r.KeepsOffsets && end == start { // The copy deletes all below its start.
 		return nil
 	}
 	b, err := r.newOffsetWriter(partition, end).fetchBatch(ctx, end-1)
 	if err != nil {
-		return fmt.Errorf("the end of partition %d of %s cannot be read: %w", partition, r.name, err)
+		return fmt.Errorf("the end of partition %d of %s cannot be read: %w", partition, r.Name, err)
 	}
 	if b.RecordCount() == 0 {
 		return nil // It skips offsets, as no producer does.
@@ -46,7 +46,7 @@ func (r *topicRestore) checkLastRecord(ctx context.Context, partition int32, end
 	}
 	errFound, count, isSame := errors.New("found"), int64(0), false
 	err = r.ForEachRecord(ctx, partition, func(offset, timestampMs int64, want *batch.Record) error {
-		if count++; !r.keepsOffsets {
+		if count++; !r.KeepsOffsets {
 			offset = count - 1
 		}
 		if offset < end-1 {
@@ -61,7 +61,7 @@ func (r *topicRestore) checkLastRecord(ctx context.Context, partition int32, end
 		err = nil
 	}
 	if err = cmp.Or(err, last.Err()); err == nil && !isSame {
-		return fmt.Errorf("%w: offset %d of partition %d of %s is not from the backup; begin again with another name in --as", errOtherWriter, end-1, partition, r.name)
+		return fmt.Errorf("%w: offset %d of partition %d of %s is not from the backup; begin again with another name in --as", ErrOtherWriter, end-1, partition, r.Name)
 	}
 	return err
 }
@@ -74,8 +74,8 @@ func (w *offsetWriter) fetchBatch(ctx context.Context, offset int64) (b batch.Ba
 		}
 		req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = w.partition, offset, 1
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: w.name, TopicID: w.topicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-		resp, err := req.RequestWith(ctx, w.client.Broker(int(w.leader)))
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: w.Name, TopicID: w.topicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+		resp, err := req.RequestWith(ctx, w.Client.Raw.Broker(int(w.leader)))
 		if err != nil {
 			return err
 		}
