@@ -184,7 +184,7 @@ func TestWithoutBroker(t *testing.T) {
 		"--help", "topics --help", "consume --help", "produce --help", "groups --help", "serve --help", "doctor --help",
 		"settings retention.ms num.io.threads no.such.setting",
 		"settings retention.ms --format json",
-		"topics list --bootstrap 127.0.0.1:1 --timeout 1s",
+		"topics list --bootstrap-server 127.0.0.1:1 --timeout 1s",
 		"topics paint", "topics create", "serve --log-level loud", "serve --set nonsense", "topics list --format xml",
 		"dump-log testdata/no-such.log", "--version", "serve no-such.properties", "serve a --config b", "serve --override nonsense",
 	})

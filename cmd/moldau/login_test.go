@@ -40,7 +40,7 @@ func TestCommandsLogInAndManageUsers(t *testing.T) {
 		{"users set bob $CA --user admin", admin, "\n", 2, "is empty"},
 		{"users set bob $CA --user admin", admin, bob + "\r\n", 0, "created user bob"},
 		{"users set bob $CA --user admin", admin, bob + "\n", 0, "set user bob: a new password"},
-		{"users list --client-config $FILE --user bob", bob, "", 0, "bob    SCRAM-SHA-512  4096"},
+		{"users list --command-config $FILE --user bob", bob, "", 0, "bob    SCRAM-SHA-512  4096"},
 		{"produce orders $CA --user bob --mechanism scram-sha-256", bob, "tea\n", 0, "1 acknowledged"},
 		{"consume orders $CA --user bob --mechanism PLAIN", bob, "", 0, "tea\n"},
 		{"users delete bob --apply $CA --user admin", admin, "", 0, "deleted user bob"},
@@ -101,7 +101,7 @@ func TestCommandsLogInWithOAuth(t *testing.T) {
 	} {
 		file := writeTempFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url="+provider.URL+
 			"\nsasl.jaas.config="+jaas.OAuthBearerModule+" required clientId=app "+tc.options+";")
-		out, errs, code := executeCommand(t, "tea\n", "produce", "orders", "-b", mb.Addr(), "--client-config", file)
+		out, errs, code := executeCommand(t, "tea\n", "produce", "orders", "-b", mb.Addr(), "--command-config", file)
 		if out += errs; code != tc.code || !strings.Contains(out, tc.want) {
 			t.Errorf("%s: exit code %d, want %d with %q:\n%s", name, code, tc.code, tc.want, out)
 		}

@@ -55,7 +55,7 @@ export async function startBroker(test) {
     },
     // runCommand runs the moldau command as the super user.
     runCommand(...args) {
-      const connection = [`--bootstrap=${brokers[0]}`, `--user=${sasl.username}`, "--timeout=5m"];
+      const connection = [`--bootstrap-server=${brokers[0]}`, `--user=${sasl.username}`, "--timeout=5m"];
       return promisify(execFile)(binDirectory + "moldau", [...args, ...connection], { env: { MOLDAU_PASSWORD: sasl.password } });
     },
     readCPUMs() {

@@ -322,7 +322,7 @@ func (h *Health) judgeTopics(settings map[Resource]map[string]Setting) {
 		switch w {
 		case hasOneReplica:
 			what += "one replica, so a single broker failure can lose all records"
-			advice = fmt.Sprintf("run `moldau cluster grow --replicas %d --topic %s`", min(brokers, config.SafeReplicas), topic)
+			advice = fmt.Sprintf("run `moldau cluster grow --replication-factor %d --topic %s`", min(brokers, config.SafeReplicas), topic)
 		case acknowledgesAlone:
 			what += "min.insync.replicas=1, so a single broker failure can lose acknowledged records"
 			advice = "run `moldau cluster grow --topic " + topic + "`"

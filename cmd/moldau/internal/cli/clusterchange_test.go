@@ -303,7 +303,7 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		c.run("", 0, "risk: __transaction_state, orders have one replica")
 		c.run("status", ExitAtRisk, "would not survive")
 		c.run("may-stop 1", 1, `cannot be stopped safely: orders-0 \(and 5 more of orders\) would have no leader`) // The internal topic may be on any node.
-		c.run("grow --replicas 4", 1, "4 replicas need 4 brokers")
+		c.run("grow --replication-factor 4", 1, "4 replicas need 4 brokers")
 		c.run("grow --apply", 0, "(?s)move 7 partitions.*replicas=2 for the cluster",
 			"broker 2 has transaction.state.log.replication.factor=1")
 		c.wantReplicas(6, 6, 6)

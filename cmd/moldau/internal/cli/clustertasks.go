@@ -25,12 +25,12 @@ func growCommand(a *app) *cobra.Command {
 			"topics and of the chosen topics, balances the replicas, and then raises min.insync.replicas to 2.",
 	}
 	c.Flags().IntVar(&brokers, "brokers", 0, "wait until this `number` of brokers is up, at most for --timeout")
-	c.Flags().IntVar(&g.Replicas, "replicas", 3, "the minimum replication factor to reach")
+	c.Flags().IntVar(&g.Replicas, "replication-factor", 3, "the minimum replication factor to reach")
 	c.Flags().IntVar(&g.Voters, "voters", 0, "the `number` of voters to reach (default: the highest odd number, up to 5)")
 	c.Flags().StringSliceVar(&g.Topics, "topic", nil, "raise only this `topic` and the internal ones; may be repeated (default: all)")
 	return a.addChangeFlags(c, func(ctx context.Context, cl *client.Client, _ []string) (operator.Task, error) {
 		if g.Replicas < 2 || g.Voters < 0 {
-			return nil, usageErrorf("--replicas must be at least 2, and --voters at least 1")
+			return nil, usageErrorf("--replication-factor must be at least 2, and --voters at least 1")
 		}
 		return operator.Grow(g), awaitBrokers(ctx, cl, brokers)
 	})

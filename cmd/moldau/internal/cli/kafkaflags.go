@@ -8,12 +8,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagAliases maps the other names of a flag to the name in the help: short forms, and names that one of
-// Kafka's tools has or had. A flag of Kafka that would act differently here is no alias.
+// flagAliases maps the name that a flag has or had in one of Kafka's tools to the name in the help. A flag of Kafka
+// that would act differently here is no alias.
 var flagAliases = map[string]string{
-	"bootstrap": "bootstrap-server", "broker-list": "bootstrap-server",
-	"client-config": "command-config", "consumer.config": "command-config", "producer.config": "command-config",
-	"replicas": "replication-factor", "compression-codec": "compression", "offset": "from", "execute": "apply",
+	"broker-list": "bootstrap-server", "consumer.config": "command-config", "producer.config": "command-config",
+	"compression-codec": "compression", "offset": "from", "execute": "apply",
 }
 
 // kafkaTools maps a command to the tool of Kafka with the same purpose.
