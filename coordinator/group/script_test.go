@@ -54,11 +54,11 @@ type memberIDAliases struct {
 	numbers map[string]string // The short number of each UUID.
 }
 
-// uuid matches a random UUID, either in hexadecimal form or in the base64 form that Kafka uses.
-var uuid = regexp.MustCompile(`\b[0-9A-Za-z_]{8}[QRST][0-9A-Za-z_]{13}\b|[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
+// uuidPattern matches a random UUID, either in hexadecimal form or in the base64 form that Kafka uses.
+var uuidPattern = regexp.MustCompile(`\b[0-9A-Za-z_]{8}[QRST][0-9A-Za-z_]{13}\b|[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
 
 func (n *memberIDAliases) shorten(s string) string {
-	return uuid.ReplaceAllStringFunc(s, func(u string) string {
+	return uuidPattern.ReplaceAllStringFunc(s, func(u string) string {
 		if _, ok := n.numbers[u]; !ok {
 			n.numbers[u] = strconv.Itoa(len(n.numbers) + 1)
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -332,33 +333,26 @@ func (s *Shard) cancelTimer(key timerKey) {
 // a very long prefix, because records store the length of the id in 16 bits.
 func (s *Shard) newMemberID(prefix string) string {
 	const maxPrefixRunes = 8000 // A rune has at most four bytes.
-	return fmt.Sprintf("%.*s-%s", maxPrefixRunes, prefix, s.randomUUIDString())
-}
-
-// randomUUIDString returns a random UUID.
-func (s *Shard) randomUUIDString() string {
-	hi, lo := s.randomUUIDBits()
-	return fmt.Sprintf("%08x-%04x-%04x-%04x-%012x",
-		hi>>32, hi>>16&0xffff, hi&0xffff, lo>>48, lo&(1<<48-1))
+	return fmt.Sprintf("%.*s-%s", maxPrefixRunes, prefix, s.randomUUID())
 }
 
 // newConsumerMemberID generates a member id for a consumer that did not send one. The id is a random UUID
 // in Kafka's base64 form, and never contains a dash.
 func (s *Shard) newConsumerMemberID() string {
 	for {
-		hi, lo := s.randomUUIDBits()
-		id := base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, hi), lo))
+		random := s.randomUUID()
+		id := base64.RawURLEncoding.EncodeToString(random[:])
 		if !strings.Contains(id, "-") {
 			return id
 		}
 	}
 }
 
-func (s *Shard) randomUUIDBits() (hi, lo uint64) {
-	hi, lo = s.rand.Uint64(), s.rand.Uint64()
-	hi = hi&^0xf000 | 0x4000         // UUID version 4.
-	lo = lo&^(3<<62) | uint64(1)<<63 // UUID variant 1.
-	return hi, lo
+// randomUUID draws from the shard's source, which a simulation seeds. uuid.NewV4 cannot.
+func (s *Shard) randomUUID() (id uuid.UUID) {
+	binary.BigEndian.PutUint64(id[:], s.rand.Uint64()&^0xf000|0x4000)  // Version 4.
+	binary.BigEndian.PutUint64(id[8:], s.rand.Uint64()&^(3<<62)|1<<63) // Variant 1.
+	return id
 }
 
 func millisToDuration(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

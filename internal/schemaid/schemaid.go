@@ -8,11 +8,11 @@ package schemaid
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"uuid"
 )
 
 // The names of the record headers that hold the id of the key's and of the value's schema. If a record has
@@ -35,19 +35,15 @@ type GUID [16]byte
 
 // ParseGUID reads the form that [GUID.String] writes, in either case.
 func ParseGUID(text string) (GUID, error) {
-	var g GUID
-	b, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
-	copy(g[:], b)
-	if err != nil || !strings.EqualFold(g.String(), text) {
+	g, err := uuid.Parse(text)
+	if err != nil || !strings.EqualFold(g.String(), text) { // Parse also accepts braces, a URN and bare digits.
 		return GUID{}, fmt.Errorf("%.40q is not a guid such as e4d94c3f-c345-bad6-d759-ac6f42ea94f7", text)
 	}
-	return g, nil
+	return GUID(g), nil
 }
 
 // String writes the guid as a UUID in lower case.
-func (g GUID) String() string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])
-}
+func (g GUID) String() string { return uuid.UUID(g).String() }
 
 // ID names a schema by its number or by its guid. It can be the key of a map.
 type ID struct {

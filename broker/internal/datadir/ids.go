@@ -1,13 +1,13 @@
 package datadir
 
 import (
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"uuid"
 
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -17,10 +17,7 @@ import (
 // command-line tools would mistake it for a flag.
 func NewID() [16]byte {
 	for {
-		var id [16]byte
-		rand.Read(id[:])
-		id[6] = id[6]&0x0f | 0x40
-		id[8] = id[8]&0x3f | 0x80
+		id := uuid.NewV4()
 		if !strings.HasPrefix(base64.RawURLEncoding.EncodeToString(id[:]), "-") {
 			return id
 		}

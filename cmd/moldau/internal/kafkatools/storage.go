@@ -3,7 +3,6 @@ package kafkatools
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"uuid"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/offline"
@@ -87,11 +87,7 @@ func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 // never begins with a dash, because a command-line parser would mistake it for a flag.
 func randomBase64UUID() string {
 	for {
-		var id [16]byte
-		rand.Read(id[:])
-		id[6] = id[6]&0x0f | 0x40
-		id[8] = id[8]&0x3f | 0x80
-		if text := formatBase64ID(id); !strings.HasPrefix(text, "-") {
+		if text := formatBase64ID(uuid.NewV4()); !strings.HasPrefix(text, "-") {
 			return text
 		}
 	}

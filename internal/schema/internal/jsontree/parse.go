@@ -4,7 +4,9 @@
 package jsontree
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"math/big"
@@ -137,84 +139,55 @@ func Parse(text string) (*Value, error) {
 		}
 		return nil, fmt.Errorf("not valid JSON: %w", err)
 	}
-	p := parser{rest: strings.ToValidUTF8(text, "\uFFFD")}
-	return p.value(0)
+	// An escape of half a surrogate pair counts as invalid UTF-8, and becomes U+FFFD.
+	p := parser{Decoder: jsontext.NewDecoder(bytes.NewBufferString(strings.ToValidUTF8(text, "\uFFFD")),
+		jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))}
+	return p.value()
 }
 
-// parser reads text that is known to be valid JSON.
+// parser builds a tree from tokens.
 type parser struct {
-	rest   string
+	*jsontext.Decoder
 	values int
 }
 
-// peek skips spaces and separators, and returns the next byte.
-func (p *parser) peek() byte {
-	p.rest = strings.TrimLeft(p.rest, " \t\r\n,:")
-	return p.rest[0]
-}
+// kindOfToken has the kind of the value that a token begins.
+var kindOfToken = [...]Kind{'n': Null, 't': Bool, 'f': Bool, '0': Number, '"': String, '[': Array, '{': Object}
 
-func (p *parser) value(depth int) (*Value, error) {
+func (p *parser) value() (*Value, error) {
 	if p.values++; p.values > maxValues {
 		return nil, fmt.Errorf("the JSON has more than %d values", maxValues)
 	}
-	kind := Number
-	switch p.peek() {
-	case '"':
-		return New(String, p.string()), nil
-	case '[':
-		return p.container(Array, ']', depth)
-	case '{':
-		return p.container(Object, '}', depth)
-	case 'n':
-		kind = Null
-	case 't', 'f':
-		kind = Bool
+	token, err := p.ReadToken()
+	if err != nil {
+		return nil, err
 	}
-	end := strings.IndexAny(p.rest, " \t\r\n,]}")
-	if end < 0 {
-		end = len(p.rest)
+	v := New(kindOfToken[token.Kind()], "")
+	if v.kind < Array {
+		v.Text = token.String()
+		return v, nil
 	}
-	v := New(kind, p.rest[:end])
-	p.rest = p.rest[end:]
-	return v, nil
-}
-
-func (p *parser) container(kind Kind, closer byte, depth int) (*Value, error) {
-	if depth == MaxDepth {
+	if p.StackDepth() > MaxDepth {
 		return nil, fmt.Errorf("the JSON is nested more than %d levels deep", MaxDepth)
 	}
-	v := New(kind, "")
-	for p.rest = p.rest[1:]; p.peek() != closer; {
+	for p.PeekKind() != ']' && p.PeekKind() != '}' {
 		var key string
-		if kind == Object {
-			key = p.string()
+		if v.kind == Object {
+			if token, err = p.ReadToken(); err != nil {
+				return nil, err
+			}
+			key = token.String()
 		}
-		item, err := p.value(depth + 1)
+		item, err := p.value()
 		if err != nil {
 			return nil, err
 		}
-		if kind == Object {
+		if v.kind == Object {
 			v.Set(key, item)
 		} else {
 			v.Items = append(v.Items, item)
 		}
 	}
-	p.rest = p.rest[1:]
-	return v, nil
-}
-
-func (p *parser) string() string {
-	end, escaped := 1, false
-	for ; p.rest[end] != '"'; end++ {
-		if p.rest[end] == '\\' {
-			end++
-			escaped = true
-		}
-	}
-	text := p.rest[1:end]
-	if escaped {
-		_ = json.Unmarshal([]byte(p.rest[:end+1]), &text) // The text is valid.
-	}
-	p.rest = p.rest[end+1:]
-	return text
+	_, err = p.ReadToken()
+	return v, err
 }
