@@ -126,7 +126,7 @@ func TestNothingExpiresByATimeThatIsNotTrusted(t *testing.T) {
 			if err := s.RunMaintenance(time.Now()); err != nil {
 				t.Fatal(err)
 			}
-			return CompactionOf(l).Horizon().Deletions == 0, len(idle.ProducerStates())
+			return l.Horizon().Deletions == 0, len(idle.ProducerStates())
 		}
 		pass() // The tombstone gets its delete horizon.
 		if hasTombstone, producers := pass(); !hasTombstone || producers != 1 {

@@ -73,7 +73,7 @@ func TestStartNoticesEachLostSegment(t *testing.T) {
 					l := restartAfter(t, how, policy[0], policy[1], func(disk vfs.FS, l *Log) error { return disk.Remove(dataFileOf(l, base)) })
 					for offset := int64(0); offset >= 0; {
 						var err error
-						offset, err = RepairOf(l).Scrub(offset, ScrubOptions{})
+						offset, err = l.Scrub(offset, ScrubOptions{})
 						mustSucceed(t, err)
 					}
 					if d := l.Damage(); l.StartOffset() != 0 || (d == nil || d.From != base) && (!l.LostEnd() || l.EndOffset() != base) {

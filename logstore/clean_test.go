@@ -551,7 +551,7 @@ func TestCompactionWaitsForAnUnreplicatedMarkerAfterARestart(t *testing.T) {
 		if compactNow(s); l.Size() != size {
 			t.Errorf("commit %v: a marker above the high watermark has removed a value", commit)
 		}
-		if b, err := TieredOf(l).BacklogFrom(t0, 0); err != nil || b.Stable > 0 {
+		if b, err := l.BacklogFrom(t0, 0); err != nil || b.Stable > 0 {
 			t.Errorf("commit %v: an upload may go up to offset %d, %v", commit, b.Stable, err)
 		}
 		commitAll(l)

@@ -121,7 +121,7 @@ func (s cleanedSnapshot) ReplaceLocked(sources, fresh []*segment.Segment, end in
 	if l.Damage() != nil || l.state.Load().stable.Offset < end {
 		return ErrStale
 	}
-	if err := CompactionOf(l).raiseHorizonLocked(horizon); err != nil {
+	if err := l.raiseHorizonLocked(horizon); err != nil {
 		return err
 	}
 	return l.applyLocked(edit{kind: compactionEdit, drop: sources, add: fresh, from: s.st, adjust: func(st *logState) {
@@ -135,7 +135,7 @@ func (s cleanedSnapshot) MarkCompacted(offset int64) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	// Also if the round has changed nothing, because a startup distrusts a horizon below the compacted offset.
-	if l.staleOr(s.st, nil) == nil && CompactionOf(l).raiseHorizonLocked(compact.Horizon{Values: offset}) == nil {
+	if l.staleOr(s.st, nil) == nil && l.raiseHorizonLocked(compact.Horizon{Values: offset}) == nil {
 		l.cleaning.Advance(offset)
 		sealer{l}.record()
 	}

@@ -39,7 +39,7 @@
 // cases at once, the files get names of their own that end in .deleted.
 // RunMaintenance removes them after Config.FileDeleteDelay, once no View has the segment. A start
 // removes what is left. A BatchSpan keeps its file open, so it can be read even then.
-// A Quarantine first renames the data files out of the log's directory; package aside then owns them.
+// A quarantine first renames the data files out of the log's directory; package aside then owns them.
 //
 // A move copies the files and switches the directory; the segments stay the same values. The deletion
 // of a log renames its directory, which is removed after the delay or after the next start, and does not wait for views.
@@ -88,7 +88,7 @@
 //
 // The journal records what each segment holds (seals.go, and docs/internals/adr/0040-seals.md). Bytes that do not
 // match that record are a hole. Startup finds holes, and so do reads, which verify older bytes before they first
-// return them (package verify), and the scrub. A read at a hole fails until Repair.Refill has written the batches of another
+// return them (package verify), and the scrub. A read at a hole fails until Log.Refill has written the batches of another
 // replica back, or a Salvage has given them up. Nothing is derived across a hole (snapshots.Replay). Corrupt indexes, sums,
 // checkpoints and leader epoch files are rebuilt. If a log cannot be opened at all, only that partition is offline.
 //

@@ -503,7 +503,7 @@ func (h *harmedLog) repairFrom(replica []fetchedBatch) {
 // mend does what the only replica does after an error, and reports whether a read may succeed now.
 func (h *harmedLog) mend() bool {
 	if h.repairFrom(h.elsewhere); h.waitsForCopies {
-		h.must(RepairOf(h.log).RebuildIndexes())
+		h.must(h.log.RebuildIndexes())
 		return h.log.Damage() == nil
 	}
 	lost, err := salvageAll(h.log)
@@ -513,7 +513,7 @@ func (h *harmedLog) mend() bool {
 		return false
 	}
 	h.must(err)
-	h.must(RepairOf(h.log).RebuildIndexes())
+	h.must(h.log.RebuildIndexes())
 	return true
 }
 
@@ -527,7 +527,7 @@ func offsetsOfHoles(holes []Hole) (offsets [][2]int64) {
 func (h *harmedLog) findHoles() {
 	h.tell("scrub,")
 	for next, err := int64(0), error(nil); next >= 0; h.must(err) {
-		next, err = RepairOf(h.log).Scrub(next, ScrubOptions{})
+		next, err = h.log.Scrub(next, ScrubOptions{})
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 func TestFrozenFormats(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{})
 	s.RecordStart(formattest.Filled[Start]())
-	mustSucceed(t, CompactionOf(l).InheritHorizon(compact.Horizon{Values: 2, Deletions: 1}))
+	mustSucceed(t, l.InheritHorizon(compact.Horizon{Values: 2, Deletions: 1}))
 	start, _ := s.Fact(lastStart)
 	horizon, _ := sealer{l}.get(journal.Horizon)
 	var b journal.Batch

@@ -102,13 +102,13 @@ func TestEachWriteSurvivesAFullDisk(t *testing.T) {
 		"a new follower": {small, []logOperation{restartOp(10), flushOp, fetchOp(10, 1, plain(1))}},
 		"an unclean election": {small, []logOperation{
 			fetchOp(0, 1, plain(3), plain(3)), fetchOp(6, 1, plain(3), plain(3)), checkpointOp,
-			func(_ *Store, l *Log) error { return QuarantineOf(l).Truncate(3) }, fetchOp(3, 2, plain(1)),
-			func(_ *Store, l *Log) error { return QuarantineOf(l).TruncateFully(20) }, fetchOp(20, 2, plain(1)),
+			func(_ *Store, l *Log) error { return l.QuarantineAndTruncate(3) }, fetchOp(3, 2, plain(1)),
+			func(_ *Store, l *Log) error { return l.QuarantineAndTruncateFully(20) }, fetchOp(20, 2, plain(1)),
 		}},
 		"a tiered follower": {tieredConfig, []logOperation{
 			fetchOp(0, 1, plain(1)), checkpointOp,
 			func(_ *Store, l *Log) error {
-				return TieredOf(l).ContinueFromBucket(5, 20, epochList(1, 5), producer.EncodeSnapshot(nil))
+				return l.ContinueFromBucket(5, 20, epochList(1, 5), producer.EncodeSnapshot(nil))
 			},
 			fetchOp(20, 1, plain(1)), checkpointOp, restartOp(40), fetchOp(40, 2, plain(1)),
 		}},

@@ -59,7 +59,7 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 		err = loadLog(l, dir, false, checkpointOffsets{start: f.points.start})
 	}
 	if err == nil {
-		err = TieredOf(l).load()
+		err = l.loadTieredState()
 	}
 	if err != nil {
 		return err

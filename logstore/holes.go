@@ -45,7 +45,7 @@ func (l *Log) CheckEnd() error {
 	l.writer.Lock()
 	l.setLostEnd()
 	l.writer.Unlock()
-	return QuarantineOf(l).Truncate(from)
+	return l.QuarantineAndTruncate(from)
 }
 
 // LostEnd reports whether the startup has found the newest records corrupt or missing. The log ends before them, so it may lack

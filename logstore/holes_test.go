@@ -170,7 +170,7 @@ func TestBadSectorAndPowerCut(t *testing.T) {
 	}{
 		"a sync and a checkpoint": {func(s *Store, l *Log) error { return errors.Join(l.Flush(), s.writeOffsetCheckpoints()) }, batches},
 		"a known hole": {func(s *Store, l *Log) error {
-			_, err := RepairOf(l).Scrub(0, ScrubOptions{})
+			_, err := l.Scrub(0, ScrubOptions{})
 			return errors.Join(err, giveUp(l), s.RunMaintenance(t0))
 		}, batches},
 		"no sync": {func(*Store, *Log) error { return nil }, 2},
@@ -334,7 +334,7 @@ func TestLostMarkers(t *testing.T) {
 					holes, end := l.Holes(), l.EndOffset()
 					if unknown, ok := errors.AsType[*UnknownOutcomeError](giveUp(l)); ok && c.deleted != nil { // It stops and names the way out.
 						l.SetHighWatermark(math.MaxInt64)
-						mustSucceed(t, errors.Join(l.AdvanceStartOffset(unknown.DeleteBefore), giveUp(l), RepairOf(l).RebuildIndexes()))
+						mustSucceed(t, errors.Join(l.AdvanceStartOffset(unknown.DeleteBefore), giveUp(l), l.RebuildIndexes()))
 					}
 					if len(holes) == 0 || l.Damage() != nil {
 						t.Fatalf("damage at offset %d: of the holes %v, %v are left", harmed.base, holes, l.Holes())
@@ -491,7 +491,7 @@ func TestTxnIndexChangesWhileOpen(t *testing.T) {
 		_, err := f.WriteAt([]byte{3}, 9) // The producer id.
 		return err
 	})
-	if found, err := abortedTxns(l, 0, 3); !errors.Is(err, errAbortSum) || !RepairOf(l).NeedsRewrite() {
+	if found, err := abortedTxns(l, 0, 3); !errors.Is(err, errAbortSum) || !l.NeedsRewrite() {
 		t.Errorf("got %v, %v", found, err)
 	}
 }
@@ -609,7 +609,7 @@ func TestTxnIndexChangesAroundATruncation(t *testing.T) {
 			t.Fatal(err)
 		}
 		flipIf(!isBefore)
-		if found, err := abortedTxns(l, 0, 3); !errors.Is(err, errAbortSum) || !RepairOf(l).NeedsRewrite() {
+		if found, err := abortedTxns(l, 0, 3); !errors.Is(err, errAbortSum) || !l.NeedsRewrite() {
 			t.Errorf("flipped before: %v; got %v, %v", isBefore, found, err)
 		}
 	}

@@ -123,7 +123,7 @@ func TestMoveTakesTheEntriesAlong(t *testing.T) {
 			mustSucceed(t, to.PromoteFuture(to.Futures()[0], tieredConfig))
 		}
 		for _, l := range append(from.Logs(), to.Logs()...) {
-			if l.StartOffset() != 2 || TieredOf(l).IsStartGuess() || l.EpochForOffset(4) != 1 {
+			if l.StartOffset() != 2 || l.IsStartGuess() || l.EpochForOffset(4) != 1 {
 				t.Fatalf("crash %d: the log in %s starts at %d, with the epochs %v", i, l.Dir(), l.StartOffset(), l.Epochs())
 			}
 		}

@@ -11,27 +11,20 @@ import (
 // Aside returns the records that truncations have kept in this data directory.
 func (s *Store) Aside() *aside.Shelf { return s.aside }
 
-// Quarantine removes records that may have been committed from a log. It moves them to the store's aside.Shelf, as far as
-// they fit, so that an operator can recover them. Any goroutine may call the methods.
-type Quarantine struct{ log *Log }
-
-// QuarantineOf returns the quarantine of a log.
-func QuarantineOf(l *Log) Quarantine { return Quarantine{l} }
-
-// Truncate is like Log.Truncate.
-func (q Quarantine) Truncate(to int64) error {
-	return q.keepAndCut(to, func() error { return q.log.truncateToLocked(to) })
+// QuarantineAndTruncate is Truncate for records that may have been committed. It moves them to the store's quarantine,
+// as far as they fit, so that an operator can recover them.
+func (l *Log) QuarantineAndTruncate(to int64) error {
+	return l.quarantineAround(to, func() error { return l.truncateToLocked(to) })
 }
 
-// TruncateFully is like Log.TruncateFully.
-func (q Quarantine) TruncateFully(start int64) error {
-	return q.keepAndCut(0, func() error { return q.log.truncateFullyLocked(start) })
+// QuarantineAndTruncateFully is the same for TruncateFully.
+func (l *Log) QuarantineAndTruncateFully(start int64) error {
+	return l.quarantineAround(0, func() error { return l.truncateFullyLocked(start) })
 }
 
-// Copy is for a log that is about to be replaced by one without the offsets [from, to). It copies the batches that the log can
+// CopyToQuarantine is for a log that is about to be replaced by one without the offsets [from, to). It copies the batches that the log can
 // read there, unless none of them has a producer's record, and leaves the log as it is.
-func (q Quarantine) Copy(from, to int64) error {
-	l := q.log
+func (l *Log) CopyToQuarantine(from, to int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkOpen(); err != nil {
@@ -44,7 +37,7 @@ func (q Quarantine) Copy(from, to int64) error {
 		for end := min(hole.From, to); from < end; {
 			i := st.segmentIndexOf(from)
 			next := min(st.endOfSegment(i), end)
-			s, hasRecords, err := q.sourceBetween(st, i, from, next)
+			s, hasRecords, err := l.sourceBetween(st, i, from, next)
 			if err != nil {
 				return err
 			}
@@ -57,7 +50,7 @@ func (q Quarantine) Copy(from, to int64) error {
 	if len(sources) == 0 {
 		return nil
 	}
-	keeper, err := q.keep(st, sources)
+	keeper, err := l.quarantineSources(st, sources)
 	if err == nil {
 		keeper.Finish(true)
 	}
@@ -65,9 +58,9 @@ func (q Quarantine) Copy(from, to int64) error {
 }
 
 // sourceBetween returns the batches of the i-th segment that begin in the offsets [from, to), which have no known hole.
-func (q Quarantine) sourceBetween(st *logState, i int, from, to int64) (s aside.Source, hasRecords bool, err error) {
+func (l *Log) sourceBetween(st *logState, i int, from, to int64) (s aside.Source, hasRecords bool, err error) {
 	s.Segment = st.segments[i]
-	if s.Base, s.Position, err = q.locateCut(st, i, from); err != nil {
+	if s.Base, s.Position, err = l.locateTruncation(st, i, from); err != nil {
 		return s, false, err
 	}
 	s.Stop = s.Position
@@ -80,13 +73,12 @@ func (q Quarantine) sourceBetween(st *logState, i int, from, to int64) (s aside.
 		return s.End < to // The next header may be the first of a hole.
 	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return s, false, q.log.wrapIOError("read", err)
+		return s, false, l.wrapIOError("read", err)
 	}
 	return s, hasRecords, nil
 }
 
-func (q Quarantine) keep(st *logState, sources []aside.Source) (*aside.Keeper, error) {
-	l := q.log
+func (l *Log) quarantineSources(st *logState, sources []aside.Source) (*aside.Keeper, error) {
 	keeper, err := l.Store().aside.Keep(aside.Tail{
 		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
 		From: max(sources[0].Base, st.start), HighWatermark: st.hw.Offset, Time: l.store.now(),
@@ -97,23 +89,22 @@ func (q Quarantine) keep(st *logState, sources []aside.Source) (*aside.Keeper, e
 	return keeper, nil
 }
 
-// keepAndCut runs a truncation that removes all records from an offset on.
-func (q Quarantine) keepAndCut(from int64, truncate func() error) error {
-	l := q.log
+// quarantineAround runs a truncation that removes all records from an offset on.
+func (l *Log) quarantineAround(from int64, truncate func() error) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
 	st := l.state.Load()
-	sources, err := q.syncSourcesLocked(st, max(from, st.start))
+	sources, err := l.syncSourcesLocked(st, max(from, st.start))
 	if err != nil {
 		return l.markFailed(err) // The truncation needs the same reads, and a failed sync must not be forgotten.
 	}
 	if len(sources) == 0 {
 		return truncate()
 	}
-	if l.writer.keeper, err = q.keep(st, sources); err != nil {
+	if l.writer.keeper, err = l.quarantineSources(st, sources); err != nil {
 		return l.markFailed(err)
 	}
 	err = truncate()
@@ -123,8 +114,7 @@ func (q Quarantine) keepAndCut(from int64, truncate func() error) error {
 }
 
 // syncSourcesLocked returns the parts of the segments that have the offsets from the given one on, and syncs them.
-func (q Quarantine) syncSourcesLocked(st *logState, from int64) (sources []aside.Source, err error) {
-	l := q.log
+func (l *Log) syncSourcesLocked(st *logState, from int64) (sources []aside.Source, err error) {
 	if from >= st.end.Offset {
 		return nil, nil
 	}
@@ -137,7 +127,7 @@ func (q Quarantine) syncSourcesLocked(st *logState, from int64) (sources []aside
 			_ = l.check(st).BatchAt(i, s.End-1) // It finds a missing end. A reader of the tail notices a file that cannot be read.
 		}
 		if from > s.Base && seg.Size() > 0 {
-			if s.Base, s.Position, err = q.locateCut(st, i, from); err != nil {
+			if s.Base, s.Position, err = l.locateTruncation(st, i, from); err != nil {
 				return nil, err
 			}
 		}
@@ -154,9 +144,8 @@ func (q Quarantine) syncSourcesLocked(st *logState, from int64) (sources []aside
 	return sources, nil
 }
 
-// locateCut returns the first batch that a truncation removes from the i-th segment, or the end of that segment.
-func (q Quarantine) locateCut(st *logState, i int, to int64) (base, position int64, err error) {
-	l := q.log
+// locateTruncation returns the first batch that a truncation removes from the i-th segment, or the end of that segment.
+func (l *Log) locateTruncation(st *logState, i int, to int64) (base, position int64, err error) {
 	seg := st.segments[i]
 	if err := l.check(st).BatchAt(i, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, 0, err

@@ -96,7 +96,7 @@ func hasAsideFolder(disk vfs.FS) bool {
 
 func TestWhatATruncationKeeps(t *testing.T) {
 	to := func(offset int64) func(*Log) error {
-		return func(l *Log) error { return QuarantineOf(l).Truncate(offset) }
+		return func(l *Log) error { return l.QuarantineAndTruncate(offset) }
 	}
 	for name, tc := range map[string]struct {
 		start int64
@@ -108,7 +108,7 @@ func TestWhatATruncationKeeps(t *testing.T) {
 		"from the base of a segment": {0, to(16), 16},
 		"all":                        {0, to(0), 0},
 		"no deleted records":         {13, to(2), 13},
-		"a full truncation":          {13, func(l *Log) error { return QuarantineOf(l).TruncateFully(3) }, 13},
+		"a full truncation":          {13, func(l *Log) error { return l.QuarantineAndTruncateFully(3) }, 13},
 		"nothing at the end":         {0, to(asideEnd), asideEnd},
 		"nothing of an ordinary cut": {0, func(l *Log) error { return l.Truncate(10) }, asideEnd},
 	} {
@@ -143,8 +143,8 @@ func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 		from int64
 		cut  func(*Log) error
 	}{
-		"a truncation":      {10, func(l *Log) error { return QuarantineOf(l).Truncate(10) }},
-		"a full truncation": {0, func(l *Log) error { return QuarantineOf(l).TruncateFully(0) }},
+		"a truncation":      {10, func(l *Log) error { return l.QuarantineAndTruncate(10) }},
+		"a full truncation": {0, func(l *Log) error { return l.QuarantineAndTruncateFully(0) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem, random := vfs.NewMemFS(), rand.New(rand.NewPCG(1, 2))
@@ -196,7 +196,7 @@ func TestOtherRecordsDoNotContinueATail(t *testing.T) {
 			crashed = mem.SimulateCrash(nil, vfs.CrashKeepAll)
 		}
 	})
-	if err := QuarantineOf(l).Truncate(10); err != nil || crashed == nil {
+	if err := l.QuarantineAndTruncate(10); err != nil || crashed == nil {
 		t.Fatal(err, crashed)
 	}
 	s, l := openLog(t, crashed, asideConfig)
@@ -205,7 +205,7 @@ func TestOtherRecordsDoNotContinueATail(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := QuarantineOf(l).Truncate(10); err != nil {
+	if err := l.QuarantineAndTruncate(10); err != nil {
 		t.Fatal(err)
 	}
 	batches, _, err := readAside(s)
@@ -248,7 +248,7 @@ func TestTruncationGoesOnIfRecordsCannotBeKept(t *testing.T) {
 			if tc.fault.Err != nil {
 				disk.AddRule(tc.fault)
 			}
-			if err := QuarantineOf(l).Truncate(10); err != nil || l.EndOffset() != 10 {
+			if err := l.QuarantineAndTruncate(10); err != nil || l.EndOffset() != 10 {
 				t.Fatal(err, l.EndOffset())
 			}
 			missing := 30 - 2*int64(len(tc.want))
@@ -272,7 +272,7 @@ func TestOnlyOneSegmentIsCopiedAside(t *testing.T) {
 			written += call.Len
 		}
 	})
-	if err := QuarantineOf(l).Truncate(2); err != nil || written == 0 || written > asideConfig.SegmentBytes {
+	if err := l.QuarantineAndTruncate(2); err != nil || written == 0 || written > asideConfig.SegmentBytes {
 		t.Errorf("%v after %d bytes", err, written)
 	}
 }
@@ -280,7 +280,7 @@ func TestOnlyOneSegmentIsCopiedAside(t *testing.T) {
 func TestTailsShareTheLimitOutliveTheirTopicAndExpire(t *testing.T) {
 	mem := vfs.NewMemFS()
 	s, l, _ := newAsideLog(t, mem, aside.Limits{MaxBytes: 20 << 10, Retention: time.Hour})
-	if err := errors.Join(QuarantineOf(l).Truncate(30), QuarantineOf(l).Truncate(20), s.DeleteLog(l)); err != nil {
+	if err := errors.Join(l.QuarantineAndTruncate(30), l.QuarantineAndTruncate(20), s.DeleteLog(l)); err != nil {
 		t.Fatal(err)
 	}
 	gauges := func() (values []float64) {
@@ -308,7 +308,7 @@ func TestTailsShareTheLimitOutliveTheirTopicAndExpire(t *testing.T) {
 func TestDamageInATailIsAGap(t *testing.T) {
 	mem := vfs.NewMemFS()
 	s, l, _ := newAsideLog(t, mem, aside.Limits{})
-	if err := QuarantineOf(l).Truncate(24); err != nil {
+	if err := l.QuarantineAndTruncate(24); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID, logfiles.FileName(32, logfiles.LogSuffix))
@@ -341,7 +341,7 @@ func TestHoleOfALogIsAGapInItsTail(t *testing.T) {
 			closeStore(t, s)
 			damageFile(t, mem, l.filePath(logfiles.FileName(tc.segment, logfiles.LogSuffix)), tc.harm)
 			s, l = openLog(t, mem, asideConfig)
-			if err := QuarantineOf(l).Truncate(10); err != nil {
+			if err := l.QuarantineAndTruncate(10); err != nil {
 				t.Fatal(err)
 			}
 			tail := s.Aside().Tails()[0]
@@ -382,7 +382,7 @@ func TestShortenedFileOfATailIsAGap(t *testing.T) {
 	for _, hasDescription := range []bool{true, false} {
 		mem := vfs.NewMemFS()
 		s, l, _ := newAsideLog(t, mem, aside.Limits{})
-		if err := QuarantineOf(l).Truncate(10); err != nil {
+		if err := l.QuarantineAndTruncate(10); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)
@@ -401,7 +401,7 @@ func TestShortenedFileOfATailIsAGap(t *testing.T) {
 // TestInterruptedCutDoesNotBlameTheDisk crashes before each change of the disk. The checkpoints are then ahead of the log.
 func TestInterruptedCutDoesNotBlameTheDisk(t *testing.T) {
 	for name, cut := range map[string]func(*Log) error{
-		"records are kept":       func(l *Log) error { return QuarantineOf(l).Truncate(10) },
+		"records are kept":       func(l *Log) error { return l.QuarantineAndTruncate(10) },
 		"an ordinary truncation": func(l *Log) error { return l.Truncate(10) },
 		"a full truncation":      func(l *Log) error { return l.TruncateFully(100) },
 	} {
@@ -442,7 +442,7 @@ func TestTailOutlivesItsDescription(t *testing.T) {
 	for _, isDeleted := range []bool{false, true} {
 		mem := vfs.NewMemFS()
 		s, l, _ := newAsideLog(t, mem, aside.Limits{})
-		if err := QuarantineOf(l).Truncate(26); err != nil {
+		if err := l.QuarantineAndTruncate(26); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)
@@ -465,7 +465,7 @@ func TestMissingFilesDoNotStopAFullTruncation(t *testing.T) {
 	s, l, _ := newAsideLog(t, mem, aside.Limits{})
 	err := errors.Join(l.AdvanceStartOffset(4), mem.Remove(l.filePath(logfiles.FileName(0, logfiles.LogSuffix))), mem.Remove(l.filePath(logfiles.FileName(32, logfiles.LogSuffix))))
 	l.closeIdleFiles()
-	if err := errors.Join(err, QuarantineOf(l).TruncateFully(0)); err != nil {
+	if err := errors.Join(err, l.QuarantineAndTruncateFully(0)); err != nil {
 		t.Fatal(err)
 	}
 	if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(8, 32)) || s.Aside().Tails()[0].MissingOffsets() != 12 {

@@ -38,7 +38,7 @@ type logLoader struct {
 
 // loadLog fills a log from newLog. dir is the listing of its directory, and clean says that it was closed by a clean shutdown.
 func loadLog(l *Log, dir recovery.Listing, clean bool, p checkpointOffsets) error {
-	s, id, evidence := l.Store(), l.key().journalID(), RepairOf(l).evidence()
+	s, id, evidence := l.Store(), l.key().journalID(), l.evidence()
 	ld := &logLoader{log: l, points: p, Loader: recovery.Loader{
 		FS: s.fs, Dir: l.dir, Logger: s.logger, Now: s.now(), IndexIntervalBytes: l.config.Load().IndexIntervalBytes,
 		Listing: dir, Seals: readSeals(s.journal, id, journal.Seal), Replacement: readReplacement(s.journal, id),
@@ -136,7 +136,7 @@ func (ld *logLoader) readEpochs() error {
 	if ld.Rules.EpochsFrom = ld.Start; len(epochs) > 0 {
 		ld.Rules.EpochsFrom = max(ld.Start, epochs[0].Start)
 	}
-	if ld.isAdopted && len(epochs) > 0 && l.topic != metadataTopic && !TieredOf(l).epochsReachIntoBucket(epochs[0].Start) {
+	if ld.isAdopted && len(epochs) > 0 && l.topic != metadataTopic && !l.epochsReachIntoBucket(epochs[0].Start) {
 		ld.FirstEpochStart = epochs[0].Start
 	}
 	return nil
@@ -148,7 +148,7 @@ func (ld *logLoader) recoverSegments() (segs []*segment.Segment, scanned []recov
 		return nil, nil, err
 	}
 	l.snapshots.Load(ld.Listing.Snapshots)
-	RepairOf(l).evidence().ExpireAll(ld.Listing)
+	l.evidence().ExpireAll(ld.Listing)
 	if l.topic == metadataTopic {
 		intact, err := l.checkMetadataBatches(segs, ld.IsClean)
 		if err != nil {

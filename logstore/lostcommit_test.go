@@ -59,8 +59,8 @@ func TestLostAbortMarkerAndIndexOfAnOpenLog(t *testing.T) {
 	at := readValidBatches(t, l)[1].position
 	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at+markerBytes-1, []byte{9})
 	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 0, make([]byte, 26))
-	_, err := RepairOf(l).Scrub(0, ScrubOptions{})
-	mustSucceed(t, errors.Join(err, RepairOf(l).RebuildIndexes()))
+	_, err := l.Scrub(0, ScrubOptions{})
+	mustSucceed(t, errors.Join(err, l.RebuildIndexes()))
 	wantUnknownOutcome(t, l)
 }
 

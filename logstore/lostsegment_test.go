@@ -153,7 +153,7 @@ func TestLostSegmentIsFoundWithoutTheUsualEvidence(t *testing.T) {
 		}},
 		"a follower copies a compacted log before that round": {after: compacted, do: func(l *Log) {
 			l.SetConfig(compacted)
-			mustSucceed(t, CompactionOf(l).InheritHorizon(compact.Horizon{Values: 1000}))
+			mustSucceed(t, l.InheritHorizon(compact.Horizon{Values: 1000}))
 		}},
 		"only Apache Kafka has compacted it": {compacted, compacted, func(l *Log) {
 			markCompacted(t)(l)

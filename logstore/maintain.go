@@ -104,7 +104,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 		}
 		_, err := l.ApplyRetention(now)
 		if err == nil {
-			_, err = TieredOf(l).ApplyLocalRetention(now)
+			_, err = l.tiering().ApplyLocalRetention(now)
 		}
 		errs = append(errs, ignoreClosedOrFailedLogError(err))
 	}

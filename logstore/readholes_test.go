@@ -93,7 +93,7 @@ func TestFlippedOffsetAfterAGap(t *testing.T) {
 		}
 		at := readValidBatches(t, l)[2].position
 		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at+7, []byte{byte(c.bases[2]) ^ c.bit})
-		_, err := RepairOf(l).Scrub(0, ScrubOptions{})
+		_, err := l.Scrub(0, ScrubOptions{})
 		if d := l.Damage(); err != nil || d == nil || [2]int64{d.From, d.To} != c.hole {
 			t.Errorf("with the offsets %v, the damage is %v: %v", c.bases, d, err)
 		}
@@ -107,7 +107,7 @@ func TestZeroedOffsetIsNotTheFirst(t *testing.T) {
 		_, l := openLog(t, disk, Config{})
 		appendCopies(t, l, 4, plainBatch(1, t0, "value"))
 		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), 0, make([]byte, readValidBatches(t, l)[last].position+8))
-		_, err := RepairOf(l).Scrub(0, ScrubOptions{})
+		_, err := l.Scrub(0, ScrubOptions{})
 		if d := l.Damage(); err != nil || d == nil || d.From != 0 || d.To != 4 {
 			t.Errorf("with zeros up to the batch %d, the damage is %v: %v", last, d, err)
 		}

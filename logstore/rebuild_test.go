@@ -35,7 +35,7 @@ func TestRebuildSurvivesACrashAtEachCall(t *testing.T) {
 	})
 	r, err := NewRebuild(old, 1)
 	mustSucceed(t, err)
-	mustSucceed(t, CompactionOf(r.Log()).InheritHorizon(horizon))
+	mustSucceed(t, r.Log().InheritHorizon(horizon))
 	for _, offset := range []int64{2, 3, 6, 8} {
 		b := plainBatch(1, t0, "new")
 		b.SetBaseOffset(offset)
@@ -56,10 +56,10 @@ func TestRebuildSurvivesACrashAtEachCall(t *testing.T) {
 			t.Fatalf("crash %d: the log is gone", i)
 		}
 		got := readToEnd(t, l, l.StartOffset(), 1000)
-		isOld := i < beforeSwitch && bytes.Equal(got, oldBatches) && CompactionOf(l).Horizon() == compact.Horizon{}
-		isNew := bytes.Equal(got, newBatches) && l.StartOffset() == 1 && CompactionOf(l).Horizon() == horizon
+		isOld := i < beforeSwitch && bytes.Equal(got, oldBatches) && l.Horizon() == compact.Horizon{}
+		isNew := bytes.Equal(got, newBatches) && l.StartOffset() == 1 && l.Horizon() == horizon
 		if !isOld && !isNew || l.Damage() != nil {
-			t.Fatalf("crash %d: the log has [%d, %d) and the horizon %+v: %v", i, l.StartOffset(), l.EndOffset(), CompactionOf(l).Horizon(), l.Damage())
+			t.Fatalf("crash %d: the log has [%d, %d) and the horizon %+v: %v", i, l.StartOffset(), l.EndOffset(), l.Horizon(), l.Damage())
 		}
 		mustAppend(t, l, plainBatch(1, t0, "more"))
 		s.runDueDeletions(time.Now())

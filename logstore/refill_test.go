@@ -25,7 +25,7 @@ func scrubAll(t testing.TB, l *Log) {
 	t.Helper()
 	for offset := int64(0); offset >= 0; {
 		var err error
-		if offset, err = RepairOf(l).Scrub(offset, ScrubOptions{}); err != nil {
+		if offset, err = l.Scrub(offset, ScrubOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -34,15 +34,15 @@ func scrubAll(t testing.TB, l *Log) {
 // refillFrom repairs the holes of a log as far as the given batches match, as a replica does.
 func refillFrom(l *Log, batches []byte) error {
 	refill := func(h Hole) error {
-		return RepairOf(l).Refill(h, func(yield func([]byte, error) bool) { yield(batches, nil) })
+		return l.Refill(h, func(yield func([]byte, error) bool) { yield(batches, nil) })
 	}
-	if err := RepairOf(l).refiller().Reread(); err != nil {
+	if err := l.refiller().Reread(); err != nil {
 		return err
 	}
 	for _, h := range l.Holes() {
 		err := refill(h)
 		if errors.Is(err, ErrMismatch) {
-			for _, chunk := range RepairOf(l).Chunks(h) {
+			for _, chunk := range l.Chunks(h) {
 				if err = refill(chunk); err != nil && !errors.Is(err, ErrMismatch) {
 					break
 				}
@@ -52,8 +52,8 @@ func refillFrom(l *Log, batches []byte) error {
 			return err
 		}
 	}
-	if RepairOf(l).NeedsRewrite() {
-		return RepairOf(l).RebuildIndexes()
+	if l.NeedsRewrite() {
+		return l.RebuildIndexes()
 	}
 	return nil
 }
@@ -70,8 +70,8 @@ func (s stoppedLog) mend(l *Log) error {
 // wantWhole checks that a log is as it was before any damage.
 func (s stoppedLog) wantWhole(t *testing.T, when string, l *Log) {
 	t.Helper()
-	if scrubAll(t, l); l.Damage() != nil || RepairOf(l).NeedsRewrite() {
-		t.Fatalf("%s: the damage is %v, a rewrite is needed: %t", when, l.Damage(), RepairOf(l).NeedsRewrite())
+	if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() {
+		t.Fatalf("%s: the damage is %v, a rewrite is needed: %t", when, l.Damage(), l.NeedsRewrite())
 	}
 	l.SetHighWatermark(math.MaxInt64)
 	if got := readValidBatches(t, l); !slices.EqualFunc(got, s.batches, func(a, b fetchedBatch) bool { return a.bytes == b.bytes }) {
@@ -204,7 +204,7 @@ func TestScrubMendsOtherFiles(t *testing.T) {
 			})
 			when := fmt.Sprintf("byte %d of %s", at, name)
 			scrubAll(t, l)
-			if now, _ := vfs.ReadFile(disk, path); !RepairOf(l).NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, logfiles.FileName(l.ActiveBaseOffset(), "")) {
+			if now, _ := vfs.ReadFile(disk, path); !l.NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, logfiles.FileName(l.ActiveBaseOffset(), "")) {
 				t.Fatalf("%s is not found", when)
 			}
 			if err := stopped.mend(l); err != nil {
@@ -279,7 +279,7 @@ func TestRefillOfAnExpiredSegmentIsStale(t *testing.T) {
 	s, l := stopped.open(t, 0, func(b []byte) []byte { b[70] ^= 1; return b })
 	scrubAll(t, l)
 	commitAll(l)
-	err := RepairOf(l).Refill(l.Holes()[0], func(yield func([]byte, error) bool) {
+	err := l.Refill(l.Holes()[0], func(yield func([]byte, error) bool) {
 		mustSucceed(t, errors.Join(l.AdvanceStartOffset(l.EndOffset()), s.ApplyRetention(s.now()), s.RunMaintenance(s.now().Add(time.Hour))))
 		yield([]byte(stopped.batches[0].bytes), nil)
 	})
@@ -324,8 +324,8 @@ func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if scrubAll(t, l); len(l.state.Load().segments[0].Holes()) > 0 || RepairOf(l).NeedsRewrite() || l.StartOffset() != start {
-			t.Fatalf("the log starts at %d, has the holes %v, and needs a rewrite: %t", l.StartOffset(), l.state.Load().segments[0].Holes(), RepairOf(l).NeedsRewrite())
+		if scrubAll(t, l); len(l.state.Load().segments[0].Holes()) > 0 || l.NeedsRewrite() || l.StartOffset() != start {
+			t.Fatalf("the log starts at %d, has the holes %v, and needs a rewrite: %t", l.StartOffset(), l.state.Load().segments[0].Holes(), l.NeedsRewrite())
 		}
 		closeStore(t, s)
 		s, l = openLog(t, stopped.disk, holesConfig)

@@ -16,13 +16,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// Repair finds and removes the faults of a log; package repair does the work. Any goroutine may call the methods.
-type Repair struct{ log logAccess }
+// This file finds and removes the faults of a log. Package repair does the work.
 
-// RepairOf returns the repairs of a log.
-func RepairOf(l *Log) Repair { return Repair{logAccess{l}} }
-
-// ScrubOptions configure Repair.Scrub.
+// ScrubOptions configure Log.Scrub.
 type ScrubOptions struct {
 	// Pace is told of the bytes that have been read, at most 1 MiB at a time. It may wait, and its error ends
 	// the scrub. It may be nil.
@@ -32,16 +28,15 @@ type ScrubOptions struct {
 // Scrub reads the segment with the given offset from the disk, past the page cache, and checks its batches and
 // indexes. It returns the base offset of the next segment, or -1 after the newest one. Log.Holes and NeedsRewrite then
 // report what it has found, and Refill and RebuildIndexes repair it.
-func (r Repair) Scrub(offset int64, o ScrubOptions) (next int64, err error) {
-	return repair.NewScrubber(scrubbedLog{r.log}, o.Pace).Scrub(offset)
+func (l *Log) Scrub(offset int64, o ScrubOptions) (next int64, err error) {
+	return repair.NewScrubber(scrubbedLog{logAccess{l}}, o.Pace).Scrub(offset)
 }
 
 // NeedsRewrite reports whether RebuildIndexes has work: a fault that costs no records, such as a wrong index.
-func (r Repair) NeedsRewrite() bool { return r.log.verifier.NeedsRewrite() }
+func (l *Log) NeedsRewrite() bool { return l.verifier.NeedsRewrite() }
 
 // RebuildIndexes builds the indexes and the sums again that are known to be wrong. Appends wait meanwhile.
-func (r Repair) RebuildIndexes() error {
-	l := r.log
+func (l *Log) RebuildIndexes() error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
@@ -58,18 +53,18 @@ var ErrMismatch = segment.ErrMismatch
 // has stored batches in ascending order, as a fetch returns them. Refill skips those before the hole, and takes no more than it needs.
 //
 // The log is unchanged after ErrMismatch, after an error of batches, and after ErrStale, which says that the hole has changed.
-func (r Repair) Refill(h Hole, batches iter.Seq2[[]byte, error]) error {
-	return r.refiller().Refill(h, batches)
+func (l *Log) Refill(h Hole, batches iter.Seq2[[]byte, error]) error {
+	return l.refiller().Refill(h, batches)
 }
 
 // Chunks returns the parts of a hole that Refill can repair one by one.
-func (r Repair) Chunks(h Hole) []Hole { return r.refiller().Chunks(h) }
+func (l *Log) Chunks(h Hole) []Hole { return l.refiller().Chunks(h) }
 
-func (r Repair) refiller() repair.Refiller {
-	return repair.NewRefiller(refilledLog{r.log}, r.evidence())
+func (l *Log) refiller() repair.Refiller {
+	return repair.NewRefiller(refilledLog{logAccess{l}}, l.evidence())
 }
 
-func (r Repair) evidence() repair.Evidence { return repair.NewEvidence(r.log) }
+func (l *Log) evidence() repair.Evidence { return repair.NewEvidence(logAccess{l}) }
 
 // A Salvage gives up the corrupt ranges of a log, one segment at a time: call Prepare, then Install, and always Close.
 type Salvage = repair.Salvage
@@ -80,11 +75,11 @@ type UnknownOutcomeError = salvage.UnknownOutcomeError
 // PlanSalvage finds out how the log can be salvaged, and changes no file. It first tries the bytes again that the disk has refused.
 // It returns nil if the log has no corrupt range. The error may be an *UnknownOutcomeError, or ErrStale if it has found another
 // range or the log has changed.
-func (r Repair) PlanSalvage() (*Salvage, error) {
-	if err := r.refiller().Reread(); err != nil {
+func (l *Log) PlanSalvage() (*Salvage, error) {
+	if err := l.refiller().Reread(); err != nil {
 		return nil, err
 	}
-	return repair.PlanSalvage(salvagedLog{r.log})
+	return repair.PlanSalvage(salvagedLog{logAccess{l}})
 }
 
 // scrubbedLog implements repair.ScrubLog.

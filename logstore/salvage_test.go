@@ -34,9 +34,9 @@ func checkReadErrorsOfATail(t *testing.T, limits aside.Limits, keptEnd int64) {
 				}
 			})
 			disk.AddRule(fault)
-			err := QuarantineOf(l).Truncate(10)
+			err := l.QuarantineAndTruncate(10)
 			s, l := openLog(t, mem.SimulateCrash(nil, vfs.CrashKeepAll), asideConfig)
-			if err := QuarantineOf(l).Truncate(10); err != nil {
+			if err := l.QuarantineAndTruncate(10); err != nil {
 				t.Fatal(err)
 			}
 			if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(10, asideEnd)) && !slices.Equal(got, evenOffsets(10, keptEnd)) {
@@ -78,7 +78,7 @@ func (f badPageFile) ReadAt(p []byte, at int64) (int, error) {
 func TestBadPageCostsOnlyItsRecordsInATail(t *testing.T) {
 	s, l := openLog(t, badPageFS{vfs.NewMemFS(), 2 << 20}, Config{RetentionAge: -1})
 	appendCopies(t, l, 100, plainBatch(1, t0, strings.Repeat("x", 30_000)))
-	if err := QuarantineOf(l).TruncateFully(0); err != nil {
+	if err := l.QuarantineAndTruncateFully(0); err != nil {
 		t.Fatal(err)
 	}
 	batches, gaps, err := readAside(s)

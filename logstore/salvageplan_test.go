@@ -22,7 +22,7 @@ import (
 // salvageAll gives up all corrupt ranges of a log, and returns them.
 func salvageAll(l *Log) (lost []Hole, _ error) {
 	for range 100 {
-		s, err := RepairOf(l).PlanSalvage()
+		s, err := l.PlanSalvage()
 		if s == nil && !errors.Is(err, ErrStale) {
 			return lost, err
 		} else if s == nil {
@@ -99,7 +99,7 @@ func openAndScrub(t *testing.T, disk vfs.FS) (*Store, *Log) {
 	l.SetHighWatermark(math.MaxInt64)
 	for next := int64(0); next >= 0; {
 		var err error
-		if next, err = RepairOf(l).Scrub(next, ScrubOptions{}); err != nil {
+		if next, err = l.Scrub(next, ScrubOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -193,8 +193,8 @@ func TestSalvageKeepsTheOutcomesOfTransactions(t *testing.T) {
 				}
 				wantSalvaged(t, "at once", l, c.want)
 				closeWithoutFlush(t, s)
-				if _, l = openAndScrub(t, s.fs); l.Damage() != nil || RepairOf(l).NeedsRewrite() || l.LostEnd() {
-					t.Errorf("after a restart, the corrupt ranges are %v, and an index is wrong: %t", l.Holes(), RepairOf(l).NeedsRewrite())
+				if _, l = openAndScrub(t, s.fs); l.Damage() != nil || l.NeedsRewrite() || l.LostEnd() {
+					t.Errorf("after a restart, the corrupt ranges are %v, and an index is wrong: %t", l.Holes(), l.NeedsRewrite())
 				}
 				wantSalvaged(t, "after a restart", l, c.want)
 			})
@@ -210,7 +210,7 @@ func TestSalvageWithoutFactsChangesNothing(t *testing.T) {
 		before, _ := vfs.ReadFile(story.disk, story.path(0, logfiles.LogSuffix))
 		for range 2 { // A startup must not make a new index pass for the old one.
 			s, l := openAndScrub(t, story.disk)
-			_ = RepairOf(l).RebuildIndexes()
+			_ = l.RebuildIndexes()
 			_, err := salvageAll(l)
 			after, _ := vfs.ReadFile(story.disk, story.path(0, logfiles.LogSuffix))
 			if unknown, ok := errors.AsType[*UnknownOutcomeError](err); !ok || unknown.DeleteBefore != 2 || !slices.Equal(before, after) {
@@ -219,7 +219,7 @@ func TestSalvageWithoutFactsChangesNothing(t *testing.T) {
 			closeStore(t, s)
 		}
 		_, l := openAndScrub(t, story.disk)
-		if err := errors.Join(l.AdvanceStartOffset(2), RepairOf(l).RebuildIndexes()); err != nil || l.Damage() != nil {
+		if err := errors.Join(l.AdvanceStartOffset(2), l.RebuildIndexes()); err != nil || l.Damage() != nil {
 			t.Fatalf("clean %t: after the deletion, %v is left: %v", clean, l.Damage(), err)
 		}
 		if got := consumeCommitted(t, l); !slices.Equal(got, []int64{2, 3, 5}) {
@@ -256,8 +256,8 @@ func TestCrashAtEachCallOfASalvage(t *testing.T) {
 		if _, err := salvageAll(l); err != nil {
 			t.Fatalf("crash %d: %v", i, err)
 		}
-		if RepairOf(l).NeedsRewrite() {
-			if err := RepairOf(l).RebuildIndexes(); err != nil {
+		if l.NeedsRewrite() {
+			if err := l.RebuildIndexes(); err != nil {
 				t.Fatalf("crash %d: %v", i, err)
 			}
 		}
@@ -308,7 +308,7 @@ func TestSalvageOfAdjacentRanges(t *testing.T) {
 		}
 		l.SetHighWatermark(l.EndOffset())
 		overwrite(t, disk, path.Join(l.Dir(), logfiles.FileName(0, logfiles.LogSuffix)), position, make([]byte, 20))
-		if _, err := RepairOf(l).Scrub(0, ScrubOptions{}); err != nil {
+		if _, err := l.Scrub(0, ScrubOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

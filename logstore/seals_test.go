@@ -85,8 +85,8 @@ func TestHoleHasExactOffsets(t *testing.T) {
 					}
 				}
 				mustSucceed(t, stopped.mend(l))
-				if scrubAll(t, l); l.Damage() != nil || RepairOf(l).NeedsRewrite() || !bytes.Equal(readToEnd(t, l, 0, 1<<20), joinBatches(stopped.batches)) {
-					t.Errorf("after the refill, the holes are %v, and an index is wrong: %t", l.Holes(), RepairOf(l).NeedsRewrite())
+				if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || !bytes.Equal(readToEnd(t, l, 0, 1<<20), joinBatches(stopped.batches)) {
+					t.Errorf("after the refill, the holes are %v, and an index is wrong: %t", l.Holes(), l.NeedsRewrite())
 				}
 			})
 		}
@@ -106,7 +106,7 @@ func TestRefillTakesOnlyTheSealedBytes(t *testing.T) {
 	} {
 		other := slices.Clone(stopped.batches)
 		other[6].bytes = string(change(batch.Batch(other[6].bytes)))
-		err := RepairOf(l).Refill(l.Holes()[0], func(yield func([]byte, error) bool) { yield(joinBatches(other), nil) })
+		err := l.Refill(l.Holes()[0], func(yield func([]byte, error) bool) { yield(joinBatches(other), nil) })
 		if after, _ := vfs.ReadFile(l.store.fs, dataFileOf(l, 0)); !errors.Is(err, ErrMismatch) || !bytes.Equal(before, after) {
 			t.Fatalf("with %s, the refill gives %v", name, err)
 		}
@@ -143,7 +143,7 @@ func TestCorruptSumsAreNoEvidence(t *testing.T) {
 			t.Fatalf("harm %d: a reader gets %d batches, and the holes are %v", i, len(got), l.Holes())
 		}
 		scrubAll(t, l)
-		mustSucceed(t, RepairOf(l).RebuildIndexes())
+		mustSucceed(t, l.RebuildIndexes())
 		closeStore(t, s)
 		if got, _ := vfs.ReadFile(disk, name); !bytes.Equal(got, want) || l.Damage() != nil {
 			t.Fatalf("harm %d: the sums are %x, want %x; the holes are %v", i, got, want, l.Holes())
@@ -442,8 +442,8 @@ func TestPowerCutAtEachCallLeavesNoHole(t *testing.T) {
 		}
 		for i, mode := range vfs.CrashModes() {
 			s, l := openLog(t, afterCrash(i, mem.SimulateCrash(random, mode)), config)
-			if scrubAll(t, l); l.Damage() != nil || RepairOf(l).NeedsRewrite() || l.EndOffset() < flushed {
-				t.Fatalf("%v before %v: the log ends at %d, want %d; the holes are %v; an index is wrong: %t", mode, c, l.EndOffset(), flushed, l.Holes(), RepairOf(l).NeedsRewrite())
+			if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || l.EndOffset() < flushed {
+				t.Fatalf("%v before %v: the log ends at %d, want %d; the holes are %v; an index is wrong: %t", mode, c, l.EndOffset(), flushed, l.Holes(), l.NeedsRewrite())
 			}
 			closeWithoutFlush(t, s)
 			crashes++

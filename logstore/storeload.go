@@ -199,7 +199,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	points := s.points[key]
 	points.start = max(points.start, s.recordedStart(key), sealer{l}.offset(journal.LocalStart))
 	if err = loadLog(l, dir, s.clean, points); err == nil {
-		err = TieredOf(l).load()
+		err = l.loadTieredState()
 	}
 	if err != nil {
 		err = fmt.Errorf("open %s: %w", path, toFormatTooNewError(err))

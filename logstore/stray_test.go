@@ -42,7 +42,7 @@ func TestStrayBlock(t *testing.T) {
 						})
 						s, l = openLog(t, disk, config)
 						defer closeWithoutFlush(t, s)
-						if _, err := RepairOf(l).Scrub(0, ScrubOptions{}); err != nil {
+						if _, err := l.Scrub(0, ScrubOptions{}); err != nil {
 							t.Fatal(err)
 						}
 						holes, end := l.Holes(), int64(to+block+min(shift, 1))
@@ -76,7 +76,7 @@ func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	})
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
-	_, err := RepairOf(l).Scrub(0, ScrubOptions{})
+	_, err := l.Scrub(0, ScrubOptions{})
 	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 0 || holes[0].To != 18 {
 		t.Errorf("holes %+v, want the chunk from 0 to 18: %v", holes, err)
 	}
@@ -104,7 +104,7 @@ func TestStrayCopyOfTheBatchBeforeAGap(t *testing.T) {
 	})
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
-	_, err := RepairOf(l).Scrub(0, ScrubOptions{})
+	_, err := l.Scrub(0, ScrubOptions{})
 	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 0 || holes[0].To != 4 {
 		t.Errorf("holes %+v, want the chunk from 0 to 4: %v", holes, err)
 	}
@@ -129,7 +129,7 @@ func TestStrayCopyOfTheEndOfASegmentBeforeAGap(t *testing.T) {
 	})
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
-	_, err := RepairOf(l).Scrub(0, ScrubOptions{})
+	_, err := l.Scrub(0, ScrubOptions{})
 	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 0 || holes[0].To != 6 {
 		t.Errorf("holes %+v, want the chunk from 0 to 6: %v", holes, err)
 	}

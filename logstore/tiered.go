@@ -12,30 +12,41 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// Tiered is the side of a log that faces the bucket. Package tiered tells what to upload, and removes uploaded segments from
-// the disk. The methods in this file exchange the producer state with the bucket, so that an empty replica can continue
-// from there. Any goroutine may call the methods.
-type Tiered struct {
-	tiered.Manager
+// This file is the side of a log that faces the bucket. Package tiered tells what to upload, and removes uploaded segments
+// from the disk. The log exchanges its producer state with the bucket, so that an empty replica can continue from there.
+// The log need not have Config.Tiered for any of these methods.
 
-	log *Log
-}
+func (l *Log) tiering() tiered.Manager { return tiered.NewManager(&l.bucket, tieredLog{logAccess{l}}) }
 
-// TieredOf returns the tiered side of a log. The log need not have Config.Tiered.
-func TieredOf(l *Log) Tiered { return Tiered{tiered.NewManager(&l.bucket, tieredLog{logAccess{l}}), l} }
+// IsStartGuess reports whether the replica has lost its log start offset, so that the offset may be too low.
+func (l *Log) IsStartGuess() bool { return l.tiering().IsStartGuess() }
 
-// stored returns the state in the journal.
-func (t Tiered) stored() (_ tiered.State, exists bool) {
-	value, _ := t.log.Store().journal.Get(t.log.journalKey(journal.Tiered, 0))
+// MayBeNewlyTiered reports whether the topic may have become tiered while this replica was down.
+func (l *Log) MayBeNewlyTiered() bool { return l.tiering().MayBeNew() }
+
+// SetUploadedEnd lets local retention delete the segments below end. A confirmed segment manifest must cover them.
+func (l *Log) SetUploadedEnd(end int64) { l.tiering().SetUploadedEnd(end) }
+
+// UploadedEnd returns the last value of SetUploadedEnd since the log was opened, or 0.
+func (l *Log) UploadedEnd() int64 { return l.tiering().UploadedEnd() }
+
+// AdoptLedger takes the log start offset and the leader epochs of the bucket from a confirmed segment manifest.
+func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) { l.tiering().AdoptLedger(start, epochs) }
+
+// DropUploadedDamage removes the corrupt segments that the bucket has, and all segments before them.
+func (l *Log) DropUploadedDamage(now time.Time) error { return l.tiering().DropUploadedDamage(now) }
+
+// storedTieredState returns the state in the journal.
+func (l *Log) storedTieredState() (_ tiered.State, exists bool) {
+	value, _ := l.Store().journal.Get(l.journalKey(journal.Tiered, 0))
 	return tiered.Decode(value)
 }
 
-// load restores the state after the log's segments are loaded. Without a stored state, a tiered log assumes that the
+// loadTieredState restores the state after the log's segments are loaded. Without a stored state, a tiered log assumes that the
 // bucket has all earlier records.
-func (t Tiered) load() error {
-	l := t.log
+func (l *Log) loadTieredState() error {
 	c, local := l.config.Load(), l.LocalStartOffset()
-	if s, ok := t.stored(); ok {
+	if s, ok := l.storedTieredState(); ok {
 		s.Start = min(s.Start, local) // A crash may have undone more than the journal says.
 		l.bucket.SetState(&s)
 		l.bucket.Configure(c.tiering(), local)
@@ -51,8 +62,7 @@ func (t Tiered) load() error {
 
 // HasLostProducers reports whether the log may have forgotten the producers of the records in the bucket, because it has
 // lost its snapshots.
-func (t Tiered) HasLostProducers() bool {
-	l := t.log
+func (l *Log) HasLostProducers() bool {
 	if start, local := l.StartOffsets(); start == local {
 		return false
 	}
@@ -65,8 +75,7 @@ func (t Tiered) HasLostProducers() bool {
 type Backlog = tiered.Backlog
 
 // BacklogFrom returns what a bucket that ends at the offset "from" lacks.
-func (t Tiered) BacklogFrom(now time.Time, from int64) (b Backlog, err error) {
-	l := t.log
+func (l *Log) BacklogFrom(now time.Time, from int64) (b Backlog, err error) {
 	err = l.withView(func(st *logState) error {
 		b, err = tiered.BacklogOf(tieredSnapshot{snapshotAccess{l, st}}, l.config.Load().tiering(), now, from)
 		return err
@@ -76,8 +85,7 @@ func (t Tiered) BacklogFrom(now time.Time, from int64) (b Backlog, err error) {
 
 // ProducerSnapshotAt returns the producer state at a batch boundary on disk, in the format of a snapshot file. If that
 // file is missing, it replays the batches after an earlier one.
-func (t Tiered) ProducerSnapshotAt(offset int64) ([]byte, error) {
-	l := t.log
+func (l *Log) ProducerSnapshotAt(offset int64) ([]byte, error) {
 	if entries, err := l.snapshots.Read(offset); err == nil {
 		return producer.EncodeSnapshot(entries), nil
 	}
@@ -98,8 +106,7 @@ func (t Tiered) ProducerSnapshotAt(offset int64) ([]byte, error) {
 // ContinueFromBucket removes all records of a tiered log. The log is then empty at the offset end, and the bucket has
 // the records from start to end. epochs are their leader epochs, and producers is the snapshot at end. After a crash,
 // the log has either all of this, or an end that is not higher than before.
-func (t Tiered) ContinueFromBucket(start, end int64, epochs []EpochEntry, producers []byte) error {
-	l := t.log
+func (l *Log) ContinueFromBucket(start, end int64, epochs []EpochEntry, producers []byte) error {
 	entries, err := producer.DecodeSnapshot(producers)
 	if err != nil {
 		return err
@@ -135,8 +142,7 @@ func (t Tiered) ContinueFromBucket(start, end int64, epochs []EpochEntry, produc
 
 // ReopenTxns durably replaces the producers of a log that has lost them. open are the transactions that the bucket has as open
 // at the offset end. It does nothing and returns false unless the disk is empty at that offset.
-func (t Tiered) ReopenTxns(end int64, open []producer.SnapshotEntry) (bool, error) {
-	l := t.log
+func (l *Log) ReopenTxns(end int64, open []producer.SnapshotEntry) (bool, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil || l.LocalStartOffset() != end || l.writer.tail.Load() != end {

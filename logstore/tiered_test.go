@@ -47,7 +47,7 @@ func newTieredLog(t *testing.T, fsys vfs.FS) (*Store, *Log) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	TieredOf(l).SetUploadedEnd(6)
+	l.SetUploadedEnd(6)
 	return s, l
 }
 
@@ -57,7 +57,7 @@ func TestLocalRetentionKeepsTheLogStartAndTheEpochs(t *testing.T) {
 	s, l := newTieredLog(t, faults)
 	check := func(when string, l *Log) {
 		epoch, end := l.EndOffsetForEpoch(0)
-		if l.StartOffset() != 0 || TieredOf(l).IsStartGuess() || l.LocalStartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
+		if l.StartOffset() != 0 || l.IsStartGuess() || l.LocalStartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
 			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.StartOffset(), l.LocalStartOffset(), l.Epochs(), l.Damage())
 		}
 	}
@@ -104,8 +104,8 @@ func TestLogStartNeverFollowsFromTheFiles(t *testing.T) {
 			c.harm(disk, s.pathInDataDir(JournalFile))
 		}
 		for run := range 2 {
-			if s, l = openLog(t, disk, c.config); l.StartOffset() != c.want || TieredOf(l).IsStartGuess() != (c.harm != nil) || TieredOf(l).MayBeNew() {
-				t.Errorf("%s, run %d: the log starts at %d, want %d; it may be newly tiered: %t", name, run, l.StartOffset(), c.want, TieredOf(l).MayBeNew())
+			if s, l = openLog(t, disk, c.config); l.StartOffset() != c.want || l.IsStartGuess() != (c.harm != nil) || l.MayBeNewlyTiered() {
+				t.Errorf("%s, run %d: the log starts at %d, want %d; it may be newly tiered: %t", name, run, l.StartOffset(), c.want, l.MayBeNewlyTiered())
 			}
 			closeStore(t, s)
 		}
@@ -119,7 +119,7 @@ func TestContinueFromBucketIsWholeAfterACrash(t *testing.T) {
 	epochs := []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 1, Start: 3}, {Epoch: 2, Start: 6}, {Epoch: 5, Start: 90}}
 	producers := []producer.SnapshotEntry{{ProducerID: 7, LastSequence: 4, LastOffset: 80, TimestampMs: time.Now().UnixMilli(), TxnFirst: 70}}
 	crashed := crashAtEachChange(disk, faults, func() {
-		if err := TieredOf(l).ContinueFromBucket(1, 100, epochs, producer.EncodeSnapshot(producers)); err != nil {
+		if err := l.ContinueFromBucket(1, 100, epochs, producer.EncodeSnapshot(producers)); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -149,7 +149,7 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		if span.Release(); l.Damage() == nil {
 			t.Fatal("the log has not found the damage")
 		}
-		if err := TieredOf(l).DropUploadedDamage(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.StartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
+		if err := l.DropUploadedDamage(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.StartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
 			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.LocalStartOffset(), err, l.Damage())
 		}
 	}
@@ -194,8 +194,8 @@ func TestNoTransactionStaysOpenAtAHoleThatIsUploaded(t *testing.T) {
 		t.Fatalf("before, the open transactions are %v", open)
 	}
 	commitAll(l)
-	TieredOf(l).SetUploadedEnd(start)
-	if err := TieredOf(l).DropUploadedDamage(t0); err != nil {
+	l.SetUploadedEnd(start)
+	if err := l.DropUploadedDamage(t0); err != nil {
 		t.Fatal(err)
 	}
 	for _, when := range []string{"at once", "after a crash"} {
@@ -212,10 +212,10 @@ func TestNoTransactionStaysOpenAtAHoleThatIsUploaded(t *testing.T) {
 // A follower has lost the file, and has stored the epochs of its disk since.
 func TestLedgerBringsTheOldestEpochsBack(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{Tiered: true})
-	if err := TieredOf(l).ContinueFromBucket(1, 20, []EpochEntry{{Epoch: 2, Start: 16}}, producer.EncodeSnapshot(nil)); err != nil {
+	if err := l.ContinueFromBucket(1, 20, []EpochEntry{{Epoch: 2, Start: 16}}, producer.EncodeSnapshot(nil)); err != nil {
 		t.Fatal(err)
 	}
-	TieredOf(l).AdoptLedger(1, []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 2, Start: 5}})
+	l.AdoptLedger(1, []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 2, Start: 5}})
 	if _, end := l.EndOffsetForEpoch(0); end != 5 {
 		t.Errorf("the first epoch ends at %d", end)
 	}
@@ -279,8 +279,8 @@ func TestSecondCrashDoesNotForgetTheHoleInAnOpenTransaction(t *testing.T) {
 		t.Errorf("before, the open transactions are %v, and the damage is %v", l.OpenTransactions(), l.Damage())
 	}
 	commitAll(l)
-	TieredOf(l).SetUploadedEnd(start)
-	if n, err := TieredOf(l).ApplyLocalRetention(t0); n == 0 || err != nil || len(l.OpenTransactions()) > 0 {
+	l.SetUploadedEnd(start)
+	if n, err := l.tiering().ApplyLocalRetention(t0); n == 0 || err != nil || len(l.OpenTransactions()) > 0 {
 		t.Errorf("%d segments have left the disk, %v, and the open transactions are %v", n, err, l.OpenTransactions())
 	}
 }
@@ -289,7 +289,7 @@ func TestOnlyALogThatWasNotTieredMayBeNew(t *testing.T) {
 	for _, wasTiered := range []bool{false, true} {
 		disk := vfs.NewMemFS()
 		s, l := openLog(t, disk, Config{Tiered: wasTiered})
-		if err := TieredOf(l).ContinueFromBucket(0, 20, nil, producer.EncodeSnapshot(nil)); err != nil {
+		if err := l.ContinueFromBucket(0, 20, nil, producer.EncodeSnapshot(nil)); err != nil {
 			t.Fatal(err)
 		}
 		if !wasTiered {
@@ -299,7 +299,7 @@ func TestOnlyALogThatWasNotTieredMayBeNew(t *testing.T) {
 			if closeStore(t, s); wasTiered && run == 0 {
 				damageFile(t, disk, s.pathInDataDir(JournalFile), nil)
 			}
-			if s, l = openLog(t, disk, Config{Tiered: true}); !TieredOf(l).IsStartGuess() || TieredOf(l).MayBeNew() == wasTiered {
+			if s, l = openLog(t, disk, Config{Tiered: true}); !l.IsStartGuess() || l.MayBeNewlyTiered() == wasTiered {
 				t.Errorf("was tiered: %v; the state is %+v", wasTiered, l.bucket.State())
 			}
 		}
@@ -313,7 +313,7 @@ func TestCrashedLogTellsDeletedRecordsFromUploadedOnes(t *testing.T) {
 			s, l := newTieredLog(t, disk)
 			err := errors.Join(l.AdvanceStartOffset(2), s.writeOffsetCheckpoints())
 			if isUploaded {
-				_, failure := TieredOf(l).ApplyLocalRetention(time.Now())
+				_, failure := l.tiering().ApplyLocalRetention(time.Now())
 				err = errors.Join(err, failure, l.deleteFilesOfRemovedSegments(s, time.Now(), false))
 			}
 			if hasNewCheckpoint {
@@ -327,8 +327,8 @@ func TestCrashedLogTellsDeletedRecordsFromUploadedOnes(t *testing.T) {
 			for run := range 2 {
 				disk = disk.SimulateCrash(nil, vfs.CrashLoseAll)
 				s, l = openLog(t, disk, tieredConfig)
-				takesUploadedForDeleted := TieredOf(l).MayBeNew() && l.LocalStartOffset() > 2
-				if err := s.writeOffsetCheckpoints(); err != nil || !TieredOf(l).IsStartGuess() || takesUploadedForDeleted || !isUploaded && !TieredOf(l).MayBeNew() {
+				takesUploadedForDeleted := l.MayBeNewlyTiered() && l.LocalStartOffset() > 2
+				if err := s.writeOffsetCheckpoints(); err != nil || !l.IsStartGuess() || takesUploadedForDeleted || !isUploaded && !l.MayBeNewlyTiered() {
 					t.Errorf("%s, run %d: the disk begins at %d, and the state is %+v; %v", name, run, l.LocalStartOffset(), l.bucket.State(), err)
 				}
 			}
@@ -347,7 +347,7 @@ func TestOlderFolderKeepsTheEpochsOfTheBucket(t *testing.T) {
 	older := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	s, l := openLog(t, disk, tieredConfig)
 	epochs := []EpochEntry{{Epoch: 0, Start: 0}, {Epoch: 1, Start: 3}, {Epoch: 2, Start: 6}, {Epoch: 4, Start: 9}}
-	if err := TieredOf(l).ContinueFromBucket(0, 20, epochs, producer.EncodeSnapshot(nil)); err != nil {
+	if err := l.ContinueFromBucket(0, 20, epochs, producer.EncodeSnapshot(nil)); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)

@@ -75,9 +75,9 @@ func TakeOverTiered(logs []KafkaTieredLog) error {
 
 // epochsReachIntoBucket reports whether an epoch file whose first entry begins at the offset "first" also describes
 // records in the bucket. Such a file is no sign of a lost segment. It may be called before the log is loaded.
-func (t Tiered) epochsReachIntoBucket(first int64) bool {
-	c, store := t.log.config.Load(), t.log.Store()
-	s, _ := t.stored()
+func (l *Log) epochsReachIntoBucket(first int64) bool {
+	c, store := l.config.Load(), l.Store()
+	s, _ := l.storedTieredState()
 	if c.keepsKafkaFiles() { // Only Apache Kafka lets a segment leave the disk before the journal has its epochs.
 		return !store.hasRunBefore || store.isAdopted || len(s.Epochs) > 0
 	}

@@ -64,7 +64,7 @@ func settle(t *testing.T, disk *vfs.FaultFS, mend func(*Log) error, isOutage boo
 	})
 	scrub := func() (err error) {
 		for offset := int64(0); offset >= 0 && err == nil; {
-			offset, err = RepairOf(l).Scrub(offset, ScrubOptions{})
+			offset, err = l.Scrub(offset, ScrubOptions{})
 		}
 		return err
 	}
@@ -198,7 +198,7 @@ func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
 		bad := &badSectorFS{disk, index}
 		s, l := openLog(t, bad, holesConfig)
 		bad.spoil()
-		if scrubAll(t, l); !RepairOf(l).NeedsRewrite() {
+		if scrubAll(t, l); !l.NeedsRewrite() {
 			t.Fatal("the scrub has found nothing")
 		}
 		mustSucceed(t, stoppedLog{}.mend(l))
@@ -226,7 +226,7 @@ func TestNothingIsGivenUpWhileTheDiskReadsNothing(t *testing.T) {
 		disk := newStoppedStory(t, "pp|p", true).harmedDisk(t, "")
 		_, l := openLog(t, disk, holesConfig)
 		disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Times: -1, Err: syscall.EIO})
-		if _, err := RepairOf(l).Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
+		if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
 			t.Fatalf("no hole is found: %v", err)
 		}
 		if err := mend(l); !errors.Is(err, syscall.EIO) {

@@ -64,7 +64,7 @@ func (ld *logLoader) importSideFiles() error {
 
 func (ld *logLoader) entriesOf(old sidefiles.Log) *journal.Batch {
 	l, b := ld.log, new(journal.Batch)
-	if _, exists := TieredOf(l).stored(); old.Tiered != nil && !exists {
+	if _, exists := l.storedTieredState(); old.Tiered != nil && !exists {
 		b.Set(l.journalKey(journal.Tiered, 0), old.Tiered.Encode())
 	}
 	if old.HasLostEnd {

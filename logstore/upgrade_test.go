@@ -50,7 +50,7 @@ func TestUpgradeSurvivesACrashAtEachStep(t *testing.T) {
 	check := func(disk vfs.FS) {
 		s, l := openLog(t, disk, tieredConfig)
 		start, _ := s.LastStart()
-		got := []any{start, l.StartOffset(), l.LocalStartOffset(), l.EndOffset(), l.EpochForOffset(4), TieredOf(l).IsStartGuess(), s.IsUnverified(l)}
+		got := []any{start, l.StartOffset(), l.LocalStartOffset(), l.EndOffset(), l.EpochForOffset(4), l.IsStartGuess(), s.IsUnverified(l)}
 		for _, f := range []Fact{FlushedTopics, MayBeShort, AwaitsLogs, ScrubProgress} {
 			value, exists := s.Fact(f)
 			got = append(got, fmt.Sprint(exists, string(value)))

@@ -205,7 +205,7 @@ func (w *world) keepAndTruncate() error {
 	if w.scenario.kind == holedLog {
 		delete(w.aside, w.damaged)
 	}
-	return w.beginAnew(func() error { return QuarantineOf(w.log()).Truncate(0) })
+	return w.beginAnew(func() error { return w.log().QuarantineAndTruncate(0) })
 }
 
 func (w *world) createAgain() error {
@@ -270,7 +270,7 @@ func (w *world) move(to *Store) error {
 
 func (w *world) scrub() (err error) {
 	for l, offset := w.log(), int64(0); offset >= 0 && err == nil; {
-		offset, err = RepairOf(l).Scrub(offset, ScrubOptions{})
+		offset, err = l.Scrub(offset, ScrubOptions{})
 	}
 	return err
 }
@@ -280,7 +280,7 @@ func (w *world) repair() error {
 	l, copies := w.log(), maps.Clone(w.written)
 	w.owner.Unlock()
 	for _, h := range l.Holes() {
-		err := RepairOf(l).Refill(h, func(yield func([]byte, error) bool) {
+		err := l.Refill(h, func(yield func([]byte, error) bool) {
 			for offset := h.From; offset < h.To; offset++ {
 				if w.pause(); !yield(copies[offset], nil) {
 					return
@@ -291,12 +291,12 @@ func (w *world) repair() error {
 			return err
 		}
 	}
-	return RepairOf(l).RebuildIndexes()
+	return l.RebuildIndexes()
 }
 
 func (w *world) salvage() error {
 	l := w.log()
-	job, err := RepairOf(l).PlanSalvage()
+	job, err := l.PlanSalvage()
 	if job == nil {
 		return err
 	}

@@ -129,7 +129,7 @@ func (w *world) iterate() error {
 // checkAfterwards runs when all threads have ended.
 func (w *world) checkAfterwards() {
 	l := w.log()
-	if RepairOf(l).NeedsRewrite() {
+	if l.NeedsRewrite() {
 		w.report("a sound segment counts as faulty")
 	}
 	if l.Damage() != nil && w.scenario.kind == holedLog {
@@ -193,7 +193,7 @@ func (w *world) checkLog(when string, got *Log) {
 		w.report("%s, a read fails: %v", when, err)
 	case got.LocalStartOffset() != start || got.EndOffset() != end:
 		w.report("%s, the log has the offsets %d to %d, want %d to %d", when, got.LocalStartOffset(), got.EndOffset(), start, end)
-	case RepairOf(got).NeedsRewrite() || got.LostEnd():
+	case got.NeedsRewrite() || got.LostEnd():
 		w.report("%s, the log reports damage on a sound disk", when)
 	case got.TopicID() != want.TopicID():
 		w.report("%s, the log has another topic id", when)

@@ -251,7 +251,7 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 			return err
 		}
 	}
-	return logstore.TieredOf(log).ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
+	return log.ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
 }
 
 // reopenLateAborts moves the transactions whose abort may be from after the restore point out of the ledger, and adds them to the open

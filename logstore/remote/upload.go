@@ -95,7 +95,7 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 		checked, _ := view.Read(q) // Damage has the result.
 		checked.Release()
 		if err == nil && log.Damage() == nil {
-			_, err = logstore.RepairOf(log).Scrub(from, logstore.ScrubOptions{Pace: func(int) error { return ctx.Err() }})
+			_, err = log.Scrub(from, logstore.ScrubOptions{Pace: func(int) error { return ctx.Err() }})
 		}
 		if hole := log.Damage(); hole != nil {
 			return span, nil, hole
@@ -108,7 +108,7 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 	if aux.Aborted, err = view.AbortedTxns(from, end); err != nil {
 		return span, nil, err
 	}
-	if aux.Producers, err = logstore.TieredOf(log).ProducerSnapshotAt(end); err == nil && log.LocalStartOffset() >= end {
+	if aux.Producers, err = log.ProducerSnapshotAt(end); err == nil && log.LocalStartOffset() >= end {
 		err = logstore.ErrStale // Retention has removed the segment, and a view does not keep the producer snapshots.
 	}
 	return span, aux, err

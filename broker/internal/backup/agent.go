@@ -19,7 +19,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -260,7 +259,7 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 // cleaningOf returns false if the replica is not compacted, and never was.
 func cleaningOf(p *replica.Partition) (c catalog.Cleaning, ok bool) {
 	c.Count, c.Below, ok = p.Log().Cleaning()
-	horizon := logstore.CompactionOf(p.Log()).Horizon()
+	horizon := p.Log().Horizon()
 	c.Removals, c.RemovedBelow = horizon.Removals, horizon.Deletions
 	return c, ok
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
 )
 
@@ -37,7 +36,7 @@ func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
 
 // horizonAfterRead returns ReadResult.Horizon for a read at an offset. before is the log's horizon from before the read.
 func (p *Partition) horizonAfterRead(offset int64, before compact.Horizon) compact.Horizon {
-	h := logstore.CompactionOf(p.log).Horizon()
+	h := p.log.Horizon()
 	if offset >= h.Values {
 		return compact.Horizon{}
 	}
@@ -52,9 +51,9 @@ func (p *Partition) limitHorizonLocked() {
 	if p.owner.state.IsIncomplete() {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"replica was elected without all records that compaction had seen, so keys whose newest value is lost may lack their older value too",
-			p.logAttrs(slog.Int64("log_end", p.LogEndOffset()), slog.Int64("compacted_to", logstore.CompactionOf(p.log).Horizon().Values), runbook.RecordsCutOff.Attr())...)
+			p.logAttrs(slog.Int64("log_end", p.LogEndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsCutOff.Attr())...)
 	}
-	if err := logstore.CompactionOf(p.log).LimitHorizon(); err != nil {
+	if err := p.log.LimitHorizon(); err != nil {
 		_ = p.handleLogErrorLocked(err)
 	}
 }

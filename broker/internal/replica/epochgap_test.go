@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -37,7 +36,7 @@ func TestOverruledCopyTakesOlderValuesBack(t *testing.T) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "older")
 		mustProduce(t, a.partition(), "both")
-		if err := logstore.CompactionOf(b.partition().log).InheritHorizon(compact.Horizon{Values: 3}); err != nil {
+		if err := b.partition().log.InheritHorizon(compact.Horizon{Values: 3}); err != nil {
 			t.Fatal(err)
 		}
 		for i, v := range []string{"both", "newer"} {

@@ -90,7 +90,7 @@ func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsets
 
 // appendAsFollowerLocked appends the leader's records to the follower's log.
 func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs []logstore.EpochEntry, f *state.FetchResponseReceived) (flush bool) {
-	err := logstore.CompactionOf(p.log).InheritHorizon(f.Horizon)
+	err := p.log.InheritHorizon(f.Horizon)
 	if err == nil {
 		err = p.log.AppendAsFollower(now, records, epochs...)
 	}

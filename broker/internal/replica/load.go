@@ -283,7 +283,7 @@ func (l *loader) markIfUnverified(topic string, partition int32, at, named int) 
 			continue
 		}
 		log, ok := d.Store.Log(topic, partition)
-		if !l.history.LostJournal[d] && (!ok || !logstore.TieredOf(log).HasLostProducers()) {
+		if !l.history.LostJournal[d] && (!ok || !log.HasLostProducers()) {
 			continue
 		}
 		if ok && log.EndOffset() > 0 {

@@ -79,7 +79,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	// A missing file of ours is no evidence against a record, so it must not make the winner fence its producers.
 	r.Whole = !p.mayBeShort.Load() && !p.leadsAfterLoss.Load() && (!p.owner.state.LacksRecords() || p.isOnlyUnverified.Load())
 	// Compaction sees only committed records, and its horizon is synced before the log has a gap. The high watermark is stored later.
-	compacted := min(logstore.CompactionOf(p.log).Horizon().Values, p.LogEndOffset())
+	compacted := min(p.log.Horizon().Values, p.LogEndOffset())
 	isUnverified := p.view.Load().IsUnverified || p.isOnlyUnverified.Load() && p.LogEndOffset() == 0 // An empty log has no mark.
 	r.Log = logreport.Log{
 		End: p.LogEndOffset(), HighWatermark: max(p.HighWatermark(), compacted),

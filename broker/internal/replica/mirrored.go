@@ -235,7 +235,7 @@ func (m MirrorLog) OpenTransactions() []producer.SnapshotEntry {
 
 // CompactedEnd returns the offset up to which the log is compacted, or 0.
 func (m MirrorLog) CompactedEnd() int64 {
-	return logstore.CompactionOf(m.Partition.log).CompactedOffset()
+	return m.Partition.log.CompactedOffset()
 }
 
 // HasHole reports whether damage has taken records that no replica has brought back so far.
@@ -334,7 +334,7 @@ func (s *mirrorState) reopenForgottenTxns(ctx context.Context) error {
 	}
 	defer p.tiered.OnTxnsReopened()
 	return m.change(func() error {
-		if ok, err := logstore.TieredOf(p.log).ReopenTxns(local, open); ok || err != nil {
+		if ok, err := p.log.ReopenTxns(local, open); ok || err != nil {
 			return cmp.Or(err, own)
 		}
 		return describe(open[0])

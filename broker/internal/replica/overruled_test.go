@@ -131,7 +131,7 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfTwoHoles(t *testing.T) {
 				err = errors.Join(err, f.Close())
 			}
 			for offset := int64(0); offset >= 0 && err == nil; {
-				offset, err = logstore.RepairOf(p.log).Scrub(offset, logstore.ScrubOptions{})
+				offset, err = p.log.Scrub(offset, logstore.ScrubOptions{})
 			}
 			if err != nil {
 				t.Fatal(err)

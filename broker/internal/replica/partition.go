@@ -17,7 +17,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -127,13 +126,13 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.config.Store(cfg)
 	p.setThrottledLocked(cfg)
 	p.started.Store(log.StartOffset())
-	p.owner.state = state.New(node, p.replicationConfig(cfg), stateLog{log}, state.InitialLogOffsets{
+	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
 		Start: log.StartOffset(), End: log.EndOffset(),
 		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark(),
 	})
 	p.owner.marks = p.watchedOffsets()
 	p.view.Store(unassigned)
-	logstore.CompactionOf(log).SetHold(p.cleanerHold)
+	log.SetCleanerHold(p.cleanerHold)
 	return p
 }
 
@@ -245,7 +244,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.Metrics.countISRChange(was, v)
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
-			logstore.TieredOf(p.log).SetUploadedEnd(0) // Package tiering sets it again for the new epoch.
+			p.log.SetUploadedEnd(0) // Package tiering sets it again for the new epoch.
 		}
 		eff.Fetch = eff.Fetch || was.Role == state.Follower && v.Role == state.Leader // The fetcher must stop fetching this partition.
 		if !slices.Equal(v.ISR, was.ISR) {
@@ -347,7 +346,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	defer p.tiered.ForgetLedger()
 	truncate, truncateFully := p.log.Truncate, p.log.TruncateFully
 	if p.owner.state.MayCutCommitted(t) {
-		truncate, truncateFully = logstore.QuarantineOf(p.log).Truncate, logstore.QuarantineOf(p.log).TruncateFully
+		truncate, truncateFully = p.log.QuarantineAndTruncate, p.log.QuarantineAndTruncateFully
 	}
 	var err error
 	switch t.Kind {
@@ -537,8 +536,3 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})
 	}
 }
-
-// stateLog adapts a logstore.Log to the interface state.Log.
-type stateLog struct{ *logstore.Log }
-
-func (l stateLog) Horizon() compact.Horizon { return logstore.CompactionOf(l.Log).Horizon() }

@@ -170,7 +170,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	isCopy := q.Follower != nil || q.Rebuild
 	var horizon compact.Horizon
 	if isCopy {
-		horizon = logstore.CompactionOf(p.log).Horizon()
+		horizon = p.log.Horizon()
 	}
 	// Capture the offsets before the read, so that records appended during the read do not
 	// make a follower appear to lag.

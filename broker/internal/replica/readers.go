@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
-	"github.com/moldau-broker/moldau/logstore"
 )
 
 // A ReaderPosition returns the first offset of a partition that a reader has yet to read, or math.MaxInt64 if the reader
@@ -60,4 +59,4 @@ func (o *Options) readerHold(d *logdir.Dir, topic string, partition int32) (unre
 }
 
 // CompactedEnd returns the offset up to which this replica has compacted its log, or 0.
-func (p *Partition) CompactedEnd() int64 { return logstore.CompactionOf(p.log).CompactedOffset() }
+func (p *Partition) CompactedEnd() int64 { return p.log.CompactedOffset() }

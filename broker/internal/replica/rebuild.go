@@ -163,7 +163,7 @@ func (r *Rebuild) append(res CopyResponse) error {
 	if err := r.p.Dir().Admit(len(res.Records)); err != nil {
 		return err
 	}
-	if err := logstore.CompactionOf(log).InheritHorizon(res.Event.Horizon); err != nil {
+	if err := log.InheritHorizon(res.Event.Horizon); err != nil {
 		return err
 	}
 	if err := log.AppendAsFollower(now, res.Records, res.Epochs...); err != nil {
@@ -219,7 +219,7 @@ func (r *Rebuild) finishIfComplete() error {
 // away, or compaction had left it with other bytes, so that it could not refill the leader.
 func (r *Rebuild) quarantineSalvaged() error {
 	for _, loss := range r.p.storedLosses() {
-		if err := logstore.QuarantineOf(r.p.log).Copy(loss.From, loss.To); err != nil {
+		if err := r.p.log.CopyToQuarantine(loss.From, loss.To); err != nil {
 			return err
 		}
 	}

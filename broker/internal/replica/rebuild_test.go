@@ -160,7 +160,7 @@ func TestRebuildBringsNoDeletedKeyBack(t *testing.T) {
 				if expectSameTable(t, a, b); !strings.Contains(b.log.String(), "replica rebuilt") {
 					t.Errorf("the follower logs %s", &b.log)
 				}
-				if got, want := logstore.CompactionOf(b.partition().log).Horizon(), logstore.CompactionOf(a.partition().log).Horizon(); got.Deletions != want.Deletions {
+				if got, want := b.partition().log.Horizon(), a.partition().log.Horizon(); got.Deletions != want.Deletions {
 					t.Errorf("the follower has the horizon %+v, and the leader %+v", got, want)
 				}
 			})

@@ -18,7 +18,7 @@ type AskReplica func(ctx context.Context, p *Partition, r repair.Request) repair
 
 // NeedsRepair reports whether the log has a corrupt range or a wrong index.
 func (p *Partition) NeedsRepair() bool {
-	return p.Err() == nil && (p.damaged.Load() || logstore.RepairOf(p.log).NeedsRewrite())
+	return p.Err() == nil && (p.damaged.Load() || p.log.NeedsRewrite())
 }
 
 // A Repair is one attempt to make a replica's log whole. It refills the corrupt ranges from the other replicas, and
@@ -46,8 +46,8 @@ func (r *Repair) Run(ctx context.Context) error {
 		return nil
 	}
 	err := r.refill(ctx, view)
-	if err == nil && ctx.Err() == nil && logstore.RepairOf(p.log).NeedsRewrite() {
-		if err = logstore.RepairOf(p.log).RebuildIndexes(); err == nil && !logstore.RepairOf(p.log).NeedsRewrite() {
+	if err == nil && ctx.Err() == nil && p.log.NeedsRewrite() {
+		if err = p.log.RebuildIndexes(); err == nil && !p.log.NeedsRewrite() {
 			r.Repaired++
 		}
 	}
@@ -105,7 +105,7 @@ func (r *Repair) gapsOf(holes []logstore.Hole, areChunks bool) (gaps []repair.Ga
 	for _, h := range holes {
 		g := repair.Gap{From: h.From, To: h.To}
 		g.Fill = func(records iter.Seq2[[]byte, error]) (bool, error) {
-			switch err := logstore.RepairOf(log).Refill(h, records); {
+			switch err := log.Refill(h, records); {
 			case err == nil:
 				r.Repaired++
 				return true, nil
@@ -116,7 +116,7 @@ func (r *Repair) gapsOf(holes []logstore.Hole, areChunks bool) (gaps []repair.Ga
 			}
 		}
 		if !areChunks {
-			g.Chunks = func() []repair.Gap { return r.gapsOf(logstore.RepairOf(log).Chunks(h), true) }
+			g.Chunks = func() []repair.Gap { return r.gapsOf(log.Chunks(h), true) }
 		}
 		gaps = append(gaps, g)
 	}

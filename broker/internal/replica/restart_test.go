@@ -28,7 +28,7 @@ func TestLeaderWithAHoleTakesTheRestart(t *testing.T) {
 			_, err = f.WriteAt([]byte("?"), 70)
 			err = errors.Join(err, f.Close())
 		}
-		_, _ = logstore.RepairOf(p.log).Scrub(0, logstore.ScrubOptions{})
+		_, _ = p.log.Scrub(0, logstore.ScrubOptions{})
 		if p.handleBackgroundLogChanges(time.Now()); err != nil || !p.damaged.Load() {
 			t.Fatal("the leader knows no damage:", err)
 		}

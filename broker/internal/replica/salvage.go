@@ -106,14 +106,14 @@ func (s *salvager) offer(p *Partition, ranges []logstore.Hole, replicas repair.R
 	if p.tiered.AwaitsLedger() { // The bucket may have the records.
 		return nil
 	}
-	if err := logstore.TieredOf(p.log).DropUploadedDamage(time.Now()); err != nil {
+	if err := p.log.DropUploadedDamage(time.Now()); err != nil {
 		return err
 	}
 	isAutomatic := s.isOnlyNode.Load() && len(p.view.Load().Replicas) == 1
 	o, isKnown := s.offerOf(p)
 	if !isKnown {
 		o = salvageOffer{ranges: ranges, leaderEpoch: p.view.Load().LeaderEpoch, logStart: p.LogStartOffset()}
-		_, err := logstore.RepairOf(p.log).PlanSalvage()
+		_, err := p.log.PlanSalvage()
 		if unknown, ok := errors.AsType[*logstore.UnknownOutcomeError](err); ok {
 			o.deleteBefore = unknown.DeleteBefore
 		} else if err != nil {
@@ -192,7 +192,7 @@ func (s *salvager) unstored(p *Partition, o salvageOffer) (losses []logreport.Pa
 // rewrite salvages one segment after the other, for as long as the log has no other ranges than those of the offer.
 func (s *salvager) rewrite(p *Partition, o salvageOffer) error {
 	for {
-		job, err := logstore.RepairOf(p.log).PlanSalvage()
+		job, err := p.log.PlanSalvage()
 		if job == nil {
 			return err
 		}

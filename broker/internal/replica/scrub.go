@@ -61,9 +61,9 @@ type caretaker struct {
 	}
 }
 
-// Scrub checks the segment with the given offset, and tells the replication state what it has found. See logstore.Repair.Scrub.
+// Scrub checks the segment with the given offset, and tells the replication state what it has found. See logstore.Log.Scrub.
 func (p *Partition) Scrub(offset int64, pace func(bytes int) error) (next int64, err error) {
-	next, err = logstore.RepairOf(p.log).Scrub(offset, logstore.ScrubOptions{Pace: pace})
+	next, err = p.log.Scrub(offset, logstore.ScrubOptions{Pace: pace})
 	p.reportDamage(time.Now())
 	return next, err
 }

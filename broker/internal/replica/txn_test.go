@@ -192,7 +192,7 @@ func damageHeaderAt(t *testing.T, h *testBroker, position int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := logstore.RepairOf(log).Scrub(0, logstore.ScrubOptions{}); err != nil || log.DamageFrom(0) == nil {
+	if _, err := log.Scrub(0, logstore.ScrubOptions{}); err != nil || log.DamageFrom(0) == nil {
 		t.Fatalf("the leader knows of no hole: %v", err)
 	}
 }

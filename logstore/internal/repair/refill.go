@@ -40,7 +40,7 @@ type Refiller struct {
 // NewRefiller returns a refiller.
 func NewRefiller(log RefillLog, evidence Evidence) Refiller { return Refiller{log, evidence} }
 
-// Refill repairs a range with the batches of another replica, if they match the recorded sums; see logstore.Repair.Refill.
+// Refill repairs a range with the batches of another replica, if they match the recorded sums; see logstore.Log.Refill.
 func (r Refiller) Refill(h segment.Hole, batches iter.Seq2[[]byte, error]) error {
 	if !r.log.BeginJob() {
 		return logerr.ErrStale

@@ -101,7 +101,7 @@ func (r testReplica) harmWith(h Range, change func(batch.Batch)) {
 	r.changeBatches(h, change)
 	for offset := int64(0); offset >= 0; {
 		var err error
-		offset, err = logstore.RepairOf(r.Log).Scrub(offset, logstore.ScrubOptions{})
+		offset, err = r.Log.Scrub(offset, logstore.ScrubOptions{})
 		must(r.t, err)
 	}
 }
@@ -149,13 +149,13 @@ func (r testReplica) gapsOf(holes []logstore.Hole) (gaps []Gap) {
 		gaps = append(gaps, Gap{
 			Range: Range{h.From, h.To},
 			Fill: func(records iter.Seq2[[]byte, error]) (bool, error) {
-				err := logstore.RepairOf(r.Log).Refill(h, records)
+				err := r.Log.Refill(h, records)
 				if errors.Is(err, logstore.ErrMismatch) {
 					return false, nil
 				}
 				return err == nil, err
 			},
-			Chunks: func() []Gap { return r.gapsOf(logstore.RepairOf(r.Log).Chunks(h)) },
+			Chunks: func() []Gap { return r.gapsOf(r.Log.Chunks(h)) },
 		})
 	}
 	return gaps

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
@@ -70,7 +69,7 @@ func (p *Partition) NextQuestion() (q Question, ok bool) {
 			return q, true
 		}
 	}
-	return q, p.replica.LogConfig().Tiered && p.log.SegmentCount() > 1 && logstore.TieredOf(p.log).UploadedEnd() < p.log.ActiveBaseOffset()
+	return q, p.replica.LogConfig().Tiered && p.log.SegmentCount() > 1 && p.log.UploadedEnd() < p.log.ActiveBaseOffset()
 }
 
 // OnUploadedOffset takes the leader's answer to LatestTiered.
@@ -198,7 +197,7 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*Start, 
 // ResetLog performs the truncation state.ToBucket. The caller holds the replica's owner lock.
 func (s *Start) ResetLog() error {
 	p, was := s.p, s.p.log.EndOffset()
-	if err := logstore.TieredOf(p.log).ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
+	if err := p.log.ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
 		return fmt.Errorf("begin at offset %d, after the records in the bucket: %w", s.end, err)
 	}
 	s.producers = nil

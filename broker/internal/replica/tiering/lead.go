@@ -140,7 +140,7 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	if lead == nil {
 		return nil
 	}
-	backlog, err := logstore.TieredOf(p.log).BacklogFrom(now, from) // Without the lock, because it may read the disk.
+	backlog, err := p.log.BacklogFrom(now, from) // Without the lock, because it may read the disk.
 	if err != nil {
 		backlog.Due = 0
 	}
@@ -213,8 +213,8 @@ func (p *Partition) bucketFacts(now time.Time, backlog logstore.Backlog) ledger.
 	c := p.replica.LogConfig()
 	f := ledger.Facts{
 		// During an import, the log start must not rise. Apache Kafka would delete its remote records.
-		StartIsGuess: logstore.TieredOf(p.log).IsStartGuess() && !p.service.opt.Importing(),
-		MayBeNew:     logstore.TieredOf(p.log).MayBeNew() && !p.service.opt.Importing(),
+		StartIsGuess: p.log.IsStartGuess() && !p.service.opt.Importing(),
+		MayBeNew:     p.log.MayBeNewlyTiered() && !p.service.opt.Importing(),
 		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.service.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
@@ -258,10 +258,10 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 		p.replica.Logger().LogAttrs(context.Background(), slog.LevelError, "records in the bucket are lost", p.logAttrs(slog.Any("err", notice), runbook.OldRecordsUnreadable.Attr())...)
 	}
 	l, end := lead.writer.Confirmed(), lead.writer.End()
-	if l == nil || l == lead.known && end == logstore.TieredOf(p.log).UploadedEnd() {
+	if l == nil || l == lead.known && end == p.log.UploadedEnd() {
 		return
 	}
-	logstore.TieredOf(p.log).AdoptLedger(l.Start, remote.EpochsForLog(l.Epochs))
+	p.log.AdoptLedger(l.Start, remote.EpochsForLog(l.Epochs))
 	p.setUploadedEnd(lead.epoch, end)
 	b.reader.SetLedger(l)
 	if lead.known == nil {
@@ -274,9 +274,9 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 // setUploadedEnd lets segments leave the disk, unless the leader has changed. After an unclean election, the new
 // leader may cut the ledger.
 func (p *Partition) setUploadedEnd(epoch int32, end int64) {
-	logstore.TieredOf(p.log).SetUploadedEnd(end)
+	p.log.SetUploadedEnd(end)
 	if p.replica.LeaderAndISR().LeaderEpoch != epoch { // Afterwards, so that either this line or the change of the view comes last.
-		logstore.TieredOf(p.log).SetUploadedEnd(0)
+		p.log.SetUploadedEnd(0)
 	}
 }
 

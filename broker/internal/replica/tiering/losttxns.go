@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
@@ -17,7 +16,7 @@ func (p *Partition) ForgottenTxns(ctx context.Context) (open []producer.Snapshot
 	if start == local || p.bucket() == nil || p.replica.IsStalled() {
 		return nil, local, nil
 	}
-	if known, err := logstore.TieredOf(p.log).ProducerSnapshotAt(local); err != nil || !bytes.Equal(known, producer.EncodeSnapshot(nil)) {
+	if known, err := p.log.ProducerSnapshotAt(local); err != nil || !bytes.Equal(known, producer.EncodeSnapshot(nil)) {
 		return nil, local, err
 	}
 	folder := p.bucket().folder

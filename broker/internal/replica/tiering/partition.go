@@ -142,10 +142,10 @@ func (p *Partition) AwaitsLedger() bool {
 
 // DropUploadedDamage mends a tiered log whose holes are in uploaded segments. Service.Run calls it each second.
 func (p *Partition) DropUploadedDamage(now time.Time) {
-	if logstore.TieredOf(p.log).UploadedEnd() == 0 || p.replica.IsStalled() {
+	if p.log.UploadedEnd() == 0 || p.replica.IsStalled() {
 		return
 	}
-	if local := p.log.LocalStartOffset(); logstore.TieredOf(p.log).DropUploadedDamage(now) == nil && p.log.LocalStartOffset() > local { // Retention reports errors.
+	if local := p.log.LocalStartOffset(); p.log.DropUploadedDamage(now) == nil && p.log.LocalStartOffset() > local { // Retention reports errors.
 		p.replica.OnDamageDropped(now)
 	}
 }

@@ -136,7 +136,7 @@ func (p *Partition) UploadedOffset(which int64) (offset int64, err error) {
 	if err := p.requireConfirmedLedger(); err != nil {
 		return -1, err
 	}
-	offset = logstore.TieredOf(p.log).UploadedEnd() - 1
+	offset = p.log.UploadedEnd() - 1
 	if start, local := p.log.StartOffsets(); which == EarliestPending && (offset >= 0 || start == local) {
 		offset = max(offset+1, start)
 	}
@@ -149,7 +149,7 @@ func (p *Partition) CheckBucket(ctx context.Context) error {
 	for {
 		start, end := p.log.StartOffsets()
 		if p.replica.LogConfig().Tiered {
-			end = max(end, logstore.TieredOf(p.log).UploadedEnd())
+			end = max(end, p.log.UploadedEnd())
 		}
 		if start >= end {
 			return nil

@@ -190,7 +190,7 @@ func (j *jobLog) corrupt() (offsets []int64) {
 		must(j.T, os.WriteFile(path, content, 0o600))
 	}
 	for next := int64(0); next >= 0; {
-		next, err = logstore.RepairOf(j.log).Scrub(next, logstore.ScrubOptions{})
+		next, err = j.log.Scrub(next, logstore.ScrubOptions{})
 		must(j.T, err)
 	}
 	return offsets
@@ -212,7 +212,7 @@ func (j *jobLog) refill() {
 	j.repaired = j.corrupt()
 	j.beginCopying()
 	for _, hole := range j.log.Holes() {
-		must(j.T, logstore.RepairOf(j.log).Refill(hole, func(yield func([]byte, error) bool) { yield(j.batches, nil) }))
+		must(j.T, j.log.Refill(hole, func(yield func([]byte, error) bool) { yield(j.batches, nil) }))
 	}
 }
 
@@ -232,7 +232,7 @@ func (j *jobLog) salvage() {
 	j.removed = j.corrupt()
 	j.beginCopying()
 	for range j.removed {
-		salvage, err := logstore.RepairOf(j.log).PlanSalvage()
+		salvage, err := j.log.PlanSalvage()
 		must(j.T, err)
 		must(j.T, salvage.Prepare())
 		_, err = salvage.Install()

@@ -122,7 +122,7 @@ func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate
 	l, log := &w.history.parts[k], p.replica(k).Log()
 	w.countCoverage(salvaged)
 	for _, hole := range log.Holes() {
-		for _, chunk := range logstore.RepairOf(log).Chunks(hole) {
+		for _, chunk := range log.Chunks(hole) {
 			for _, id := range w.history.assigned[k].Replicas {
 				hasOtherBytes := w.isCleaned(k) && slices.Contains(preview.Different, id)
 				if !w.history.hasLoss && !hasOtherBytes && w.nodes[id-1].hasStored(k, l, chunk) {

@@ -81,7 +81,7 @@ func (p *process) runCleaner() {
 	}
 	for k := range partCount {
 		if r := p.replica(k); r != nil && p.w.isCleaned(k) {
-			if logstore.CompactionOf(r.Log()).Horizon().Removals > 0 {
+			if r.Log().Horizon().Removals > 0 {
 				p.w.countCoverage(deletionExpired)
 			}
 			p.w.checkTable(p, k)

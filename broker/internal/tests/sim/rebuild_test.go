@@ -59,7 +59,7 @@ func (p *process) onRebuilt(k partitionIndex, old, now *replica.Partition) {
 	if now.LogEndOffset() < old.LogEndOffset() {
 		failInvariant("rebuild", "node %d has replaced %s, which ended at %d, with a shorter copy", p.id, parts[k], old.LogEndOffset())
 	}
-	if logstore.CompactionOf(now.Log()).Horizon().Deletions > old.LogEndOffset() {
+	if now.Log().Horizon().Deletions > old.LogEndOffset() {
 		p.w.countCoverage(revivalAverted)
 	}
 }
@@ -97,7 +97,7 @@ func (p *process) noteIncompleteLeaders(im *controller.Image) {
 		if at, ok := im.Partition(parts[k], 0); !ok || !hasLog || at.Leader != p.id {
 			continue
 		}
-		if log.LocalStartOffset() < log.EndOffset() && log.EndOffset() < logstore.CompactionOf(log).Horizon().Values {
+		if log.LocalStartOffset() < log.EndOffset() && log.EndOffset() < log.Horizon().Values {
 			p.w.history.parts[k].hadIncompleteLeader = true
 		}
 	}
