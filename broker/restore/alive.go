@@ -20,17 +20,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file finds out whether a cluster still runs. A busy one stores restore points, and an idle one may answer on the network.
+// This file checks whether a cluster still runs: a busy one stores new restore points, and an idle one answers requests.
 
-// ErrStillRuns means that a command would take the store away from a cluster that runs.
+// ErrStillRuns means that a restore or an undo was refused because the cluster that owns the store is still running.
 var ErrStillRuns = errors.New("still runs")
 
-func (r *nodeRestore) mustLookForOldCluster() bool {
+func (r *nodeRestore) mustCheckOldCluster() bool {
 	return !r.ReadOnly && !r.TakeOver && r.generation > r.listing.Generation()
 }
 
-// checkOwnStore refuses a node that would write to a used store, although the restore watches and marks another one. The
-// first may be that of a cluster that runs, and --from a copy of it.
+// checkOwnStore fails if the node's moldau.remote.url differs from --from and is already in use. That store may belong
+// to a running cluster, which the restore would not detect, because it checks only the store of --from.
 func (r *nodeRestore) checkOwnStore(ctx context.Context) error {
 	url := r.settings.Remote.URL
 	if r.ReadOnly || !r.settings.Roles.Broker || url == "" || cmp.Or(r.From, url) == url {
@@ -54,7 +54,7 @@ func (r *nodeRestore) checkOwnStore(ctx context.Context) error {
 }
 
 func (r *nodeRestore) checkOldClusterIsGone(ctx context.Context) error {
-	if !r.mustLookForOldCluster() {
+	if !r.mustCheckOldCluster() {
 		return nil
 	}
 	s := search{source: r.source, dial: r.Node.DialFunc, interval: r.settings.Remote.BackupInterval, out: r.out}
@@ -67,69 +67,69 @@ func (r *nodeRestore) checkOldClusterIsGone(ctx context.Context) error {
 	return err
 }
 
-// search looks for a running cluster of the backup.
+// A search checks whether a cluster that uses the store is still running.
 type search struct {
 	*source
 	dial     func(ctx context.Context, network, address string) (net.Conn, error) // Nil for the real network.
-	interval time.Duration                                                        // Of the backup, if the newest restore point does not say; 0 for the default.
+	interval time.Duration                                                        // Used if the restore point has no backup interval; 0 for the default.
 	out      io.Writer
 }
 
 const (
-	defaultInterval = 10 * time.Second // Of moldau.backup.interval.ms.
-	// maxInterval bounds the wait, because the interval comes from the store.
+	defaultInterval = 10 * time.Second // The default of moldau.backup.interval.ms.
+	// maxInterval limits the wait, because the interval is read from the untrusted store.
 	maxInterval = time.Hour
 	askTimeout  = 2 * time.Second
-	// maxAsked bounds the connections, because the addresses come from the store.
+	// maxAsked limits the number of connections, because the addresses are read from the untrusted store.
 	maxAsked = 4 * parallel
 )
 
-// findSignOfLife says why a cluster of the given generation or a later one seems to run, or returns "".
+// findSignOfLife describes evidence that a cluster of the generation from, or a later one, is running. "" means none.
 func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) {
-	name, _ := s.listing.Newest(func(catalog.Name) bool { return true })
+	name, _ := s.listing.Last()
 	last, im, err := s.load(ctx, name)
-	if err != nil && !errors.Is(err, catalog.ErrDamaged) { // The operator may restore an older restore point because of damage.
+	if err != nil && !errors.Is(err, catalog.ErrCorrupt) { // Go on if it is corrupt, so that an older one can be restored.
 		return "", err
 	}
 	if sign, err := s.askBrokers(ctx, from, last, im); sign != "" || err != nil {
 		return sign, err
 	}
-	newest, patience := s.listing.Generation(), s.patience(last)
-	fmt.Fprintf(s.out, "Waiting %v to check that the original cluster is no longer writing to the store.\n", patience)
+	newest, watchTime := s.listing.Generation(), s.watchTime(last)
+	fmt.Fprintf(s.out, "Waiting %v to check that the original cluster is no longer writing to the store.\n", watchTime)
 	known := map[catalog.Name]bool{}
 	for _, n := range s.listing.Points {
 		known[n] = true
 	}
-	const looks = 5
-	for range looks {
-		if err := retry.Sleep(ctx, patience/looks); err != nil {
+	const polls = 5
+	for range polls {
+		if err := retry.Sleep(ctx, watchTime/polls); err != nil {
 			return "", err
 		}
 		now, err := s.List(ctx, "")
 		if err != nil {
 			return "", err
 		}
-		// A later generation is that of the other nodes of this restore, which may be faster.
+		// Ignore later generations, because other nodes of this same restore may already be running.
 		if n, ok := now.Newest(func(n catalog.Name) bool { return from <= n.Generation && n.Generation <= newest && !known[n] }); ok {
 			return fmt.Sprintf("it has just written the restore point %v", n), nil
 		}
 	}
-	return s.askBrokers(ctx, from, last, im) // Nodes that have kept their disks may have started together with this command.
+	return s.askBrokers(ctx, from, last, im) // Ask again, because old nodes may have started during the wait.
 }
 
-// patience returns two and a half times the longest time between two restore points of a busy cluster. last may be nil.
-func (s search) patience(last *catalog.RestorePoint) time.Duration {
+// watchTime returns how long to watch the store: 2.5 times the gap between a busy cluster's restore points. last may be nil.
+func (s search) watchTime(last *catalog.RestorePoint) time.Duration {
 	interval := cmp.Or(s.interval, defaultInterval)
 	if last != nil && last.IntervalMs > 0 { // Release 0.1.0 did not store it.
 		interval = time.Duration(min(last.IntervalMs, maxInterval.Milliseconds())) * time.Millisecond
 	}
 	if last != nil && !last.Name.Consistent {
-		interval *= 2 // During a long upload, the leader stores a restore point in about each fourth interval.
+		interval *= 2 // A long upload stores a restore point only about every fourth interval.
 	}
 	return (min(max(interval, time.Second), maxInterval) * 5 / 2).Round(100 * time.Millisecond)
 }
 
-// askBrokers asks at the addresses of the newest restore point, unless that is nil.
+// askBrokers contacts the brokers that the restore point last lists, and describes one that answers. last and im may be nil.
 func (s search) askBrokers(ctx context.Context, from int32, last *catalog.RestorePoint, im *controller.Image) (string, error) {
 	if im == nil {
 		return "", nil
@@ -139,50 +139,50 @@ func (s search) askBrokers(ctx context.Context, from int32, last *catalog.Restor
 	if name.Generation >= from {
 		ids = append(ids, cmp.Or(im.Restored().ClusterID, s.clusterID))
 	}
-	if newest := s.listing.Generation(); newest > name.Generation { // It runs without a backup, if at all.
+	if newest := s.listing.Generation(); newest > name.Generation { // A restored cluster may run without having stored a restore point.
 		note, err := s.readNote(ctx, s.listing, newest)
 		if err != nil {
 			return "", err
 		}
 		ids = append(ids, note.ClusterID)
 	}
-	var questions []question
+	var addresses []brokerAddress
 	for b := range im.Brokers() {
 		for _, e := range b.Endpoints {
 			for _, id := range ids {
-				questions = append(questions, question{id, b.ID, e})
+				addresses = append(addresses, brokerAddress{id, b.ID, e})
 			}
 		}
 	}
 	var sign string
-	err := forEach(ctx, questions[:min(len(questions), maxAsked)], maxAsked, func(ctx context.Context, q question) error {
-		if s.isThere(ctx, q) {
-			return &answer{q}
+	err := forEach(ctx, addresses[:min(len(addresses), maxAsked)], maxAsked, func(ctx context.Context, q brokerAddress) error {
+		if s.isReachable(ctx, q) {
+			return &reachableError{q}
 		}
 		return nil
 	})
-	if a, ok := errors.AsType[*answer](err); ok {
+	if a, ok := errors.AsType[*reachableError](err); ok {
 		sign, err = a.Error(), nil
 	}
 	return sign, err
 }
 
-// A question asks whether a broker of a cluster listens at an address.
-type question struct {
+// A brokerAddress is an endpoint at which a broker of the given cluster may be listening.
+type brokerAddress struct {
 	clusterID string
 	broker    int32
 	at        controller.Endpoint
 }
 
-// An answer ends the other questions.
-type answer struct{ question }
+// A reachableError reports that a broker has answered. It is an error so that forEach cancels the other requests.
+type reachableError struct{ brokerAddress }
 
-func (a *answer) Error() string {
+func (a *reachableError) Error() string {
 	return fmt.Sprintf("its broker %d is reachable at %s:%d", a.broker, a.at.Host, a.at.Port)
 }
 
-// isThere asks with ApiVersions, which needs no login, and fails on any other node than the named one (KIP-1242).
-func (s search) isThere(ctx context.Context, q question) bool {
+// isReachable sends ApiVersions, which needs no login, and fails unless the cluster id and the node id match (KIP-1242).
+func (s search) isReachable(ctx context.Context, q brokerAddress) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	o := peer.Options{Dial: s.dial, ClientID: "moldau-restore", FixedVersions: true, MaxResponseBytes: 1 << 20}
@@ -191,7 +191,8 @@ func (s search) isThere(ctx context.Context, q question) bool {
 	}
 	if q.at.Protocol == 1 || q.at.Protocol == 3 { // SSL and SASL_SSL.
 		o.Credentials = func(peer.Endpoint) (peer.Credentials, error) {
-			// The old authority may be lost. The request has no secret, and a forged answer causes only a refusal.
+			// The old CA may be lost. Skipping the check is safe: the request has no secret, and a forged reply only
+			// stops the command.
 			unchecked := &tls.Config{ServerName: q.at.Host, InsecureSkipVerify: true} //nolint:gosec // See above.
 			return peer.Credentials{TLS: unchecked, OnRejected: func(error) {}}, nil
 		}

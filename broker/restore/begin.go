@@ -15,9 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// This file has the last checks of a restore, and its first changes.
-
-// checkCanFinish looks for what would stop the restore after it has taken the store over.
+// checkCanFinish detects problems now that would otherwise stop the restore after it has fenced the old cluster.
 func (r *nodeRestore) checkCanFinish(p *plan) error {
 	if r.unreadable != nil && r.settings.Roles.Broker {
 		return r.unreadable
@@ -35,7 +33,7 @@ func (r *nodeRestore) checkDirectory(d *directory) error {
 	if missing := r.missingDirectories(d.path); len(missing) > 0 {
 		existing = filepath.Dir(missing[len(missing)-1])
 	}
-	if r.resumed == nil { // Otherwise a part is written, and loadStore knows which.
+	if r.resumed == nil { // For a resumed restore, loadStore checks the free space.
 		if _, usable, unknown := vfs.DiskUsage(r.fs, existing); unknown == nil && usable < d.sizeBytes {
 			return fmt.Errorf("%s needs %s, and has only %s free", d.path, units.FormatBytes(d.sizeBytes), units.FormatBytes(usable))
 		}
@@ -54,7 +52,7 @@ func (r *nodeRestore) checkDirectory(d *directory) error {
 	return errors.Join(err, reader.Close())
 }
 
-// missingDirectories returns path and its parents as far as they do not exist, the deepest first.
+// missingDirectories returns those of path and its parents that do not exist, the deepest first.
 func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		if _, err := r.fs.Stat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -65,8 +63,8 @@ func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 	return missing
 }
 
-// begin marks the directory, and stops the backup of the old cluster, whose sweeps could delete the restore point. The disks come
-// first, because begin can take its files back if a disk or the store refuses.
+// begin records the unfinished restore on disk, and then stores the marker that stops the old cluster's backup, which
+// could otherwise delete the restore point. The disk comes first, because begin can undo those changes after an error.
 func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	text, err := json.Marshal(attempt{r.point.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers, r.mayHaveVoted})
 	if err != nil {
@@ -76,7 +74,7 @@ func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	defer func() {
 		if err != nil && !r.hasTakenOver {
 			for _, path := range made {
-				_ = r.fs.Remove(path) // It may not exist, and the first error says more.
+				_ = r.fs.Remove(path) // Best effort; the caller gets the original error.
 			}
 		}
 	}()

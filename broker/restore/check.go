@@ -20,13 +20,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// The store is not trusted, and replaying metadata relies on what a controller has checked. So this file checks it again.
+// This file validates a restore point's metadata, because the store is not trusted and the replay assumes valid records.
 
-// checkRecord refuses a record that no snapshot of a controller has.
+// checkRecord rejects a metadata record that a controller would never write to a snapshot.
 func checkRecord(value []byte) error {
 	record, err := metadata.DecodeRecord(value)
 	if err != nil {
-		return nil //nolint:nilerr // The replay reports it, because a newer release may have written it.
+		return nil //nolint:nilerr // The replay reports this error with better advice.
 	}
 	switch r := record.(type) {
 	case *metadata.TopicRecord:
@@ -59,7 +59,7 @@ func checkRecord(value []byte) error {
 	return nil
 }
 
-// canRead reports whether a broker can use a stored setting. It checks no range, because an older Kafka may have had a wider one.
+// canRead reports whether a broker can parse a setting's value. It ignores ranges, because an older Kafka may allow more.
 func canRead(d *config.SettingDefinition, value string) bool {
 	if d.Name == config.CompressionType {
 		_, err := d.NormalizeValue(value)
@@ -68,7 +68,7 @@ func canRead(d *config.SettingDefinition, value string) bool {
 	return d.CanParse(value)
 }
 
-// checkImage refuses metadata with which no cluster has run.
+// checkImage rejects metadata that no running cluster could have had.
 func checkImage(im *controller.Image) error {
 	if im.MetadataVersion() == 0 {
 		return errors.New("it has no metadata.version")
@@ -81,7 +81,7 @@ func checkImage(im *controller.Image) error {
 	return nil
 }
 
-// checkRoomForGaps refuses numbers that would overflow if the restore raises them by its gaps.
+// checkRoomForGaps fails if epochs or producer ids would overflow when the restore adds epochGap and producerIDGap.
 func (r *nodeRestore) checkRoomForGaps(context.Context) error {
 	highest := int64(r.point.Name.Generation) * epochGap
 	for t := range r.old.Topics() {
@@ -96,7 +96,7 @@ func (r *nodeRestore) checkRoomForGaps(context.Context) error {
 	return nil
 }
 
-// checkTopicSettings refuses settings with which a log cannot be created.
+// checkTopicSettings fails if a topic's settings are invalid, so that its log could not be created.
 func (r *nodeRestore) checkTopicSettings(context.Context) error {
 	configOf := (&settings.Live{Settings: r.settings}).TopicConfigs(r.old)
 	for t := range r.old.Topics() {
@@ -108,7 +108,7 @@ func (r *nodeRestore) checkTopicSettings(context.Context) error {
 	return nil
 }
 
-// checkDynamicSettings refuses metadata with which this node would not start. Only a running node could change it.
+// checkDynamicSettings fails if the restored dynamic settings would prevent startup, because only a running node can fix them.
 func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 	w := dynamic.Watcher{NodeID: r.settings.NodeID, Static: r.settings.Static, Logger: slog.New(slog.DiscardHandler)}
 	if err := w.CheckAtStart(p.image); err != nil {
@@ -117,7 +117,7 @@ func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 	return nil
 }
 
-// checkPacks refuses a restore point whose packs are missing or too short. It checks those of all nodes, so that none begins in vain.
+// checkPacks fails if a pack is missing or too short. It also checks the other nodes' packs, so that all nodes fail alike.
 func (r *nodeRestore) checkPacks(ctx context.Context) error {
 	if r.SkipCorrupt {
 		return nil
@@ -130,18 +130,15 @@ func (r *nodeRestore) checkPacks(ctx context.Context) error {
 			}
 		}
 	}
-	err := r.Retry(ctx, func() error {
-		packs, err := r.source.Store.List(ctx, catalog.PacksFolder, "", 0)
-		for _, o := range packs {
-			if name := strings.TrimPrefix(o.Key, catalog.PacksFolder); o.Size >= needed[name] {
-				delete(needed, name)
-			}
+	packs, err := r.ListObjects(ctx, catalog.PacksFolder, "")
+	for _, o := range packs {
+		if name := strings.TrimPrefix(o.Key, catalog.PacksFolder); o.Size >= needed[name] {
+			delete(needed, name)
 		}
-		return err
-	})
+	}
 	if err == nil && len(needed) > 0 {
 		return fmt.Errorf("the restore point %v cannot be restored, because %d objects are missing or too short, such as "+
-			"%s%s; moldau remote verify lists them all. Recover them if you can. %s", r.point.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))), waysAroundDamage)
+			"%s%s; moldau remote verify lists them all. Recover them if you can. %s", r.point.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))), corruptionAdvice)
 	}
 	return err
 }

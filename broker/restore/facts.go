@@ -2,8 +2,8 @@ package restore
 
 import "io"
 
-// A FactWriter is an output that also wants the results as values, for scripts. The functions of this package
-// write sentences to any output, and also give facts to a FactWriter.
+// A FactWriter is an output that also collects results as named values, for scripts. The functions of this package
+// always write a text report, and also call AddFact if their output is a FactWriter.
 type FactWriter interface {
 	io.Writer
 	AddFact(name string, value any)

@@ -17,17 +17,17 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// Collection says what CollectGarbage does.
+// Collection holds the options of CollectGarbage.
 type Collection struct {
 	Keep time.Duration // How far back a restore must be able to go.
-	// DailyAndWeekly also deletes such restore points, if they are older than Keep.
+	// DailyAndWeekly also deletes the daily and weekly restore points that are older than Keep.
 	DailyAndWeekly bool
 	// Apply must be true to change anything.
 	Apply bool
 }
 
-// CollectGarbage lists or deletes the objects of the backup that no restore needs. The newest consistent restore point always stays. It
-// also lists the folders of unknown tiered topics, and never deletes those.
+// CollectGarbage lists or deletes the backup objects that no restore needs. It always keeps the newest consistent
+// restore point. It also lists the tiered storage folders of unknown topics, but never deletes them.
 func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -84,21 +84,21 @@ func (s *source) checkClock(ctx context.Context) error {
 	return err
 }
 
-// topicFolder sums up the objects of a tiered topic.
+// topicFolder summarizes the objects of one topic in tiered storage.
 type topicFolder struct {
 	objects, sizeBytes int64
 	written            time.Time
 }
 
-// listUnknownTopics prints the folders of topics that the newest restore point lacks, and that no broker has marked as deleted.
-// No cluster sweeps those, because they may belong to metadata that was lost.
+// listUnknownTopics prints the tiered storage folders of topics that are neither in the newest restore point nor marked
+// as deleted. Brokers never delete such folders, because the topic's metadata may only have been lost.
 func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 	folders, err := s.listTopicFolders(ctx)
 	if err != nil || len(folders) == 0 {
 		return err
 	}
 	heading := "The store has no restore point that lists the existing topics. It has these folders of tiered topics:"
-	if newest, ok := s.listing.Newest(func(catalog.Name) bool { return true }); ok {
+	if newest, ok := s.listing.Last(); ok {
 		point, _, err := s.load(ctx, newest)
 		if err != nil {
 			return err
@@ -122,13 +122,11 @@ func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 
 // listTopicFolders returns the folders of the tiered topics that are not marked as deleted, by their prefix.
 func (s *source) listTopicFolders(ctx context.Context) (map[string]topicFolder, error) {
-	var objects, marks []objectstore.Object
-	err := s.Retry(ctx, func() (err error) {
-		if objects, err = s.Store.List(ctx, remote.TopicsFolder, "", 0); err == nil {
-			marks, err = s.Store.List(ctx, remote.DeletedFolder, "", 0)
-		}
-		return err
-	})
+	objects, err := s.ListObjects(ctx, remote.TopicsFolder, "")
+	if err != nil {
+		return nil, err
+	}
+	marks, err := s.ListObjects(ctx, remote.DeletedFolder, "")
 	folders := map[string]topicFolder{}
 	for _, o := range objects {
 		id, _, _ := strings.Cut(strings.TrimPrefix(o.Key, remote.TopicsFolder), "/")

@@ -13,17 +13,17 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// This file decides to which generation a restored node belongs, and tells the store.
-// docs/internals/adr/0025-generations.md has the rules.
+// This file chooses the generation of a restored node, and records it in the store. The package comment has an example,
+// and docs/internals/adr/0025-generations.md has the rules.
 
 // idOfGeneration returns the cluster id that this restore has in the given generation.
 func (r *nodeRestore) idOfGeneration(generation int32) string {
 	return lineage.NewID(r.clusterID, generation, r.ReadOnly, fmt.Sprint(r.point.Name, r.Brokers))
 }
 
-// readNote returns the note of the restore that has begun a generation, or zero.
+// readNote returns the content of the restore marker that began a generation, or the zero value if there is none.
 func (s *source) readNote(ctx context.Context, l catalog.Listing, generation int32) (note catalog.RestoreNote, err error) {
-	i := slices.IndexFunc(l.Restores, func(r catalog.Restore) bool { return r.Generation == generation && r.Node < 0 })
+	i := slices.IndexFunc(l.Restores, func(r catalog.RestoreMarker) bool { return r.Generation == generation && r.Node < 0 })
 	if i < 0 {
 		return note, nil
 	}
@@ -32,20 +32,20 @@ func (s *source) readNote(ctx context.Context, l catalog.Listing, generation int
 		text, err := objectstore.GetAll(ctx, s.Store, key)
 		var ok bool
 		if note, ok = catalog.DecodeRestoreNote(text); err == nil && !ok {
-			return fmt.Errorf("%s: %w; delete it, and restore all nodes with --start-over", key, catalog.ErrDamaged)
+			return fmt.Errorf("%s: %w; delete it, and restore all nodes with --start-over", key, catalog.ErrCorrupt)
 		}
 		return err
 	})
 	return note, err
 }
 
-// lastRestore is what the store says about its newest generation.
+// lastRestore describes the restore that began the store's newest generation.
 type lastRestore struct {
 	generation int32
 	from       catalog.Name
 	hasRun     bool
-	hadNode    bool // The node of this restore was restored in that generation, or has run in it.
-	isOurs     bool // The node of this restore may join it.
+	hadNode    bool // This node was already restored in that generation, or has run in it.
+	isOurs     bool // This node may join that generation.
 }
 
 func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, err error) {
@@ -60,7 +60,7 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 		return last, nil
 	}
 	switch {
-	case !hasPoint && last.hadNode: // A cluster without a backup leaves no restore point.
+	case !hasPoint && last.hadNode: // The cluster may have run with its backup off, so check tiered storage.
 		last.hasRun, err = r.hasLeaderClaimed(ctx, r.point, last.generation)
 	case hasPoint && !last.hadNode:
 		last.hadNode, err = r.hasJoinedEmpty(ctx, newest)
@@ -69,13 +69,13 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 		return last, err
 	}
 	note, err := r.readNote(ctx, r.listing, last.generation)
-	// Any node may be the first to start over, also one that the abandoned restore has not reached.
+	// With --start-over, join only a restore that also used --start-over and has not run. Any other is the one being abandoned.
 	last.isOurs = note.ClusterID == r.idOfGeneration(last.generation) && (!r.StartOver || note.StartOver && !last.hasRun)
 	return last, err
 }
 
-// hasJoinedEmpty reports whether a restore point of the restored cluster shows that this node has registered there.
-// For a broker, only its registration as a broker counts.
+// hasJoinedEmpty reports whether a restore point of the restored cluster shows that this node registered there, as it
+// does if it starts with empty disks. If the node is also a broker, its registration as a controller does not count.
 func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
 	_, im, err := r.load(ctx, name)
 	if err != nil {
@@ -89,9 +89,9 @@ func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bo
 	return isController, nil
 }
 
-// chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
+// chooseGeneration takes the generation of a matching restore that other nodes have begun, or else the next unused one.
 func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
-	if r.ReadOnly { // All nodes of a drill must get the same number, whatever happens in the store meanwhile.
+	if r.ReadOnly { // A read-only restore stores no marker, so all nodes derive the number from the restore point.
 		r.generation = r.point.Name.Generation + 1
 	} else if r.generation, err = r.chooseWritingGeneration(ctx); err != nil {
 		return err
@@ -125,16 +125,16 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	switch {
 	case err != nil:
 		return 0, err
-	case samePoint && last.hasRun && last.hadNode && !r.StartOver: // A script that runs at each start must not go back in time.
+	case samePoint && last.hasRun && last.hadNode && !r.StartOver: // A startup script must not roll a live cluster back.
 		return 0, fmt.Errorf("node %d was restored from this restore point before, or was started without it, and that "+
 			"cluster has run since. %s "+
 			"If all nodes are lost, choose a newer restore point, or add --start-over", r.settings.NodeID, lostNodesAdvice)
 	case r.isAlone():
 	case last.isOurs:
-		r.mayHaveVoted = last.hasRun && r.settings.Roles.Controller // A node that was refused as a broker leaves no trace.
+		r.mayHaveVoted = last.hasRun && r.settings.Roles.Controller // It may have voted without registering as a broker.
 		return newest, nil
 	case r.StartOver || last.hasRun || newest == 0:
-	case samePoint && last.hadNode: // It may have voted since, and the store would not show that.
+	case samePoint && last.hadNode: // A second restore would forget any vote that the node has cast since.
 		return 0, fmt.Errorf("node %d was restored from this restore point before. If only this node has lost its disk, "+
 			"start it empty after the others. Otherwise move the directories of all nodes away, and restore them with "+
 			"--start-over, this one first", r.settings.NodeID)
@@ -146,7 +146,7 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	return next, nil
 }
 
-// mark tells the store that the restore has begun, or that a node has finished it.
+// mark stores a restore marker. It records that the given node has finished, or, if node is -1, that the restore has begun.
 func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 	if r.ReadOnly {
 		return nil
@@ -158,7 +158,7 @@ func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 	if note.ClusterID == "" {
 		note = catalog.RestoreNote{ClusterID: r.newID, StartOver: r.StartOver}
 	}
-	own := catalog.Restore{Generation: r.generation, From: r.point.Name, Node: node}
+	own := catalog.RestoreMarker{Generation: r.generation, From: r.point.Name, Node: node}
 	if err := r.Retry(ctx, func() error { return objectstore.PutBytes(ctx, r.source.Store, own.Key(), note.Encode()) }); err != nil {
 		return fmt.Errorf("%w; a restore must write to the store, unless it has --read-only", err)
 	}
@@ -170,8 +170,8 @@ func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 	return err
 }
 
-// checkNoRival returns an error if another restore or an undo has come since this restore chose its generation.
-// Otherwise it returns the note of that generation.
+// checkNoRival fails if another restore or an undo has begun since this restore chose its generation. Otherwise it
+// returns the content of that generation's restore marker.
 func (r *nodeRestore) checkNoRival(ctx context.Context) (note catalog.RestoreNote, err error) {
 	undone, err := r.listUndone(ctx)
 	if err != nil {

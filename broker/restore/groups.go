@@ -12,14 +12,14 @@ import (
 
 const offsetsTopic = "__consumer_offsets"
 
-// GroupOffsets returns what the consumer groups had committed for the topic at the time of its restore point, by group and
-// partition. No offset is beyond the end of its partition. It reads all of __consumer_offsets. Call it at most once.
+// GroupOffsets returns the groups' committed offsets for the topic in its restore point, by group and partition. It
+// caps them at the partition's end. It reads all of __consumer_offsets. Call it at most once.
 func (t *Topic) GroupOffsets(ctx context.Context) (map[string]map[int32]int64, error) {
 	groups := map[string]map[int32]int64{}
 	if t.commits == nil {
 		return groups, nil
 	}
-	if err := t.commits.openLedgers(ctx); err != nil {
+	if err := t.commits.openManifests(ctx); err != nil {
 		return nil, err
 	}
 	for partition := range t.commits.Partitions {

@@ -17,22 +17,22 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// layout moves the replicas of a restore point to other brokers. Its result depends only on the restore point and the brokers, so that
-// all nodes get the same.
+// A layout assigns the replicas of a restore point to the brokers of the restored cluster. It is deterministic, because
+// each node computes it separately and all must agree.
 type layout struct {
 	point   *catalog.RestorePoint
-	brokers []int32 // Sorted. If it is empty, nothing moves.
-	// heirs has the new id of each old broker that stays, or whose place a new one takes.
-	heirs map[int32]int32
-	// registered has the registration that each new broker gets, if any.
+	brokers []int32 // The new brokers' ids, sorted. If empty, all replicas stay where they were.
+	// successors maps an old broker's id to the id of the broker that takes its replicas, which may be the same.
+	successors map[int32]int32
+	// registered maps a new broker's id to the old registration that it inherits, if any.
 	registered map[int32]*controller.Broker
-	load       map[int32]int64    // By new id.
-	dropped    map[int32][]string // The names of the settings that are left out, by old id.
-	shrunk     int                // How many partitions have got fewer replicas.
+	load       map[int32]int64    // The total weight of each new broker's replicas.
+	dropped    map[int32][]string // The dynamic settings that are not restored, by old broker id.
+	shrunk     int                // The number of partitions whose replication factor was reduced.
 }
 
-// holders returns the sorted ids of the brokers that have replicas.
-func holders(im *controller.Image) []int32 {
+// brokersWithReplicas returns the sorted ids of the brokers that have at least one replica.
+func brokersWithReplicas(im *controller.Image) []int32 {
 	ids := map[int32]bool{}
 	for t := range im.Topics() {
 		for _, p := range t.Partitions {
@@ -45,38 +45,38 @@ func holders(im *controller.Image) []int32 {
 }
 
 func newLayout(point *catalog.RestorePoint, old *controller.Image, brokers []int32) *layout {
-	l := &layout{point: point, brokers: brokers, heirs: map[int32]int32{}, registered: map[int32]*controller.Broker{}, load: map[int32]int64{}}
+	l := &layout{point: point, brokers: brokers, successors: map[int32]int32{}, registered: map[int32]*controller.Broker{}, load: map[int32]int64{}}
 	l.dropped = map[int32][]string{}
 	if len(brokers) == 0 {
 		return l
 	}
-	had := holders(old)
+	had := brokersWithReplicas(old)
 	var vacant []int32 // New brokers without replicas.
 	for _, id := range brokers {
 		if slices.Contains(had, id) {
-			l.heirs[id] = id
+			l.successors[id] = id
 		} else {
 			vacant = append(vacant, id)
 		}
 	}
 	for _, id := range had {
 		if !slices.Contains(brokers, id) && len(vacant) > 0 {
-			l.heirs[id], vacant = vacant[0], vacant[1:]
+			l.successors[id], vacant = vacant[0], vacant[1:]
 		}
 	}
 	for _, id := range vacant {
-		l.heirs[id] = id
+		l.successors[id] = id
 	}
 	for b := range old.Brokers() {
-		if heir, ok := l.heirs[b.ID]; ok {
-			l.registered[heir] = b
+		if successor, ok := l.successors[b.ID]; ok {
+			l.registered[successor] = b
 		}
 	}
 	for t := range old.Topics() {
 		for _, p := range t.Partitions {
 			for _, id := range p.Replicas {
-				if heir, ok := l.heirs[id]; ok {
-					l.load[heir] += l.weight(idOf(t, p))
+				if successor, ok := l.successors[id]; ok {
+					l.load[successor] += l.weight(idOf(t, p))
 				}
 			}
 		}
@@ -84,24 +84,25 @@ func newLayout(point *catalog.RestorePoint, old *controller.Image, brokers []int
 	return l
 }
 
-// weight adds something to the bytes of a replica, so that small ones are spread, too.
+// weight returns a replica's size plus 1 MiB, so that empty replicas are also spread across brokers.
 func (l *layout) weight(id catalog.ID) int64 {
 	return catalog.SizeOf(l.point.Partitions[id].Extents) + 1<<20
 }
 
-// placeBroker gives a registration to the broker's heir. It returns false if there is none.
+// placeBroker moves a broker's registration to its successor. It returns false if the restored cluster drops the broker.
 func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
-	heir, ok := l.heirs[b.BrokerID]
+	successor, ok := l.successors[b.BrokerID]
 	if ok {
-		b.BrokerID, b.CordonedLogDirs = heir, nil
+		b.BrokerID, b.CordonedLogDirs = successor, nil
 	}
 	return ok || len(l.brokers) == 0
 }
 
-// keepsSetting reports whether the restored cluster gets a dynamic setting. It gets none of a broker that it lacks. Nor does it get
-// those that name the addresses, keys or disks of one machine, because each node may be on another one now.
+// keepsSetting reports whether the restored cluster keeps a dynamic setting. It drops the settings of removed brokers.
+// It also drops a broker's listener, security and disk settings, because the broker may now run on another machine.
 func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
-	// All replicas get the same log, and it may have records from before the restart. The restore chooses the replicas of young topics, too.
+	// Drop the internal records of where mirrors restarted and of which topics wait for brokers, because the restore
+	// replaces the logs and the assignments that they describe.
 	if r := (controller.ConfigResource{Kind: controller.ConfigResourceType(c.ResourceType), Name: c.ResourceName}); r.HasRestarts() || r.HasCreationTime() {
 		return false
 	}
@@ -119,8 +120,8 @@ func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
 	return true
 }
 
-// placeReplicas moves the replicas of a partition that are on missing brokers. It also ends a reassignment of that
-// partition, because each restored replica has all records.
+// placeReplicas reassigns the replicas of a partition that are on brokers outside the restored cluster. It also
+// completes a pending reassignment of that partition, because every restored replica has all records.
 func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
 	if len(l.brokers) == 0 || !slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(l.brokers, id) }) {
 		return
@@ -133,8 +134,8 @@ func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
 			continue
 		}
 		wanted++
-		if heir, ok := l.heirs[id]; ok {
-			if replicas = append(replicas, heir); i < len(p.Directories) {
+		if successor, ok := l.successors[id]; ok {
+			if replicas = append(replicas, successor); i < len(p.Directories) {
 				dirs = append(dirs, p.Directories[i])
 			}
 		}
@@ -152,7 +153,7 @@ func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
 	p.Replicas, p.Directories, p.AddingReplicas, p.RemovingReplicas = replicas, dirs, nil, nil
 }
 
-// chooseBroker returns the emptiest broker that lacks the partition, in another rack than its replicas if there is one.
+// chooseBroker returns the least loaded broker without a replica of the partition. It prefers racks that have no replica.
 func (l *layout) chooseBroker(replicas []int32) int32 {
 	neighbours := func(id int32) (n int) {
 		for _, other := range replicas {
@@ -168,7 +169,7 @@ func (l *layout) chooseBroker(replicas []int32) int32 {
 	})
 }
 
-// chooseDirectory returns one of a broker's registered directories; see restorePartition for the reason.
+// chooseDirectory assigns a replica to one of the broker's registered log directories. restorePartition explains why.
 func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id [16]byte) {
 	if b := l.registered[broker]; b != nil && len(b.Dirs) > 0 {
 		return b.Dirs[(uint32(p.TopicID[0])+uint32(p.PartitionID))%uint32(len(b.Dirs))]
@@ -176,15 +177,16 @@ func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id 
 	return id
 }
 
-// neededBrokers returns the brokers without which the restored cluster lacks replicas.
+// neededBrokers returns the brokers that the operator must restore for the cluster to have all its replicas.
 func (r *nodeRestore) neededBrokers() []int32 {
 	if len(r.Brokers) > 0 {
 		return r.Brokers
 	}
-	return holders(r.old)
+	return brokersWithReplicas(r.old)
 }
 
-// isAlone reports whether this node is the whole restored cluster. The settings of an only controller name no other node either.
+// isAlone reports whether this node is the whole restored cluster. The settings alone cannot tell, because the only
+// controller of a larger cluster also lists no other node.
 func (r *nodeRestore) isAlone() bool {
 	s, brokers := r.settings, slices.Clone(r.neededBrokers())
 	if len(r.Brokers) == 0 && r.hasOnlyVoterAgain() {
@@ -195,14 +197,14 @@ func (r *nodeRestore) isAlone() bool {
 	return s.IsSingleNode() && s.Roles.Broker && !slices.ContainsFunc(brokers, func(id int32) bool { return id != s.NodeID })
 }
 
-// hasOnlyVoterAgain reports whether other brokers can reach this node as a controller, and the restore point knows no other one.
+// hasOnlyVoterAgain reports whether this node has a controller listener, and the restore point lists no other controller.
 func (r *nodeRestore) hasOnlyVoterAgain() bool {
 	s := r.settings
 	return len(s.ControllerListeners) > 0 && len(r.point.Metadata.Voters) <= 1 &&
 		!slices.ContainsFunc(slices.Collect(r.old.Controllers()), func(c *controller.Controller) bool { return c.ID != s.NodeID })
 }
 
-// checkBrokers refuses a node that does not fit the brokers of the restored cluster.
+// checkBrokers fails if this node's id or roles conflict with the restored cluster's list of brokers.
 func (r *nodeRestore) checkBrokers(context.Context) error {
 	s, needed := r.settings, r.neededBrokers()
 	_, wasBroker := r.old.Broker(s.NodeID)
@@ -224,30 +226,30 @@ func (r *nodeRestore) checkBrokers(context.Context) error {
 	return nil
 }
 
-// checkVoters refuses to take the voters from the restore point if they do not fit the restored cluster.
+// checkVoters fails if the node must take the quorum's voters from the restore point, and they do not match the new nodes.
 func (r *nodeRestore) checkVoters(context.Context) error {
 	s, voters := r.settings, r.point.Metadata.Voters
 	if s.IsSingleNode() || len(s.Quorum.Voters) > 0 {
 		return nil
 	}
-	const mend = "so name the controllers in controller.quorum.voters on all nodes"
+	const advice = "so name the controllers in controller.quorum.voters on all nodes"
 	if !slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return len(v.Endpoints) > 0 }) {
-		return errors.New("the backup does not say where the voters are, " + mend)
+		return errors.New("the backup does not say where the voters are, " + advice)
 	}
 	for _, v := range voters {
 		if _, wasBroker := r.old.Broker(v.ID); wasBroker && len(r.Brokers) > 0 && !slices.Contains(r.Brokers, v.ID) {
-			return fmt.Errorf("node %d is a voter and a broker in the backup, and --brokers lacks it, %s", v.ID, mend)
+			return fmt.Errorf("node %d is a voter and a broker in the backup, and --brokers lacks it, %s", v.ID, advice)
 		}
 	}
 	own := s.KRaft([16]byte{}).VoterEntry()
 	if s.Roles.Controller && !slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return v.ID == own.ID && slices.Equal(v.Endpoints, own.Endpoints) }) {
-		return fmt.Errorf("the backup has no voter %d with the address of this node, %s", s.NodeID, mend)
+		return fmt.Errorf("the backup has no voter %d with the address of this node, %s", s.NodeID, advice)
 	}
 	return nil
 }
 
 func (r *nodeRestore) describeBrokers(p *plan) {
-	switch had := holders(r.old); {
+	switch had := brokersWithReplicas(r.old); {
 	case slices.Equal(had, r.Brokers):
 	case len(r.Brokers) > 0:
 		fmt.Fprintf(r.out, "The replicas of brokers %v are restored to brokers %v.\n", had, r.Brokers)

@@ -16,8 +16,8 @@ import (
 // newestListed is how many of the newest restore points List always prints.
 const newestListed = 60
 
-// List prints the restore points to which a restore can go back, oldest first. Unless all is true, it prints only the newest ones,
-// the daily and weekly ones, and the last whole one of each hour. It reads no restore point.
+// List prints the available restore points, oldest first, without downloading them. Unless all is true, it prints only
+// a sample of the consistent ones: the newest, the daily and weekly ones, and the last of each hour.
 func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -56,30 +56,31 @@ func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer)
 }
 
 func (s *source) samplePoints() []catalog.Name {
-	whole := slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return !n.Consistent })
+	consistent := slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return !n.Consistent })
 	var sample []catalog.Name
-	for i, n := range whole {
-		if i == 0 || i >= len(whole)-newestListed || n.Keep != "" || whole[i+1].Generation != n.Generation ||
-			!s.times[whole[i+1]].Truncate(time.Hour).Equal(s.times[n].Truncate(time.Hour)) {
+	for i, n := range consistent {
+		if i == 0 || i >= len(consistent)-newestListed || n.Keep != "" || consistent[i+1].Generation != n.Generation ||
+			!s.times[consistent[i+1]].Truncate(time.Hour).Equal(s.times[n].Truncate(time.Hour)) {
 			sample = append(sample, n)
 		}
 	}
 	return sample
 }
 
-// ListTopic prints each topic of a name that the backup has, with its last consistent restore point. It reads all restore points.
+// ListTopic prints every topic in the backup that has had the given name, with its last consistent restore point. It
+// reads all restore points.
 func ListTopic(ctx context.Context, store objectstore.Store, name string, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
 		return err
 	}
-	lives, err := s.findLives(ctx, Choice{}, name, out)
+	lifetimes, err := s.findLifetimes(ctx, Choice{}, name, out)
 	if err != nil {
 		return err
 	}
-	if len(lives) == 0 {
+	if len(lifetimes) == 0 {
 		return fmt.Errorf("the backup has no topic %s", name)
 	}
-	s.printLives(out, lives)
+	s.printLifetimes(out, lifetimes)
 	return nil
 }

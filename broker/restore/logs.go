@@ -25,7 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// write fills the directories. meta.properties of the first comes last, because it lets the node start.
+// write fills the data directories. It writes the first directory's meta.properties last, because that file lets the node start.
 func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 	done := newProgress(r.out, "restored", p.sizeBytes)
 	w := &logWriter{nodeRestore: r, plan: p, progress: done}
@@ -37,11 +37,11 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 		fmt.Fprintf(r.out, "Aborted the open transactions by writing %s.\n", units.Count(n, "marker"))
 	}
 	path := filepath.Join(r.settings.Dir, datadir.MetadataDir)
-	if err := r.fs.RemoveAll(path); err != nil { // An earlier call may have left a part of it.
+	if err := r.fs.RemoveAll(path); err != nil { // An interrupted restore may have left a partial metadata log.
 		return err
 	}
 	before := quorum.LogScan{Highest: r.point.Metadata.Offset + int64(r.gaps())*offsetGap, Epoch: r.generation * epochGap}
-	if !r.mayHaveVoted { // A controller without a metadata log copies the leader's before it votes again.
+	if !r.mayHaveVoted { // A controller that may have voted gets no metadata log, so it must catch up before it votes.
 		if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (w *logWriter) configOf(topic string) logstore.Config {
 // workers is how many logs are written at once.
 const workers = 4
 
-// writeLogs closes the directories as a broker does that stops cleanly. So the controller trusts their replicas.
+// writeLogs writes all replicas. It marks the directories as cleanly shut down, so that the controller trusts the replicas.
 func (w *logWriter) writeLogs(ctx context.Context) (err error) {
 	stores := map[*directory]*logstore.Store{}
 	defer func() {
@@ -127,7 +127,7 @@ func (w *logWriter) forEachLog(ctx context.Context, indexes []int, do func(conte
 	})
 }
 
-// appendExtents fills all logs side by side, because a pack has extents of many.
+// appendExtents fills all logs together, so that it downloads each pack, which spans many partitions, only once.
 func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, missing [][]catalog.Extent) error {
 	for window := range w.ReadLogs(ctx, missing) {
 		byLog := map[int][]backup.Piece{}
@@ -152,23 +152,23 @@ func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, mis
 
 var errLostRecords = errors.New("records cannot be read")
 
-const waysAroundDamage = "Or add --skip-corrupt, which discards the records of those partitions up to the " +
+const corruptionAdvice = "Or add --skip-corrupt, which discards the records of those partitions up to the " +
 	"corruption. If the corruption is in new records, an older restore point (--at) loses less; after a restore " +
 	"has begun, that needs empty directories and --start-over"
 
-// appendPiece leaves no gap for damaged records, because a gap could hide a tombstone or the marker that aborts a transaction.
-// It begins the log after them, as DeleteRecords does.
+// appendPiece appends an extent to a log. If the extent is lost and SkipCorrupt is set, it discards the log up to the
+// extent's end. It leaves no gap, because a gap could hide a tombstone or an abort marker.
 func (w *logWriter) appendPiece(log *logstore.Log, p replica, piece backup.Piece) error {
 	switch {
 	case piece.Err == nil:
 		return appendBatches(log, piece.Data)
-	case harmOf(piece.Err) == "":
+	case classifyObjectError(piece.Err) == "":
 		return piece.Err
 	case !w.SkipCorrupt:
 		return fmt.Errorf("%w: %w", errLostRecords, piece.Err)
 	}
 	w.progress.printf("LOST: the offsets %d to %d of %s-%d, because %s%s is %s.\n", p.LogStart, piece.End-1, p.topic.Name, p.index,
-		catalog.PacksFolder, piece.Pack, harmOf(piece.Err))
+		catalog.PacksFolder, piece.Pack, classifyObjectError(piece.Err))
 	return log.TruncateFully(piece.End)
 }
 
@@ -182,7 +182,7 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 	}
 	missing := d.sizeBytes
 	for _, log := range store.Logs() {
-		// After a power cut, a lost part of a compacted log would look like the cleaner's work.
+		// Rewrite a compacted log after an unclean stop, because lost batches would look like gaps from compaction.
 		if _, clean := store.WasCleanShutdown(); !clean && log.Config().Compact || log.Damage() != nil {
 			err = errors.Join(err, log.TruncateFully(0))
 		}
@@ -215,12 +215,12 @@ func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replic
 	return log, missing, nil
 }
 
-// appendBatches appends the batches that the log lacks. It passes few at a time, because a log rolls only between appends.
-// It changes data.
+// appendBatches appends the batches of data that the log lacks, and may modify data. It appends in small groups,
+// because a log rolls its segment only between appends.
 func appendBatches(log *logstore.Log, data []byte) error {
 	limit := int(min(log.Config().SegmentBytes/2, 1<<20))
 	for b, rest, err := batch.ParseFirstBatch(data); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
-		b.ClearDeleteHorizon() // The restore point may have a value from before a compaction, and its tombstone from after it.
+		b.ClearDeleteHorizon() // Keep the tombstones, because the backup may still have the values that they delete.
 	}
 	for len(data) > 0 {
 		first, rest, err := batch.ParseFirstBatch(data)
@@ -244,10 +244,10 @@ func appendBatches(log *logstore.Log, data []byte) error {
 	return nil
 }
 
-// endLog aborts the open transactions and commits all records. What it appends depends only on the restore point, so that the
-// replicas stay equal.
+// endLog aborts the open transactions and moves the high watermark to the log's end. It appends the same bytes on every
+// replica, because they depend only on the restore point.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
-	if log.EndOffset() < p.End() { // The last offsets have no batch, but groups may have committed them.
+	if log.EndOffset() < p.End() { // Pad with an empty batch, because groups may have committed these offsets.
 		epoch := p.TieredEpoch
 		if n := len(p.Extents); n > 0 {
 			epoch = p.Extents[n-1].Epoch
@@ -258,13 +258,13 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		}
 	}
 	for _, producer := range log.ProducerStates() {
-		// A mirror copies the true marker from its source. After a promotion, the leader aborts such a transaction.
+		// Leave a mirrored transaction open: the mirror will copy its marker from the source, or a promotion will abort it.
 		if producer.TxnFirst < 0 || batch.IsMirroredProducer(producer.ProducerID) {
 			continue
 		}
 		fields := batch.DefaultHeaderFields(log.EndOffset(), p.epoch)
 		fields.ProducerID, fields.ProducerEpoch = producer.ProducerID, producer.Epoch
-		at := max(producer.TimestampMs, 0) // The restore point's own time may be that of a wrong clock, and retention would go by it.
+		at := max(producer.TimestampMs, 0) // Not the restore point's time, because a wrong clock would affect retention.
 		if err := log.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(fields, false, max(producer.CoordinatorEpoch, 0), at)); err != nil {
 			return err
 		}
@@ -296,7 +296,7 @@ func forEach[T any](ctx context.Context, items []T, n int, do func(context.Conte
 	return context.Cause(ctx)
 }
 
-// progress prints how far long work has come. Any goroutine may call it.
+// progress prints the status of a long operation every five seconds. It is safe for concurrent use.
 type progress struct {
 	out   io.Writer
 	verb  string

@@ -14,14 +14,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Clients and nodes that have survived know numbers from after the restore point. These gaps, once for each generation, lift the
-// new numbers above them.
+// Surviving clients and nodes remember epochs and ids that the old cluster assigned after the restore point. A restore
+// adds these gaps once per generation, so that the restored cluster's numbers are higher.
 const (
-	// epochGap makes clients accept the new leaders, and lets consumers notice that their position is gone (KIP-320).
+	// epochGap raises the leader epochs, so that clients accept the new leaders and consumers detect the truncation (KIP-320).
 	epochGap = metadata.RestoreEpochGap
-	// producerIDGap keeps a new producer from getting the id of an old one, whose batches would count as duplicates.
+	// producerIDGap keeps a new producer from reusing an old producer's id, which could make its batches look like duplicates.
 	producerIDGap = 1_000_000_000
-	// offsetGap is for the metadata log, whose offsets are the epochs of brokers.
+	// offsetGap advances the metadata log's offsets, because broker epochs are such offsets.
 	offsetGap = 1_000_000_000
 )
 
@@ -29,7 +29,7 @@ const (
 type plan struct {
 	records [][]byte // The snapshot of the metadata log; the same on all nodes.
 	image   *controller.Image
-	voters  *metadata.VotersRecord // Nil if the settings name them.
+	voters  *metadata.VotersRecord // Nil if controller.quorum.voters lists the voters.
 
 	layout *layout
 
@@ -46,7 +46,7 @@ type directory struct {
 	sizeBytes   int64
 }
 
-// replica is a log that the node gets.
+// A replica is one log that the restore writes on this node.
 type replica struct {
 	catalog.Partition
 	topic *controller.Topic
@@ -55,7 +55,7 @@ type replica struct {
 	dir   *directory
 }
 
-// gaps returns how many generations lie between the restore point and the restored cluster.
+// gaps returns the restored cluster's generation minus that of the restore point, which is how often to add each gap.
 func (r *nodeRestore) gaps() int32 { return r.generation - r.point.Name.Generation }
 
 func (r *nodeRestore) plan() (*plan, error) {
@@ -77,7 +77,7 @@ func (r *nodeRestore) plan() (*plan, error) {
 	return p, nil
 }
 
-// restoredRecords returns the metadata of the restore point as if all brokers had stopped cleanly, each with all records.
+// restoredRecords returns the restore point's metadata, edited as if all brokers had shut down cleanly and fully in sync.
 func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err error) {
 	for _, value := range r.point.Metadata.Records {
 		record, err := metadata.DecodeRecord(value)
@@ -108,7 +108,7 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 	return slices.Concat(records, []metadata.Record{ids}, restored.Records()), nil
 }
 
-// pauseMirror keeps a mirror from repeating the deletion at its source that may be the reason for the restore.
+// pauseMirror pauses a mirrored topic, because the mirror could copy again the deletion that the restore is meant to undo.
 func pauseMirror(c *metadata.ConfigRecord) {
 	if controller.ConfigResourceType(c.ResourceType) == controller.KindTopic && c.Name == config.Mirror && c.Value != nil {
 		if link := config.ParseMirrorLink(*c.Value); link.IsSet() {
@@ -118,7 +118,7 @@ func pauseMirror(c *metadata.ConfigRecord) {
 	}
 }
 
-// describeMirrors tells of pauseMirror.
+// describeMirrors tells the operator which mirrors the restore pauses, and how to resume them.
 func (r *nodeRestore) describeMirrors() {
 	sources := map[string]bool{}
 	for t := range r.old.Topics() {
@@ -132,9 +132,10 @@ func (r *nodeRestore) describeMirrors() {
 	}
 }
 
-// warnOfLaterMirrors names the topics that became mirrors after the restore point, as in a change of sides. Both sides then take producers.
+// warnOfLaterMirrors warns of topics that became mirrors after the restore point, for example in a failover. The
+// restore makes them writable again, so both clusters would accept writes.
 func (r *nodeRestore) warnOfLaterMirrors(ctx context.Context) {
-	newest, _ := r.listing.Newest(func(catalog.Name) bool { return true })
+	newest, _ := r.listing.Last()
 	if newest == r.point.Name {
 		return
 	}
@@ -160,15 +161,15 @@ func mirrorLinkOf(im *controller.Image, topic string) config.MirrorLink {
 	return config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, topic)[config.Mirror])
 }
 
-// restorePartition leaves a partition without a leader. It keeps the directories of the replicas: a broker that starts
-// without a restore then lacks them, and so is not elected.
+// restorePartition raises a partition's epochs and leaves it without a leader. It keeps the replicas' directory ids. A
+// broker that starts without being restored lacks those directories, so the controller does not elect it.
 func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	for i, dir := range p.Directories {
 		if r.SingleNode || dir == controller.LostDirID() {
 			p.Directories[i] = [16]byte{}
 		}
 	}
-	// An inconsistent restore point may have records of a leader that its metadata does not know yet.
+	// An inconsistent restore point may have records with a higher leader epoch than its metadata.
 	p.LeaderEpoch = max(p.LeaderEpoch, r.point.Partitions[catalog.ID{Topic: p.TopicID, Index: p.PartitionID}].LeaderEpoch) + r.gaps()*epochGap
 	p.PartitionEpoch += r.gaps() * epochGap
 	p.Leader, p.LeaderRecoveryState, p.CleanEpochs = metadata.NoLeader, metadata.Recovered, 0
@@ -178,10 +179,10 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	}
 }
 
-// planDirectories gives the directories the ids that the metadata knows for this node, as far as they go.
+// planDirectories reuses the directory ids that the metadata lists for this node. Additional directories get new ids.
 func (r *nodeRestore) planDirectories(p *plan) {
 	s, own := r.settings, &directory{path: r.settings.Dir}
-	if !r.isAlone() && (s.IsSingleNode() || len(s.Quorum.Voters) == 0) { // Brokers may take the voters from the restore point.
+	if !r.isAlone() && (s.IsSingleNode() || len(s.Quorum.Voters) == 0) { // A dynamic quorum keeps the restore point's voters.
 		p.voters = &metadata.VotersRecord{Voters: r.point.Metadata.Voters}
 		if i := slices.IndexFunc(p.voters.Voters, func(v metadata.VoterNode) bool { return v.ID == s.NodeID }); i >= 0 {
 			own.id = p.voters.Voters[i].DirectoryID
@@ -229,7 +230,7 @@ func (r *nodeRestore) planReplicas(p *plan) {
 			backed := r.point.Partitions[idOf(t, at)]
 			size := catalog.SizeOf(backed.Extents)
 			p.replicas, p.sizeBytes = append(p.replicas, replica{backed, t, at.ID, at.LeaderEpoch, dir}), p.sizeBytes+size
-			dir.sizeBytes += size + 1 // Empty replicas are spread, too.
+			dir.sizeBytes += size + 1 // Add 1, so that empty replicas are also spread across directories.
 		}
 	}
 }

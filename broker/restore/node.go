@@ -27,7 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// lostNodesAdvice is for an operator who may need no restore at all.
+// lostNodesAdvice tells an operator who has lost only some nodes how to recover without a restore.
 const lostNodesAdvice = "If only some nodes are lost, do not restore: start them with empty data directories. " +
 	"With a dynamic quorum, then also run moldau cluster replace."
 
@@ -42,13 +42,14 @@ type Options struct {
 	SingleNode bool
 	// Brokers are the ids of all brokers of the restored cluster. Default: those of the restore point.
 	Brokers []int32
-	// ReadOnly makes a drill: neither the restore nor the restored cluster ever writes to the store.
+	// ReadOnly makes a test restore: neither the restore nor the restored cluster ever writes to the store.
 	ReadOnly bool
-	// StartOver abandons an earlier restore: one from another restore point that has not run yet, or one from the same restore point that has.
+	// StartOver abandons an earlier restore. It is needed to change the restore point before the restored cluster has
+	// run, and to restore a node from the same restore point again.
 	StartOver bool
-	// TakeOver restores although the old cluster may still run, and does not look for it.
+	// TakeOver skips the check that the old cluster has stopped.
 	TakeOver bool
-	// SkipCorrupt gives up the records of a partition up to its last damaged or missing ones.
+	// SkipCorrupt discards a partition's records up to and including its last corrupt or missing ones, instead of failing.
 	SkipCorrupt bool
 	// Apply must be true to change anything.
 	Apply bool
@@ -57,7 +58,7 @@ type Options struct {
 // ErrNotEmpty means that the node has data already.
 var ErrNotEmpty = errors.New("the node already has data, and a restore never overwrites data")
 
-// attempt is the content of datadir.UnfinishedRestore.
+// attempt holds the options of an unfinished restore. It is stored as JSON in the file datadir.UnfinishedRestore.
 type attempt struct {
 	Cut                  string `json:"Cut"`
 	Generation           int32
@@ -67,7 +68,7 @@ type attempt struct {
 	MayHaveVoted         bool    `json:",omitzero"`
 }
 
-// nodeRestore is one run of Node.
+// nodeRestore holds the state of one call of Node.
 type nodeRestore struct {
 	Options
 	*source
@@ -77,17 +78,17 @@ type nodeRestore struct {
 
 	resumed      *attempt
 	point        *catalog.RestorePoint
-	old          *controller.Image // As the restore point has it.
+	old          *controller.Image // The cluster metadata in the restore point.
 	generation   int32
-	newID        string   // Of the restored cluster.
-	mayHaveVoted bool     // The node is a controller, and its generation runs already.
-	hasTakenOver bool     // The store has the mark of this restore.
-	unreadable   error    // Why the preview could not read a list of tiered records.
+	newID        string   // The cluster id after the restore.
+	mayHaveVoted bool     // The node is a controller, and the restored cluster has already run.
+	hasTakenOver bool     // This restore has stored its marker, which fences the old cluster.
+	unreadable   error    // Why the preview could not read a tiered storage manifest.
 	previewed    []string // The losses of tiered records that the preview has printed.
 }
 
 // Node fills the empty data directories of a stopped node from a backup. If it is interrupted, the node cannot start,
-// and the next call goes on. If it refuses, it has changed no file and no object.
+// and the next call resumes the restore. If one of its initial checks fails, it changes no file and no object.
 func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	r := &nodeRestore{Options: o, fs: cmp.Or[vfs.FS](o.Node.FS, vfs.OS), out: out}
 	if r.settings, err = settings.Parse(o.Node.Settings, o.Node.Dir, o.Node.Listen); err != nil {
@@ -131,7 +132,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 		return err
 	}
 	if errors.Is(err, errLostRecords) {
-		return fmt.Errorf("the restore is not finished: %w. moldau remote verify lists all such objects. Recover them, and run the same command again. %s", err, waysAroundDamage)
+		return fmt.Errorf("the restore is not finished: %w. moldau remote verify lists all such objects. Recover them, and run the same command again. %s", err, corruptionAdvice)
 	}
 	if err != nil {
 		return fmt.Errorf("the restore is not finished: %w; run the same command again to resume", err)
@@ -223,7 +224,7 @@ func (r *nodeRestore) chooseRestorePoint(ctx context.Context) error {
 	return err
 }
 
-// checkNodeFits refuses settings with which the restored cluster could not start, or would lack partitions.
+// checkNodeFits fails if the node's settings give it no access to the tiered records, or conflict with --single-node.
 func (r *nodeRestore) checkNodeFits(context.Context) error {
 	s := r.settings
 	isTiered := false
@@ -233,7 +234,7 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 	switch {
 	case isTiered && s.Roles.Broker && s.Remote.URL == "":
 		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store; give this node its URL in %s", config.RemoteURL)
-	case isTiered && s.Roles.Broker && r.From != "" && r.From != s.Remote.URL: // Even a copy would lack the ledgers that the restore writes.
+	case isTiered && s.Roles.Broker && r.From != "" && r.From != s.Remote.URL: // The restore writes its tiered storage manifests only to --from.
 		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store, and %[1]s of this node differs from --from; "+
 			"set %[1]s to the store with the backup, and leave out --from. To move to another store, copy all objects first", config.RemoteURL)
 	case r.SingleNode && len(r.Brokers) > 1:
@@ -269,7 +270,7 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 		return
 	}
 	fmt.Fprintf(r.out, "\nThe restored cluster takes over the store as generation %d. The old cluster can no longer write to it.\n", r.generation)
-	if !r.Apply && r.mustLookForOldCluster() {
+	if !r.Apply && r.mustCheckOldCluster() {
 		fmt.Fprintln(r.out, "--apply therefore fails while the old cluster is running.\n"+lostNodesAdvice)
 	}
 	if !r.settings.Remote.Backup && r.settings.Roles.Broker {
@@ -277,7 +278,7 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	}
 }
 
-// listKnownLosses compares the restore point with the newest one, which may know of more records.
+// listKnownLosses prints the topics and offsets that the restore loses, judging by the generation's newest restore point.
 func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	const listed = 20
 	later, im := r.point, r.old
@@ -309,7 +310,7 @@ func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	}
 }
 
-// describeUsers names the users whose passwords the first start changes.
+// describeUsers names the users whose passwords in the settings differ from the backup, and replace it at the first start.
 func (r *nodeRestore) describeUsers() {
 	if names, err := userlist.ChangedByRestore(r.old, r.settings.Security.Users); err != nil {
 		fmt.Fprintf(r.out, "WARNING: %s: %v\n", config.FirstUsers, err)

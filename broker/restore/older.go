@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// historyOfFirstRelease corrects the history of a tiered partition in a restore point of release 0.1.0. Such a restore point does not have the leader
-// epoch of the tiered records. That release also deleted objects that restore points needed, in any generation.
+// historyOfFirstRelease adjusts h for a restore point of release 0.1.0. That release did not store the leader epoch of
+// the tiered records, and it deleted tiered segments even if restore points needed them.
 func (t tieredPart) historyOfFirstRelease(ctx context.Context, h remote.History) (remote.History, error) {
 	h.Epoch = -1
 	err := t.Retry(ctx, func() error {

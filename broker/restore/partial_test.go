@@ -111,7 +111,7 @@ func playPartial(t *testing.T, store *objectstore.Mem, seed uint64, counts map[s
 
 	p.strike()
 	time.Sleep(30 * time.Second)
-	p.checkWholeOrRefused()
+	p.checkCompleteOrRefused()
 	if len(p.lost) <= 1 && p.dice.IntN(5) > 0 {
 		p.keepOldCluster()
 	} else {
@@ -319,8 +319,8 @@ func (p *partial) hasMajority(clusterID string) bool {
 	return n >= 2
 }
 
-// checkWholeOrRefused checks that a node ends only with advice, and that restored nodes serve exactly the restore point.
-func (p *partial) checkWholeOrRefused() {
+// checkCompleteOrRefused checks that a node ends only with advice, and that restored nodes serve exactly the restore point.
+func (p *partial) checkCompleteOrRefused() {
 	seeds, running := map[string][]string{}, map[string]bool{}
 	for i, r := range p.runs {
 		id := p.idOn(i+1, "/a")

@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// warnOfRetention names the topics with a partition whose records are all older than their retention by now, and the tables with a retention.
+// warnOfRetention warns of data that the restored cluster would delete at once: partitions whose records are all past
+// their retention by now, and the old rows of tables that have a retention.
 func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	const listed = 20
 	live := settings.Live{Settings: r.settings}
@@ -22,10 +23,10 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	var topics, tables []string
 	for t := range r.old.Topics() {
 		c, own := configOf(t.Name).Log, live.Layers(p.image)
-		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" { // Its retention begins with the promotion.
+		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" { // A mirror applies its retention once it is promoted.
 			c.RetentionAge = own.TopicSettingGetter().DurationFromMillis(config.RetentionMs)
 		}
-		if own.TopicSettingGetter().Int(config.TableRetention) >= 0 { // A table that is off does so when it is turned on.
+		if own.TopicSettingGetter().Int(config.TableRetention) >= 0 { // Include a disabled table, which deletes rows once it is enabled.
 			tables = append(tables, t.Name)
 		}
 		for _, at := range t.Partitions {
@@ -45,8 +46,8 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	}
 }
 
-// isAllBefore reports whether a partition has records, and all are from before a time. Records without a known time count
-// as those of the restore point.
+// isAllBefore reports whether a partition has records, and all are older than limitMs. A record without a timestamp
+// counts as being from the time of the restore point.
 func (r *nodeRestore) isAllBefore(ctx context.Context, id catalog.ID, limitMs int64) bool {
 	log, pointMs, newest := r.point.Partitions[id], r.times[r.point.Name].UnixMilli(), int64(0)
 	for _, e := range log.Extents {
@@ -57,9 +58,9 @@ func (r *nodeRestore) isAllBefore(ctx context.Context, id catalog.ID, limitMs in
 	if newest >= limitMs {
 		return false
 	}
-	// The preview names a ledger that cannot be read.
+	// Ignore an unreadable manifest here, because the preview reports it separately.
 	if t, err := r.openTiered(ctx, r.point.Name.Generation, id, log); err == nil && t.start < t.end {
-		for _, e := range append(t.within(t.ledger.Pages), t.within(t.ledger.Entries)...) {
+		for _, e := range append(t.within(t.manifest.Pages), t.within(t.manifest.Entries)...) {
 			newest = max(newest, cmp.Or(max(e.MaxTimestampMs, 0), pointMs))
 		}
 	}

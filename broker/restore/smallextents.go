@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// smallExtentBytes is the size below which a request takes longer than its bytes do.
+	// smallExtentBytes is the size below which a request's latency exceeds its transfer time.
 	smallExtentBytes = 1 << 20
 	// keptExtentBytes bounds the memory of smallExtents.
 	keptExtentBytes = 64 << 20
 )
 
-// smallExtents reads the small extents of neighbouring partitions together. A topic is copied partition by partition, so
-// each of them would otherwise cost a request. Any goroutine may call it.
+// smallExtents prefetches the small extents of consecutive partitions together. A topic restore copies one partition at
+// a time, so each small extent would otherwise cost a request. It is safe for concurrent use.
 type smallExtents struct {
-	sync.Mutex     // Held while they are read, so that only one caller reads them.
-	from, end  int // The partitions whose extents are known.
+	sync.Mutex     // Held during the download, so that concurrent callers do not repeat it.
+	from, end  int // The range of partitions whose extents are in known.
 	known      map[catalog.Extent][]byte
 }
 
-// readerFor returns a reader for one of the logs that knows its small extents.
+// readerFor returns a reader for logs[partition] whose cache holds that log's small extents.
 func (s *smallExtents) readerFor(ctx context.Context, from *source, logs []catalog.Partition, partition int) backup.Reader {
 	s.Lock()
 	defer s.Unlock()
@@ -41,7 +41,7 @@ func (s *smallExtents) readerFor(ctx context.Context, from *source, logs []catal
 		s.from, s.end, s.known = partition, partition+len(small), map[catalog.Extent][]byte{}
 		for window := range from.ReadLogs(ctx, small) {
 			for _, p := range window {
-				if p.Err == nil { // The reader meets an error again, and returns it.
+				if p.Err == nil { // After an error, the returned reader tries again and reports it.
 					s.known[p.Extent] = p.Data
 				}
 			}

@@ -1,8 +1,3 @@
-// Package restore brings a cluster or a topic back from the backup in an object store, and checks that backup. It is
-// what `moldau restore` and `moldau remote` do, and its functions write their reports for a person. It is not stable.
-//
-// [Node] fills the empty directories of one node. All nodes do that from the same restore point, without talking to each other,
-// and get the same bytes. Begin with node.go. metadata.go and logs.go say how a restored cluster differs from its restore point.
 package restore
 
 import (
@@ -23,11 +18,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Choice selects a restore point. The zero value is the newest whole one.
+// Choice selects a restore point. The zero value selects the newest consistent one.
 type Choice struct {
 	Cut string    // The name of a restore point. It overrides the other fields.
 	At  time.Time // If not zero, only restore points up to this time count.
-	// Loose also accepts restore points that may have torn transactions, and groups that are ahead of their records.
+	// Loose also accepts restore points that may have partly committed transactions, or group offsets beyond the end of
+	// a partition.
 	Loose bool
 }
 
@@ -44,16 +40,16 @@ type source struct {
 	backup.Reader
 	clusterID string
 	listing   catalog.Listing
-	times     map[catalog.Name]time.Time // Of the restore points in the listing. Their names and contents may have the times of a wrong clock.
+	times     map[catalog.Name]time.Time // From Listing.Times, which corrects for wrong clocks.
 }
 
-// A call to the store has tries for about a minute. parallel is the number of small reads at once.
+// tries is enough attempts to retry a call to the store for about a minute. parallel limits concurrent small reads.
 const tries, parallel = 12, 16
 
 var errUnusedStore = fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)
 
 func openSource(ctx context.Context, store objectstore.Store) (s *source, err error) {
-	s = &source{Store: store, Tries: 3, Parallel: parallel} // A wrong address should fail at once.
+	s = &source{Store: store, Tries: 3, Parallel: parallel} // Few attempts at first, so that a wrong URL fails quickly.
 	err = s.Retry(ctx, func() error {
 		s.clusterID, err = objectstore.Owner(ctx, store)
 		return err
@@ -88,7 +84,7 @@ func (s *source) choose(c Choice) (catalog.Name, error) {
 // load reads a restore point and its metadata.
 func (s *source) load(ctx context.Context, name catalog.Name) (*catalog.RestorePoint, *controller.Image, error) {
 	point, err := s.Load(ctx, s.listing, name)
-	if errors.Is(err, catalog.ErrDamaged) {
+	if errors.Is(err, catalog.ErrCorrupt) {
 		return nil, nil, fmt.Errorf("%w; choose a restore point from before that object with --at", err)
 	}
 	if err != nil {
@@ -102,7 +98,7 @@ func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
 	builder := controller.NewImageBuilder(clusterID, nil)
 	for _, r := range records {
 		if err := checkRecord(r); err != nil {
-			return nil, fmt.Errorf("the metadata of the restore point: %w: %w", catalog.ErrDamaged, err)
+			return nil, fmt.Errorf("the metadata of the restore point: %w: %w", catalog.ErrCorrupt, err)
 		}
 		if err := builder.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: r}); err != nil {
 			return nil, fmt.Errorf("the metadata of the restore point cannot be read; use the release that has written it: %.300q", err.Error())
@@ -110,12 +106,12 @@ func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
 	}
 	im, _ := builder.Image(0, -1, 0) // A snapshot has no open transaction.
 	if err := checkImage(im); err != nil {
-		return nil, fmt.Errorf("the metadata of the restore point: %w: %w", catalog.ErrDamaged, err)
+		return nil, fmt.Errorf("the metadata of the restore point: %w: %w", catalog.ErrCorrupt, err)
 	}
 	return im, nil
 }
 
-// describe says what a restore point has.
+// describe prints the time, size and warnings of a restore point.
 func (s *source) describe(out io.Writer, point *catalog.RestorePoint, im *controller.Image) {
 	var size int64
 	for _, p := range point.Partitions {
@@ -155,7 +151,7 @@ func idOf(t *controller.Topic, p *controller.Partition) catalog.ID {
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// readerFor returns a reader that reads ahead less if the extents are large, to bound its memory.
+// readerFor returns a reader for the extents. The larger they are, the fewer it reads in parallel, to limit its memory.
 func (s *source) readerFor(extents []catalog.Extent) backup.Reader {
 	r, largest := s.Reader, int64(1)
 	for _, e := range extents {

@@ -19,18 +19,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A restore point has only what was on the disks. The older records of a tiered partition stay where they are, and its new leader
-// takes their ledger over.
+// A restore point holds only the records that were on the brokers' disks. Older records stay in tiered storage, and the
+// restored leader takes over their manifest, which lists the tiered segments.
 
-// tieredPart is what the store still has of the records of a partition from LogStart to Start.
+// tieredPart is the range of a partition's offsets, between LogStart and Start, that tiered storage still has.
 type tieredPart struct {
 	*source
 	folder     remote.Folder
-	start, end int64 // They are equal if it has nothing.
-	ledger     *ledger.Ledger
+	start, end int64 // They are equal if the range is empty.
+	manifest   *ledger.Ledger
 }
 
-// openTiered reads the ledger of a partition as a restore point of the given generation knows it.
+// openTiered finds the manifest that lists the tiered records of p, a partition in a restore point of the given generation.
 func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID, p catalog.Partition) (t tieredPart, err error) {
 	t = tieredPart{source: s, folder: remote.FolderOf(s.Store, id.Topic, id.Index), start: p.Start, end: p.Start}
 	if p.LogStart == p.Start {
@@ -45,7 +45,7 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	own := t.folder
 	own.Generation = func() int32 { return generation }
 	err = s.Retry(ctx, func() (err error) {
-		if t.ledger, t.start, err = own.LedgerOf(ctx, h); errors.Is(err, remote.ErrNoLedger) {
+		if t.manifest, t.start, err = own.LedgerOf(ctx, h); errors.Is(err, remote.ErrNoLedger) {
 			return nil
 		}
 		return err
@@ -53,32 +53,31 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	return t, err
 }
 
-// hasLeaderClaimed reports whether a leader of the given generation has claimed a partition of the restore point in the store.
+// hasLeaderClaimed reports whether a leader of the given generation has written tiered storage metadata for a partition
+// of the restore point. That proves that the restored cluster has run.
 func (s *source) hasLeaderClaimed(ctx context.Context, point *catalog.RestorePoint, generation int32) (bool, error) {
 	var claimed atomic.Bool
 	err := forEach(ctx, slices.Collect(maps.Keys(point.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
 		prefix := remote.FolderOf(s.Store, id.Topic, id.Index).Prefix
-		return s.Retry(ctx, func() error {
-			objects, err := s.Store.List(ctx, prefix+ledger.Folder, "", 0)
-			for _, o := range objects { // A restore claims with the epoch 0.
-				if v, ok := ledger.ParseVersion(strings.TrimPrefix(o.Key, prefix)); ok && v.Generation == generation && v.Epoch > 0 {
-					claimed.Store(true)
-				}
+		objects, err := s.ListObjects(ctx, prefix+ledger.Folder, "")
+		for _, o := range objects { // Skip epoch 0, which the restore itself writes.
+			if v, ok := ledger.ParseVersion(strings.TrimPrefix(o.Key, prefix)); ok && v.Generation == generation && v.Epoch > 0 {
+				claimed.Store(true)
 			}
-			return err
-		})
+		}
+		return err
 	})
 	return claimed.Load(), err
 }
 
-// describeLoss names the tiered offsets of a partition that lie below the first one in the store.
+// describeLoss returns the message for tiered offsets in [from, start) that are no longer in the store.
 func describeLoss(topic string, partition int32, from, start int64) string {
 	return fmt.Sprintf("LOST: the offsets %d to %d of %s-%d, because these tiered records are no longer in the store.", from, start-1, topic, partition)
 }
 
-// listTieredLosses prints a line for each partition of a restore point whose tiered records are gone, and returns the lines. Tiered
-// segments may be terabytes, so it reads only their ledgers. Unless missing is nil, it also notes there which of the
-// other objects the store lacks.
+// listTieredLosses prints and returns a line for each partition of a restore point that has lost tiered records. It
+// reads only the manifests, because the segments may be terabytes. If missing is not nil, it also checks that the
+// listed segments exist, and adds those that do not to missing.
 func (s *source) listTieredLosses(ctx context.Context, point *catalog.RestorePoint, im *controller.Image, out io.Writer, missing *findings) (losses []string, err error) {
 	type item struct {
 		id          catalog.ID
@@ -110,11 +109,11 @@ func (s *source) listTieredLosses(ctx context.Context, point *catalog.RestorePoi
 	return losses, err
 }
 
-// entries returns the segments of the part that end above an offset.
+// entries returns the manifest entries of the tiered segments that end after the offset from.
 func (t tieredPart) entries(ctx context.Context, from int64) (entries []ledger.Entry, err error) {
 	err = t.Retry(ctx, func() error {
 		entries = nil
-		for e, err := range t.folder.Entries(ctx, t.ledger, max(from, t.start)) {
+		for e, err := range t.folder.Entries(ctx, t.manifest, max(from, t.start)) {
 			if err != nil || e.Base >= t.end {
 				return err
 			}
@@ -125,7 +124,7 @@ func (t tieredPart) entries(ctx context.Context, from int64) (entries []ledger.E
 	return entries, err
 }
 
-// forEachBlock calls visit with the batches of each block that ends above an offset, until visit returns false.
+// forEachBlock reads the tiered segments in blocks, from the block with the offset from on, until visit returns false.
 func (t tieredPart) forEachBlock(ctx context.Context, from int64, visit func([]byte) bool) error {
 	entries, err := t.entries(ctx, from)
 	if err != nil {
@@ -162,7 +161,7 @@ func batchesBelow(data []byte, end int64) []byte {
 	}
 }
 
-// beginLog makes a log end at the first offset of the backup.
+// beginLog prepares a log to continue at p.Start, the first offset in the backup's packs.
 func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) error {
 	if p.Start == 0 {
 		return nil
@@ -188,15 +187,16 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	return w.beginAfter(ctx, log, p, t)
 }
 
-// maySkip reports whether the restore goes on after an error. One tiered object must not keep the cluster from coming back.
+// maySkip reports whether the restore continues after an error, so that one bad tiered object does not block the whole cluster.
 func (w *logWriter) maySkip(ctx context.Context, err error) bool {
-	return harmOf(err) != "" || err != nil && w.SkipCorrupt && ctx.Err() == nil
+	return classifyObjectError(err) != "" || err != nil && w.SkipCorrupt && ctx.Err() == nil
 }
 
-// diskStart returns the offset at which a restored disk begins. That is t.end, unless a leader from after the restore point has uploaded
-// the last segment. That leader may have ended transactions in another way, so the disk gets their segments, and uploads them again.
+// diskStart returns the first offset that the restore writes to the local log, which is normally t.end. But if a leader
+// elected after the restore point uploaded the last segment, that segment may list aborts that happened later. The local
+// log then also gets that segment and those of the open transactions, so that the restored leader uploads them again.
 func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, error) {
-	if t.ledger == nil {
+	if t.manifest == nil {
 		return t.end, nil
 	}
 	first := t.end - 1
@@ -204,7 +204,7 @@ func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, err
 	if err != nil || len(entries) == 0 || entries[0].ID.Epoch <= pointEpoch {
 		return t.end, err
 	}
-	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, t.Retry)
+	open, err := t.folder.OpenTxnsAt(ctx, t.manifest, t.end, t.Retry)
 	if err != nil {
 		return t.end, err
 	}
@@ -217,10 +217,10 @@ func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, err
 	return max(entries[0].Base, t.start), nil
 }
 
-// copyTiered begins a log at an offset, and appends the tiered records from there on.
+// copyTiered starts the local log at the offset from, and fills it from tiered storage up to t.end.
 func (w *logWriter) copyTiered(ctx context.Context, log *logstore.Log, p replica, t tieredPart, from int64) error {
 	below := t
-	below.end, below.ledger = from, t.ledger.Clone()
+	below.end, below.manifest = from, t.manifest.Clone()
 	err := w.beginAfter(ctx, log, p, below)
 	if err != nil {
 		return err
@@ -232,32 +232,34 @@ func (w *logWriter) copyTiered(ctx context.Context, log *logstore.Log, p replica
 	return errors.Join(err, readErr)
 }
 
-// beginAfter makes a log empty at the end of a tiered part.
+// beginAfter empties the local log, and makes it continue at the end of the tiered records.
 func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica, t tieredPart) error {
 	if t.start == t.end {
 		return log.TruncateFully(t.end)
 	}
-	// The restore point decides how these transactions end, and it may lack their markers. Other producers are fenced or begin a new sequence.
-	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, w.Retry)
+	// Restore the producer state only for open transactions, which endLog may have to abort. Other producers are fenced
+	// or begin a new sequence.
+	open, err := t.folder.OpenTxnsAt(ctx, t.manifest, t.end, w.Retry)
 	if w.maySkip(ctx, err) {
 		w.progress.printf("WARNING: the restore cannot tell which transactions of %s-%d are open at offset %d: %v\n", p.topic.Name, p.index, t.end, err)
 	} else if err != nil {
 		return fmt.Errorf("finding the open transactions of %s-%d: %w; if that object cannot be read any more, add --skip-corrupt", p.topic.Name, p.index, err)
 	}
 	open = t.reopenLateAborts(open)
-	if !w.ReadOnly { // Otherwise the leader would adopt the newest ledger, which may be that of another restore.
-		t.ledger.Version = ledger.Handover(w.generation)
-		if err := w.Retry(ctx, func() error { return t.folder.PutLedger(ctx, t.ledger) }); err != nil {
+	if !w.ReadOnly { // Store the manifest for the new leader, which would otherwise adopt the newest one, perhaps from another restore.
+		t.manifest.Version = ledger.Handover(w.generation)
+		if err := w.Retry(ctx, func() error { return t.folder.PutLedger(ctx, t.manifest) }); err != nil {
 			return err
 		}
 	}
-	return log.ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
+	return log.ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.manifest.Epochs), producer.EncodeSnapshot(open))
 }
 
-// reopenLateAborts moves the transactions whose abort may be from after the restore point out of the ledger, and adds them to the open
-// ones. If the restored log aborts one, its leader lists it again. So the log must know it, also if no Aux does.
+// reopenLateAborts removes from the manifest the aborts whose markers come after the tiered records, and treats those
+// transactions as open, because the abort may have happened after the restore point. If the restored log has the abort,
+// its leader adds it to the manifest again.
 func (t tieredPart) reopenLateAborts(open []producer.SnapshotEntry) []producer.SnapshotEntry {
-	for _, a := range t.ledger.TakeLateAbortsFrom(t.end) {
+	for _, a := range t.manifest.TakeLateAbortsFrom(t.end) {
 		if i := slices.IndexFunc(open, func(p producer.SnapshotEntry) bool { return p.ProducerID == a.ProducerID }); i >= 0 {
 			open[i].TxnFirst = min(open[i].TxnFirst, a.First)
 		} else if a.First < t.end {
@@ -267,7 +269,7 @@ func (t tieredPart) reopenLateAborts(open []producer.SnapshotEntry) []producer.S
 	return open
 }
 
-// claim stops the old cluster's uploads and deletions of a tiered partition.
+// claim fences the old cluster, so that it can no longer upload or delete the partition's tiered segments.
 func (w *logWriter) claim(ctx context.Context, p replica) error {
 	if w.ReadOnly || p.LogStart == p.Start {
 		return nil

@@ -205,7 +205,7 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 	})
 }
 
-func TestDamagedLedgerIsNamedWithItsWayOut(t *testing.T) {
+func TestCorruptManifestIsNamedWithItsWayOut(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c := startWithTieredTopic(t, store)
 		at := tier(c, "k=0", "k=1")

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Topic is a topic as a restore point has it. Any goroutine may call its methods, except GroupOffsets.
+// Topic reads one topic of a restore point. Its methods are safe for concurrent use, except for GroupOffsets.
 type Topic struct {
 	ID         [16]byte
 	Cut        string
@@ -24,25 +24,25 @@ type Topic struct {
 	Whole      bool
 	Partitions int32
 	Replicas   int16
-	Settings   map[string]string // Those that the topic sets itself.
+	Settings   map[string]string // The topic's own overrides.
 	WasMirror  bool
-	// Offsets is the number of offsets in all partitions. Compaction, markers and aborts leave fewer records.
+	// Offsets is the number of offsets in all partitions. There may be fewer records, because of compaction and transactions.
 	Offsets int64
-	// Losses has a sentence for each partition whose oldest records were tiered, and are no longer in the store.
+	// Losses has a message for each partition whose oldest records are missing from tiered storage.
 	Losses []string
 
 	name   string
 	source *source
 	logs   []catalog.Partition
-	tiered []tieredPart // For each of logs.
+	tiered []tieredPart // The tiered records, by partition.
 	point  catalog.Name
 	small  smallExtents
 	// commits is __consumer_offsets in the same restore point, or nil. Only GroupOffsets reads it.
 	commits *Topic
 }
 
-// OpenTopic finds the newest restore point that fits the choice and has a topic of this name. So it finds a deleted topic, too. If
-// the name has had several topics, it prints them, and fails unless the choice has a time or a restore point.
+// OpenTopic opens a topic in the newest restore point that matches c and contains it, so it also finds deleted topics.
+// If several topics have had this name, it prints them, and fails unless c has a time or a restore point.
 func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name string, out io.Writer) (*Topic, error) {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -50,7 +50,7 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 	}
 	chosen, err := s.choose(c)
 	if err == nil && c.Cut == "" {
-		chosen, err = s.chooseLife(ctx, c, name, out)
+		chosen, err = s.chooseLifetime(ctx, c, name, out)
 	}
 	if err != nil {
 		return nil, err
@@ -67,10 +67,10 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 	if offsets, ok := im.Topic(offsetsTopic); ok {
 		found.commits = s.newTopic(point, im, offsets)
 	}
-	return found, found.openLedgers(ctx)
+	return found, found.openManifests(ctx)
 }
 
-// newTopic returns a topic whose records can be read after openLedgers.
+// newTopic returns a topic whose records can be read after openManifests.
 func (s *source) newTopic(point *catalog.RestorePoint, im *controller.Image, t *controller.Topic) *Topic {
 	found := &Topic{
 		Cut: point.Name.String(), Time: s.times[point.Name], Whole: point.Name.Consistent, Partitions: int32(len(t.Partitions)),
@@ -78,7 +78,7 @@ func (s *source) newTopic(point *catalog.RestorePoint, im *controller.Image, t *
 		ID: t.ID, name: t.Name, source: s, point: point.Name,
 	}
 	found.WasMirror = found.Settings[config.Mirror] != ""
-	delete(found.Settings, config.Mirror) // Producers fill the restored topic.
+	delete(found.Settings, config.Mirror) // The restored topic must accept writes, which a mirror does not.
 	for _, p := range t.Partitions {
 		log := point.Partitions[idOf(t, p)]
 		found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart
@@ -91,8 +91,8 @@ func (t *Topic) Range(partition int32) (start, end int64) {
 	return t.logs[partition].LogStart, t.logs[partition].End()
 }
 
-// openLedgers finds the tiered records. It does that once, so that all passes over a partition begin at the same offset.
-func (t *Topic) openLedgers(ctx context.Context) error {
+// openManifests locates the tiered records. It runs only once, so that every read of a partition begins at the same offset.
+func (t *Topic) openManifests(ctx context.Context) error {
 	for i := range t.Partitions {
 		log := &t.logs[i]
 		part, err := t.source.openTiered(ctx, t.point.Generation, catalog.ID{Topic: t.ID, Index: i}, *log)
@@ -144,7 +144,7 @@ func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.S
 	}
 }
 
-// uncommitted returns the first offsets of the transactions from an offset on that were aborted or have not ended.
+// uncommitted returns the first offset of each aborted or unfinished transaction at or after the offset from.
 func (t *Topic) uncommitted(ctx context.Context, partition int32, from int64) (map[int64]bool, error) {
 	firsts, open := map[int64]bool{}, map[int64]int64{}
 	for b, err := range t.batches(ctx, partition, from) {
@@ -177,8 +177,8 @@ func isCommit(marker batch.Batch) bool {
 // in order, until visit returns an error. A record is valid until visit returns.
 func (t *Topic) ForEachRecord(ctx context.Context, partition int32, visit func(offset, timestampMs int64, r *batch.Record) error) error {
 	start := t.logs[partition].LogStart
-	var uncommitted map[int64]bool // Finding them needs a second pass, so only a transaction causes that.
-	skipped := map[int64]bool{}    // By the id of each producer with an open transaction.
+	var uncommitted map[int64]bool // Computed at the first transactional batch, because it needs a second pass.
+	skipped := map[int64]bool{}    // For each producer with an open transaction, whether to skip its batches.
 	for b, err := range t.batches(ctx, partition, start) {
 		if err == nil && b.IsTransactional() && uncommitted == nil {
 			uncommitted, err = t.uncommitted(ctx, partition, max(b.BaseOffset(), start))

@@ -26,11 +26,11 @@ type UndoOptions struct {
 	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// asideFolder has the objects of undone generations, under their old keys.
-const asideFolder = "undone/objects/"
+// quarantineFolder is the prefix to which Undo moves the objects of an undone generation.
+const quarantineFolder = "undone/objects/"
 
-// Undo gives the store back to the cluster from which a restore has taken it. It ends the newest generation, and moves
-// the objects aside that stop older ones. If it is interrupted, the next call goes on.
+// Undo reverts the newest restore, so that the previous cluster can use the store again. It fences the restored generation,
+// and moves that generation's metadata objects to quarantineFolder. If it is interrupted, the next call resumes.
 func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -46,15 +46,15 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 			return err
 		}
 	}
-	ledgers, err := s.listLedgers(ctx, o.Generation)
+	manifests, err := s.listManifests(ctx, o.Generation)
 	if err != nil {
 		return err
 	}
 	points, marks := s.keysOfGeneration(o.Generation)
-	fmt.Fprintf(out, "Generation %d has %s and %s, which will be moved to %s.\n", o.Generation, units.Count(len(points), "restore point"), units.Count(len(ledgers), "tiered storage metadata object"), asideFolder)
+	fmt.Fprintf(out, "Generation %d has %s and %s, which will be moved to %s.\n", o.Generation, units.Count(len(points), "restore point"), units.Count(len(manifests), "tiered storage metadata object"), quarantineFolder)
 	fmt.Fprintln(out, "LOST: everything written to the restored cluster. Its nodes can never use the store again.")
-	s.listDeletedRecords(ctx, ledgers, o.Generation, out)
-	s.warnOfUnheldRecords(o.Generation, out)
+	s.listDeletedRecords(ctx, manifests, o.Generation, out)
+	s.warnOfUnprotectedRecords(o.Generation, out)
 	s.describeNextOwner(o.Generation, out)
 	if !o.Apply {
 		fmt.Fprintln(out, "\nNothing was changed. To undo the restore, stop its nodes, and run this command again with --apply.")
@@ -71,9 +71,9 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 	if err := s.Retry(ctx, func() error { return objectstore.PutBytes(ctx, store, objectstore.UndoneKey(o.Generation), nil) }); err != nil {
 		return err
 	}
-	// The marks go last, because they keep a new restore from beginning on a store that is half undone.
-	for _, keys := range [][]string{ledgers, {remote.GenerationKey(o.Generation)}, points, marks} {
-		if err := forEach(ctx, keys, parallel, s.moveAside); err != nil {
+	// Move the restore markers last, because they keep a new restore from starting before the undo has finished.
+	for _, keys := range [][]string{manifests, {remote.GenerationKey(o.Generation)}, points, marks} {
+		if err := forEach(ctx, keys, parallel, s.quarantine); err != nil {
 			return fmt.Errorf("the undo is not finished: %w; run the same command again to continue", err)
 		}
 	}
@@ -94,11 +94,11 @@ func (s *source) checkCanUndo(generation int32) error {
 	return nil
 }
 
-// describeNextOwner says which generation has the store without the given one.
+// describeNextOwner prints which generation will own the store after the undo.
 func (s *source) describeNextOwner(undone int32, out io.Writer) {
 	rest := catalog.Listing{
 		Points:   slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return n.Generation == undone }),
-		Restores: slices.DeleteFunc(slices.Clone(s.listing.Restores), func(r catalog.Restore) bool { return r.Generation == undone }),
+		Restores: slices.DeleteFunc(slices.Clone(s.listing.Restores), func(r catalog.RestoreMarker) bool { return r.Generation == undone }),
 	}
 	switch owner := rest.Generation(); {
 	case owner == 0:
@@ -110,9 +110,10 @@ func (s *source) describeNextOwner(undone int32, out io.Writer) {
 	}
 }
 
-// warnOfUnheldRecords warns if the older cluster may have tiered records that no restore point holds any more. A deleted topic leaves
-// no ledger from which listDeletedRecords could tell. Restore points expire in their order, except for the daily and weekly ones.
-func (s *source) warnOfUnheldRecords(undone int32, out io.Writer) {
+// warnOfUnprotectedRecords warns if the older cluster's last restore points may have expired, because they protected
+// its tiered records from deletion. That is possible only if its newest remaining one is daily or weekly.
+// listDeletedRecords cannot detect such a loss for a deleted topic, whose manifests are gone.
+func (s *source) warnOfUnprotectedRecords(undone int32, out io.Writer) {
 	if last, _ := s.listing.Newest(func(n catalog.Name) bool { return n.Generation < undone }); last.Keep != "" {
 		fmt.Fprintf(out, "WARNING: the last restore points of the older cluster may have expired, because its newest is "+
 			"the %s one from %s. If the restored cluster has deleted a tiered topic, the older one may have LOST its "+
@@ -133,8 +134,7 @@ func (s *source) listUndone(ctx context.Context) (generations []int32, err error
 }
 
 func (s *source) listKeys(ctx context.Context, prefix string) (keys []string, err error) {
-	var objects []objectstore.Object
-	err = s.Retry(ctx, func() (err error) { objects, err = s.Store.List(ctx, prefix, "", 0); return err })
+	objects, err := s.ListObjects(ctx, prefix, "")
 	for _, o := range objects {
 		keys = append(keys, o.Key)
 	}
@@ -155,22 +155,23 @@ func (s *source) keysOfGeneration(generation int32) (points, marks []string) {
 	return points, marks
 }
 
-// listLedgers returns the keys of the ledgers and claims of a generation. It lists all topics, because no restore point may know one.
-func (s *source) listLedgers(ctx context.Context, generation int32) ([]string, error) {
+// listManifests returns the keys of a generation's tiered storage manifests and claims. It lists all topics' folders,
+// because a topic may be in no restore point.
+func (s *source) listManifests(ctx context.Context, generation int32) ([]string, error) {
 	keys, err := s.listKeys(ctx, remote.TopicsFolder)
 	return slices.DeleteFunc(keys, func(key string) bool {
-		v, ok := ledger.ParseVersion(ledger.Folder + path.Base(key)) // Also one that a leader has set aside.
+		v, ok := ledger.ParseVersion(ledger.Folder + path.Base(key)) // This also matches the saved copies of a manifest.
 		return !ok || v.Generation != generation
 	}), err
 }
 
-// partitionPrefix returns the folder of the partition to which the key of a ledger belongs.
+// partitionPrefix returns the partition's folder for the key of a tiered storage manifest.
 func partitionPrefix(key string) string { return path.Dir(path.Dir(key)) + "/" }
 
-// listDeletedRecords names the tiered records that the older cluster still serves, and that the generation has deleted.
-func (s *source) listDeletedRecords(ctx context.Context, ledgers []string, generation int32, out io.Writer) {
+// listDeletedRecords prints the tiered offsets that the older cluster still expects, but the given generation has deleted.
+func (s *source) listDeletedRecords(ctx context.Context, manifests []string, generation int32, out io.Writer) {
 	var prefixes []string
-	for _, key := range ledgers {
+	for _, key := range manifests {
 		prefixes = append(prefixes, partitionPrefix(key))
 	}
 	report := newProgress(out, "", 0)
@@ -185,7 +186,7 @@ func (s *source) listDeletedRecords(ctx context.Context, ledgers []string, gener
 			}
 			return err
 		})
-		if err != nil { // The undo may be the way out of a damaged ledger.
+		if err != nil { // Only warn, because a corrupt manifest may be the reason for the undo.
 			report.printf("WARNING: a list of tiered records cannot be read: %v\n", err)
 		} else if older != nil && min(newer.Deleted, older.End) > older.Start {
 			report.printf("LOST: the offsets %d to %d in %s, because the restored cluster has deleted them.\n", older.Start, min(newer.Deleted, older.End)-1, prefix)
@@ -194,9 +195,9 @@ func (s *source) listDeletedRecords(ctx context.Context, ledgers []string, gener
 	})
 }
 
-func (s *source) moveAside(ctx context.Context, key string) error {
+func (s *source) quarantine(ctx context.Context, key string) error {
 	return s.Retry(ctx, func() error {
-		switch err := objectstore.CopyObject(ctx, s.Store, key, asideFolder+key); {
+		switch err := objectstore.CopyObject(ctx, s.Store, key, quarantineFolder+key); {
 		case errors.Is(err, objectstore.ErrNotFound):
 			return nil // An earlier try has moved it.
 		case errors.Is(err, objectstore.ErrDamaged): // It cannot be decrypted.

@@ -18,9 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Verify reads all that a restore of a restore point would read, and checks its checksums. Of tiered segments, which may be
-// terabytes, it checks that they exist and have their size. It names each object that is missing or damaged, and then
-// returns an error. It changes nothing.
+// Verify reads everything that a restore would read, and checks the checksums. For tiered segments, which may be terabytes,
+// it checks only their existence and size. It prints each missing or corrupt object and then fails. It changes nothing.
 func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -50,7 +49,7 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 		for _, p := range window {
 			// Only the first batch of a log may begin below its extent.
 			if b, _, err := batch.ParseStoredHeader(p.Data); err == nil && b.BaseOffset() < p.Base && p.Base > logs[p.Log][0].Base {
-				p.Err = cmp.Or(p.Err, catalog.ErrDamaged)
+				p.Err = cmp.Or(p.Err, catalog.ErrCorrupt)
 			}
 			if err := found.add(catalog.PacksFolder+p.Pack, fmt.Sprintf("offsets %d to %d of %s", p.Base, p.End-1, partitions[p.Log]), p.Err); err != nil {
 				return err
@@ -83,12 +82,12 @@ func (s *source) verifyTiered(ctx context.Context, point *catalog.RestorePoint, 
 	return err
 }
 
-// findMissing compares the ledger with one listing of the folder. A leader stores objects before the ledger that names
-// them, so the listing must come second.
+// findMissing reports the manifest's segments that are missing from the store or have the wrong size. It lists the
+// store after reading the manifest, because a leader uploads a segment before the manifest that lists it.
 func (t tieredPart) findMissing(ctx context.Context, partition string, found *findings) error {
 	holds := func(e ledger.Entry) string { return fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition) }
 	var entries []ledger.Entry
-	for _, page := range t.within(t.ledger.Pages) {
+	for _, page := range t.within(t.manifest.Pages) {
 		var listed []ledger.Entry
 		err := t.Retry(ctx, func() (err error) { listed, err = t.folder.Page(ctx, page); return err })
 		if err := found.add(t.folder.Prefix+page.PageKey(), holds(page), err); err != nil {
@@ -96,18 +95,15 @@ func (t tieredPart) findMissing(ctx context.Context, partition string, found *fi
 		}
 		entries = append(entries, listed...)
 	}
-	sizes := map[string]int64{}
-	err := t.Retry(ctx, func() error {
-		objects, err := t.Store.List(ctx, t.folder.Prefix, "", 0)
-		for _, o := range objects {
-			sizes[o.Key] = o.Size
-		}
-		return err
-	})
+	objects, err := t.ListObjects(ctx, t.folder.Prefix, "")
 	if err != nil {
 		return err
 	}
-	for _, e := range t.within(append(entries, t.ledger.Entries...)) {
+	sizes := map[string]int64{}
+	for _, o := range objects {
+		sizes[o.Key] = o.Size
+	}
+	for _, e := range t.within(append(entries, t.manifest.Entries...)) {
 		log := t.folder.Prefix + e.LogKey()
 		for _, key := range []string{log, t.folder.Prefix + e.AuxKey()} {
 			if size, ok := sizes[key]; !ok {
@@ -120,7 +116,7 @@ func (t tieredPart) findMissing(ctx context.Context, partition string, found *fi
 	return nil
 }
 
-// within returns those of the sorted entries or pages that have records of the part.
+// within returns those of the sorted manifest entries that overlap the offsets from t.start to t.end.
 func (t tieredPart) within(entries []ledger.Entry) []ledger.Entry {
 	return slices.DeleteFunc(slices.Clone(ledger.Above(entries, t.start)), func(e ledger.Entry) bool { return e.Base >= t.end })
 }
@@ -131,22 +127,22 @@ type findings struct {
 	byKey map[string][]string
 }
 
-// add notes an error that is about an object, and returns any other.
+// add records err if it means that the object is missing or corrupt, and returns any other error. holds names the offsets.
 func (f *findings) add(key, holds string, err error) error {
-	if harm := harmOf(err); harm != "" {
-		f.note(key+" is "+harm, holds)
+	if kind := classifyObjectError(err); kind != "" {
+		f.note(key+" is "+kind, holds)
 		return nil
 	}
 	return err
 }
 
-// harmOf returns "missing" or "corrupt" if an error says that of an object, and otherwise "".
-func harmOf(err error) string {
+// classifyObjectError returns "missing" or "corrupt" if err means that an object is, and otherwise "".
+func classifyObjectError(err error) string {
 	switch {
 	case errors.Is(err, objectstore.ErrKey):
 	case errors.Is(err, objectstore.ErrNotFound):
 		return "missing"
-	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, objectstore.ErrRange):
+	case errors.Is(err, catalog.ErrCorrupt), errors.Is(err, objectstore.ErrRange):
 		return "corrupt"
 	}
 	return ""
@@ -174,9 +170,9 @@ func (f *findings) print(out io.Writer) int {
 }
 
 func (s *source) describeRestorePoints(out io.Writer) {
-	whole := slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return !n.Consistent })
-	if len(whole) > 0 {
-		fmt.Fprintf(out, "The store has %s from %s to %s, and %s.\n", units.Count(len(whole), "consistent restore point"),
-			formatTime(s.times[whole[0]]), formatTime(s.times[whole[len(whole)-1]]), units.Count(len(s.listing.Points)-len(whole), "inconsistent restore point"))
+	consistent := slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return !n.Consistent })
+	if len(consistent) > 0 {
+		fmt.Fprintf(out, "The store has %s from %s to %s, and %s.\n", units.Count(len(consistent), "consistent restore point"),
+			formatTime(s.times[consistent[0]]), formatTime(s.times[consistent[len(consistent)-1]]), units.Count(len(s.listing.Points)-len(consistent), "inconsistent restore point"))
 	}
 }

@@ -64,7 +64,7 @@ func TestBackupBeginsAgainAfterItsObjectsAreDeleted(t *testing.T) {
 	}
 }
 
-func TestDamagedRestorePointIsReplaced(t *testing.T) {
+func TestCorruptRestorePointIsReplaced(t *testing.T) {
 	slow.Test(t)
 	for name, which := range map[string]int{"the full restore point": 0, "a restore point that builds on it": 1} {
 		t.Run(name, func(t *testing.T) {

@@ -1,9 +1,9 @@
-// Package lineage makes and reads the ids of restored clusters. Each restore gives its cluster a new id, because
-// all nodes, also those of Apache Kafka, refuse a node or a disk with another one.
+// Package lineage creates and parses the cluster ids of restored clusters. Each restore assigns a new id, so that old
+// and restored nodes reject each other, even if they run Apache Kafka.
 //
-// Such an id is an ordinary one of 22 characters, as in gen0001-FFFFFFFFRRRRRR. It has the generation, a hash F of the
-// id of the first cluster, and a hash R of the restore. The id of a drill begins with try.
-// docs/internals/adr/0025-generations.md has the reasons.
+// An id has Kafka's usual 22 characters, as in gen0001-FFFFFFFFRRRRRR: the generation, which counts restores, a hash F
+// of the original cluster's id, and a hash R of the restore's parameters. A drill, which is a read-only test restore,
+// has "try" in place of "gen". docs/internals/adr/0025-generations.md has the reasons.
 package lineage
 
 import (
@@ -17,9 +17,9 @@ import (
 // MaxGeneration is the highest generation that an id can have.
 const MaxGeneration = 9999
 
-// Origin is what the id of a cluster tells.
+// Origin is the information encoded in a cluster id.
 type Origin struct {
-	Generation int32 // 0 if no restore has made the id.
+	Generation int32 // 0 for a cluster that was never restored.
 	Drill      bool
 	family     string
 }
@@ -41,8 +41,8 @@ func hash(text string, bytes int) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:bytes])
 }
 
-// NewID returns the id of a cluster that is restored from the backup of an ancestor. The text restore must have all
-// on which the nodes must agree.
+// NewID returns the id of a cluster that is restored from the backup of the cluster ancestor. The string restore must
+// contain every parameter on which the restored nodes must agree.
 func NewID(ancestor string, generation int32, drill bool, restore string) string {
 	kind := "gen"
 	if drill {
@@ -51,11 +51,10 @@ func NewID(ancestor string, generation int32, drill bool, restore string) string
 	return fmt.Sprintf("%s%04d-%s%s", kind, generation, Of(ancestor).family, hash(restore, 4))
 }
 
-// AreRelated reports whether two clusters are the same, or go back to the same one.
+// AreRelated reports whether two cluster ids are equal, or descend from the same original cluster.
 func AreRelated(a, b string) bool { return a == b || Of(a).family == Of(b).family }
 
-// Succeeds reports whether the cluster id is a later generation of the cluster earlier. Settings that name the earlier
-// one still fit it.
+// Succeeds reports whether id is a later generation of the cluster earlier. Settings that name earlier then apply to id.
 func Succeeds(id, earlier string) bool {
 	return AreRelated(id, earlier) && Of(id).Generation > Of(earlier).Generation
 }
@@ -70,13 +69,13 @@ func describe(id string) string {
 	return fmt.Sprintf("the cluster from before the restore (cluster id %s)", id)
 }
 
-// A Member is a node or a directory.
+// A Member is a node or a data directory, with the id of its cluster.
 type Member struct {
-	Name      string // For a person, such as "this node".
+	Name      string // The name for error messages, such as "this node".
 	ClusterID string
 }
 
-// A MixError means that nodes or directories of different generations have met.
+// A MixError means that one cluster would combine nodes or data directories from different restores.
 type MixError struct{ A, B Member }
 
 // CheckNoMix returns a *MixError if two members belong to different clusters that are related.
@@ -89,20 +88,20 @@ func CheckNoMix(a, b Member) error {
 
 func (e *MixError) Error() string {
 	a, b := Of(e.A.ClusterID), Of(e.B.ClusterID)
-	mend := fmt.Sprintf("To keep the older one, move the restored directories away and run moldau restore undo %d; a "+
+	advice := fmt.Sprintf("To keep the older one, move the restored directories away and run moldau restore undo %d; a "+
 		"single lost node needs no restore, but moldau cluster replace. To keep the restored one, move the older "+
 		"directories away, because they may have newer records, and restore those nodes from the same restore point, "+
 		"or start them empty while the others run", max(a.Generation, b.Generation))
 	switch {
 	case a.Drill || b.Drill:
-		mend = "Give the test restore addresses and directories of its own, or move its directories away; a single lost node needs no restore, but moldau cluster replace"
+		advice = "Give the test restore addresses and directories of its own, or move its directories away; a single lost node needs no restore, but moldau cluster replace"
 	case a.Generation == b.Generation:
-		mend = "Move the directories of all nodes away, and restore them with the same --restore-point and --brokers, and with --start-over"
+		advice = "Move the directories of all nodes away, and restore them with the same --restore-point and --brokers, and with --start-over"
 	}
-	return fmt.Sprintf("%s belongs to %s, and %s to %s; generations never mix. %s", e.A.Name, describe(e.A.ClusterID), e.B.Name, describe(e.B.ClusterID), mend)
+	return fmt.Sprintf("%s belongs to %s, and %s to %s; generations never mix. %s", e.A.Name, describe(e.A.ClusterID), e.B.Name, describe(e.B.ClusterID), advice)
 }
 
-// OtherClusterAdvice is for a node whose controllers belong to an unrelated cluster. The node cannot tell which side is wrong.
+// OtherClusterAdvice ends the error of a node whose controllers have an unrelated cluster id. Either side may be at fault.
 const OtherClusterAdvice = "keep this node's data, which may be the only copy of its records. If a controller has started on an empty disk, " +
 	"stop it and give it its data back. If these are the wrong controllers, correct controller.quorum.voters or controller.quorum.bootstrap.servers. " +
 	"Only if this node should join the other cluster, move its data directories away"

@@ -30,18 +30,18 @@ type Config struct {
 	NodeID              int32
 	Store               objectstore.Store
 	Interval, Retention time.Duration // moldau.backup.interval.ms and moldau.backup.retention.ms.
-	// DailyRetention and WeeklyRetention are 0 without such restore points. Day is the time between two daily ones.
+	// DailyRetention and WeeklyRetention are 0 if disabled. Day is the time between two daily restore points.
 	DailyRetention, WeeklyRetention, Day time.Duration
 	// IsLeftOut reports whether the settings exclude a topic. It may be nil.
 	IsLeftOut func(topic string) bool
-	// WallClock gives the times in the names of the restore points. Nothing else depends on it.
+	// WallClock supplies the times that restore points show to users. Expiry does not depend on it.
 	WallClock func() time.Time
 	Limits    catalog.Limits
-	// Parallel is how many calls to the store run at once. A broker needs memory for one more pack than that.
+	// Parallel limits the concurrent calls to the store. A broker holds up to Parallel+1 packs in memory.
 	Parallel int
 	Logger   *slog.Logger
 	Metrics  *Metrics
-	Random   func() uint64 // For the names of packs. Any goroutine may call it.
+	Random   func() uint64 // Makes the names of packs unique. It must be safe for concurrent use.
 
 	Replicas     *replica.Manager
 	Transactions Transactions
@@ -55,25 +55,25 @@ type Transactions interface {
 	HoldState() marker.HoldState
 }
 
-// Cluster is what a broker knows of the others.
+// Cluster gives the backup access to the cluster metadata and to the other brokers.
 type Cluster interface {
 	// Image returns the newest metadata.
 	Image() *controller.Image
 	// HasController reports whether this broker has heard from an active controller lately.
 	HasController() bool
-	// Voters returns the voters that the metadata log has; nil if the settings name them.
+	// Voters returns the voters of a dynamic quorum, or nil if controller.quorum.voters lists them.
 	Voters() []metadata.VoterNode
 	// Call passes a request to Agent.ServeStep of a broker, which may be this one.
 	Call(ctx context.Context, node int32, request []byte) (reply []byte, err error)
 }
 
-// TransactionsTopic is not copied. A restore ends all transactions and fences their producers, so it needs no coordinator's state.
+// TransactionsTopic is not backed up, because a restore ends all transactions and fences their producers.
 const TransactionsTopic = "__transaction_state"
 
-// holdLimit ends a hold whose round has got stuck. A hold usually lasts a few milliseconds.
+// holdLimit is the longest time that a round may delay transaction markers. It usually needs a few milliseconds.
 const holdLimit = time.Second
 
-// step is what a leader asks of an agent. The package comment explains the first five.
+// A step is a request from the backup leader to a broker's agent. The package comment explains the first five.
 type step string
 
 const (
@@ -87,7 +87,8 @@ const (
 	stepAnnounce step = "announce"
 )
 
-// stepOf returns the step that notes the high watermarks of a topic. What refers to something else comes before it.
+// stepOf returns the step in which brokers read a topic's high watermarks. Group offsets come before records, and
+// records before schemas, so that a restore point contains everything that its contents refer to.
 func stepOf(topic string) step {
 	switch topic {
 	case "__consumer_offsets", "__share_group_state", config.TablesTopic:
@@ -98,18 +99,18 @@ func stepOf(topic string) step {
 	return stepRecords
 }
 
-// request and reply travel as JSON.
+// A request carries one step from the backup leader to an agent. Requests and replies are encoded as JSON.
 type request struct {
 	Step  step
 	Round uint64 `json:",omitzero"`
 
-	Key string `json:",omitzero"` // Of the probe.
+	Key string `json:",omitzero"` // The key of the object that stepProbe must find.
 
 	Jobs   []catalog.Job `json:",omitempty"`
-	Stamp  catalog.Stamp `json:",omitzero"` // For the names of the packs.
+	Stamp  catalog.Stamp `json:",omitzero"` // The stamp with which the names of the new packs begin.
 	Budget time.Duration `json:",omitzero"` // After this time, the agent begins no more packs.
 
-	State backupstate.State `json:",omitzero"` // To announce.
+	State backupstate.State `json:",omitzero"` // The status of the backup, for stepAnnounce.
 	Lost  bool              `json:",omitzero"` // The store has lost the restore point that was announced before.
 }
 
@@ -118,42 +119,43 @@ type reply struct {
 
 	Notes          []*catalog.Note `json:",omitempty"`
 	MetadataOffset int64           `json:",omitzero"`
-	Lack           string          `json:",omitzero"` // Names a partition whose tiered records the store lacks.
+	Lack           string          `json:",omitzero"` // Names a partition whose tiered records are missing from the store.
 
 	Results []catalog.Result `json:",omitempty"`
 }
 
-// Agent is a broker's part of the backup. Any goroutine may call it. It has no goroutine of its own.
+// An Agent runs the backup leader's requests on one broker. It is safe for concurrent use, and starts no goroutine that
+// outlives a request.
 type Agent struct {
 	cfg     Config
 	started time.Time
 
-	// round has the one round that is under way. The lock is held during a step, to keep the steps in order.
+	// round is the state of the current backup round. Each step holds the lock, so that steps cannot overlap.
 	round struct {
 		sync.Mutex
 		id    uint64
-		notes []noting
-		quiet bool // The hold has drained.
+		notes []pendingNote
+		quiet bool // All transactions that ended before the hold have their markers.
 	}
 	mu struct {
 		sync.Mutex
-		whole     time.Time // When the cluster was last as the newest consistent restore point has it, or the start.
-		known     bool
-		trouble   string
-		announced time.Time
+		consistentAt time.Time // When the newest consistent restore point last matched the cluster, or else the startup time.
+		known        bool
+		trouble      string
+		announced    time.Time
 	}
 }
 
-// noting is a note that is being taken.
-type noting struct {
+// pendingNote is a partition's note that the current round is still filling in.
+type pendingNote struct {
 	*catalog.Note
 	replica *replica.Partition
 }
 
-// NewAgent returns an agent that waits for a leader.
+// NewAgent returns an idle agent.
 func NewAgent(cfg Config) *Agent {
 	a := &Agent{cfg: cfg, started: time.Now()}
-	a.mu.whole, a.mu.announced = a.started, a.started
+	a.mu.consistentAt, a.mu.announced = a.started, a.started
 	return a
 }
 
@@ -187,9 +189,9 @@ func encode(message any) []byte {
 	return data
 }
 
-// note runs a step of a round. After an error the round may go on, but its restore point is not whole.
+// note runs one of the five steps that read offsets. After an error the round may continue, but its result is inconsistent.
 func (a *Agent) note(ctx context.Context, q request) (r reply, err error) {
-	if !a.round.TryLock() { // Only a rival leader sends a step before the last one has ended.
+	if !a.round.TryLock() { // Steps overlap only if two brokers act as the backup leader.
 		return r, errRival
 	}
 	defer a.round.Unlock()
@@ -218,15 +220,15 @@ func (a *Agent) begin(ctx context.Context) error {
 	a.round.notes = nil
 	for p := range a.cfg.Replicas.Partitions() {
 		if v := p.LeaderAndISR(); v.Role == state.Leader {
-			a.round.notes = append(a.round.notes, noting{newNote(p, v.LeaderEpoch), p})
+			a.round.notes = append(a.round.notes, pendingNote{newNote(p, v.LeaderEpoch), p})
 		}
 	}
-	slices.SortFunc(a.round.notes, func(a, b noting) int { return a.ID.Compare(b.ID) })
+	slices.SortFunc(a.round.notes, func(a, b pendingNote) int { return a.ID.Compare(b.ID) })
 	ctx, cancel := context.WithTimeout(ctx, holdLimit)
 	defer cancel()
 	for _, n := range a.round.notes {
-		// A new coordinator may find transactions that have only some of their markers. It must have begun to
-		// send the others before the hold, or the hold would keep them back.
+		// A coordinator that is still loading may find transactions with only some of their markers. Wait until it has
+		// begun to send the rest, because the hold would otherwise delay them.
 		if n.replica.Topic() == TransactionsTopic {
 			if err := a.cfg.Transactions.AwaitShard(ctx, n.ID.Index); err != nil {
 				return fmt.Errorf("the coordinator of %s-%d is not ready: %w", TransactionsTopic, n.ID.Index, err)
@@ -236,15 +238,15 @@ func (a *Agent) begin(ctx context.Context) error {
 	return nil
 }
 
-// newNote notes all but the end. The start comes before the groups' offsets, because a client may delete records as
-// soon as it has committed them.
+// newNote records a partition's state, except for its end offset. It reads the start offset before the round reads the
+// group offsets, because a client may delete records as soon as it has committed them.
 func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	log := p.Log()
 	n := &catalog.Note{ID: catalog.ID{Topic: p.TopicID(), Index: p.Index()}, LeaderEpoch: epoch, End: -1}
-	for _, e := range log.LocalEpochs() { // Before the start, so that they reach back to it.
+	for _, e := range log.LocalEpochs() { // Read the epochs first, so that they cover the start offset below.
 		n.Epochs = append(n.Epochs, catalog.EpochStart{Epoch: e.Epoch, Start: e.Start})
 	}
-	n.LogStart, n.Start = log.StartOffsets() // Together, or a deletion in between would look like tiered records.
+	n.LogStart, n.Start = log.StartOffsets() // Read both at once, or a deletion in between would look like tiered records.
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
 	if n.LogStart < n.Start && (len(n.Epochs) == 0 || n.Epochs[0].Start >= n.Start) {
 		before := catalog.EpochStart{Epoch: ledger.EpochAt(remote.EpochsForLedger(log.Epochs()), n.Start-1), Start: n.Start - 1}
@@ -256,7 +258,7 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	return n
 }
 
-// cleaningOf returns false if the replica is not compacted, and never was.
+// cleaningOf returns the log cleaner's progress on a replica. ok is false if the log is not compacted and never was.
 func cleaningOf(p *replica.Partition) (c catalog.Cleaning, ok bool) {
 	c.Count, c.Below, ok = p.Log().Cleaning()
 	horizon := p.Log().Horizon()
@@ -278,11 +280,11 @@ func (a *Agent) hold(ctx context.Context) error {
 	return nil
 }
 
-// noteEnds notes the high watermarks that belong to a step.
+// noteEnds records the high watermarks of the topics that belong to the given step.
 func (a *Agent) noteEnds(s step) {
 	for _, n := range a.round.notes {
 		if stepOf(n.replica.Topic()) == s {
-			stable := n.replica.LastStableOffset() // Before the end, because it only rises.
+			stable := n.replica.LastStableOffset() // Read it first, so that it cannot exceed the high watermark.
 			if end, err := n.replica.CommittedEnd(n.LeaderEpoch); err == nil {
 				n.Stable, n.End = stable, end
 			}
@@ -307,8 +309,8 @@ func (a *Agent) finish() (r reply, err error) {
 		}
 		r.Notes = append(r.Notes, n.Note)
 	}
-	// The leader compares the notes' epochs with metadata that is at least this new. So it learns of every other
-	// leader that may have acted during the round, also of one that this broker has taken over from.
+	// The backup leader waits for this metadata offset before it checks the notes' leader epochs. So it detects every
+	// change of a partition's leader during the round.
 	r.MetadataOffset = a.cfg.Cluster.Image().Offset
 	if !a.cfg.Cluster.HasController() {
 		err = errors.New("it has no active controller, so it may not know the current leaders")
@@ -321,19 +323,19 @@ func (a *Agent) setState(s backupstate.State, lost bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if lost {
-		a.mu.whole, a.mu.known = a.started, false
+		a.mu.consistentAt, a.mu.known = a.started, false
 	}
-	if whole := time.Now().Add(-max(s.Age, 0)); s.Known && (!a.mu.known || whole.After(a.mu.whole)) {
-		a.mu.whole, a.mu.known = whole, true
+	if consistent := time.Now().Add(-max(s.Age, 0)); s.Known && (!a.mu.known || consistent.After(a.mu.consistentAt)) {
+		a.mu.consistentAt, a.mu.known = consistent, true
 	}
 	a.mu.trouble, a.mu.announced = s.Trouble, time.Now()
 }
 
-// State returns what the leader has last announced.
+// State returns the status that the backup leader last announced, or says that the leader has stopped responding.
 func (a *Agent) State() backupstate.State {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := backupstate.State{Age: time.Since(a.mu.whole), Known: a.mu.known, Interval: a.cfg.Interval, Trouble: a.mu.trouble}
+	s := backupstate.State{Age: time.Since(a.mu.consistentAt), Known: a.mu.known, Interval: a.cfg.Interval, Trouble: a.mu.trouble}
 	if s.Trouble == "" && time.Since(a.mu.announced) > max(3*a.cfg.Interval, 2*objectstore.StallTimeout) {
 		s.Trouble = fmt.Sprintf("broker %d should lead the backup, but is not responding; check its log and its moldau.backup.enable", leaderOf(a.cfg.Cluster.Image()))
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Piece is an extent of one of several logs, and what the store has returned for it.
+// A Piece is one extent that ReadLogs has read, with its data or its error.
 type Piece struct {
 	catalog.Extent
 	Log  int    // The index of the log.
@@ -23,27 +23,27 @@ type Piece struct {
 }
 
 const (
-	// windowBytes is how much ReadLogs returns at a time. It reads the next window meanwhile.
+	// windowBytes is the approximate size of a window, the group of pieces that ReadLogs yields at once.
 	windowBytes = 64 << 20
-	// A request takes about as long as maxGapBytes do, so it reads through a smaller gap between two extents.
+	// Extents at most maxGapBytes apart are read in one request, because a second request would take as long as the gap.
 	maxGapBytes = 1 << 20
 )
 
-// ReadLogs reads the extents of many logs, with about one request for each pack. It returns some pieces at a time. Those
-// of one log come in their order.
+// ReadLogs reads the extents of many logs with about one request for each pack. It yields the pieces in windows, reads
+// one window ahead, and keeps each log's pieces in offset order.
 func (r Reader) ReadLogs(ctx context.Context, logs [][]catalog.Extent) iter.Seq[[]Piece] {
 	return func(yield func([]Piece) bool) {
 		read := func(ctx context.Context, window []Piece) ([]Piece, error) { return r.readWindow(ctx, window), nil }
 		for window, err := range inOrder(ctx, planWindows(logs, windowBytes), 2, read) {
-			if err != nil || !yield(window) { // There is no error, because each piece has its own.
+			if err != nil || !yield(window) { // read never fails; each piece carries its own error.
 				return
 			}
 		}
 	}
 }
 
-// planWindows orders the extents by their packs, whose names begin with the time. An extent that was copied to a new pack
-// comes as early as the later extents of its log need it.
+// planWindows splits the extents into windows, ordered by pack name, which is by upload time. An extent that has moved
+// to a newer pack is scheduled earlier, so that each log stays in offset order.
 func planWindows(logs [][]catalog.Extent, limit int64) (windows [][]Piece) {
 	type planned struct {
 		Piece
@@ -66,7 +66,7 @@ func planWindows(logs [][]catalog.Extent, limit int64) (windows [][]Piece) {
 	slices.SortStableFunc(all, func(a, b planned) int { return cmp.Compare(a.due, b.due) })
 	size := limit
 	for i, p := range all {
-		if size >= limit && (i == 0 || p.due != all[i-1].due || size >= limit+limit/2) { // A window ends between two packs if it can.
+		if size >= limit && (i == 0 || p.due != all[i-1].due || size >= limit+limit/2) { // Prefer to end a window between two packs.
 			windows, size = append(windows, nil), 0
 		}
 		windows[len(windows)-1], size = append(windows[len(windows)-1], p.Piece), size+p.Size
@@ -80,7 +80,7 @@ type span struct {
 	pieces   []*Piece
 }
 
-// readWindow returns a copy of the pieces with their results, so that the plan keeps no bytes.
+// readWindow reads the pieces of a window. It fills a copy, so that the planned windows do not keep the data in memory.
 func (r Reader) readWindow(ctx context.Context, window []Piece) []Piece {
 	window = slices.Clone(window)
 	sorted := make([]*Piece, len(window))
@@ -99,7 +99,7 @@ func (r Reader) readWindow(ctx context.Context, window []Piece) []Piece {
 		s.to, s.pieces = max(s.to, p.Position+p.Size), append(s.pieces, p)
 	}
 	read := func(ctx context.Context, s *span) (*span, error) { return s, r.readSpan(ctx, s) }
-	var failure error // Of the store. After it, the other spans are not tried.
+	var failure error // An error of the store itself, which stops the remaining reads.
 	for _, err := range inOrder(ctx, spans, r.Parallel, read) {
 		failure = err
 	}
@@ -111,7 +111,7 @@ func (r Reader) readWindow(ctx context.Context, window []Piece) []Piece {
 	return window
 }
 
-// readSpan fills the pieces of a span. It returns only errors that are not about the pack.
+// readSpan fills the pieces of a span. A missing or corrupt pack sets Piece.Err; any other error is returned.
 func (r Reader) readSpan(ctx context.Context, s *span) error {
 	var data []byte
 	err := r.Retry(ctx, func() (err error) {
@@ -125,12 +125,12 @@ func (r Reader) readSpan(ctx context.Context, s *span) error {
 	for _, p := range s.pieces {
 		if p.Err = err; err == nil {
 			if p.Data = data[p.Position-s.from:][:p.Size:p.Size]; 2*wanted < int64(len(data)) {
-				p.Data = bytes.Clone(p.Data) // The gaps must not stay in memory.
+				p.Data = bytes.Clone(p.Data) // Copy the piece, so that the mostly unused buffer can be freed.
 			}
 			p.Err = checkExtent(p.Extent, p.Data)
 		}
-		// The damage may have happened on the way, or lie in another extent.
-		if errors.Is(p.Err, catalog.ErrDamaged) || errors.Is(p.Err, objectstore.ErrRange) {
+		// Read the extent again by itself, because the fault may be in the transfer or in another part of the pack.
+		if errors.Is(p.Err, catalog.ErrCorrupt) || errors.Is(p.Err, objectstore.ErrRange) {
 			p.Data, p.Err = r.ReadExtent(ctx, p.Extent)
 		}
 		if failure := p.Err; failure != nil && !isAboutObject(failure) {
@@ -142,7 +142,7 @@ func (r Reader) readSpan(ctx context.Context, s *span) error {
 }
 
 func isAboutObject(err error) bool {
-	return errors.Is(err, catalog.ErrDamaged) || errors.Is(err, objectstore.ErrRange) || errors.Is(err, objectstore.ErrNotFound)
+	return errors.Is(err, catalog.ErrCorrupt) || errors.Is(err, objectstore.ErrRange) || errors.Is(err, objectstore.ErrNotFound)
 }
 
 // ReadExtent returns the checked batches of an extent.
@@ -164,18 +164,18 @@ func (r Reader) ReadExtents(ctx context.Context, extents []catalog.Extent) iter.
 	return inOrder(ctx, extents, r.Parallel, r.ReadExtent)
 }
 
-// checkExtent checks that data is sound batches, with rising offsets that the extent stands for.
+// checkExtent verifies the checksums of an extent's data, and that its batches ascend within the extent's offset range.
 func checkExtent(e catalog.Extent, data []byte) error {
-	damaged := func(why string) error {
-		return fmt.Errorf("%s%s: %w: %d bytes at position %d have %s", catalog.PacksFolder, e.Pack, catalog.ErrDamaged, e.Size, e.Position, why)
+	corrupt := func(why string) error {
+		return fmt.Errorf("%s%s: %w: %d bytes at position %d have %s", catalog.PacksFolder, e.Pack, catalog.ErrCorrupt, e.Size, e.Position, why)
 	}
 	if catalog.Checksum(data) != e.CRC {
-		return damaged("a wrong checksum")
+		return corrupt("a wrong checksum")
 	}
 	for next := int64(0); len(data) > 0; {
 		b, rest, err := batch.ParseStoredHeader(data)
 		if err != nil || b.CheckCRC() != nil || b.BaseOffset() < next || b.NextOffset() <= max(e.Base, b.BaseOffset()) || b.NextOffset() > e.End {
-			return damaged("a wrong batch")
+			return corrupt("a wrong batch")
 		}
 		next, data = b.NextOffset(), rest
 	}

@@ -22,51 +22,51 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// UploadTimeout is how long a leader waits for the uploads of one request. On a slow link, the packs that have begun
-// need much longer than the request's budget. A store or a broker that does not answer fails earlier.
+// UploadTimeout is how long the backup leader waits for a broker to answer an upload request. It far exceeds the
+// request's time budget, because a broker finishes the packs that it has begun, even on a slow link.
 const UploadTimeout = 10 * time.Minute
 
-// maxDiffs limits the restore points between two full ones, because a restore reads them all.
+// maxDiffs limits the number of diffs after a full restore point, because a restore must read them all.
 const maxDiffs = 360
 
-// Leader runs the rounds while this broker is the live one with the lowest id. Only one goroutine at a time may call it.
+// Leader runs the backup rounds while this broker is the live broker with the lowest id. It is not safe for concurrent use.
 type Leader struct {
 	cfg  Config
-	term *term // Nil until the leader has read the store, and after it has lost its role.
+	term *term // Nil until this broker has loaded the store as the backup leader.
 
-	whole   time.Time // When the cluster was last as the newest consistent restore point has it; zero if unknown.
-	failing time.Time // When the first round began that has not given a consistent restore point yet; zero between good rounds.
-	trouble string    // Of the last round.
-	lack    string    // See moment.
-	warned  time.Time // When a trouble was last logged; zero if all is well.
+	consistentAt time.Time // When the newest consistent restore point last matched the cluster; zero if unknown.
+	failing      time.Time // When the current series of failed rounds began; zero after a successful round.
+	trouble      string    // Of the last round.
+	tieredLoss   string    // Names a partition whose tiered records were missing from the store in the last round.
+	warned       time.Time // When the leader last logged that the backup is late; zero if it is not late.
 
-	// lost is true from when the store has lost objects of the newest restore point until it has a consistent restore point again.
+	// lost is set when objects of the newest restore point disappear, and cleared by the next consistent restore point.
 	lost bool
-	// metRival is true once another broker's restore point has ended a round, until this broker loses its role.
+	// metRival is true if a round has failed because another broker also stored a restore point. Losing the role resets it.
 	metRival bool
 
-	keptIn  map[[16]byte]bool // The topics that leaveOut has warned of.
-	sharing map[int32]int64   // The epochs of the brokers that have seen a probe.
+	warnedTiered map[[16]byte]bool // The tiered topics for which leaveOut has logged its warning.
+	probedEpochs map[int32]int64   // For each broker, the broker epoch in which it passed the check of probeStores.
 
 	replaced atomic.Pointer[ReplacedError]
 	sweeper  sweeper
 }
 
-// term is what a leader knows as long as no other broker writes restore points.
+// term is the leader's cached view of the store. The leader discards it when another broker stores a restore point.
 type term struct {
 	*catalog.Catalog
-	// head is the newest name that this leader has seen or tried to store. The next restore point follows it.
+	// head is the newest restore point that this leader has seen or tried to store. The next one gets a later stamp.
 	head catalog.Name
-	// last is the restore point named head, if this leader has stored it. If it is nil, the next restore point is a full one.
+	// last is the restore point named head, if this leader stored it. If last is nil, the next restore point is a full one.
 	last *catalog.RestorePoint
-	full *catalog.RestorePoint // The full restore point that last builds on.
-	// chain has the objects of the restore point that was last stored or read. While they are in the store, no sweep deletes the
-	// packs that the catalog names.
+	full *catalog.RestorePoint // The full restore point at the start of last's chain of diffs.
+	// chain names the objects of the restore point that was last stored or loaded. As long as they exist, no sweep
+	// deletes the packs that the catalog uses.
 	chain    []catalog.Name
 	metadata *catalog.Metadata
-	offset   int64 // The offset of the image that metadata was last compared with.
+	offset   int64 // The metadata offset at the last call of setMetadata.
 
-	// age was that of the backup at the time aged. noted is the time of this round. Only the monotonic parts count.
+	// age is the age of the backup at the time aged. noted is when this round read the offsets. Both times are monotonic.
 	age         catalog.Age
 	aged, noted time.Time
 }
@@ -80,16 +80,16 @@ func (t *term) ageAt(at time.Time) catalog.Age {
 
 // NewLeader returns a leader that has not read the store yet.
 func NewLeader(cfg Config) *Leader {
-	return &Leader{cfg: cfg, keptIn: map[[16]byte]bool{}, sharing: map[int32]int64{}}
+	return &Leader{cfg: cfg, warnedTiered: map[[16]byte]bool{}, probedEpochs: map[int32]int64{}}
 }
 
-// Run runs a round in each interval, until ctx is done. It waits for the sweep that it may have begun.
+// Run runs one backup round in each interval until ctx is done. Before it returns, it waits for a running sweep.
 func (l *Leader) Run(ctx context.Context) {
-	defer l.sweeper.wait()
+	defer l.sweeper.done.Wait()
 	for {
 		began := time.Now()
 		if l.Round(ctx) {
-			l.keepUp(ctx, began.Add(l.cfg.Interval/2))
+			l.runUpkeep(ctx, began.Add(l.cfg.Interval/2))
 		}
 		if retry.Sleep(ctx, max(l.cfg.Interval-time.Since(began), l.cfg.Interval/10)) != nil {
 			return
@@ -97,8 +97,8 @@ func (l *Leader) Run(ctx context.Context) {
 	}
 }
 
-// Round takes a restore point if this broker leads the backup, and tells all brokers the result. It reports whether the store has
-// all that the catalog has.
+// Round takes a restore point if this broker is the backup leader, and announces the result to all brokers. It reports
+// whether the store now has a restore point that matches the catalog.
 func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
 		l.term, l.metRival, l.failing = nil, false, time.Time{}
@@ -108,12 +108,12 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if l.failing.IsZero() {
 		l.failing = time.Now()
 	}
-	trouble, err := l.point(ctx)
-	// Brokers that start together may each take a first restore point, and an earlier leader may end its round late. That must not
-	// cost an interval. A rival that comes again is a trouble.
+	trouble, err := l.takeRestorePoint(ctx)
+	// Retry at once the first time that another broker has stored a restore point, because that is normal at startup
+	// and after a change of the backup leader. If it happens again, report it.
 	if errors.Is(err, errRivalPoint) && !l.metRival {
 		l.metRival = true
-		trouble, err = l.point(ctx)
+		trouble, err = l.takeRestorePoint(ctx)
 	}
 	if err != nil {
 		trouble = err.Error()
@@ -127,8 +127,8 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 	return err == nil
 }
 
-// restore point runs a round. trouble says why its restore point is loose. After an error, no restore point was stored.
-func (l *Leader) point(ctx context.Context) (trouble string, err error) {
+// takeRestorePoint runs a round. trouble says why the restore point is inconsistent. err means that the round did not finish.
+func (l *Leader) takeRestorePoint(ctx context.Context) (trouble string, err error) {
 	if l.term == nil {
 		if err := l.load(ctx); err != nil {
 			return "", err
@@ -140,16 +140,16 @@ func (l *Leader) point(ctx context.Context) (trouble string, err error) {
 	}
 	m := l.observe(ctx, unshared)
 	for try := 1; try < 3 && m.trouble != "" && retry.Sleep(ctx, l.cfg.Interval/20) == nil; try++ {
-		m = l.observe(ctx, unshared) // A new topic or leader spoils only one try, and a try costs no request to the store.
+		m = l.observe(ctx, unshared) // Retry, because a new topic or leader fails only one attempt, and attempts do not call the store.
 	}
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	l.lack, l.term.noted = m.lack, m.at
+	l.tieredLoss, l.term.noted = m.tieredLoss, m.at
 	l.term.Observe(m.wall, m.expected, m.notes, m.trouble)
 	l.term.setMetadata(m.image, l.cfg.Cluster)
 	for saved, jobs := time.Now(), l.term.Jobs(); len(jobs) > 0 && ctx.Err() == nil; jobs = l.term.Jobs() {
-		// A first upload may take hours. An inconsistent restore point now and then keeps it from beginning anew after a restart.
+		// The first upload may take hours. Save an inconsistent restore point regularly, so that a restart can resume the upload.
 		if time.Since(saved) > 3*l.cfg.Interval {
 			if trouble, err = l.save(ctx); err != nil {
 				return "", err
@@ -184,7 +184,7 @@ func (l *Leader) upload(ctx context.Context, jobs map[int32][]catalog.Job, stamp
 	}
 }
 
-// setMetadata takes a snapshot of an image. It keeps the old one if nothing has changed, so that no restore point repeats it.
+// setMetadata takes a snapshot of the cluster metadata. If nothing changed, it keeps the old one, so that a diff omits it.
 func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
 	voters := cluster.Voters()
 	sameVoters := t.metadata != nil && reflect.DeepEqual(voters, t.metadata.Voters)
@@ -200,7 +200,7 @@ func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
 	}
 }
 
-// load continues the newest restore point of this generation that can be read.
+// load begins a term from the newest readable restore point of this cluster's generation.
 func (l *Leader) load(ctx context.Context) error {
 	r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
 	listing, err := r.List(ctx, "")
@@ -208,7 +208,7 @@ func (l *Leader) load(ctx context.Context) error {
 		return err
 	}
 	generation := l.cfg.Cluster.Image().Restored().Generation
-	var owner int32 // The marks among the restore points may have been deleted.
+	var owner int32 // Also ask tiered storage, because the restore markers may have been deleted.
 	if err := r.Retry(ctx, func() (err error) { owner, err = remote.NewestGeneration(ctx, r.Store); return err }); err != nil {
 		return err
 	}
@@ -216,10 +216,10 @@ func (l *Leader) load(ctx context.Context) error {
 		return errNotTakenOver
 	}
 	if err := checkGeneration(owner, generation); err != nil {
-		// A cluster on empty disks has the generation 0, too. It must not get the advice to undo the restore.
-		if newest, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && l.Replaced() == nil {
-			if point, unread := r.Load(ctx, listing, newest); unread == nil && isStranger(point, l.cfg.Cluster.Image()) {
-				return errStranger
+		// A new cluster on empty disks also has generation 0. Detect it, because the advice to undo the restore is wrong for it.
+		if newest, ok := listing.Last(); ok && l.Replaced() == nil {
+			if point, unread := r.Load(ctx, listing, newest); unread == nil && isOfOtherCluster(point, l.cfg.Cluster.Image()) {
+				return errOtherCluster
 			}
 		}
 		return err
@@ -234,16 +234,16 @@ func (l *Leader) load(ctx context.Context) error {
 			break
 		}
 		point, err := r.Load(ctx, listing, name)
-		if err == nil && isStranger(point, l.cfg.Cluster.Image()) {
-			return errStranger
+		if err == nil && isOfOtherCluster(point, l.cfg.Cluster.Image()) {
+			return errOtherCluster
 		}
 		if err == nil {
 			var since time.Time
-			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Consistent && n.Generation == generation && n.Ms <= name.Ms }); ok {
-				since = listing.Times(time.Now())[whole]
+			if consistent, ok := listing.Newest(func(n catalog.Name) bool { return n.Consistent && n.Generation == generation && n.Ms <= name.Ms }); ok {
+				since = listing.Times(time.Now())[consistent]
 			}
-			if t.Catalog, t.age, t.chain = catalog.New(point), point.Age, listing.Chain(name); since.After(l.whole) && since.Before(time.Now()) {
-				l.whole = since
+			if t.Catalog, t.age, t.chain = catalog.New(point), point.Age, listing.Chain(name); since.After(l.consistentAt) && since.Before(time.Now()) {
+				l.consistentAt = since
 			}
 			break
 		}
@@ -253,8 +253,8 @@ func (l *Leader) load(ctx context.Context) error {
 		l.cfg.Logger.Error("a restore point cannot be read, so the backup continues from an older one; run moldau remote verify", slog.Any("err", err), runbook.BackupLate.Attr())
 		bound.Ms = listing.Chain(name)[0].Ms - 1
 	}
-	if older, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && older.Generation < generation {
-		t.head.Ms = older.Ms // So the names show if this cluster's clock is behind.
+	if older, ok := listing.Last(); ok && older.Generation < generation {
+		t.head.Ms = older.Ms // Continue the old stamps, so that Name.AheadMs reveals a clock that is behind.
 		if t.age, err = inheritAge(ctx, r, older); err != nil {
 			return err
 		}
@@ -263,7 +263,8 @@ func (l *Leader) load(ctx context.Context) error {
 	return nil
 }
 
-// inheritAge returns the age with which a restored cluster goes on. Without one, the old restore points only stay longer.
+// inheritAge returns the backup age of an older generation's restore point, which the restored cluster continues. If
+// that object is unreadable, the age starts at zero, which only delays expiry.
 func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, error) {
 	o, err := r.readObject(ctx, name)
 	switch {
@@ -275,23 +276,24 @@ func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, 
 	return catalog.Age{RanMs: o.Age.RanMs}, nil
 }
 
-var errStranger = errors.New("the store has the backup of an earlier cluster with this id, and this cluster started " +
+var errOtherCluster = errors.New("the store has the backup of an earlier cluster with this id, and this cluster started " +
 	"with empty disks; stop it, move its directories away and run moldau restore, or give moldau.remote.url another " +
 	"prefix")
 
 var errNotTakenOver = errors.New("this cluster was restored from another store, and the store of moldau.remote.url has the backup of an older " +
 	"generation, which may still run; name the store from which it was restored, or another prefix")
 
-// isStranger reports whether a restore point has topics, but shares neither a topic nor a disk with the cluster. Nodes that start
-// on empty disks after a disaster may derive the old cluster id. Their restore points would let the only copy of the records expire.
-func isStranger(point *catalog.RestorePoint, im *controller.Image) bool {
+// isOfOtherCluster reports whether a restore point has topics, but shares no topic and no disk with this cluster. Nodes
+// that start on empty disks after a disaster may get the old cluster id. Their backup must not run, because it would
+// expire the only copy of the old records.
+func isOfOtherCluster(point *catalog.RestorePoint, im *controller.Image) bool {
 	for id := range point.Partitions {
 		if _, ok := im.TopicByID(id.Topic); ok {
 			return false
 		}
 	}
 	for _, value := range point.Metadata.Records {
-		record, _ := metadata.DecodeRecord(value) // A record that cannot be read proves nothing.
+		record, _ := metadata.DecodeRecord(value) // Skip a record that cannot be decoded.
 		if then, ok := record.(*metadata.RegisterBrokerRecord); ok {
 			if now, ok := im.Broker(then.BrokerID); ok && slices.ContainsFunc(now.Dirs, func(d [16]byte) bool { return slices.Contains(then.LogDirs, d) }) {
 				return false
@@ -309,7 +311,7 @@ func (e *ReplacedError) Error() string {
 		"stop this cluster, or keep it with: moldau restore undo %[1]d", e.Newest, e.Ours)
 }
 
-// Replaced returns why this broker, as the leader of the backup, writes nothing any more, or nil. Any goroutine may call it.
+// Replaced returns an error if this leader has stopped because the cluster was restored elsewhere. Any goroutine may call it.
 func (l *Leader) Replaced() *ReplacedError { return l.replaced.Load() }
 
 func checkGeneration(newest, ours int32) error {
@@ -319,12 +321,12 @@ func checkGeneration(newest, ours int32) error {
 	return nil
 }
 
-// save stores the catalog as a restore point, unless the last restore point says the same.
+// save stores the catalog as a new restore point, unless nothing has changed since the last one.
 func (l *Leader) save(ctx context.Context) (trouble string, err error) {
-	if err := l.checkStore(ctx); err != nil { // Also without a new restore point, because the age says that the last one is there.
+	if err := l.checkStore(ctx); err != nil { // Check even if idle, because the reported age relies on the last restore point.
 		return "", err
 	}
-	l.leaveDamagedChain()
+	l.abandonCorruptChain()
 	t := l.term
 	point := t.RestorePoint()
 	point.IntervalMs = l.cfg.Interval.Milliseconds()
@@ -332,18 +334,18 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	if ahead := point.Name.Ms - point.Time.UnixMilli(); ahead >= 1000 {
 		point.Name.AheadMs = ahead
 	}
-	if point.Age, point.Retention = t.ageAt(t.noted), l.cfg.retention(); point.Name.Consistent && l.lack == "" {
+	if point.Age, point.Retention = t.ageAt(t.noted), l.cfg.retention(); point.Name.Consistent && l.tieredLoss == "" {
 		point.Name.Keep, point.Age = point.Age.Due(point.Retention, l.cfg.Day.Milliseconds())
 	}
 	mustBeFull := t.last == nil || point.Name.Keep != "" || !t.full.Covers(point)
-	fullIsDue := mustBeFull || point.Age.RanMs-t.full.Age.RanMs > l.cfg.chore().Milliseconds()
-	// An idle cluster stores one more full restore point, because the deleted records of the last one would otherwise stay for good.
-	if mustBeFull || !point.SameAs(t.last) || point.Name.Consistent && !t.last.Name.Consistent || fullIsDue && t.full.HasMoreThan(point) {
+	fullIsDue := mustBeFull || point.Age.RanMs-t.full.Age.RanMs > l.cfg.sweepInterval().Milliseconds()
+	// Even an idle cluster stores another full restore point after a deletion, or the deleted records would never expire.
+	if mustBeFull || !point.SameAs(t.last) || point.Name.Consistent && !t.last.Name.Consistent || fullIsDue && t.full.HasRecordsMissingFrom(point) {
 		parent := t.last
 		if fullIsDue || len(t.chain) >= maxDiffs {
 			parent, point.Name.Full, t.full = nil, true, point
 		}
-		t.head, t.last = point.Name, nil // A restore point whose upload fails may exist or not, so it cannot be a parent.
+		t.head, t.last = point.Name, nil // If the upload fails, the object may not exist, so it must not become a parent.
 		if err := l.cfg.put(ctx, point.Name.Key(), point.Encode(parent)); err != nil {
 			return "", err
 		}
@@ -353,17 +355,17 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 		t.chain = append(t.chain, point.Name)
 		t.last, t.age.NextDailyMs, t.age.NextWeeklyMs = point, point.Age.NextDailyMs, point.Age.NextWeeklyMs
 	}
-	// A restore point that lacks tiered records keeps its name, because its transactions are whole. But nobody may rely on it.
-	if point.Name.Consistent && l.lack == "" {
-		l.whole, l.lost = t.noted, false
+	// If tiered records are missing, the name still says consistent, but the restore point does not reset the reported age.
+	if point.Name.Consistent && l.tieredLoss == "" {
+		l.consistentAt, l.lost = t.noted, false
 	}
-	return cmp.Or(l.lack, point.Trouble), nil
+	return cmp.Or(l.tieredLoss, point.Trouble), nil
 }
 
 var errRivalPoint = errors.New("has also stored a restore point; if this repeats, a copy of this cluster is running from cloned disks")
 
-// checkStore ends the term if somebody else has stored a newer restore point, or has deleted one that the term builds on. The packs
-// that the catalog names may then be gone. It makes one request.
+// checkStore lists the store once, and ends the term if another writer has added a restore point or deleted one of the
+// current chain. In either case, packs that the catalog uses may be gone.
 func (l *Leader) checkStore(ctx context.Context) error {
 	t := l.term
 	from := t.head
@@ -392,20 +394,20 @@ func (l *Leader) checkStore(ctx context.Context) error {
 	return err
 }
 
-// onLoss forgets the age of the backup. The deletion may still go on, so the next sweeps come sooner, and look for lost packs.
+// onLoss reports the backup's age as unknown. It also makes sweeps run sooner, because they detect further lost packs.
 func (l *Leader) onLoss() {
-	l.whole, l.lost, l.sweeper.hurry = time.Time{}, true, l.cfg.Interval
+	l.consistentAt, l.lost, l.sweeper.shortInterval = time.Time{}, true, l.cfg.Interval
 }
 
-// announce tells all brokers the age of the backup, and logs a trouble that has made the backup late. A few failed
-// rounds need nobody: a new leader, compaction or retention can overtake any round, and a later one catches up.
+// announce sends the backup's status to all brokers. It logs a failure only once the backup is late, because a leader
+// change, compaction or retention can fail any single round.
 func (l *Leader) announce(ctx context.Context, trouble string) {
-	s := backupstate.State{Age: time.Since(l.whole), Known: !l.whole.IsZero(), Trouble: trouble}
-	isLate := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // A new leader knows no age.
-	lasts := isLate || l.Replaced() != nil                                                     // No later round undoes a restore elsewhere.
+	s := backupstate.State{Age: time.Since(l.consistentAt), Known: !l.consistentAt.IsZero(), Trouble: trouble}
+	isLate := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // Not s.Age, which a new leader may not know.
+	lasts := isLate || l.Replaced() != nil                                                     // A restore elsewhere is permanent, so log it at once.
 	switch {
 	case trouble != "" && lasts && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
-		l.cfg.Logger.Error("the backup has no new consistent restore point, so the potential data loss is growing", slog.String("reason", trouble), slog.Time("newest", l.whole),
+		l.cfg.Logger.Error("the backup has no new consistent restore point, so the potential data loss is growing", slog.String("reason", trouble), slog.Time("newest", l.consistentAt),
 			runbook.BackupLate.Attr())
 		l.warned = time.Now()
 	case trouble == "" && !l.warned.IsZero():

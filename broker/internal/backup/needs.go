@@ -15,48 +15,49 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// Needs tells tiered storage which records the restore points in the store need. The restore points of all generations count, also if this
-// cluster has no backup. It reads only the full restore points, each once; see catalog.RestorePoint.Covers. It makes no request until somebody asks.
+// Needs tells tiered storage which records it must keep because restore points refer to them. That includes restore
+// points of every generation, even if this cluster's backup is off. It reads the store only after a query.
 //
-// Any goroutine may ask. Only one at a time may call Refresh.
+// Any goroutine may query it. Calls to Refresh must not overlap.
 type Needs struct {
 	reader     Reader
 	generation func() int32
 	logger     *slog.Logger
-	// settle is longer than a round takes until it stores a restore point. It is 0 if this cluster has no backup.
-	settle time.Duration
+	// settleTime exceeds the time that a backup round needs to store a restore point. It is 0 if the backup is off.
+	settleTime time.Duration
 
 	wanted atomic.Bool
 	known  atomic.Pointer[needed]
 
-	next   time.Time // Of the next listing.
+	next   time.Time // The earliest time for the next listing.
 	read   map[catalog.Name]needed
 	warned string
 }
 
-// needed is what some restore points need. It is immutable.
+// needed holds the lowest tiered offsets that a set of restore points refers to. It is immutable.
 type needed struct {
 	listed time.Time
-	all    bool // A restore point does not say what it needs.
+	all    bool // Keep all tiered records, because a restore point does not list its needs.
 	lowest map[catalog.ID]int64
 	topics map[[16]byte]bool
 }
 
-// NewNeeds returns the needs of the restore points in a store. retention is that of this cluster's backup, or 0.
+// NewNeeds returns a Needs for the store. retention is moldau.backup.retention.ms, or 0 if the backup is off.
 func NewNeeds(store objectstore.Store, retention time.Duration, generation func() int32, logger *slog.Logger) *Needs {
-	return &Needs{reader: Reader{Store: store, Tries: 1}, generation: generation, logger: logger, settle: (&Config{Retention: retention}).chore()}
+	return &Needs{reader: Reader{Store: store, Tries: 1}, generation: generation, logger: logger, settleTime: (&Config{Retention: retention}).sweepInterval()}
 }
 
-// answer returns nil until a listing has all restore points whose rounds began before the given time.
+// answer returns the last listing if it is late enough to include all rounds that began before since. Otherwise it
+// requests a new listing and returns nil.
 func (n *Needs) answer(since time.Time) *needed {
-	if k := n.known.Load(); k != nil && k.listed.Sub(since) >= n.settle {
+	if k := n.known.Load(); k != nil && k.listed.Sub(since) >= n.settleTime {
 		return k
 	}
 	n.wanted.Store(true)
 	return nil
 }
 
-// Lowest implements tiering.Options.Needed.
+// Lowest returns the lowest tiered offset of a partition that a restore point needs; see tiering.Options.Needed.
 func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool) {
 	k := n.answer(since)
 	if k == nil || k.all {
@@ -92,17 +93,17 @@ func (n *Needs) Run(ctx context.Context) {
 	}
 }
 
-// Without a backup, restore points go only if the operator deletes them, so a listing in idleListing is enough.
+// idleListing is the pause between listings if the backup is off, and retryListing is the pause after an error.
 const idleListing, retryListing = 5 * time.Minute, 10 * time.Second
 
-// Refresh looks at the store if a question is open, and the last look is old enough.
+// Refresh lists the restore points if a query is waiting and the pause after the last listing is over.
 func (n *Needs) Refresh(ctx context.Context) {
 	began := time.Now()
 	if began.Before(n.next) || !n.wanted.Swap(false) {
 		return
 	}
 	k, err := n.list(ctx)
-	pause := n.settle
+	pause := n.settleTime
 	switch {
 	case ctx.Err() != nil:
 		return
@@ -111,7 +112,7 @@ func (n *Needs) Refresh(ctx context.Context) {
 		n.wanted.Store(true)
 		n.next = began.Add(retryListing)
 		return
-	case n.settle == 0 && len(n.read) > 0:
+	case n.settleTime == 0 && len(n.read) > 0:
 		n.warn("deleted tiered records stay in the store while its restore points need them, and without a backup no "+
 			"restore point expires; set moldau.backup.enable=true, or delete the folder backup/", nil)
 		pause = idleListing
@@ -134,7 +135,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A restored cluster serves these objects, and it may have no restore points that say so.
+	// Permit no deletion if a restored cluster owns the store, because it serves the same tiered objects.
 	newest, err := remote.NewestGeneration(ctx, n.reader.Store)
 	if err != nil {
 		return nil, err
@@ -152,8 +153,8 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 			switch full, err := n.reader.Load(ctx, listing, name); {
 			case err == nil:
 				n.read[name] = needsOf(full)
-			case errors.Is(err, objectstore.ErrNotFound): // A sweep deletes a full restore point after those that build on it.
-			case errors.Is(err, catalog.ErrDamaged):
+			case errors.Is(err, objectstore.ErrNotFound): // A sweep has just deleted it, and its diffs before it.
+			case errors.Is(err, catalog.ErrCorrupt):
 				return nil, fmt.Errorf("%w; if that lasts, delete that restore point", err)
 			default:
 				return nil, err

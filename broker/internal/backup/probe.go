@@ -10,11 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// A restore point names objects that other brokers have stored. The same URL may lead them to another place, such as a directory
-// whose volume is not mounted. So a broker takes part in rounds only after it has seen an object that the leader has just stored.
-
-// probeStores lets the live brokers that have started since the last call look for a new object. trouble says why one has
-// not seen it. The error is that of this broker's store.
+// probeStores checks that newly started brokers use the same store as the leader, by having them read a new object. The
+// same URL can lead elsewhere, for example if a volume is not mounted. A broker joins the rounds only after it passes.
+// trouble says why a broker failed the check, and err is a failure of the leader's own store.
 func (l *Leader) probeStores(ctx context.Context) (trouble string, err error) {
 	var nodes []int32
 	epochs := map[int32]int64{}
@@ -26,7 +24,7 @@ func (l *Leader) probeStores(ctx context.Context) (trouble string, err error) {
 	if len(nodes) == 0 {
 		return "", nil
 	}
-	// It has the name of a pack, so that a sweep deletes it after a crash.
+	// Name the probe like a pack, so that a sweep deletes it if this broker crashes.
 	key := catalog.PacksFolder + catalog.PackName(l.term.head.Stamp, l.cfg.NodeID, l.cfg.Random())
 	if err := l.cfg.put(ctx, key, nil); err != nil {
 		return "", err
@@ -34,7 +32,7 @@ func (l *Leader) probeStores(ctx context.Context) (trouble string, err error) {
 	replies, trouble := l.callAll(ctx, objectstore.StallTimeout+stepTimeout, nodes, func(int32) request { return request{Step: stepProbe, Key: key} })
 	for node, r := range replies {
 		if r.Trouble == "" {
-			l.sharing[node] = epochs[node]
+			l.probedEpochs[node] = epochs[node]
 		}
 	}
 	if err := l.cfg.Store.Delete(ctx, key); err != nil {
@@ -43,9 +41,9 @@ func (l *Leader) probeStores(ctx context.Context) (trouble string, err error) {
 	return trouble, nil
 }
 
-// sharesStore reports whether a broker is known to have this broker's store. A restart gives it another epoch.
+// sharesStore reports whether a broker has passed the check of probeStores since it last started.
 func (l *Leader) sharesStore(node int32, epoch int64) bool {
-	probed, ok := l.sharing[node]
+	probed, ok := l.probedEpochs[node]
 	return node == l.cfg.NodeID || ok && probed == epoch
 }
 

@@ -17,17 +17,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// stepTimeout is how long a leader waits for a step of a round. It is longer than any wait in an agent.
+// stepTimeout is how long the backup leader waits for a broker to answer a step. It exceeds every wait within a step.
 const stepTimeout = holdLimit + time.Second
 
-// moment is the result of the five steps of a round.
-type moment struct {
-	at, wall time.Time // By the monotonic clock, and by Config.WallClock.
-	image    *controller.Image
-	expected []catalog.Expected
-	notes    map[catalog.ID]*catalog.Note
-	trouble  string // Why the notes may not show one moment; empty if they do.
-	lack     string // Which tiered records the store lacks; empty if it has all.
+// observation holds the offsets and the metadata that the five steps of a backup round have collected.
+type observation struct {
+	at, wall   time.Time // By the monotonic clock, and by Config.WallClock.
+	image      *controller.Image
+	expected   []catalog.Expected
+	notes      map[catalog.ID]*catalog.Note
+	trouble    string // Why the notes may be inconsistent with each other, or empty.
+	tieredLoss string // Names a partition whose tiered records are missing from the store, or is empty.
 }
 
 // leaderOf returns the broker that leads the backup, or -1.
@@ -45,9 +45,9 @@ func liveBrokers(im *controller.Image) (ids []int32) {
 	return ids
 }
 
-// observe takes all live brokers that share the store through the steps of a round. unshared is the trouble of probeStores.
-func (l *Leader) observe(ctx context.Context, unshared string) moment {
-	m := moment{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
+// observe runs the five steps on all live brokers that share the store. unshared says why a broker failed probeStores.
+func (l *Leader) observe(ctx context.Context, unshared string) observation {
+	m := observation{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
 	var nodes []int32
 	before := l.cfg.Cluster.Image()
 	for b := range before.Brokers() {
@@ -63,7 +63,7 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 	var replies map[int32]reply
 	for _, s := range []step{stepBegin, stepHold, stepGroups, stepRecords, stepFinish} {
 		if s == stepHold && m.trouble != "" {
-			continue // The restore point cannot be whole, so no transaction needs to wait for it.
+			continue // The restore point is already inconsistent, so do not delay transactions for it.
 		}
 		var trouble string
 		replies, trouble = l.callAll(ctx, stepTimeout, nodes, func(int32) request { return request{Step: s, Round: round} })
@@ -71,7 +71,7 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 	}
 	var newest int64
 	for _, r := range replies {
-		newest, m.lack = max(newest, r.MetadataOffset), max(m.lack, r.Lack)
+		newest, m.tieredLoss = max(newest, r.MetadataOffset), max(m.tieredLoss, r.Lack)
 		for _, n := range r.Notes {
 			if other := m.notes[n.ID]; other == nil || other.LeaderEpoch < n.LeaderEpoch {
 				m.notes[n.ID] = n
@@ -91,20 +91,21 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 			m.expected = append(m.expected, catalog.Expected{ID: catalog.ID{Topic: t.ID, Index: p.ID}, Topic: t.Name, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch})
 		}
 	}
-	m.trouble = cmp.Or(m.trouble, catalog.Missing(m.expected, m.notes), findLateChange(before, m.image))
+	m.trouble = cmp.Or(m.trouble, catalog.FindMissingNote(m.expected, m.notes), findLateChange(before, m.image))
 	return m
 }
 
-// finalSettings are the topic settings whose change can delete records, or ends their copy. People change them when the readers are done.
-var finalSettings = []string{config.RetentionMs, config.RetentionBytes, config.CleanupPolicy, config.Mirror, config.Table}
+// destructiveSettings are the topic settings whose change can delete records, or stop a mirror or a table.
+var destructiveSettings = []string{config.RetentionMs, config.RetentionBytes, config.CleanupPolicy, config.Mirror, config.Table}
 
-// findNewDefault returns a default of finalSettings that a broker, or all of them, has in a and not in b. It is "" if there is none.
+// findNewDefault returns the name of a broker-level default of destructiveSettings that differs between a and b, or "".
+// It checks only the brokers that have dynamic settings in a.
 func findNewDefault(a, b *controller.Image) string {
 	for r := range a.ConfigResources() {
 		if r.Kind != controller.KindBroker {
 			continue
 		}
-		for _, key := range finalSettings {
+		for _, key := range destructiveSettings {
 			setting, _ := config.LookupTopicSetting(key)
 			for _, s := range setting.Synonyms {
 				if a.ResourceConfig(r.Kind, r.Name)[s.Name] != b.ResourceConfig(r.Kind, r.Name)[s.Name] {
@@ -116,8 +117,8 @@ func findNewDefault(a, b *controller.Image) string {
 	return ""
 }
 
-// findLateChange returns why the metadata after a round may not fit its notes, or "". A restore point that has the deletion of a topic must
-// also have the last work of its groups and its table, because they cannot repeat it.
+// findLateChange describes a topic deletion or a change of destructiveSettings during the round, or returns "". The restore
+// point would include that change but could miss the last commits of the topic's readers, which cannot read the records again.
 func findLateChange(before, after *controller.Image) string {
 	if before == after {
 		return ""
@@ -130,7 +131,7 @@ func findLateChange(before, after *controller.Image) string {
 			return fmt.Sprintf("the topic %s was deleted during the backup cycle", t.Name)
 		}
 		old, now := before.ResourceConfig(controller.KindTopic, t.Name), after.ResourceConfig(controller.KindTopic, t.Name)
-		for _, key := range finalSettings {
+		for _, key := range destructiveSettings {
 			if old[key] != now[key] {
 				return fmt.Sprintf("the setting %s of %s has changed during the backup cycle", key, t.Name)
 			}
@@ -139,8 +140,8 @@ func findLateChange(before, after *controller.Image) string {
 	return ""
 }
 
-// leaveOut empties the notes of a topic that the settings exclude. A tiered topic stays in the backup: a restored cluster
-// would take its tiered records for deleted ones. So does the state of a service: a mirror would forget that it has diverged.
+// leaveOut empties the notes of a topic that the settings exclude. It never excludes a tiered topic, because a restored
+// cluster would treat its tiered records as deleted. It never excludes an internal topic, because services need their state.
 func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Note) {
 	if l.cfg.IsLeftOut == nil || stepOf(t.Name) != stepRecords || t.Name == TransactionsTopic || config.IsJournalTopic(t.Name) || !l.cfg.IsLeftOut(t.Name) {
 		return
@@ -150,15 +151,14 @@ func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Not
 		case n == nil:
 		case !n.Tiered:
 			n.LeaveOut()
-		case !l.keptIn[t.ID]:
-			l.keptIn[t.ID] = true
+		case !l.warnedTiered[t.ID]:
+			l.warnedTiered[t.ID] = true
 			l.cfg.Logger.Warn("a tiered topic cannot be excluded from the backup, so it is still included", slog.String("topic", t.Name))
 		}
 	}
 }
 
-// callAll sends a request to several brokers at once. It returns the replies of those that have answered, and the
-// first trouble.
+// callAll sends requests to several brokers in parallel. It returns the replies that arrived, and the first failure.
 func (l *Leader) callAll(ctx context.Context, timeout time.Duration, nodes []int32, to func(node int32) request) (map[int32]reply, string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

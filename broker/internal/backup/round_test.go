@@ -122,7 +122,7 @@ func TestTablesAreNotedBeforeTheRecords(t *testing.T) {
 }
 
 // The groups and the tables are noted before the metadata. So a restore point could have a deletion, but not the work that came before it.
-func TestRoundDuringADeletionIsLoose(t *testing.T) {
+func TestRoundDuringADeletionIsInconsistent(t *testing.T) {
 	set := func(name, value string) metadata.Record {
 		return &metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: "t", Name: name, Value: &value}
 	}

@@ -18,44 +18,45 @@ import (
 // Reader reads the backup in a store, and deletes what has expired. It needs no cluster. Any goroutine may call it.
 type Reader struct {
 	Store objectstore.Store
-	// Tries is how often a call is made before its error counts. Wrong bytes are read again, too.
+	// Tries is the number of attempts for each call to the store. A checksum error also causes a retry.
 	Tries int
 	// Parallel is how many calls one method makes at once. Default 1.
 	Parallel int
-	// Known has the checked batches of extents that need no request.
+	// Known caches the verified batches of some extents. ReadExtent returns these without a request.
 	Known map[catalog.Extent][]byte
 }
 
-// isFinal reports whether another try cannot help.
+// isFinal reports whether an error is permanent, so that a retry cannot help.
 func isFinal(err error) bool {
 	return objectstore.IsFinal(err) || errors.Is(err, catalog.ErrNewerFormat)
 }
 
-// isUnreadable reports whether an error is about an object, and not about the store.
+// isUnreadable reports whether err means that one object is missing or corrupt, as opposed to a failure of the store.
 func isUnreadable(err error) bool {
-	return errors.Is(err, catalog.ErrDamaged) || errors.Is(err, objectstore.ErrNotFound)
+	return errors.Is(err, catalog.ErrCorrupt) || errors.Is(err, objectstore.ErrNotFound)
 }
 
-// Retry makes a call to the store until it succeeds, or has had its tries.
+// Retry repeats a call to the store until it succeeds or r.Tries attempts have failed.
 func (r Reader) Retry(ctx context.Context, call func() error) error {
-	damaged := 0
+	corrupt := 0
 	var lasting error
 	err := storeCalls(r.Tries).Do(ctx, func() error {
 		err := call()
-		if errors.Is(err, catalog.ErrDamaged) {
-			if damaged++; damaged == 3 { // The object is damaged, and not the way from it.
+		if errors.Is(err, catalog.ErrCorrupt) {
+			if corrupt++; corrupt == 3 { // After three bad reads, blame the object and not the transfer.
 				lasting, err = err, nil
 			}
 		}
 		return err
 	})
 	if err != nil && ctx.Err() != nil {
-		return ctx.Err() // One wrong read proves no damage.
+		return ctx.Err() // Do not report corruption that the retries could not confirm.
 	}
 	return cmp.Or(lasting, err)
 }
 
-func (r Reader) list(ctx context.Context, prefix, after string) (found []objectstore.Object, err error) {
+// ListObjects returns the objects with a prefix whose keys sort after the given key.
+func (r Reader) ListObjects(ctx context.Context, prefix, after string) (found []objectstore.Object, err error) {
 	err = r.Retry(ctx, func() error {
 		found, err = r.Store.List(ctx, prefix, after, 0)
 		return err
@@ -63,9 +64,9 @@ func (r Reader) list(ctx context.Context, prefix, after string) (found []objects
 	return found, err
 }
 
-// List returns the restore points and restores whose keys follow the given one.
+// List returns the restore points and restore markers whose keys sort after the given key.
 func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error) {
-	found, err := r.list(ctx, catalog.PointsFolder, after)
+	found, err := r.ListObjects(ctx, catalog.PointsFolder, after)
 	keys := make([]string, len(found))
 	for i, o := range found {
 		keys[i] = o.Key
@@ -81,7 +82,7 @@ func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error)
 	return l, err
 }
 
-// Load reads a restore point, with the restore points that it builds on.
+// Load reads a restore point. For a diff, it also reads and applies the earlier objects of its chain.
 func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) (last *catalog.RestorePoint, err error) {
 	for point, err := range r.Walk(ctx, l, name) {
 		if last = point; err != nil {
@@ -91,7 +92,7 @@ func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) 
 	return last, nil
 }
 
-// Walk returns the restore points that a restore point builds on, oldest first, and then that restore point. Each is valid until the next comes.
+// Walk yields each restore point in the chain of name, from the full one to name. Each is valid only until the next.
 func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) iter.Seq2[*catalog.RestorePoint, error] {
 	return func(yield func(*catalog.RestorePoint, error) bool) {
 		chain := l.Chain(name)
@@ -156,14 +157,14 @@ func inOrder[I, R any](ctx context.Context, items []I, n int, get func(context.C
 // Garbage lists the objects of a backup that no restore needs any more.
 type Garbage struct {
 	Points, Packs []string // Keys.
-	Bytes         int64    // Of the packs.
+	Bytes         int64    // The total size of Packs.
 
 	// PackSizes has the sizes of all packs, by their names.
 	PackSizes map[string]int64
 }
 
-// FindGarbage returns the restore points of a listing that have expired, and the packs that only these need. It may run while the
-// cluster does, because a pack that appears after the listing has a stamp that the sweep spares.
+// FindGarbage returns the expired restore points, and the packs that no other restore point uses. It is safe while the
+// cluster runs, because new packs have stamps that the sweep keeps.
 func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Expiry) (g Garbage, err error) {
 	sweep := catalog.NewSweep(l, e)
 	for _, name := range sweep.Full {
@@ -178,7 +179,7 @@ func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Ex
 	for _, name := range sweep.Expired {
 		g.Points = append(g.Points, name.Key())
 	}
-	packs, err := r.list(ctx, catalog.PacksFolder, "")
+	packs, err := r.ListObjects(ctx, catalog.PacksFolder, "")
 	g.PackSizes = make(map[string]int64, len(packs))
 	for _, o := range packs {
 		name := strings.TrimPrefix(o.Key, catalog.PacksFolder)

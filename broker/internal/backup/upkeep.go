@@ -16,49 +16,47 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
-// chore returns the time between two full restore points, and between two sweeps. Objects outlive the retention by up to twice that.
-func (c *Config) chore() time.Duration { return min(c.Retention/4, time.Hour) }
+// sweepInterval returns the time between sweeps, and between full restore points. Deletion can be late by twice this time.
+func (c *Config) sweepInterval() time.Duration { return min(c.Retention/4, time.Hour) }
 
 func (c *Config) retention() catalog.Retention {
 	return catalog.Retention{Ms: c.Retention.Milliseconds(), DailyMs: c.DailyRetention.Milliseconds(), WeeklyMs: c.WeeklyRetention.Milliseconds()}
 }
 
-// sweeper runs a sweep beside the rounds, because a large store takes minutes to list.
+// sweeper deletes expired objects in the background, because listing a large store takes minutes.
 type sweeper struct {
-	began   time.Time
-	head    catalog.Stamp // The newest restore point at that time.
-	hurry   time.Duration // If not 0, the time until the next sweep. It doubles until it is the usual one.
-	running atomic.Bool
-	done    sync.WaitGroup
-	found   atomic.Pointer[sweptPacks]
-	damaged atomic.Pointer[catalog.Name] // A restore point that the newest one needed when the sweep began.
+	began         time.Time
+	head          catalog.Stamp // The newest restore point when the last sweep began.
+	shortInterval time.Duration // If not 0, it replaces sweepInterval after a loss of objects. It doubles with each sweep.
+	running       atomic.Bool
+	done          sync.WaitGroup
+	found         atomic.Pointer[sweptPacks]
+	corrupt       atomic.Pointer[catalog.Name] // A corrupt object that the sweep found in the current chain of diffs.
 }
 
-// sweptPacks is what a sweep has left, as seen by one term.
+// sweptPacks is the listing of packs that a sweep hands to the leader. It is valid only in the term that began the sweep.
 type sweptPacks struct {
 	catalog.Inventory
 	term    *term
-	young   catalog.Stamp // The newest restore point at the sweep before.
-	checked bool          // Lost packs were looked for.
+	young   catalog.Stamp // The newest restore point when the previous sweep began.
+	checked bool          // The leader has checked this listing for lost packs.
 }
 
-func (s *sweeper) wait() { s.done.Wait() }
-
-// keepUp uses the time until the given one to make the backup smaller. The results go into the next restore point.
-func (l *Leader) keepUp(ctx context.Context, until time.Time) {
+// runUpkeep merges extents until the deadline, repacks sparse packs, and starts a sweep if one is due.
+func (l *Leader) runUpkeep(ctx context.Context, until time.Time) {
 	t := l.term
-	// The packs get the stamp of the last restore point. That restore point stays until a newer one names them, and a sweep keeps them as long.
+	// Stamp the new packs like the last restore point, so that sweeps keep them until the next one lists them.
 	if jobs := t.Upkeep(l.cfg.Limits); len(jobs) > 0 {
 		l.upload(ctx, jobs, t.head.Stamp, time.Until(until))
 	}
 	if found := l.sweeper.found.Load(); found != nil && !l.useInventory(ctx, found) {
 		l.sweeper.found.CompareAndSwap(found, nil)
 	}
-	if time.Since(l.sweeper.began) < cmp.Or(l.sweeper.hurry, l.cfg.chore()) || l.sweeper.running.Swap(true) {
+	if time.Since(l.sweeper.began) < cmp.Or(l.sweeper.shortInterval, l.cfg.sweepInterval()) || l.sweeper.running.Swap(true) {
 		return
 	}
-	if l.sweeper.hurry *= 2; l.sweeper.hurry >= l.cfg.chore() {
-		l.sweeper.hurry = 0
+	if l.sweeper.shortInterval *= 2; l.sweeper.shortInterval >= l.cfg.sweepInterval() {
+		l.sweeper.shortInterval = 0
 	}
 	head, age, young, stored, chain := t.head, t.ageAt(time.Now()), l.sweeper.head, t.Packs(), slices.Clone(t.chain)
 	l.sweeper.began, l.sweeper.head = time.Now(), head.Stamp
@@ -66,9 +64,9 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 		defer l.sweeper.running.Store(false)
 		r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
 		for _, name := range chain {
-			if _, err := r.readObject(ctx, name); err != nil { // The rounds and the sweep report the other errors.
-				if errors.Is(err, catalog.ErrDamaged) {
-					l.sweeper.damaged.Store(&name)
+			if _, err := r.readObject(ctx, name); err != nil { // Only corruption matters here; other code reports the rest.
+				if errors.Is(err, catalog.ErrCorrupt) {
+					l.sweeper.corrupt.Store(&name)
 				}
 				break
 			}
@@ -84,9 +82,9 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	})
 }
 
-// leaveDamagedChain makes the next restore point a full one if a sweep has found damage in a restore point that it would build on.
-func (l *Leader) leaveDamagedChain() {
-	if name := l.sweeper.damaged.Swap(nil); name != nil && slices.Contains(l.term.chain, *name) {
+// abandonCorruptChain makes the next restore point a full one if a sweep found a corrupt object in the current chain.
+func (l *Leader) abandonCorruptChain() {
+	if name := l.sweeper.corrupt.Swap(nil); name != nil && slices.Contains(l.term.chain, *name) {
 		l.cfg.Logger.Error("a restore point is corrupt, so those that depend on it cannot be restored; storing a new full restore point",
 			slog.String("key", name.Key()), runbook.BackupLate.Attr())
 		l.term.last = nil
@@ -94,7 +92,7 @@ func (l *Leader) leaveDamagedChain() {
 	}
 }
 
-// findExpired returns the garbage, as the leader sees it whose last restore point is head.
+// findExpired returns the objects to delete, given the leader's newest restore point and the age of the backup.
 func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, age catalog.Age) (Garbage, error) {
 	listing, err := r.List(ctx, "")
 	if err = cmp.Or(err, checkGeneration(listing.Generation(), head.Generation)); err != nil {
@@ -114,7 +112,7 @@ func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, a
 	return r.FindGarbage(ctx, listing, expiry)
 }
 
-// useInventory repairs lost packs, and copies what still counts out of some sparse ones. It reports whether more is to do.
+// useInventory schedules new uploads for lost packs, and repacks some mostly unused packs. It reports whether work remains.
 func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool) {
 	t := l.term
 	if found.term != t {
@@ -132,7 +130,7 @@ func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool
 	if len(sparse) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.Interval) // The next round must not wait long.
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Interval) // Do not delay the next round for long.
 	defer cancel()
 	err := l.repack(ctx, sparse, found)
 	if err != nil && ctx.Err() == nil {
@@ -155,7 +153,7 @@ func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent,
 		first := extents[0]
 		last := slices.MaxFunc(extents, func(a, b catalog.Extent) int { return cmp.Compare(a.Position+a.Size, b.Position+b.Size) })
 		span, err := l.cfg.Store.Get(ctx, catalog.PacksFolder+pack, first.Position, last.Position+last.Size-first.Position)
-		if errors.Is(err, catalog.ErrDamaged) { // An encrypted store finds damage by itself.
+		if errors.Is(err, catalog.ErrCorrupt) { // An encrypted store detects corruption before checkExtent can.
 			found.Sizes[pack], found.checked = 0, false
 			return nil
 		}
@@ -165,7 +163,7 @@ func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent,
 		for _, e := range extents {
 			batches := span[e.Position-first.Position:][:e.Size]
 			if err := checkExtent(e, batches); err != nil {
-				found.Sizes[pack], found.checked = 0, false // The next call treats the pack as lost.
+				found.Sizes[pack], found.checked = 0, false // The next useInventory treats the pack as lost.
 				return nil
 			}
 			moved := e

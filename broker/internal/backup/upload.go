@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// keepDeletionsFor is how long a round may take before it goes on with an unfinished job.
+// keepDeletionsFor is how long the cleaner keeps tombstones for an unfinished job, so that a later request can resume it.
 const keepDeletionsFor = 5 * time.Minute
 
 // packer reads the batches of jobs into packs, and uploads each pack as soon as it is full.
@@ -24,7 +24,7 @@ type packer struct {
 	stamp catalog.Stamp
 	until time.Time
 
-	name string // Of the open pack.
+	name string // The name of the pack that is being filled.
 	data []byte
 
 	slots   chan struct{}
@@ -33,7 +33,7 @@ type packer struct {
 	failure atomic.Pointer[error]
 }
 
-// upload runs jobs until the budget is used up. The error is that of the store; the results before it count.
+// upload runs jobs until the request's time budget ends. If the store fails, the results still list the stored extents.
 func (a *Agent) upload(ctx context.Context, q request) ([]catalog.Result, error) {
 	p := &packer{cfg: &a.cfg, ctx: ctx, stamp: q.Stamp, until: time.Now().Add(q.Budget), slots: make(chan struct{}, a.cfg.Parallel)}
 	var results []catalog.Result
@@ -78,7 +78,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 		}
 		open = catalog.Extent{Base: open.End, End: open.End}
 	}
-	// A copy that takes several jobs would have to begin again whenever a tombstone expires.
+	// Keep the cleaner from removing tombstones, because that would restart an upload that spans several jobs.
 	kept := replica.KeepDeletionsUntil(p.until.Add(keepDeletionsFor + 2*p.cfg.Interval))
 	ok, err := replica.ForEachCommittedBatch(job.LeaderEpoch, job.From, job.To, func(b batch.Batch) bool {
 		if b.NextOffset() > job.To {
@@ -107,7 +107,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 	if !ok {
 		r.Extents = nil
 	}
-	r.Cleaning, _ = cleaningOf(replica) // Last, so that it covers all that was read.
+	r.Cleaning, _ = cleaningOf(replica) // Read this last, so that it reflects all compaction during the job.
 	return r
 }
 
@@ -115,7 +115,7 @@ func (p *packer) add(data []byte) {
 	if p.name == "" {
 		p.name = catalog.PackName(p.stamp, p.cfg.NodeID, p.cfg.Random())
 	}
-	if need := len(p.data) + len(data); need > cap(p.data) { // Append would grow in small steps, and copy each time.
+	if need := len(p.data) + len(data); need > cap(p.data) { // Grow in large steps, because append would copy the pack many times.
 		p.data = slices.Grow(p.data, max(need, min(4*need, int(p.cfg.Limits.PackBytes)+len(data)))-len(p.data))
 	}
 	p.data = append(p.data, data...)
@@ -137,7 +137,7 @@ func (p *packer) closePack() {
 	})
 }
 
-// put stores an object, with a second and a third try. After that, the next round does the work again.
+// put stores an object with up to three attempts. If all fail, the next round repeats the work.
 func (c *Config) put(ctx context.Context, key string, data []byte) error {
 	err := storeCalls(3).Do(ctx, func() error { return objectstore.PutBytes(ctx, c.Store, key, data) })
 	if err == nil {
@@ -146,7 +146,7 @@ func (c *Config) put(ctx context.Context, key string, data []byte) error {
 	return err
 }
 
-// storeCalls repeats a call to the store, with the given number of tries in all.
+// storeCalls returns the retry policy for calls to the store, with the given total number of attempts.
 func storeCalls(tries int) retry.Policy {
 	policy := objectstore.Retries(tries)
 	policy.IsFinal = isFinal

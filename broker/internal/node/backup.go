@@ -19,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// lastPointTimeout is how long the last restore point may delay a stop.
+// lastPointTimeout is how long the final restore point may delay a shutdown.
 const lastPointTimeout = 5 * time.Second
 
 // backupRole connects the backup with a broker. It implements backup.Cluster and api.Backup.
@@ -31,9 +31,9 @@ type backupRole struct {
 	rounds loopGroup
 }
 
-// CheckBackupEncryption returns an error if the backup would reach a bucket unencrypted, and the user has not chosen that.
-// A directory is closed to other accounts, as the data directory is. Package settings does not check this, because a restore
-// must work with any settings file.
+// CheckBackupEncryption rejects an unencrypted backup to a bucket, unless the user has allowed it. A local directory
+// needs no encryption, because file permissions protect it. The check is not in package settings, because a restore
+// must accept any settings.
 func (o *Options) CheckBackupEncryption() error {
 	s := o.Settings
 	if !s.Remote.Backup || o.Harness.Remote != nil || s.Values.Bool(config.BackupUnencrypted) {
@@ -81,7 +81,7 @@ func (r *backupRole) start(context.Context) error {
 	return nil
 }
 
-// stop takes a last restore point, so that the backup of a single node that has stopped cleanly lacks next to nothing.
+// stop takes a final restore point, so that the backup of a single node is up to date after a clean shutdown.
 func (r *backupRole) stop() {
 	defer r.peers.Close()
 	r.rounds.stop()

@@ -11,10 +11,10 @@ import (
 // Log returns the replica's log. The caller must only read it.
 func (p *Partition) Log() *logstore.Log { return p.log }
 
-// CommittedEnd returns the high watermark of the leader of the given epoch. It fails if this replica is not that
-// leader, or if an earlier leader may have had a higher one.
+// CommittedEnd returns the high watermark if this replica is the leader in the given epoch. It fails until the high
+// watermark has reached the start of that epoch, because the previous leader may have committed more.
 func (p *Partition) CommittedEnd(epoch int32) (int64, error) {
-	hw := p.HighWatermark() // Before the check, because the epoch may change in between.
+	hw := p.HighWatermark() // Read it first, so that the check below detects a leader change in between.
 	if err := p.checkReadable(epoch, false); err != nil {
 		return 0, err
 	}
@@ -33,7 +33,7 @@ func (p *Partition) ForEachCommittedBatch(epoch int32, from, to int64, visit fun
 			break
 		}
 	}
-	p.handleDamage(time.Now(), err) // It starts the repair, after which the next read succeeds.
+	p.handleDamage(time.Now(), err) // Corruption starts a repair, so that a later read can succeed.
 	lost := p.checkReadable(epoch, false)
 	return lost == nil, cmp.Or(lost, err)
 }

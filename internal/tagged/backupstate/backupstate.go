@@ -1,8 +1,8 @@
-// Package backupstate has the two tagged fields (KIP-482) of the backup. Apache Kafka ignores both.
+// Package backupstate defines the backup's two tagged fields (KIP-482). Apache Kafka ignores both.
 //
-// With a field of DescribeCluster, a client asks a broker how old the backup is. It needs the permission Describe on the
-// cluster. With a field of a WriteTxnMarkers request without markers, one broker asks another for a step of a round. That
-// needs ClusterAction. A broker without a backup answers without the field.
+// A client uses the field in DescribeCluster to ask for the backup's status, and needs Describe on the cluster. The
+// broker that leads the backup uses the field in an empty WriteTxnMarkers request to send commands to other brokers,
+// and needs ClusterAction. A broker whose backup is off responds without the field.
 package backupstate
 
 import (
@@ -16,8 +16,8 @@ import (
 
 // State is what a broker knows about the backup of its cluster.
 type State struct {
-	// Age is what a disaster would lose now: the time since the cluster was last as the newest consistent restore point has it. If
-	// Known is false, the broker has heard of no consistent restore point, and Age is the time since it started.
+	// Age is the time since the newest consistent restore point last matched the cluster. A disaster would lose that
+	// much data. If Known is false, the broker knows of no such restore point, and Age is its uptime.
 	Age   time.Duration
 	Known bool
 	// Interval is moldau.backup.interval.ms.
@@ -26,7 +26,7 @@ type State struct {
 	Trouble string
 }
 
-// IsLate reports whether several rounds in a row have failed.
+// IsLate reports whether the backup is more than six intervals old, and more than a minute.
 func (s State) IsLate() bool { return s.Age > max(6*s.Interval, time.Minute) }
 
 // String describes the state for a person.
@@ -62,7 +62,7 @@ func Put(resp *kmsg.DescribeClusterResponse, s State) {
 	resp.UnknownTags.Set(tagged.Backup, append(value, s.Trouble...))
 }
 
-// Get returns the state in a response. ok is false if the broker has no backup, or does not tell.
+// Get returns the state in a response. ok is false if the response has no such field, for example if the backup is off.
 func Get(resp *kmsg.DescribeClusterResponse) (s State, ok bool) {
 	v := find(&resp.UnknownTags)
 	if len(v) < 17 {
@@ -71,7 +71,7 @@ func Get(resp *kmsg.DescribeClusterResponse) (s State, ok bool) {
 	return State{time.Duration(binary.BigEndian.Uint64(v[1:])), v[0] == 1, time.Duration(binary.BigEndian.Uint64(v[9:])), string(v[17:])}, true
 }
 
-// SetStep adds a step of a round, or its reply, to the tags of a WriteTxnMarkers request or response.
+// SetStep adds the backup leader's command, or the reply to it, to the tags of a WriteTxnMarkers request or response.
 func SetStep(tags *kmsg.Tags, step []byte) { tags.Set(tagged.Backup, step) }
 
 // Step returns what SetStep has added, or nil.

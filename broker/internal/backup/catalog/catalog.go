@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Expected is a partition as the metadata has it at the end of a round.
+// Expected is a partition that the cluster metadata lists at the end of a backup round.
 type Expected struct {
 	ID          ID
 	Topic       string
@@ -17,24 +17,23 @@ type Expected struct {
 	LeaderEpoch int32
 }
 
-// Note is what a leader has noted about a partition during a round. It has led in one epoch all that time.
+// A Note holds the offsets that a partition's leader read during a backup round, all within one leader epoch.
 type Note struct {
 	ID          ID
 	LeaderEpoch int32
-	// Start is the first offset on the disk that consumers may read, LogStart is Kafka's log start offset, and End
-	// is the high watermark.
+	// Start is the local log start offset, LogStart is Kafka's log start offset, and End is the high watermark.
 	Start, LogStart, End int64
-	// Stable is the last stable offset that belongs to End, or a lower one. A restore aborts the transactions from there on.
+	// Stable is the last stable offset, read just before End. A restore may abort the transactions from there on.
 	Stable  int64
 	Tiered  bool         `json:",omitzero"`
-	Epochs  []EpochStart `json:",omitempty"` // From Start-1 on, if the topic is tiered.
+	Epochs  []EpochStart `json:",omitempty"` // The leader epoch cache. For a tiered topic it also covers the offset Start-1.
 	LeftOut bool         `json:"-"`
 	// Compaction is nil unless the log is compacted, or once was.
 	Compaction *Compaction `json:",omitempty"`
 }
 
-// LeaveOut makes the note say that the partition is empty at its end. A restored topic then goes on with its offsets,
-// and no group is ahead of it.
+// LeaveOut excludes the partition's records from the backup, but keeps its end offset. The restored partition is empty
+// and continues at that offset, so the committed offsets of groups stay valid.
 func (n *Note) LeaveOut() {
 	*n = Note{ID: n.ID, LeaderEpoch: n.LeaderEpoch, Start: n.End, LogStart: n.End, End: n.End, LeftOut: true}
 }
@@ -59,19 +58,22 @@ type Compaction struct {
 	SizeBytes int64
 }
 
-// Cleaning tells what the cleaner may have done to a replica. It is zero if the log was never compacted.
+// Cleaning describes the log cleaner's progress on a replica. It is zero if the log was never compacted.
 type Cleaning struct {
-	// Count changes when batches are removed. It is -1 while that happens, and counts only within a leader epoch.
+	// Count changes whenever the cleaner removes batches, and is -1 while it does. Compare it only within a leader epoch.
 	Count int64
-	// Below is an offset that the cleaner has not passed.
+	// The cleaner has not compacted any offset from Below on.
 	Below int64
-	// Removals is like Count, but changes only when tombstones or markers expire. Those were below RemovedBelow.
+	// Removals is like Count, but counts only the removal of expired tombstones and transaction markers. All of these
+	// were below the offset RemovedBelow.
 	Removals, RemovedBelow int64
 }
 
-func (c Cleaning) isAsAt(earlier Cleaning) bool { return c.Count >= 0 && c.Count == earlier.Count }
+func (c Cleaning) isUnchangedSince(earlier Cleaning) bool {
+	return c.Count >= 0 && c.Count == earlier.Count
+}
 
-// Job asks a leader to upload the batches from From to To.
+// A Job asks a partition's leader to upload the batches from the offset From up to the offset To.
 type Job struct {
 	ID          ID
 	Topic       string
@@ -80,72 +82,73 @@ type Job struct {
 	Kind        JobKind
 }
 
-// JobKind says what the extents of a job are for.
+// JobKind says how the catalog uses the extents that a job uploads.
 type JobKind int8
 
 // The kinds of jobs.
 const (
-	Append JobKind = iota // They follow the partition's extents.
-	Merge                 // They replace its last extents. A part of them is of no use.
-	Rebase                // They replace all its extents, as soon as they have caught up.
+	Append JobKind = iota // The uploaded extents follow the partition's existing ones.
+	Merge                 // They replace the partition's last extents, but only if the job finishes.
+	Rebase                // They replace all of the partition's extents, once they reach the same end offset.
 )
 
-// Result is the outcome of a job. The extents begin at Job.From, may end before Job.To, and lack their epochs.
+// Result is the outcome of a job. Its extents begin at Job.From and may end before Job.To. Apply sets their epochs.
 type Result struct {
 	Job      Job
 	Extents  []Extent
-	Cleaning Cleaning // After the last read.
+	Cleaning Cleaning // The cleaner's progress after the job read its last batch.
 	HasGaps  bool     // Some of the offsets have no record.
 	Overlaps bool     // The first batch begins below Job.From.
 	Failure  string   // Why the log could not be read further.
 }
 
-// Catalog is what the backup has now, including uploads that are in no restore point yet. Only its owner may call it.
+// Catalog tracks the uploaded extents of all partitions, including those that no restore point lists yet. It is not
+// safe for concurrent use.
 //
-// A round is Observe, then Jobs and Apply until no job is left, then RestorePoint.
+// In each backup round, call Observe, then Jobs and Apply until no job is left, then RestorePoint.
 type Catalog struct {
-	tracks  map[ID]*track
-	noted   time.Time // Of the round.
+	states  map[ID]*partitionState
+	noted   time.Time // When the brokers read the offsets of this round.
 	trouble string    // The first reason why the round cannot give a consistent restore point.
 }
 
-// track follows one partition.
-type track struct {
-	Partition // Without Extents, Unfinished and NeedsLater, which are in main.
+// partitionState is the catalog's state for one partition.
+type partitionState struct {
+	Partition // Its Extents, Unfinished and NeedsLater are unused, because main holds them.
 
-	main   chain
-	rebase *chain // Nil unless a smaller copy of a compacted log is being uploaded.
+	main   logCopy
+	rebase *logCopy // Nil unless a smaller copy of a compacted log is being uploaded.
 
 	at        Expected
-	note      *Note // Nil if this round can do nothing more for the partition.
-	mergeFrom int64 // A merge below this offset has failed.
+	note      *Note // Nil if the partition gets no further jobs in this round.
+	mergeFrom int64 // Merges must begin at this offset or later, because an earlier merge has failed.
 }
 
-// chain is a copy of a log.
-type chain struct {
-	extents    []Extent // Restore points share the array, so never change an element, and clip before an append.
+// logCopy is the uploaded copy of one log.
+type logCopy struct {
+	extents    []Extent // Restore points share this array, so never modify an element or append in place.
 	unfinished bool
 	needsLater bool // See Partition.NeedsLater.
-	// tail has extents of an earlier copy of this log. They join the others as soon as the offsets before them are uploaded.
+	// tail holds already uploaded extents that follow a gap. They move to extents once the gap is uploaded.
 	tail []Extent
-	// leaderEpoch and cleaning describe the replica when the chain was begun, or last reached its high watermark.
+	// leaderEpoch and cleaning describe the replica when this copy began, or last reached the high watermark.
 	leaderEpoch int32
 	cleaning    Cleaning
 }
 
-// New returns a catalog that continues a restore point, which may be nil.
+// New returns a catalog with the extents of a restore point, or an empty one if from is nil.
 func New(from *RestorePoint) *Catalog {
-	c := &Catalog{tracks: map[ID]*track{}}
+	c := &Catalog{states: map[ID]*partitionState{}}
 	if from != nil {
 		for id, p := range from.Partitions {
-			c.tracks[id] = &track{Partition: p, main: chain{extents: p.Extents, unfinished: p.Unfinished, needsLater: p.NeedsLater, leaderEpoch: -1}}
+			c.states[id] = &partitionState{Partition: p, main: logCopy{extents: p.Extents, unfinished: p.Unfinished, needsLater: p.NeedsLater, leaderEpoch: -1}}
 		}
 	}
 	return c
 }
 
-// Missing returns why notes do not show the partitions at one moment, or "".
-func Missing(expected []Expected, notes map[ID]*Note) string {
+// FindMissingNote describes the first partition that has no note from its current leader, or returns "".
+func FindMissingNote(expected []Expected, notes map[ID]*Note) string {
 	for _, e := range expected {
 		switch n := notes[e.ID]; {
 		case e.Leader < 0:
@@ -157,22 +160,22 @@ func Missing(expected []Expected, notes map[ID]*Note) string {
 	return ""
 }
 
-// Observe begins a round with the notes that were taken at the given time. trouble is not empty if they do not show
-// one moment.
+// Observe begins a backup round with the notes that the brokers took at the given time. If trouble is not empty, it
+// says why the notes may be inconsistent with each other.
 func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*Note, trouble string) {
-	old := c.tracks
-	c.tracks, c.noted, c.trouble = make(map[ID]*track, len(expected)), noted, cmp.Or(trouble, Missing(expected, notes))
+	old := c.states
+	c.states, c.noted, c.trouble = make(map[ID]*partitionState, len(expected)), noted, cmp.Or(trouble, FindMissingNote(expected, notes))
 	for _, e := range expected {
-		t := cmp.Or(old[e.ID], &track{LeaderEpoch: -1})
-		c.tracks[e.ID], t.at, t.note = t, e, nil
+		t := cmp.Or(old[e.ID], &partitionState{LeaderEpoch: -1})
+		c.states[e.ID], t.at, t.note = t, e, nil
 		if n := notes[e.ID]; n != nil && n.LeaderEpoch == e.LeaderEpoch {
 			t.observe(n)
 		}
 	}
 }
 
-func (t *track) observe(n *Note) {
-	// A new leader may lack the records for which the old one has removed values. These values then count again.
+func (t *partitionState) observe(n *Note) {
+	// A new leader may lack the records that let the old leader compact older values away. The backup then needs those values.
 	mayUndoCleaning := n.Compaction != nil && n.LeaderEpoch != t.LeaderEpoch
 	if mayUndoCleaning && t.rebase != nil && t.rebase.needsLater {
 		t.rebase = nil
@@ -194,17 +197,17 @@ func (t *track) observe(n *Note) {
 	if diverged {
 		t.rebase, t.mergeFrom = nil, 0
 	}
-	// Deleted records can return to a disk, and may never have been uploaded. If the restore point called them tiered, a restore would
-	// take an upload from after the restore point, whose transactions may have ended in another way.
-	// If it left them out, a group whose commit was undone with the deletion would skip them.
+	// A crash can move the log start offset back, which exposes records that may never have been uploaded. The backup
+	// must upload them, because a group whose commit was lost in the same crash will read them again. It must not treat
+	// them as tiered, because a later tiered upload may end their transactions differently.
 	isDeletionUndone := n.Start < t.LogStart
-	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater { // A kill is enough for that, so it must not cost a whole copy.
-		tail = extents[1:] // The first one may begin within a batch.
+	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater { // Keep the uploads, because any kill can cause this.
+		tail = extents[1:] // Drop the first extent, because its base offset may be inside a batch.
 	}
 	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
-		// A new leader may have more on its disk. The backup does not fetch again what is tiered.
+		// A new leader may have older records on its disk. The backup skips them, because they are already tiered.
 		t.Start = max(t.Start, n.Start)
 		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
 	}
@@ -218,33 +221,33 @@ func (t *track) observe(n *Note) {
 	t.noteProgress(false)
 }
 
-// begin drops the copy, so that the next job reads the log from its start.
-func (t *track) begin(n *Note) {
-	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newChain(n), nil
+// begin discards the uploaded copy, so that the next job reads the log from its start.
+func (t *partitionState) begin(n *Note) {
+	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newLogCopy(n), nil
 	t.noteTieredEpoch(n)
 }
 
-func (t *track) noteTieredEpoch(n *Note) {
+func (t *partitionState) noteTieredEpoch(n *Note) {
 	if t.TieredEpoch = 0; n.Tiered {
 		t.TieredEpoch = n.epochAt(t.Start - 1)
 	}
 }
 
-func newChain(n *Note) chain {
-	c := chain{unfinished: true}
+func newLogCopy(n *Note) logCopy {
+	c := logCopy{unfinished: true}
 	c.noteReplica(n)
 	return c
 }
 
-func (c *chain) noteReplica(n *Note) {
+func (c *logCopy) noteReplica(n *Note) {
 	if c.leaderEpoch = n.LeaderEpoch; n.Compaction != nil {
 		c.cleaning = n.Compaction.Cleaning
 	}
 }
 
-func (t *track) end() int64 { return endOf(t.main.extents, t.Start) }
+func (t *partitionState) end() int64 { return endOf(t.main.extents, t.Start) }
 
-func (t *track) noteProgress(hasCleanerPassed bool) {
+func (t *partitionState) noteProgress(hasCleanerPassed bool) {
 	if t.end() == t.HighWatermark {
 		t.main.unfinished = false
 		t.main.needsLater = t.main.needsLater && hasCleanerPassed
@@ -252,7 +255,7 @@ func (t *track) noteProgress(hasCleanerPassed bool) {
 	}
 }
 
-func (t *track) job(kind JobKind, from int64) Job {
+func (t *partitionState) job(kind JobKind, from int64) Job {
 	to := t.HighWatermark
 	if len(t.main.tail) > 0 {
 		to = t.main.tail[0].Base
@@ -260,31 +263,31 @@ func (t *track) job(kind JobKind, from int64) Job {
 	return Job{ID: t.at.ID, Topic: t.at.Topic, LeaderEpoch: t.LeaderEpoch, From: from, To: to, Kind: kind}
 }
 
-// noting returns the tracks with a note, in the order of their ids.
-func (c *Catalog) noting() []*track {
-	tracks := slices.DeleteFunc(slices.Collect(maps.Values(c.tracks)), func(t *track) bool { return t.note == nil })
-	slices.SortFunc(tracks, func(a, b *track) int { return a.at.ID.Compare(b.at.ID) })
-	return tracks
+// withNotes returns the partitions that have a note in this round, sorted by id.
+func (c *Catalog) withNotes() []*partitionState {
+	states := slices.DeleteFunc(slices.Collect(maps.Values(c.states)), func(t *partitionState) bool { return t.note == nil })
+	slices.SortFunc(states, func(a, b *partitionState) int { return a.at.ID.Compare(b.at.ID) })
+	return states
 }
 
-// Jobs returns what the round still needs, by the node that must upload it.
+// Jobs returns the uploads that the round still needs, keyed by the broker that must run them.
 func (c *Catalog) Jobs() map[int32][]Job {
 	jobs := map[int32][]Job{}
-	for _, t := range c.noting() {
+	for _, t := range c.withNotes() {
 		if t.end() < t.HighWatermark {
 			jobs[t.at.Leader] = append(jobs[t.at.Leader], t.job(Append, t.end()))
 		}
 	}
 	for _, list := range jobs {
-		// A large log must not delay the small ones. Their records may expire or be compacted meanwhile.
+		// Small jobs go first, because their records could expire or be compacted during a large upload.
 		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
 	}
 	return jobs
 }
 
-// GiveUp ends the jobs of a node for this round.
+// GiveUp cancels a broker's remaining jobs of this round. If uploads were due, the restore point is inconsistent.
 func (c *Catalog) GiveUp(node int32, why string) {
-	for _, t := range c.tracks {
+	for _, t := range c.states {
 		if t.at.Leader == node && t.note != nil {
 			if t.note = nil; t.end() < t.HighWatermark {
 				c.trouble = cmp.Or(c.trouble, why)
@@ -293,9 +296,9 @@ func (c *Catalog) GiveUp(node int32, why string) {
 	}
 }
 
-// Apply takes the result of a job.
+// Apply adds the extents that a job has uploaded to the catalog.
 func (c *Catalog) Apply(r Result) {
-	t := c.tracks[r.Job.ID]
+	t := c.states[r.Job.ID]
 	if t == nil || t.note == nil {
 		return
 	}
@@ -314,7 +317,7 @@ func (c *Catalog) Apply(r Result) {
 	}
 }
 
-func (t *track) applyAppend(r Result) (trouble string) {
+func (t *partitionState) applyAppend(r Result) (trouble string) {
 	n := t.note
 	if !t.main.extend(n, r) {
 		t.begin(n)
@@ -332,21 +335,21 @@ func (t *track) applyAppend(r Result) (trouble string) {
 	return ""
 }
 
-// hasCleanerPassed reports whether the cleaner may have removed a record because of a newer one that is beyond the restore point, or
-// whose commit is. The next restore point has that one. The topic may have become compacted since the note.
+// hasCleanerPassed reports whether the cleaner has compacted beyond the noted last stable offset. It may then have removed
+// a value whose replacement is not committed in this restore point. The topic may have become compacted after the note.
 func (r Result) hasCleanerPassed(n *Note) bool {
-	isUnchanged := n.Compaction != nil && r.Cleaning.isAsAt(n.Compaction.Cleaning)
+	isUnchanged := n.Compaction != nil && r.Cleaning.isUnchangedSince(n.Compaction.Cleaning)
 	return !isUnchanged && r.Cleaning.Below > n.Stable
 }
 
-// extend appends the extents of a result. It refuses them if the cleaner may have removed a tombstone or a
-// transaction's marker there: the chain would then keep the deleted key, or the aborted records, for good.
-// No clock tells that, because delete.retention.ms may have changed, and a replica may copy a tombstone that has expired.
-func (c *chain) extend(n *Note, r Result) bool {
+// extend appends the extents of a result. It returns false if the cleaner may have removed a tombstone or a transaction
+// marker in their range, because the copy would then keep the deleted key or the aborted records forever. It compares
+// the cleaner's counters and not timestamps, because delete.retention.ms may have changed.
+func (c *logCopy) extend(n *Note, r Result) bool {
 	if len(r.Extents) == 0 {
 		return true
 	}
-	if r.Overlaps && len(c.extents) > 0 { // The chain ends with a batch that this log does not have.
+	if r.Overlaps && len(c.extents) > 0 { // The batch boundaries differ, so the log has diverged from the copy.
 		return false
 	}
 	if isCompacted := n.Compaction != nil || r.Cleaning.Below > 0; isCompacted && r.HasGaps {
@@ -363,10 +366,10 @@ func (c *chain) extend(n *Note, r Result) bool {
 	return true
 }
 
-// RestorePoint returns the state of the backup, without a name and without metadata.
+// RestorePoint returns the catalog's current state. The caller must set the name and the metadata.
 func (c *Catalog) RestorePoint() *RestorePoint {
-	point := &RestorePoint{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.tracks))}
-	for id, t := range c.tracks {
+	point := &RestorePoint{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.states))}
+	for id, t := range c.states {
 		p := t.Partition
 		p.Extents, p.Unfinished, p.NeedsLater = t.main.extents, t.main.unfinished, t.main.needsLater
 		if point.Partitions[id] = p; !p.isValid() {

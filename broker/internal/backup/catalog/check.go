@@ -13,40 +13,40 @@ import (
 	"unicode"
 )
 
-// This file checks a restore point from the store, which is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
+// This file validates restore points, because the store is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
 
-// memoryFor returns how much memory a restore point of the given stored size may need. Restore points of idle partitions come closest, with about 40 times their size.
+// memoryFor returns the memory limit for decoding an object of the given size. Real ones need up to 40 times their size.
 func memoryFor(storedBytes int64) int64 { return 8<<20 + 100*storedBytes }
 
-// valueBytes is about the memory of an object, or of an element of an array, besides its text.
+// valueBytes estimates the memory of one decoded JSON object or array element, without its text.
 const valueBytes = 64
 
-// maxDepth is above the nesting of each restore point.
+// maxDepth limits the nesting of the JSON. No valid restore point reaches it.
 const maxDepth = 16
 
-// CheckSize reads a stored restore point to its end without keeping it. It returns the size of its text, or an [ErrDamaged] if the
-// restore point would take too much memory.
+// CheckSize decompresses a stored restore point without keeping it, and returns the size of its JSON text. It returns
+// [ErrCorrupt] if decoding would need too much memory.
 func CheckSize(stored io.Reader, storedBytes int64) (textBytes int64, err error) {
 	zip, err := gzip.NewReader(bufio.NewReader(stored))
-	m := meter{left: memoryFor(storedBytes)}
+	m := memoryMeter{left: memoryFor(storedBytes)}
 	if err == nil {
-		textBytes, err = io.Copy(&m, zip) // Only the end of the stream has its checksum.
+		textBytes, err = io.Copy(&m, zip) // Read to the end, where gzip has its checksum.
 	}
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return 0, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return textBytes, nil
 }
 
-// meter counts the memory that a JSON text needs. It leaves the syntax to the parser.
-type meter struct {
+// memoryMeter is a writer that estimates the memory needed to decode a JSON text. It does not check the syntax.
+type memoryMeter struct {
 	left             int64
 	began            bool
 	open             []byte // The brackets that are not closed yet.
 	quoted, escaping bool
 }
 
-func (m *meter) Write(text []byte) (int, error) {
+func (m *memoryMeter) Write(text []byte) (int, error) {
 	if !m.began && len(text) > 0 && text[0] != '{' {
 		return 0, errors.New("it does not have the header of a restore point")
 	}
@@ -73,15 +73,15 @@ func (m *meter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// maxOffset leaves room for all sums of offsets. A partition with a billion records a second reaches it in 146 years.
+// maxOffset keeps sums of offsets from overflowing. At a billion records a second, a partition reaches it in 146 years.
 const maxOffset = 1 << 62
 
-// maxPackBytes is the limit of an object. A pack ends with the batch that fills it, and a batch has less than 2 GiB.
+// maxPackBytes is S3's limit for one upload. A real pack exceeds Limits.PackBytes by at most one batch, under 2 GiB.
 const maxPackBytes = 5 << 30
 
 var packPattern = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
 
-// check returns what is wrong with the names and numbers of an object, or nil. Apply checks how they fit together.
+// check validates each name and number of an object by itself. Apply checks that the extents are contiguous.
 func (o *Object) check() error {
 	isOffset := func(n int64) bool { return 0 <= n && n <= maxOffset }
 	switch m := o.Metadata; {
@@ -110,7 +110,7 @@ func (o *Object) check() error {
 	return nil
 }
 
-// printable makes a text from the store safe for a terminal.
+// printable replaces unprintable characters, so that text from the store is safe to show in a terminal.
 func printable(text string) string {
 	return strings.Map(func(c rune) rune {
 		if !unicode.IsPrint(c) {

@@ -39,7 +39,7 @@ func TestBombTakesNoMemory(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, err := Decode(fullName, stored)
-		if runtime.ReadMemStats(&after); !errors.Is(err, ErrDamaged) || after.TotalAlloc-before.TotalAlloc > 4<<20 {
+		if runtime.ReadMemStats(&after); !errors.Is(err, ErrCorrupt) || after.TotalAlloc-before.TotalAlloc > 4<<20 {
 			t.Errorf("%s: %d bytes took %d bytes of memory: %v", name, len(stored), after.TotalAlloc-before.TotalAlloc, err)
 		}
 	}
@@ -116,8 +116,8 @@ func FuzzRestorePoint(f *testing.F) {
 // FuzzListing checks that each key that counts as a restore point or a restore is the key of that restore point or restore.
 func FuzzListing(f *testing.F) {
 	f.Add(fullName.Key())
-	f.Add(Restore{Generation: 1, From: fullName, Node: 2}.Key())
-	f.Add(Restore{Generation: -1, From: fullName}.Key())
+	f.Add(RestoreMarker{Generation: 1, From: fullName, Node: 2}.Key())
+	f.Add(RestoreMarker{Generation: -1, From: fullName}.Key())
 	f.Fuzz(func(t *testing.T, key string) {
 		l := ParseListing([]string{key})
 		if g := l.Generation(); g < 0 || g > 9999 || len(l.Points) > 0 && !strings.HasSuffix(key, l.Points[0].String()) {

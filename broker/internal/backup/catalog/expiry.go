@@ -1,29 +1,29 @@
 package catalog
 
-// Age counts the milliseconds for which a backup has run, on the monotonic clocks of its leaders. It goes on from restore point to
-// restore point and from generation to generation. So neither a wrong clock nor a time without a cluster makes a restore point expire.
+// Age is the total time that the backup has run, by monotonic clocks. Each restore point stores it, and a restored
+// cluster continues it. Expiry uses this age, so neither a wrong wall clock nor downtime expires a restore point.
 type Age struct {
 	RanMs int64 `json:"ran_ms"`
-	// NextDailyMs and NextWeeklyMs are the values of RanMs from which the next such restore point is due.
+	// NextDailyMs and NextWeeklyMs are the values of RanMs at which the next daily and weekly restore points are due.
 	NextDailyMs  int64 `json:"next_daily_ms,omitzero"`
 	NextWeeklyMs int64 `json:"next_weekly_ms,omitzero"`
 }
 
-// Retention says how long restore points stay. DailyMs and WeeklyMs are 0 if there are no such restore points.
+// Retention says how long restore points are kept. DailyMs or WeeklyMs is 0 if that kind is disabled.
 type Retention struct {
 	Ms       int64 `json:"ms"`
 	DailyMs  int64 `json:"daily_ms,omitzero"`
 	WeeklyMs int64 `json:"weekly_ms,omitzero"`
 }
 
-// of returns how long a restore point of the given kind stays without its neighbours.
+// of returns the retention of a daily or weekly restore point, and 0 for an ordinary one.
 func (r Retention) of(k Keep) int64 {
 	return map[Keep]int64{Daily: r.DailyMs, Weekly: max(r.DailyMs, r.WeeklyMs)}[k]
 }
 
-// Due returns what a consistent restore point of this age must be kept as, and the age with which it is stored.
+// Due returns Daily or Weekly if such a restore point is due at this age, and the age with its next due times advanced.
 func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
-	next := func(due, every int64) int64 { return due + ((a.RanMs-due)/every+1)*every } // Late restore points do not add up.
+	next := func(due, every int64) int64 { return due + ((a.RanMs-due)/every+1)*every } // A delay does not shift the schedule.
 	var keep Keep
 	if r.DailyMs > 0 && a.RanMs >= a.NextDailyMs {
 		keep, a.NextDailyMs = Daily, next(a.NextDailyMs, dayMs)
@@ -34,24 +34,24 @@ func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
 	return keep, a
 }
 
-// Expiry says which restore points may go. The zero value keeps all.
+// Expiry says which restore points a sweep may delete. The zero value keeps all of them.
 type Expiry struct {
-	// Floor is a consistent restore point that is older than the retention. It stays, and so do all later restore points.
+	// Floor is a consistent restore point that is older than the retention. A sweep keeps it and all later ones.
 	Floor Name
-	// Spared has earlier restore points that stay, too.
+	// Spared holds the restore points before Floor that a sweep must also keep, such as daily ones.
 	Spared map[Name]bool
 }
 
-// Expire returns the expiry as the leader sees it whose last restore point is head, and whose backup has run for ranMs. read returns
-// a full restore point, or nil if it cannot be read.
+// Expire decides which restore points have expired. head is the caller's newest restore point, and ranMs is the age of
+// the backup. read loads a full restore point, or returns nil if it is unreadable. [Sweep] has an example.
 //
-// The restore points of older generations stay until this one has a restore point that is older than its retention. They also stay for the
-// retention with which they were stored, because a restored cluster may have lost its settings.
+// Restore points of older generations stay until the current generation has one that is older than its retention. They
+// also stay for the retention that is stored in them, because the restored cluster may have lost that setting.
 func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *RestorePoint) Expiry {
 	e := Expiry{Spared: map[Name]bool{}}
 	var newestOld Name   // The newest full restore point of this generation that is older than the retention.
-	var chain []Name     // The restore points since the last full one that could be read.
-	var chainKeeps int64 // How long these stay, if they are of an older generation.
+	var chain []Name     // The last readable full restore point, and those after it.
+	var chainKeeps int64 // The retention of chain. It applies only to older generations.
 	for _, n := range l.Points {
 		if n.Compare(head.Stamp) > 0 {
 			break
@@ -61,11 +61,11 @@ func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *R
 			full = read(n)
 		}
 		if full == nil {
-			chain, e.Spared[n] = append(chain, n), n.Keep != "" // A damaged daily restore point is for the operator to delete.
+			chain, e.Spared[n] = append(chain, n), n.Keep != "" // Only the operator deletes an unreadable daily or weekly one.
 			continue
 		}
 		age, r, isOwn := ranMs-full.Age.RanMs, full.Retention, n.Generation == head.Generation
-		for _, earlier := range chain { // The state of a restore point has lasted until the next one.
+		for _, earlier := range chain { // A chain ages from the next full restore point, which superseded it.
 			e.Spared[earlier] = e.Spared[earlier] || age <= chainKeeps && earlier.Generation < head.Generation
 		}
 		if isOwn && age <= own.Ms {
@@ -82,8 +82,8 @@ func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *R
 	return e
 }
 
-// Covers reports whether a later restore point needs no tiered offset below those of this one. If it does, it must be a full restore point,
-// because tiered storage reads only those before it deletes.
+// Covers reports whether c needs all the tiered offsets that a later restore point needs. If not, the later one must be
+// stored in full, because tiered storage checks only full restore points before it deletes segments.
 func (c *RestorePoint) Covers(later *RestorePoint) bool {
 	for id, p := range later.Partitions {
 		if was := c.Partitions[id]; p.Tiered && (!was.Tiered || p.LogStart < was.LogStart) {
@@ -93,8 +93,8 @@ func (c *RestorePoint) Covers(later *RestorePoint) bool {
 	return true
 }
 
-// HasMoreThan reports whether the restore point has records that a later one has given up.
-func (c *RestorePoint) HasMoreThan(later *RestorePoint) bool {
+// HasRecordsMissingFrom reports whether c holds records that the cluster had deleted by the later restore point.
+func (c *RestorePoint) HasRecordsMissingFrom(later *RestorePoint) bool {
 	for id, was := range c.Partitions {
 		if p, ok := later.Partitions[id]; !ok || p.LogStart > was.LogStart && !was.LeftOut || was.Tiered && !p.Tiered {
 			return true

@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-// These folders of the store have the objects of the backup.
+// The key prefixes of restore points and packs in the store.
 const (
 	PointsFolder = "backup/cuts/"
 	PacksFolder  = "backup/packs/"
 )
 
-// Stamp orders the objects of a backup. A pack has the stamp of the first restore point that may need it, or an older one.
+// A Stamp begins an object's name and orders the objects. A pack's stamp is never newer than a restore point that uses it.
 type Stamp struct {
-	Generation int32 // See controller.Restored.
-	// Ms rises from restore point to restore point. It is usually a Unix time, but it stays ahead after a clock was. See Listing.Times.
+	Generation int32 // 0 for the original cluster. Each restore begins a higher generation.
+	// Ms strictly increases. It is the Unix time, or the previous stamp plus 1 if the clock is behind that stamp.
 	Ms int64
 }
 
@@ -53,30 +53,31 @@ func PackName(s Stamp, node int32, unique uint64) string {
 	return fmt.Sprintf("%v-%d-%016x", s, node, unique)
 }
 
-// Name identifies a restore point, and says what a listing must know about it.
+// Name identifies a restore point. It includes the main properties, so that a listing shows them without reading objects.
 type Name struct {
 	Stamp
-	Node int32 // Has led the round.
-	// Whole is true if the restore point has no torn transaction, and no group that is ahead of its records.
+	Node int32 // The broker that stored the restore point.
+	// Consistent is true if no transaction has only some of its markers, and no group offset is beyond its partition's end.
 	Consistent bool
-	// Full is true if the object needs no other restore point. Otherwise its parent is the previous restore point of the same node.
+	// Full is false for a diff, which holds only the changes since the previous restore point of the same broker.
 	Full bool
-	// Keep is Daily or Weekly for a whole, full restore point that outlives the retention.
+	// Keep is Daily or Weekly if the restore point has a longer retention. It is then consistent and full.
 	Keep Keep
-	// AheadMs is how far the stamp is ahead of the clock of Node. It is 0 for less than a second.
+	// AheadMs is the stamp minus the broker's clock, which is positive after a clock was set back. Under a second it is 0.
 	AheadMs int64
 }
 
-// Keep says how long a restore point stays.
+// Keep is the retention class of a restore point. It is empty for the ordinary retention.
 type Keep string
 
-// The kinds of restore points that stay longer. A weekly restore point is a daily one, too.
+// The longer retention classes. A weekly restore point also counts as a daily one.
 const (
 	Daily  Keep = "daily"
 	Weekly Keep = "weekly"
 )
 
-// String returns a name such as 0000-20260102T030405.678Z-1-whole-full.
+// String returns a name such as 0000-20260102T030405.678Z-1-whole-full. In stored names, "whole" means consistent, and
+// "loose" means inconsistent.
 func (n Name) String() string {
 	whole, full := "loose", "diff"
 	if n.Consistent {
@@ -95,7 +96,7 @@ func (n Name) String() string {
 	return text
 }
 
-// Noted returns the time of the restore point by the clock of Node, which may be wrong; see Listing.Times.
+// Noted returns when the restore point was taken, by the clock of its broker. Listing.Times corrects wrong clocks.
 func (n Name) Noted() time.Time { return time.UnixMilli(n.Ms - n.AheadMs) }
 
 // Key returns the key of the restore point's object.
@@ -105,7 +106,7 @@ func (n Name) Key() string { return PointsFolder + n.String() }
 func ParseName(text string) (Name, bool) {
 	stamp, rest, ok := parseStamp(text)
 	node, _, _ := strings.Cut(rest, "-")
-	id, _ := strconv.ParseInt(node, 10, 32) // The comparison below finds all errors.
+	id, _ := strconv.ParseInt(node, 10, 32) // Encoding the result again, below, detects all errors.
 	n := Name{Stamp: stamp, Node: int32(id), Consistent: strings.Contains(rest, "-whole-"), Full: strings.Contains(rest, "-full")}
 	for _, keep := range []Keep{Daily, Weekly} {
 		if strings.Contains(rest, "-whole-full-"+string(keep)) {
@@ -118,17 +119,17 @@ func ParseName(text string) (Name, bool) {
 	return n, ok && n.String() == text
 }
 
-// A Restore is an object among the restore points. It says that a restore has begun a generation, and so stops the
-// backup of older ones.
-type Restore struct {
+// A RestoreMarker is an object in PointsFolder that records that a restore has begun a new generation. A cluster of an
+// older generation stops its backup when it sees the marker.
+type RestoreMarker struct {
 	Generation int32
 	From       Name
-	// Node is the node that has finished the restore, or -1 for the object that marks its beginning.
+	// Node is the id of a node that has finished the restore, or -1 in the marker that records its beginning.
 	Node int32
 }
 
-// Key returns the key of the object. It follows all restore points of older generations.
-func (r Restore) Key() string {
+// Key returns the marker's key, which sorts after all restore points of older generations.
+func (r RestoreMarker) Key() string {
 	key := fmt.Sprintf("%s%04d-restore=%v", PointsFolder, r.Generation, r.From)
 	if r.Node >= 0 {
 		key += fmt.Sprintf("=%d", r.Node)
@@ -136,29 +137,29 @@ func (r Restore) Key() string {
 	return key
 }
 
-func parseRestore(key string) (Restore, bool) {
+func parseRestoreMarker(key string) (RestoreMarker, bool) {
 	parts := append(strings.Split(strings.TrimPrefix(key, PointsFolder), "="), "-1", "")
-	generation, _ := strconv.ParseInt(strings.TrimSuffix(parts[0], "-restore"), 10, 32) // The comparison below finds all errors.
+	generation, _ := strconv.ParseInt(strings.TrimSuffix(parts[0], "-restore"), 10, 32) // Encoding the result again, below, detects all errors.
 	from, _ := ParseName(parts[1])
 	node, _ := strconv.ParseInt(parts[2], 10, 32)
-	r := Restore{int32(generation), from, int32(node)}
+	r := RestoreMarker{int32(generation), from, int32(node)}
 	return r, r.Key() == key && 0 <= generation && generation <= 9999
 }
 
 // Listing is the content of PointsFolder, oldest first.
 type Listing struct {
 	Points   []Name
-	Restores []Restore
-	// Stored tells when each restore point was stored, by the store's clock. A copy of the store has the time of the copy.
+	Restores []RestoreMarker
+	// Stored holds each restore point's modification time in the store. Copying the store resets these times.
 	Stored map[Name]time.Time
 }
 
-// ParseListing parses sorted keys. It ignores objects of others.
+// ParseListing parses sorted keys. It ignores keys that name neither a restore point nor a restore marker.
 func ParseListing(keys []string) (l Listing) {
 	for _, key := range keys {
 		if n, ok := ParseName(strings.TrimPrefix(key, PointsFolder)); ok {
 			l.Points = append(l.Points, n)
-		} else if r, ok := parseRestore(key); ok {
+		} else if r, ok := parseRestoreMarker(key); ok {
 			l.Restores = append(l.Restores, r)
 		}
 	}
@@ -176,7 +177,7 @@ func (l Listing) Generation() (g int32) {
 	return g
 }
 
-// Newest returns the newest restore point that fits.
+// Newest returns the newest restore point for which fits returns true.
 func (l Listing) Newest(fits func(Name) bool) (Name, bool) {
 	for i := len(l.Points) - 1; i >= 0; i-- {
 		if fits(l.Points[i]) {
@@ -186,7 +187,10 @@ func (l Listing) Newest(fits func(Name) bool) (Name, bool) {
 	return Name{}, false
 }
 
-// ChainEnds returns the restore points on which no other builds, oldest first. Their chains have all restore points.
+// Last returns the newest restore point of any kind.
+func (l Listing) Last() (Name, bool) { return l.Newest(func(Name) bool { return true }) }
+
+// ChainEnds returns the restore points that are not the parent of a diff, oldest first. Their chains cover the listing.
 func (l Listing) ChainEnds() (ends []Name) {
 	open := map[[2]int32]bool{}
 	for _, n := range slices.Backward(l.Points) {
@@ -200,8 +204,8 @@ func (l Listing) ChainEnds() (ends []Name) {
 	return ends
 }
 
-// Chain returns the objects that make up a restore point: a full restore point, the changes after it, and last the cut itself.
-// If objects are missing, Object.Apply notices it.
+// Chain returns the objects needed to load a restore point: a full one, then each diff up to the given one. It does not
+// detect missing objects; Object.Apply does.
 func (l Listing) Chain(point Name) []Name {
 	var chain []Name
 	for _, n := range l.Points {
@@ -216,10 +220,10 @@ func (l Listing) Chain(point Name) []Name {
 	return chain
 }
 
-// RestoreNote is the content of the object of a Restore. Release 0.1.0 left the object empty, which stands for the zero value.
+// RestoreNote is the content of a RestoreMarker. Release 0.1.0 stored an empty object, which decodes to the zero value.
 type RestoreNote struct {
-	ClusterID string // Of the restored cluster.
-	StartOver bool   // The restore has abandoned an earlier one.
+	ClusterID string // The new cluster id.
+	StartOver bool   // The restore ran with --start-over.
 }
 
 // Encode returns one line with the fields and their checksum.

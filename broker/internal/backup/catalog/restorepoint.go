@@ -1,12 +1,11 @@
-// Package catalog describes what a backup has of each partition, and decides what to upload and what to delete.
-// It is pure.
+// Package catalog tracks which offsets of each partition are in the backup, and decides what to upload and what to
+// delete. It does no I/O.
 //
-// A pack is an object with Kafka's batches of many partitions, one after the other. An [Extent] is the part of a
-// pack that belongs to one partition. A [RestorePoint] is an object that lists the extents of all partitions at one
-// moment, with the cluster's metadata. docs/internals/format/backup.md has the bytes.
+// A pack is an object that holds record batches of many partitions. An [Extent] is one partition's part of a pack. A
+// [RestorePoint] is an object that lists the extents of all partitions at one moment, with the cluster metadata.
+// docs/internals/format/backup.md describes the formats.
 //
-// Begin with restorepoint.go, then catalog.go. upkeep.go keeps the number of extents and the dead bytes small, and
-// sweep.go chooses the objects to delete.
+// Begin with restorepoint.go, then catalog.go. upkeep.go merges small extents, and sweep.go deletes expired objects.
 package catalog
 
 import (
@@ -55,15 +54,15 @@ func (id ID) Compare(other ID) int {
 	return cmp.Or(bytes.Compare(id.Topic[:], other.Topic[:]), cmp.Compare(id.Index, other.Index))
 }
 
-// Extent is a range of bytes in a pack, with all batches that a partition had from Base to End.
+// An Extent is a byte range of a pack. It holds one partition's batches from the offset Base up to the offset End.
 type Extent struct {
-	Base     int64  `json:"base"` // The first batch may begin below it, if the log began there.
+	Base     int64  `json:"base"` // The first batch begins below Base if the log start offset was inside that batch.
 	End      int64  `json:"end"`
 	Epoch    int32  `json:"epoch"`         // The leader epoch of the offset End-1.
-	Pack     string `json:"pack,omitzero"` // Empty if the offsets have no batch.
+	Pack     string `json:"pack,omitzero"` // Empty if the offset range has no batch, as after compaction.
 	Position int64  `json:"position"`
 	Size     int64  `json:"size"`
-	CRC      uint32 `json:"crc"` // CRC-32C. Unlike that of a batch, it covers offsets and epochs.
+	CRC      uint32 `json:"crc"` // CRC-32C of all the bytes. A batch's own CRC does not cover its offset and epoch.
 	// NewestMs is the highest timestamp of the batches. It is 0 if they have none.
 	NewestMs int64 `json:"newest_ms,omitzero"`
 }
@@ -71,7 +70,7 @@ type Extent struct {
 // Checksum returns the value of Extent.CRC.
 func Checksum(data []byte) uint32 { return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)) }
 
-// SizeOf returns the bytes of some extents.
+// SizeOf returns the total size of the extents in bytes.
 func SizeOf(extents []Extent) (n int64) {
 	for _, e := range extents {
 		n += e.Size
@@ -79,22 +78,22 @@ func SizeOf(extents []Extent) (n int64) {
 	return n
 }
 
-// Partition is what a restore point has of one partition. It is immutable.
+// Partition describes one partition in a restore point. It is immutable.
 //
-// Invariants: each extent begins where the one before ends, and the first one holds Start.
+// Invariants: each extent begins where the previous one ends, and the first extent contains Start.
 type Partition struct {
 	// Start is the first offset that a restore writes to the disks. LogStart is lower if the topic is tiered.
 	Start    int64 `json:"start"`
 	LogStart int64 `json:"log_start"`
-	// HighWatermark is the newest that is known. In a consistent restore point it equals End.
+	// HighWatermark is the last one that the partition's leader reported. In a consistent restore point it equals End.
 	HighWatermark int64 `json:"high_watermark"`
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	// Unfinished is true until the extents have reached the high watermark for the first time.
 	Unfinished bool `json:"unfinished,omitzero"`
-	// NeedsLater is true if compaction may have removed values from the extents because of records after their end.
+	// NeedsLater is true if compaction may have removed values from the extents whose replacements are not uploaded yet.
 	NeedsLater bool `json:"needs_later,omitzero"`
-	// Tiered is true if the partition has, or may soon have, records below Start. TieredEpoch then is the leader epoch of
-	// the offset Start-1, or -1. It tells these records from others that an unclean election has put at their offsets.
+	// Tiered is true if tiered storage holds, or may soon hold, the records below Start. TieredEpoch then is the leader epoch
+	// of the offset Start-1, or -1. A restore uses it to reject other records that an unclean election put at those offsets.
 	Tiered      bool  `json:"tiered,omitzero"`
 	TieredEpoch int32 `json:"tiered_epoch,omitzero"`
 	// LeftOut is true if the settings exclude the topic. The partition is then empty at its high watermark.
@@ -122,22 +121,22 @@ func (p Partition) equal(o Partition) bool {
 type Metadata struct {
 	Offset  int64                `json:"offset"`
 	Records [][]byte             `json:"records"`
-	Voters  []metadata.VoterNode `json:"voters,omitempty"` // Only if the log has the voters (KIP-853).
+	Voters  []metadata.VoterNode `json:"voters,omitempty"` // Set only for a dynamic quorum (KIP-853).
 }
 
 // RestorePoint is the state of a cluster at one moment. It is immutable.
 type RestorePoint struct {
 	Name      Name
-	Time      time.Time // When the offsets were noted, by a clock that may be wrong; see Listing.Times.
+	Time      time.Time // When the brokers read the offsets. The clock may have been wrong; see Listing.Times.
 	Age       Age
 	Retention Retention
 	// IntervalMs is moldau.backup.interval.ms.
 	IntervalMs int64
-	// Trouble says why the restore point is not whole; it is empty for a consistent restore point.
+	// Trouble says why the restore point is inconsistent. It is empty for a consistent one.
 	Trouble    string
 	Metadata   *Metadata
 	Partitions map[ID]Partition
-	// Pending lists packs that no extent names yet, and that a later restore point may need.
+	// Pending lists the packs of unfinished uploads. A sweep keeps them, because a later restore point may use them.
 	Pending []string
 }
 
@@ -146,7 +145,7 @@ func (c *RestorePoint) SameAs(o *RestorePoint) bool {
 	return c.Metadata == o.Metadata && maps.EqualFunc(c.Partitions, o.Partitions, Partition.equal)
 }
 
-// Packs returns the names of the packs that the restore point needs, with the bytes that it needs of each.
+// Packs returns how many bytes the restore point uses of each pack, keyed by the pack's name.
 func (c *RestorePoint) Packs() map[string]int64 {
 	live := map[string]int64{}
 	for _, p := range c.Partitions {
@@ -158,10 +157,10 @@ func (c *RestorePoint) Packs() map[string]int64 {
 	return live
 }
 
-// formatVersion rises when an older release must not read a restore point.
+// formatVersion must be raised when the format changes in a way that older releases would misread.
 const formatVersion = 1
 
-// Object is a restore point as the store has it. A full restore point stands alone. Any other has only its changes to Parent.
+// Object is the stored form of a restore point. It is either full, or a diff that holds only the changes since Parent.
 type Object struct {
 	Version    int           `json:"version"`
 	Name       string        `json:"name"`
@@ -177,13 +176,13 @@ type Object struct {
 	Pending    []string      `json:"pending,omitempty"`
 }
 
-// change replaces a partition. Its extents follow those of the parent's from index Keep[0] up to Keep[1].
+// A change replaces a partition in a diff. The new extents are the parent's extents[Keep[0]:Keep[1]], then its own.
 type change struct {
 	Partition
 	Keep [2]int `json:"keep,omitzero"`
 }
 
-// Encode returns the object of a restore point. The parent must be nil exactly if c.Name.Full is true.
+// Encode returns the stored bytes of a restore point. parent must be nil if and only if c.Name.Full is true.
 func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 	o := Object{
 		Version: formatVersion, Name: c.Name.String(), Time: c.Time.UTC(), Trouble: c.Trouble, Partitions: map[ID]change{}, Pending: c.Pending,
@@ -209,7 +208,7 @@ func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 	}
 	slices.SortFunc(o.Removed, ID.Compare)
 	stored, needs := o.compress(gzip.BestSpeed)
-	if needs > memoryFor(int64(len(stored))) { // A reader would take it for a bomb.
+	if needs > memoryFor(int64(len(stored))) { // Compress less, or CheckSize would reject the object as a zip bomb.
 		stored, _ = o.compress(gzip.HuffmanOnly)
 	}
 	return stored
@@ -218,8 +217,8 @@ func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 // compress returns the stored form of an object, and the memory that CheckSize will count for it.
 func (o *Object) compress(level int) (stored []byte, needs int64) {
 	var out bytes.Buffer
-	zip, _ := gzip.NewWriterLevel(&out, level) // The level is valid.
-	m := meter{left: math.MaxInt64}
+	zip, _ := gzip.NewWriterLevel(&out, level) // It fails only for an invalid level.
+	m := memoryMeter{left: math.MaxInt64}
 	if err := errors.Join(json.NewEncoder(io.MultiWriter(zip, &m)).Encode(o), zip.Close()); err != nil {
 		panic(fmt.Sprintf("BUG: restore point %v cannot be encoded: %v", o.Name, err))
 	}
@@ -241,8 +240,8 @@ func diff(old []Extent, p Partition) change {
 	return change{p, [2]int{from, from + n}}
 }
 
-// ErrDamaged means that an object does not have the bytes that were stored.
-var ErrDamaged = damage.Err
+// ErrCorrupt means that an object's bytes differ from those that were stored.
+var ErrCorrupt = damage.Err
 
 // ErrNewerFormat means that a newer release has written a restore point.
 var ErrNewerFormat = errors.New("a newer release of Moldau wrote it; use that release")
@@ -269,21 +268,22 @@ func Decode(name Name, data []byte) (*Object, error) {
 	case o.Version > formatVersion:
 		return nil, fmt.Errorf("%s: %w", name.Key(), ErrNewerFormat)
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %.300s", name.Key(), ErrDamaged, err.Error())
+		return nil, fmt.Errorf("%s: %w: %.300s", name.Key(), ErrCorrupt, err.Error())
 	case o.Name != name.String() || name.Full != (o.Parent == "") || name.Consistent != (o.Trouble == "") || name.Full && o.Metadata == nil:
-		return nil, fmt.Errorf("%s: %w: its content does not match its name", name.Key(), ErrDamaged)
+		return nil, fmt.Errorf("%s: %w: its content does not match its name", name.Key(), ErrCorrupt)
 	}
 	o.Trouble, o.Parent = printable(o.Trouble), printable(o.Parent)
 	return &o, nil
 }
 
-// Apply returns the restore point that an object from Decode describes. The parent is nil for a full restore point. Apply uses it up.
+// Apply returns the restore point that a decoded object describes. parent is nil for a full object. Apply reuses the
+// parent's memory, so the caller must not use parent again.
 func (o *Object) Apply(parent *RestorePoint) (*RestorePoint, error) {
 	name, _ := ParseName(o.Name)
 	if name.Full {
 		parent = &RestorePoint{Partitions: map[ID]Partition{}}
 	} else if parent == nil || parent.Name.String() != o.Parent {
-		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrDamaged, PointsFolder, o.Parent)
+		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrCorrupt, PointsFolder, o.Parent)
 	}
 	c := &RestorePoint{Name: name, Time: o.Time, Trouble: o.Trouble, Metadata: cmp.Or(o.Metadata, parent.Metadata), Partitions: parent.Partitions, Pending: o.Pending}
 	c.Age, c.Retention, c.IntervalMs = o.Age, o.Retention, o.IntervalMs
@@ -293,11 +293,11 @@ func (o *Object) Apply(parent *RestorePoint) (*RestorePoint, error) {
 	for id, ch := range o.Partitions {
 		old := c.Partitions[id].Extents
 		if ch.Keep[0] < 0 || ch.Keep[0] > ch.Keep[1] || ch.Keep[1] > len(old) {
-			return nil, fmt.Errorf("%s: %w: it does not match its parent", name.Key(), ErrDamaged)
+			return nil, fmt.Errorf("%s: %w: it does not match its parent", name.Key(), ErrCorrupt)
 		}
 		ch.Extents = append(old[ch.Keep[0]:ch.Keep[1]], ch.Extents...)
 		if !ch.isValid() {
-			return nil, fmt.Errorf("%s: %w: the extents of a partition have a gap", name.Key(), ErrDamaged)
+			return nil, fmt.Errorf("%s: %w: the extents of a partition have a gap", name.Key(), ErrCorrupt)
 		}
 		c.Partitions[id] = ch.Partition
 	}

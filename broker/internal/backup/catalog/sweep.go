@@ -2,28 +2,44 @@ package catalog
 
 import "slices"
 
-// Sweep decides which objects no restore point needs any more. It needs only the full restore points: a restore point that lists changes can name
-// a pack only if its full restore point names it, too, or if the pack's stamp lies between those of the two restore points.
+// A Sweep decides which restore points and packs to delete. It reads only full restore points, because a diff can use a
+// pack only if its full restore point lists that pack, or if the pack's stamp lies between their two stamps.
+//
+// Example: the backup has run for 30 hours, the retention is 24 hours, and daily restore points stay for a week.
+//
+//	name  kind         taken at  offsets  packs
+//	A     full, daily  hour 1    0-99     P1
+//	B     full         hour 4    100-199  P2
+//	C     full         hour 5    200-299  P3
+//	D     diff of C    hour 6    200-349  P3, P4
+//	E     full         hour 7    300-399  P4, P5
+//
+// The leader then sweeps in four steps:
+//
+//  1. [Expire] makes C the floor, because it is the newest full restore point older than 24 hours. It spares A.
+//  2. [NewSweep] keeps A, C, D and E. Only B has expired.
+//  3. The caller passes A, C and E to [Sweep.Keep], which keeps P1, P3, P4 and P5.
+//  4. [Sweep.IsGarbage] is true only for P2. The caller deletes B before P2, so a crash breaks no restore point.
 type Sweep struct {
-	// Expired are the restore points to delete. A restore point comes before its parent, so that no restore point is ever left without one.
+	// Expired lists the restore points to delete, in order. Each diff precedes its parent, so no diff is left without one.
 	Expired []Name
 	// Full are the full restore points that stay. Pass each of them to Keep before asking IsGarbage.
 	Full []Name
 
-	spans [][2]Stamp // Of each chain that stays: its full restore point, and the last one that stays.
-	floor Stamp      // Packs from here on may be waiting for their restore point.
+	spans [][2]Stamp // For each kept full restore point: its stamp, and that of its last kept diff.
+	floor Stamp      // Packs with this stamp or a later one stay, because a future restore point may use them.
 	kept  map[string]bool
 }
 
-// NewSweep plans a sweep. It goes by the order of the stamps, and by no time.
+// NewSweep plans a sweep. It depends only on the order of the stamps, and reads no clock.
 func NewSweep(l Listing, e Expiry) *Sweep {
 	s := &Sweep{floor: e.Floor.Stamp, kept: map[string]bool{}}
 	type writer struct{ generation, node int32 }
-	last := map[writer]Stamp{} // Of the chains whose full restore point is still to come.
+	last := map[writer]Stamp{} // For each writer, the newest kept diff whose full restore point the loop has not reached.
 	for _, n := range slices.Backward(l.Points) {
 		w := writer{n.Generation, n.Node}
-		// A restore that is under way needs its restore point, and so does a second try if the first one fails.
-		restoring := slices.ContainsFunc(l.Restores, func(r Restore) bool { return r.From == n && r.Generation > s.floor.Generation })
+		// Keep the restore point that a recent restore uses, because the restore may still run or be repeated.
+		restoring := slices.ContainsFunc(l.Restores, func(r RestoreMarker) bool { return r.From == n && r.Generation > s.floor.Generation })
 		if _, needed := last[w]; !needed {
 			if n.Compare(s.floor) < 0 && !e.Spared[n] && !restoring {
 				s.Expired = append(s.Expired, n)
@@ -36,13 +52,13 @@ func NewSweep(l Listing, e Expiry) *Sweep {
 			delete(last, w)
 		}
 	}
-	for w, stamp := range last { // The full restore point is lost. Keep what somebody may want to rescue by hand.
+	for w, stamp := range last { // These diffs have lost their full restore point. Keep their packs for a manual rescue.
 		s.spans = append(s.spans, [2]Stamp{{w.generation, 0}, stamp})
 	}
 	return s
 }
 
-// Keep notes the packs of a full restore point.
+// Keep protects the packs of a full restore point from deletion.
 func (s *Sweep) Keep(full *RestorePoint) {
 	for pack := range full.Packs() {
 		s.kept[pack] = true
@@ -52,7 +68,7 @@ func (s *Sweep) Keep(full *RestorePoint) {
 	}
 }
 
-// IsGarbage reports whether a pack can be deleted, after the expired restore points are.
+// IsGarbage reports whether a pack can be deleted. The caller must delete the expired restore points first.
 func (s *Sweep) IsGarbage(pack string) bool {
 	stamp, _, ok := parseStamp(pack)
 	if !ok || s.kept[pack] || stamp.Compare(s.floor) >= 0 {

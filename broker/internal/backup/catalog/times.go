@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// clocksAgreeMs is the most by which a broker's and the store's time of a restore point differ if both clocks are right.
+// clocksAgreeMs is the largest difference between a broker's and the store's time at which both clocks count as correct.
 const clocksAgreeMs = 60_000
 
-// Times returns when each restore point was taken, as well as that can be told. The times never fall from one restore point to the next.
+// Times estimates when each restore point was taken, although clocks may have been wrong. The times never decrease.
 //
-// A time is that of the broker's clock, if it fits the order of the restore points. Among times that contradict each other, those
-// win that the store's clock confirms and that have passed, and then the majority.
-// Each other restore point gets the store's time if that fits, or else
-// the time of the next good restore point. So a doubt makes a restore point look newer, and nobody gets a later state than they ask for.
+// It uses the broker's time if that fits the order of the restore points. If such times conflict, it prefers past times
+// that the store's clock confirms, and then the majority. For the other restore points it uses the store's time if that
+// fits, or else the time of the next restore point. So an uncertain restore point looks newer than it is, and a restore
+// to a given time does not return later data.
 func (l Listing) Times(now time.Time) map[Name]time.Time {
 	noted := func(i int) int64 { return l.Points[i].Noted().UnixMilli() }
 	stored := func(i int) int64 { return l.Stored[l.Points[i]].UnixMilli() }
 	isPast := func(i int) bool { return noted(i) <= now.UnixMilli()+clocksAgreeMs }
 	isConfirmed := func(i int) bool { return max(noted(i)-stored(i), stored(i)-noted(i)) <= clocksAgreeMs }
-	// An earlier restore point has had a later time. That restore point may have expired, so the order alone would not show it.
+	// isBehind detects a clock that was behind an earlier stamp, even if that earlier restore point has expired.
 	isBehind := func(i int) bool { return l.Points[i].AheadMs > clocksAgreeMs }
 	var good []int
 	for i := range l.Points {
@@ -29,7 +29,7 @@ func (l Listing) Times(now time.Time) map[Name]time.Time {
 			good = append(good, i)
 		}
 	}
-	// bounds returns the times of the good restore points around a restore point.
+	// bounds returns the times of the nearest trusted restore points before and after restore point i.
 	bounds := func(i int) (from, to int64) {
 		next, _ := slices.BinarySearch(good, i)
 		if to = math.MaxInt64; next < len(good) {
@@ -40,14 +40,14 @@ func (l Listing) Times(now time.Time) map[Name]time.Time {
 		}
 		return from, to
 	}
-	good = longestRise(good, noted)
+	good = longestNonDecreasing(good, noted)
 	var fitting []int
 	for i := range l.Points {
 		if from, to := bounds(i); from <= noted(i) && noted(i) <= to && (isConfirmed(i) || isPast(i) && !isBehind(i)) {
 			fitting = append(fitting, i)
 		}
 	}
-	good = longestRise(fitting, noted)
+	good = longestNonDecreasing(fitting, noted)
 
 	times, after := make(map[Name]time.Time, len(l.Points)), int64(math.MaxInt64)
 	for i, n := range slices.Backward(l.Points) {
@@ -65,9 +65,9 @@ func (l Listing) Times(now time.Time) map[Name]time.Time {
 	return times
 }
 
-// longestRise returns the longest part of the items, in their order, whose values never fall.
-func longestRise(items []int, value func(int) int64) []int {
-	var ends []int // For each length, the item with the lowest value that ends a rise of that length.
+// longestNonDecreasing returns the longest subsequence of items whose values never decrease.
+func longestNonDecreasing(items []int, value func(int) int64) []int {
+	var ends []int // ends[n] is the item with the lowest value that ends a subsequence of length n+1.
 	before := make(map[int]int, len(items))
 	for _, item := range items {
 		n := sort.Search(len(ends), func(i int) bool { return value(ends[i]) > value(item) })

@@ -6,23 +6,23 @@ import (
 	"slices"
 )
 
-// Limits are the sizes that upkeep works with.
+// Limits control the size of packs, and when small extents are merged.
 type Limits struct {
-	// PackBytes is the size at which a pack is closed. An extent of a quarter of it is never merged.
+	// PackBytes is the size at which a pack is closed. Only extents below a quarter of this size are merged.
 	PackBytes int64
-	// SmallExtents is how many smaller extents in a row make a merge due.
+	// SmallExtents is the number of consecutive small extents that triggers a merge.
 	SmallExtents int
 }
 
-// DefaultLimits suit S3, where a request costs as much as about 200 MB stored for a day. A partition with
-// 400 KB/s or more is uploaded once. A slower one is uploaded again for a merge, at first every five minutes.
+// DefaultLimits suit S3, where one request costs as much as storing about 200 MB for a day. At the default interval, a
+// partition that receives less than 400 KB/s has small extents, and is uploaded again to merge them every five minutes.
 var DefaultLimits = Limits{PackBytes: 16 << 20, SmallExtents: 32}
 
-// Upkeep returns the jobs that make the backup smaller, by node. They may run after the round's restore point. Their results
-// belong to the next restore point, whose offsets are noted after the cleanings that these jobs may see.
+// Upkeep returns the merge and rebase jobs, keyed by broker. Run them after the round has stored its restore point. Their
+// results belong to the next one, because they may reflect compaction that happened after this round read its offsets.
 func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 	jobs := map[int32][]Job{}
-	for _, t := range c.noting() {
+	for _, t := range c.withNotes() {
 		if t.end() != t.HighWatermark {
 			continue
 		}
@@ -30,7 +30,7 @@ func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 			t.rebase = nil
 		}
 		if t.rebase == nil && t.needsRebase(l) {
-			t.rebase = new(newChain(t.note))
+			t.rebase = new(newLogCopy(t.note))
 		}
 		if t.rebase != nil {
 			jobs[t.at.Leader] = append(jobs[t.at.Leader], t.job(Rebase, endOf(t.rebase.extents, t.Start)))
@@ -39,13 +39,13 @@ func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 		}
 	}
 	for _, list := range jobs {
-		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.Kind, b.Kind) }) // A rebase may use up the time.
+		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.Kind, b.Kind) }) // Merges go first, because a rebase may use all the time.
 	}
 	return jobs
 }
 
-// needsRebase reports whether a new copy of a compacted log would have half the bytes, or far fewer extents.
-func (t *track) needsRebase(l Limits) bool {
+// needsRebase reports whether uploading a compacted log again would halve its bytes, or greatly reduce its extents.
+func (t *partitionState) needsRebase(l Limits) bool {
 	if t.note.Compaction == nil {
 		return false
 	}
@@ -53,7 +53,7 @@ func (t *track) needsRebase(l Limits) bool {
 	return SizeOf(t.main.extents) > 2*size+l.PackBytes/1024 || int64(len(t.main.extents)) > 4*int64(l.SmallExtents)+64*size/l.PackBytes
 }
 
-func (t *track) applyRebase(r Result) {
+func (t *partitionState) applyRebase(r Result) {
 	if t.rebase == nil || r.Failure != "" || !t.rebase.extend(t.note, r) {
 		t.rebase = nil
 		return
@@ -66,8 +66,8 @@ func (t *track) applyRebase(r Result) {
 	}
 }
 
-// mergeIsDue returns the offset from which the last extents should become one.
-func (t *track) mergeIsDue(l Limits) (from int64, due bool) {
+// mergeIsDue reports whether the partition's last extents should be merged, and from which offset.
+func (t *partitionState) mergeIsDue(l Limits) (from int64, due bool) {
 	floor := max(t.note.Start, t.mergeFrom)
 	if t.note.Compaction != nil {
 		floor = max(floor, t.note.Compaction.Below)
@@ -86,7 +86,7 @@ func (t *track) mergeIsDue(l Limits) (from int64, due bool) {
 	if len(small) < l.SmallExtents {
 		return 0, false
 	}
-	// An extent joins a merge only if that makes it five times as large, so no byte is uploaded often.
+	// Merge an extent only if the result is at least five times its size, so that no byte is uploaded many times.
 	for _, e := range small[:len(small)-1] {
 		if rest -= e.Size; 4*e.Size <= rest {
 			return e.Base, true
@@ -95,13 +95,13 @@ func (t *track) mergeIsDue(l Limits) (from int64, due bool) {
 	return 0, false
 }
 
-func (t *track) applyMerge(r Result) {
+func (t *partitionState) applyMerge(r Result) {
 	i := slices.IndexFunc(t.main.extents, func(e Extent) bool { return e.Base == r.Job.From })
 	complete := endOf(r.Extents, -1) == t.end()
 	if i < 0 || !complete && r.Failure == "" {
-		return // The store has failed, and the next round tries again.
+		return // The upload did not finish. The next round tries again.
 	}
-	// If the disk has lost a batch since the first upload, the backup has the only copy.
+	// Keep the old extents if the new ones may differ, because the backup may hold the only copy of a batch.
 	if !complete || SizeOf(r.Extents) != SizeOf(t.main.extents[i:]) || t.note.Compaction != nil && r.Job.From < r.Cleaning.Below {
 		t.mergeFrom = t.end()
 		return
@@ -112,7 +112,7 @@ func (t *track) applyMerge(r Result) {
 // Inventory is a listing of the packs.
 type Inventory struct {
 	Sizes map[string]int64 // In bytes, by name.
-	// Stored is the result of Catalog.Packs from before the listing. Other packs may have been on their way.
+	// Stored is the result of Catalog.Packs just before the listing. Only these can count as lost; others may be newer.
 	Stored map[string]bool
 }
 
@@ -126,12 +126,12 @@ func (c *Catalog) Packs() map[string]bool {
 	return packs
 }
 
-// DropLost forgets the extents whose packs the store has lost, so that the next round uploads them again if the
-// disks have them. It returns the names of these packs.
+// DropLost removes each partition's extents from the first one whose pack is missing or too short, so that the next
+// round uploads those offsets again. It returns the names of the lost packs that it found.
 func (c *Catalog) DropLost(inv Inventory) []string {
 	lost := map[string]bool{}
 	isLost := func(e Extent) bool { return inv.Sizes[e.Pack] < e.Position+e.Size && inv.Stored[e.Pack] }
-	for _, t := range c.tracks {
+	for _, t := range c.states {
 		if t.rebase != nil && slices.ContainsFunc(t.rebase.extents, isLost) {
 			t.rebase = nil
 		}
@@ -140,14 +140,14 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 		}
 		if i := slices.IndexFunc(t.main.extents, isLost); i >= 0 {
 			lost[t.main.extents[i].Pack] = true
-			t.main, t.rebase, t.note = chain{extents: t.main.extents[:i], unfinished: true, needsLater: true, leaderEpoch: -1}, nil, nil
+			t.main, t.rebase, t.note = logCopy{extents: t.main.extents[:i], unfinished: true, needsLater: true, leaderEpoch: -1}, nil, nil
 		}
 	}
 	return slices.Sorted(maps.Keys(lost))
 }
 
-// Sparse returns the extents of packs that are more than half dead, by pack. Together they fill at most about one pack.
-// It skips packs from the stamp young on, because merges will soon replace most of those.
+// Sparse returns the used extents of packs that are more than half unused, keyed by pack. Together they fill about one
+// pack at most. It skips packs with the stamp young or a later one, because merges will soon replace most of those.
 func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Extent {
 	point := c.RestorePoint()
 	live, chosen, total := point.Packs(), map[string][]Extent{}, int64(0)
@@ -175,7 +175,7 @@ func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Exte
 // Move replaces extents by their copies in another pack.
 func (c *Catalog) Move(copies map[Extent]Extent) {
 	isCopied := func(e Extent) bool { return copies[e] != Extent{} }
-	for _, t := range c.tracks {
+	for _, t := range c.states {
 		if slices.ContainsFunc(t.main.extents, isCopied) {
 			t.main.extents = slices.Clone(t.main.extents)
 			for i, e := range t.main.extents {

@@ -35,7 +35,7 @@ func harmPacks(t *testing.T, store *objectstore.Mem, remove bool, texts ...strin
 	}
 }
 
-func TestRestoreGoesOnWithoutDamagedRecords(t *testing.T) {
+func TestRestoreGoesOnWithoutCorruptRecords(t *testing.T) {
 	slow.Test(t)
 	for _, remove := range []bool{false, true} {
 		for _, drill := range []bool{false, true} {

@@ -15,19 +15,20 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// A life is a topic from its creation to its deletion, as the restore points of one generation have it. A name has several
-// lives if the topic was deleted and created again.
-type life struct {
+// A lifetime is the range of one generation's restore points that contain a topic. A topic name has several lifetimes
+// if the topic was deleted and created again.
+type lifetime struct {
 	id    [16]byte
-	first catalog.Name // The first restore point that has it.
-	// last is the last consistent restore point that has its records, and chosen is the last one that fits the choice. Both may be zero.
+	first catalog.Name // The first restore point that contains the topic.
+	// last is the last consistent restore point with the topic's records, and chosen is the last that matches the
+	// user's Choice. Either may be zero.
 	last, chosen catalog.Name
 	partitions   int
-	offsets      int64 // In last.
+	offsets      int64 // The number of offsets that the topic has in last.
 }
 
-// findLives reads all restore points, because a short life shows in only a few. It returns the oldest life first.
-func (s *source) findLives(ctx context.Context, c Choice, name string, out io.Writer) (lives []*life, err error) {
+// findLifetimes returns the lifetimes of a topic name, oldest first. It reads all restore points, to find short-lived topics.
+func (s *source) findLifetimes(ctx context.Context, c Choice, name string, out io.Writer) (lifetimes []*lifetime, err error) {
 	wanted, _ := s.choose(c)
 	for _, end := range s.listing.ChainEnds() {
 		var read catalog.Name
@@ -43,35 +44,36 @@ func (s *source) findLives(ctx context.Context, c Choice, name string, out io.Wr
 			}
 			read = point.Name
 			if t, ok := im.Topic(name); ok {
-				lives = noteLife(lives, point, t, s.accepts(c, point.Name))
+				lifetimes = extendLifetime(lifetimes, point, t, s.accepts(c, point.Name))
 			}
 		}
 		if err == nil {
 			continue
 		}
 		hasWanted := wanted.Compare(read.Stamp) > 0 && slices.Contains(s.listing.Chain(end), wanted)
-		if hasWanted || !errors.Is(err, catalog.ErrDamaged) && !errors.Is(err, objectstore.ErrNotFound) {
+		if hasWanted || !errors.Is(err, catalog.ErrCorrupt) && !errors.Is(err, objectstore.ErrNotFound) {
 			return nil, err
 		}
 		fmt.Fprintf(out, "WARNING: some restore points up to %s cannot be read: %v\n", formatTime(s.times[end]), err)
 	}
-	slices.SortFunc(lives, func(a, b *life) int { return a.first.Compare(b.first.Stamp) })
-	return lives, nil
+	slices.SortFunc(lifetimes, func(a, b *lifetime) int { return a.first.Compare(b.first.Stamp) })
+	return lifetimes, nil
 }
 
-// noteLife adds what a restore point has of a topic. The chains of rival leaders overlap, so the restore points may come out of order.
-func noteLife(lives []*life, point *catalog.RestorePoint, t *controller.Topic, fits bool) []*life {
+// extendLifetime adds a restore point that contains the topic t to its lifetime. Restore points may arrive out of
+// order, because two brokers may have written them at the same time.
+func extendLifetime(lifetimes []*lifetime, point *catalog.RestorePoint, t *controller.Topic, fits bool) []*lifetime {
 	n := point.Name
-	i := slices.IndexFunc(lives, func(l *life) bool { return l.id == t.ID && l.first.Generation == n.Generation })
+	i := slices.IndexFunc(lifetimes, func(l *lifetime) bool { return l.id == t.ID && l.first.Generation == n.Generation })
 	if i < 0 {
-		i, lives = len(lives), append(lives, &life{id: t.ID, first: n})
+		i, lifetimes = len(lifetimes), append(lifetimes, &lifetime{id: t.ID, first: n})
 	}
-	l := lives[i]
+	l := lifetimes[i]
 	if n.Compare(l.first.Stamp) < 0 {
 		l.first = n
 	}
 	if isLeftOut(point, t) {
-		return lives
+		return lifetimes
 	}
 	if fits && n.Compare(l.chosen.Stamp) > 0 {
 		l.chosen = n
@@ -83,14 +85,14 @@ func noteLife(lives []*life, point *catalog.RestorePoint, t *controller.Topic, f
 			l.offsets += log.End() - log.LogStart
 		}
 	}
-	return lives
+	return lifetimes
 }
 
-func (s *source) printLives(out io.Writer, lives []*life) {
+func (s *source) printLifetimes(out io.Writer, lifetimes []*lifetime) {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "TOPIC ID\tFROM\tTO\tPARTITIONS\tOFFSETS\tLAST CONSISTENT RESTORE POINT")
 	var facts []map[string]any
-	for _, l := range lives {
+	for _, l := range lifetimes {
 		id, from := base64.RawURLEncoding.EncodeToString(l.id[:]), formatTime(s.times[l.first])
 		fact := map[string]any{"topic_id": id, "from": from}
 		facts = append(facts, fact)
@@ -103,23 +105,25 @@ func (s *source) printLives(out io.Writer, lives []*life) {
 		fmt.Fprintf(table, "%s\t%d\t%d\t%v\n", formatTime(s.times[l.last]), l.partitions, l.offsets, l.last)
 	}
 	addFact(out, "topics", facts)
-	_ = table.Flush() // The reports ignore errors of their writer.
+	_ = table.Flush() // Like the rest of the report, ignore write errors.
 }
 
-// chooseLife returns the last restore point that fits and has the topic. It does not choose among several topics of one name,
-// unless the choice has a time.
-func (s *source) chooseLife(ctx context.Context, c Choice, name string, out io.Writer) (catalog.Name, error) {
-	lives, err := s.findLives(ctx, c, name, out)
+// chooseLifetime returns the newest restore point that matches c and contains the topic. If several topics have had
+// that name, it fails unless c has a time.
+func (s *source) chooseLifetime(ctx context.Context, c Choice, name string, out io.Writer) (catalog.Name, error) {
+	lifetimes, err := s.findLifetimes(ctx, c, name, out)
 	if err != nil {
 		return catalog.Name{}, err
 	}
-	if len(lives) == 0 {
+	if len(lifetimes) == 0 {
 		return catalog.Name{}, fmt.Errorf("the backup has no topic %s", name)
 	}
-	newest := slices.MaxFunc(lives, func(a, b *life) int { return cmp.Or(a.chosen.Compare(b.chosen.Stamp), a.first.Compare(b.first.Stamp)) })
-	if slices.ContainsFunc(lives, func(l *life) bool { return l.id != newest.id }) {
+	newest := slices.MaxFunc(lifetimes, func(a, b *lifetime) int {
+		return cmp.Or(a.chosen.Compare(b.chosen.Stamp), a.first.Compare(b.first.Stamp))
+	})
+	if slices.ContainsFunc(lifetimes, func(l *lifetime) bool { return l.id != newest.id }) {
 		fmt.Fprintf(out, "The topic %s was deleted and created again. The backup has these topics of that name, the earlier ones first:\n", name)
-		if s.printLives(out, lives); c.At.IsZero() {
+		if s.printLifetimes(out, lifetimes); c.At.IsZero() {
 			return catalog.Name{}, fmt.Errorf("the backup has several topics with the name %s; choose one with --restore-point or --at", name)
 		}
 	}
