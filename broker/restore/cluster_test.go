@@ -213,7 +213,7 @@ func (c *cluster) restoreNode(ctx context.Context, id int, o restore.Options) (s
 // restore restores all nodes from the restore point that a preview names, and returns the last report.
 func (c *cluster) restore(o restore.Options) (report string) {
 	c.t.Helper()
-	o.Cut, o.Apply = c.preview(o), true
+	o.RestorePoint, o.Apply = c.preview(o), true
 	for i := range c.nodes {
 		var err error
 		report, err = c.restoreNode(c.t.Context(), i+1, o)

@@ -58,7 +58,7 @@ func TestRestoreGoesOnWithoutCorruptRecords(t *testing.T) {
 					expectText(t, restore.Verify(t.Context(), store, restore.Choice{}, io.Discard), "--skip-corrupt")
 
 					c := newCluster(t, store, 3, shortRetention[:2]...)
-					o := restore.Options{Cut: c.preview(restore.Options{SkipCorrupt: true}), ReadOnly: drill, Apply: true}
+					o := restore.Options{RestorePoint: c.preview(restore.Options{SkipCorrupt: true}), ReadOnly: drill, Apply: true}
 					_, err := c.restoreNode(t.Context(), 1, o)
 					expectText(t, err, "--skip-corrupt")
 					o.SkipCorrupt = true

@@ -132,7 +132,7 @@ func startWithPoint(t *testing.T, store *objectstore.Mem, settings ...string) (*
 	c.createTopic("t", 1)
 	c.produce(c.kafka, "t", "a=1")
 	waitForRestorePoint()
-	return c, restore.Options{Cut: newCluster(t, store, 3, settings...).preview(restore.Options{})}
+	return c, restore.Options{RestorePoint: newCluster(t, store, 3, settings...).preview(restore.Options{})}
 }
 
 func TestRestoredNodeDoesNotRollALivingClusterBack(t *testing.T) {

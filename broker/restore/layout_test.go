@@ -51,7 +51,7 @@ func TestClusterWithOneControllerComesBack(t *testing.T) {
 						old.stop(broker.ErrAbort)
 						c := newClusterWithOneVoter(t, store, roles, servers...)
 						expectText(t, c.tryRestore(1, restore.Options{}), "all nodes must use the same restore point")
-						o := restore.Options{Cut: c.preview(restore.Options{})}
+						o := restore.Options{RestorePoint: c.preview(restore.Options{})}
 						for _, id := range order {
 							must(t, c.tryRestore(id, o))
 						}
@@ -81,7 +81,7 @@ func TestBrokerWithAnOnlyReplicaWaitsForItsRestore(t *testing.T) {
 				old.stop(broker.ErrAbort)
 
 				c := newCluster(t, store, 4)
-				o := restore.Options{Cut: c.preview(restore.Options{})}
+				o := restore.Options{RestorePoint: c.preview(restore.Options{})}
 				for other := 1; other <= 4; other++ {
 					if other != id {
 						must(t, c.tryRestore(other, o))

@@ -23,7 +23,7 @@ func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer)
 	if err != nil {
 		return err
 	}
-	if _, err := s.choose(Choice{Loose: true}); err != nil {
+	if _, err := s.choose(Choice{AllowInconsistent: true}); err != nil {
 		return err
 	}
 	points := s.listing.Points

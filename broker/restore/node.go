@@ -60,7 +60,7 @@ var ErrNotEmpty = errors.New("the node already has data, and a restore never ove
 
 // attempt holds the options of an unfinished restore. It is stored as JSON in the file datadir.UnfinishedRestore.
 type attempt struct {
-	Cut                  string `json:"Cut"`
+	RestorePoint         string `json:"Cut"`
 	Generation           int32
 	NodeID               int32
 	SingleNode, ReadOnly bool
@@ -120,7 +120,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	if err := r.checkOldClusterIsGone(ctx); err != nil {
 		return err
 	}
-	if o.Cut == "" && r.resumed == nil && !r.isAlone() {
+	if o.RestorePoint == "" && r.resumed == nil && !r.isAlone() {
 		return fmt.Errorf("all nodes must use the same restore point; run this command on each node with --restore-point %v", r.point.Name)
 	}
 	if err := r.checkCanFinish(plan); err != nil {
@@ -173,7 +173,7 @@ func (r *nodeRestore) checkDirectories(context.Context) error {
 	if err != nil || r.resumed == nil {
 		return fmt.Errorf("%s cannot be read, so empty the data directories: %w", r.unfinishedPath(), cmp.Or(err, io.ErrUnexpectedEOF))
 	}
-	if a := r.resumed; cmp.Or(r.Cut, a.Cut) != a.Cut || a.NodeID != r.settings.NodeID || a.SingleNode != r.SingleNode || a.ReadOnly != r.ReadOnly ||
+	if a := r.resumed; cmp.Or(r.RestorePoint, a.RestorePoint) != a.RestorePoint || a.NodeID != r.settings.NodeID || a.SingleNode != r.SingleNode || a.ReadOnly != r.ReadOnly ||
 		!a.SingleNode && !slices.Equal(a.Brokers, r.Brokers) {
 		return fmt.Errorf("%s has an unfinished restore with other options: %s; repeat those, or empty the data directories", r.settings.Dir, text)
 	}
@@ -212,7 +212,7 @@ func (r *nodeRestore) storeAt(url string) (objectstore.Store, error) {
 func (r *nodeRestore) chooseRestorePoint(ctx context.Context) error {
 	choice := r.Choice
 	if r.resumed != nil {
-		choice.Cut = r.resumed.Cut
+		choice.RestorePoint = r.resumed.RestorePoint
 	}
 	name, err := r.choose(choice)
 	if err == nil && r.resumed != nil && !r.accepts(r.Choice, name) {

@@ -104,7 +104,7 @@ func playPartial(t *testing.T, store *objectstore.Mem, seed uint64, counts map[s
 	p.live("plain", "tiered")
 	p.createSingleReplicas()
 	time.Sleep(15 * time.Second)
-	p.point.Cut, p.verified = newCluster(t, store, 3, p.settings...).preview(restore.Options{}), maps.Clone(p.acked)
+	p.point.RestorePoint, p.verified = newCluster(t, store, 3, p.settings...).preview(restore.Options{}), maps.Clone(p.acked)
 	must(t, restore.Verify(t.Context(), store, p.point, io.Discard))
 	p.createTopic("later", 1, "min.insync.replicas=2")
 	p.live("plain", "tiered", "later")

@@ -137,10 +137,10 @@ func TestNodeThatWasNotRestoredDoesNotLead(t *testing.T) {
 		o := restore.Options{Apply: true}
 		_, err := c.restoreNode(t.Context(), 2, o)
 		expectText(t, err, "all nodes must use the same restore point")
-		o.Cut = c.preview(restore.Options{})
+		o.RestorePoint = c.preview(restore.Options{})
 		_, err = c.restoreNode(t.Context(), 2, o)
 		must(t, err)
-		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, Cut: strings.TrimPrefix(keysBelow(store, catalog.PointsFolder)[0], catalog.PointsFolder)})
+		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, RestorePoint: strings.TrimPrefix(keysBelow(store, catalog.PointsFolder)[0], catalog.PointsFolder)})
 		expectText(t, err, "all nodes must use the same restore point")
 		_, err = c.restoreNode(t.Context(), 3, o)
 		must(t, err)
@@ -359,7 +359,7 @@ func TestVerifyNamesEachMissingObject(t *testing.T) {
 			must(t, errors.Join(missing.Delete(t.Context(), key), objectstore.PutBytes(t.Context(), damaged, key, data)))
 			for _, s := range []*objectstore.Mem{missing, damaged} {
 				var out strings.Builder
-				err := restore.Verify(t.Context(), s, restore.Choice{Cut: strings.TrimPrefix(newest[len(newest)-1], catalog.PointsFolder)}, &out)
+				err := restore.Verify(t.Context(), s, restore.Choice{RestorePoint: strings.TrimPrefix(newest[len(newest)-1], catalog.PointsFolder)}, &out)
 				if err == nil {
 					t.Errorf("%s is not missed", key)
 				}

@@ -20,19 +20,19 @@ import (
 
 // Choice selects a restore point. The zero value selects the newest consistent one.
 type Choice struct {
-	Cut string    // The name of a restore point. It overrides the other fields.
-	At  time.Time // If not zero, only restore points up to this time count.
-	// Loose also accepts restore points that may have partly committed transactions, or group offsets beyond the end of
+	RestorePoint string    // The name of a restore point. It overrides the other fields.
+	At           time.Time // If not zero, only restore points up to this time count.
+	// AllowInconsistent also accepts restore points that may have partly committed transactions, or group offsets beyond the end of
 	// a partition.
-	Loose bool
+	AllowInconsistent bool
 }
 
 // accepts reports whether a restore point fits a choice.
 func (s *source) accepts(c Choice, n catalog.Name) bool {
-	if c.Cut != "" {
-		return n.String() == c.Cut
+	if c.RestorePoint != "" {
+		return n.String() == c.RestorePoint
 	}
-	return (n.Consistent || c.Loose) && (c.At.IsZero() || !s.times[n].After(c.At))
+	return (n.Consistent || c.AllowInconsistent) && (c.At.IsZero() || !s.times[n].After(c.At))
 }
 
 // source is the backup in a store.
@@ -73,8 +73,8 @@ func (s *source) choose(c Choice) (catalog.Name, error) {
 		return name, nil
 	case len(points) == 0:
 		return name, errors.New("the store has no backup; did the cluster run with moldau.backup.enable=true?")
-	case c.Cut != "":
-		return name, fmt.Errorf("the store has no restore point %s; it may have expired", c.Cut)
+	case c.RestorePoint != "":
+		return name, fmt.Errorf("the store has no restore point %s; it may have expired", c.RestorePoint)
 	case !c.At.IsZero() && s.times[points[0]].After(c.At):
 		return name, fmt.Errorf("the store has no restore point from before %s; the oldest is from %s", formatTime(c.At), formatTime(s.times[points[0]]))
 	}

@@ -403,7 +403,7 @@ func interruptAt(c *cluster, at restore.Choice, key string) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()
 	o := restore.Options{Choice: at}
-	o.Cut, o.Apply = c.preview(o), true
+	o.RestorePoint, o.Apply = c.preview(o), true
 	c.store.SetFaults(func(call objectstore.Call) objectstore.Fault {
 		if call.Key != key || ctx.Err() != nil {
 			return objectstore.Fault{}

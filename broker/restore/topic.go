@@ -18,14 +18,14 @@ import (
 
 // Topic reads one topic of a restore point. Its methods are safe for concurrent use, except for GroupOffsets.
 type Topic struct {
-	ID         [16]byte
-	Cut        string
-	Time       time.Time
-	Whole      bool
-	Partitions int32
-	Replicas   int16
-	Settings   map[string]string // The topic's own overrides.
-	WasMirror  bool
+	ID           [16]byte
+	RestorePoint string
+	Time         time.Time
+	Consistent   bool
+	Partitions   int32
+	Replicas     int16
+	Settings     map[string]string // The topic's own overrides.
+	WasMirror    bool
 	// Offsets is the number of offsets in all partitions. There may be fewer records, because of compaction and transactions.
 	Offsets int64
 	// Losses has a message for each partition whose oldest records are missing from tiered storage.
@@ -49,7 +49,7 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 		return nil, err
 	}
 	chosen, err := s.choose(c)
-	if err == nil && c.Cut == "" {
+	if err == nil && c.RestorePoint == "" {
 		chosen, err = s.chooseLifetime(ctx, c, name, out)
 	}
 	if err != nil {
@@ -73,7 +73,7 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 // newTopic returns a topic whose records can be read after openManifests.
 func (s *source) newTopic(point *catalog.RestorePoint, im *controller.Image, t *controller.Topic) *Topic {
 	found := &Topic{
-		Cut: point.Name.String(), Time: s.times[point.Name], Whole: point.Name.Consistent, Partitions: int32(len(t.Partitions)),
+		RestorePoint: point.Name.String(), Time: s.times[point.Name], Consistent: point.Name.Consistent, Partitions: int32(len(t.Partitions)),
 		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: maps.Clone(im.ResourceConfig(controller.KindTopic, t.Name)),
 		ID: t.ID, name: t.Name, source: s, point: point.Name,
 	}

@@ -50,7 +50,7 @@ func (c *cluster) deleteTopic(topic string) {
 func startWithTieredPoint(t *testing.T, store *objectstore.Mem, settings ...string) (*cluster, restore.Choice) {
 	c := newCluster(t, store, 1, slices.Concat(shortRetention, settings)...).start()
 	c.createTopic("t", 1, "remote.storage.enable=true", "remote.log.delete.on.disable=true", "local.retention.ms=1000", "retention.ms=-1")
-	return c, restore.Choice{Cut: newCluster(t, store, 1).preview(restore.Options{Choice: tier(c, "k=0", "k=1"), ReadOnly: true})}
+	return c, restore.Choice{RestorePoint: newCluster(t, store, 1).preview(restore.Options{Choice: tier(c, "k=0", "k=1"), ReadOnly: true})}
 }
 
 func countSegments(store *objectstore.Mem) int {
@@ -259,7 +259,7 @@ func TestTopicWithSeveralLives(t *testing.T) {
 			t.Fatalf("the list is:\n%s", &list)
 		}
 		for life, row := range rows {
-			expectCopy(t, store, restore.Choice{Cut: row[strings.LastIndex(row, " ")+1:]}, fmt.Sprint(life))
+			expectCopy(t, store, restore.Choice{RestorePoint: row[strings.LastIndex(row, " ")+1:]}, fmt.Sprint(life))
 			expectCopy(t, store, during[life], fmt.Sprint(life))
 		}
 	})

@@ -559,7 +559,7 @@ func (c *cluster) restore() string {
 			_ = restore.Node(c.ctx(), o, &preview)
 		}
 		_, after, _ := strings.Cut(preview.String(), "--restore-point ")
-		o.Cut, o.Apply = strings.Fields(after + " ?")[0], true
+		o.RestorePoint, o.Apply = strings.Fields(after + " ?")[0], true
 		c.must(restore.Node(c.ctx(), o, new(strings.Builder)))
 	}
 	c.cl = nil

@@ -275,14 +275,14 @@ func TestWayBackKeepsWhatTheNewSourceLacks(t *testing.T) {
 	}
 }
 
-// The restored cluster cannot know whether it has deleted the topic, or has made it after its cut.
+// The restored cluster cannot know whether it has deleted the topic, or has made it after its restore point.
 func TestTopicFromAfterTheRestorePointIsNotLeftOut(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, b := w.start("a", 1), w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=20000")
 		a.createTopic("t", 1)
 		b.mirror("a").awaitSame(a, "t")
 		a.mirror("b")
-		sleep(25 * time.Second) // For a cut, which is the last one.
+		sleep(25 * time.Second) // For a restore point, which is the last one.
 		b.createTopic("new", 1)
 		b.produce("new", "k=0")
 		a.awaitSame(b, "new")
@@ -352,7 +352,7 @@ func TestRecopyWithoutNamesLeavesTheTopicsOfAnotherSource(t *testing.T) {
 		a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=20000")
 		a.createTopic("t", 1)
 		b := w.start("b", 1).mirror("a")
-		sleep(25 * time.Second) // For a cut, which is the last one.
+		sleep(25 * time.Second) // For a restore point, which is the last one.
 		a.createTopic("new", 1)
 		a.produce("new", "k=0")
 		b.awaitSame(a, "new")
@@ -459,7 +459,7 @@ func TestSecondRestoreKnowsTheIDOfTheFirst(t *testing.T) {
 		sleep(5 * time.Second)
 		restorePoint := time.Now()
 		sleep(2 * time.Second)
-		b.produce("own", "k=0") // For another cut.
+		b.produce("own", "k=0") // For another restore point.
 		sleep(5 * time.Second)
 		b.restoreAt(time.Time{}, false)
 		a.mirror("b").awaitSame(b, "own")

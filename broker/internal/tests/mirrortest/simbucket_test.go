@@ -33,7 +33,7 @@ func (s *sim) tier() {
 	s.note("a topic is tiered", c.name, topic, c.alter(topic, allTiered))
 }
 
-// newestRestorePoint returns the time of the cut that a restore would take, or zero.
+// newestRestorePoint returns the time of the restore point that a restore would take, or zero.
 func (c *cluster) newestRestorePoint() (at time.Time) {
 	l, err := backup.Reader{Store: c.store, Tries: 1}.List(c.ctx(), "")
 	c.must(err)
@@ -75,7 +75,7 @@ func (s *sim) restoreTarget() {
 		s.convertTarget()
 		s.mirroredAt = time.Now() // The link is new, so settle may have to delete a restored trial.
 		s.settle()
-		s.beganAt, s.mirroredAt = time.Now(), time.Now() // Its earlier cuts have no topics, also when it has become the source.
+		s.beganAt, s.mirroredAt = time.Now(), time.Now() // Its earlier restore points have no topics, also when it has become the source.
 	}
 }
 

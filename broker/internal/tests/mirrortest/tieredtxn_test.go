@@ -30,7 +30,7 @@ func withTieredTxn(t *testing.T, commit bool, play func(a, b *cluster)) {
 	})
 }
 
-// loseMarker restarts the mirror of withTieredTxn without the marker, and waits for a cut.
+// loseMarker restarts the mirror of withTieredTxn without the marker, and waits for a restore point.
 func (c *cluster) loseMarker() {
 	c.t.Helper()
 	c.stop()

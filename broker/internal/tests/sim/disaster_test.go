@@ -206,7 +206,7 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.RestorePoint {
 	}
 	o.StartOver = true // The last disaster may have restored the same restore point.
 	words := strings.Fields(w.runRestore(w.nodes[0], o, dice))
-	o.Cut, o.Apply = words[len(words)-2], true
+	o.RestorePoint, o.Apply = words[len(words)-2], true
 	for _, n := range w.nodes {
 		w.tracef("%s", w.runRestore(n, o, dice))
 		n.disk = n.disk.SimulateCrash(dice, vfs.CrashLoseAll) // The restore must have synced all.
@@ -217,7 +217,7 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.RestorePoint {
 			failInvariant("equal restores", "nodes 1 and %d have different metadata", n.id)
 		}
 	}
-	name, _ := catalog.ParseName(o.Cut)
+	name, _ := catalog.ParseName(o.RestorePoint)
 	point, err := r.Load(ctx, listing, name)
 	must(err)
 	return point
@@ -443,7 +443,7 @@ const restoreDir = "broker/restore/"
 
 // restoreFaults break one rule of the restore each. TestDisasters must find them.
 var restoreFaults = []injectedBug{
-	{"a restore takes an inconsistent restore point", []sourceEdit{{restoreDir + "source.go", "n.Consistent || c.Loose", "FAULT || CODE"}}},
+	{"a restore takes an inconsistent restore point", []sourceEdit{{restoreDir + "source.go", "n.Consistent || c.AllowInconsistent", "FAULT || CODE"}}},
 	{"a restore trusts the bytes of the store", []sourceEdit{{backupDir + "extents.go", "catalog.Checksum(data) != e.CRC", "!FAULT && CODE"}}},
 	{"a restore leaves transactions open", []sourceEdit{{restoreDir + "logs.go", "producer.TxnFirst < 0", "FAULT || CODE"}}},
 	{"a restore commits open transactions", []sourceEdit{{restoreDir + "logs.go", "fields, false, max(", "fields, FAULT, max("}}},

@@ -153,7 +153,7 @@ func (w *simulation) checkVerifiedPoints(all bool) {
 		name, ok = listing.Newest(func(n catalog.Name) bool { return n.Consistent })
 		ok = ok && !slices.ContainsFunc(c.verified, isKnown)
 	}
-	if !ok || restore.Verify(ctx, c.store, restore.Choice{Cut: name.String()}, io.Discard) != nil {
+	if !ok || restore.Verify(ctx, c.store, restore.Choice{RestorePoint: name.String()}, io.Discard) != nil {
 		return
 	}
 	v := verifiedPoint{name: name, stored: listing.Stored[name]}
@@ -197,7 +197,7 @@ const longestUpload = 3 * time.Second
 
 func (w *simulation) readAgain(v verifiedPoint) {
 	var report strings.Builder
-	if err := restore.Verify(context.Background(), w.backup.store, restore.Choice{Cut: v.name.String()}, &report); err != nil {
+	if err := restore.Verify(context.Background(), w.backup.store, restore.Choice{RestorePoint: v.name.String()}, &report); err != nil {
 		failInvariant("verified restore points", "the restore point %v no longer passes: %v\n%s", v.name, err, &report)
 	}
 	if now, _ := w.readPoint(v.name); now != v.records {
@@ -217,7 +217,7 @@ func (w *simulation) readAgain(v verifiedPoint) {
 func (w *simulation) readPoint(name catalog.Name) (records [dataParts]string, starts [dataParts]int64) {
 	ctx := context.Background()
 	for k := range dataParts {
-		topic, err := restore.OpenTopic(ctx, w.backup.store, restore.Choice{Cut: name.String()}, parts[k], io.Discard)
+		topic, err := restore.OpenTopic(ctx, w.backup.store, restore.Choice{RestorePoint: name.String()}, parts[k], io.Discard)
 		if err == nil {
 			sum, count := fnv.New64a(), 0
 			err = topic.ForEachRecord(ctx, 0, func(offset, timestampMs int64, r *batch.Record) error {

@@ -43,7 +43,7 @@ func OpenStore(url string) (objectstore.Store, error) {
 	return store, nil
 }
 
-// AddChoiceFlags adds the flags that choose a cut of a backup.
+// AddChoiceFlags adds the flags that choose a restore point of a backup.
 func AddChoiceFlags(c *cobra.Command, choice *restore.Choice) {
 	c.Flags().Func("at", "use the last restore point at or before this `time`: 2026-01-02T15:04:05Z, or an age such as 90m", func(text string) error {
 		at, ok := units.ParseMoment(text, time.Now())
@@ -53,8 +53,8 @@ func AddChoiceFlags(c *cobra.Command, choice *restore.Choice) {
 		choice.At = at
 		return nil
 	})
-	c.Flags().StringVar(&choice.Cut, "restore-point", "", "use the restore point with this `name`, which the preview prints")
-	c.Flags().BoolVar(&choice.Loose, "allow-inconsistent", false, "also accept an inconsistent restore point if it is newer; transactions in it may be incomplete")
+	c.Flags().StringVar(&choice.RestorePoint, "restore-point", "", "use the restore point with this `name`, which the preview prints")
+	c.Flags().BoolVar(&choice.AllowInconsistent, "allow-inconsistent", false, "also accept an inconsistent restore point if it is newer; transactions in it may be incomplete")
 }
 
 // RestoreTopicCommand returns `moldau restore topic`.
@@ -71,7 +71,7 @@ func RestoreTopicCommand() *cobra.Command {
 			"group offsets are restored too, so stop the consumers first. The command only reads\n" +
 			"the store. See\n" + DocsURL + "docs/guide/restore.md",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if (r.resume || r.onlyGroups) && choice.Cut == "" || r.resume && r.onlyGroups {
+			if (r.resume || r.onlyGroups) && choice.RestorePoint == "" || r.resume && r.onlyGroups {
 				return usageErrorf("use either --resume or --only-groups, together with the --restore-point that the first run has printed")
 			}
 			store, err := OpenStore(from)
@@ -144,10 +144,10 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 }
 
 func (r *topicRestore) printRestorePoint() {
-	fmt.Fprintf(r.out, "Restore point %s contains the topic as of %s: %s with %s.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), units.Count(r.Partitions, "partition"), units.Count(r.Offsets, "offset"))
-	AddFact(r.out, "restore_point", r.Cut)
+	fmt.Fprintf(r.out, "Restore point %s contains the topic as of %s: %s with %s.\n", r.RestorePoint, r.Time.UTC().Format(time.RFC3339), units.Count(r.Partitions, "partition"), units.Count(r.Offsets, "offset"))
+	AddFact(r.out, "restore_point", r.RestorePoint)
 	AddFact(r.out, "topic", r.name)
-	if !r.Whole {
+	if !r.Consistent {
 		fmt.Fprintln(r.out, "WARNING: the restore point is inconsistent, so transactions may be incomplete.")
 	}
 	if r.WasMirror {
@@ -187,7 +187,7 @@ func (r *topicRestore) readGroups(ctx context.Context) (map[string]map[int32]int
 		}
 	}
 	if r.isRenamed && !r.onlyGroups { // The groups may not be meant to read the copy, and would have a lag there for ever.
-		fmt.Fprintf(r.out, "Consumer groups had committed these offsets. To restore them for a renamed topic, run the command again with --only-groups --restore-point %s.\n", r.Cut)
+		fmt.Fprintf(r.out, "Consumer groups had committed these offsets. To restore them for a renamed topic, run the command again with --only-groups --restore-point %s.\n", r.RestorePoint)
 	} else {
 		fmt.Fprintf(r.out, "These consumer group offsets will be restored for the topic %s. Stop their consumers first.\n", r.name)
 	}

@@ -112,7 +112,7 @@ func TestRestoreTopicWritesOnlyToItsOwnCopy(t *testing.T) {
 					t.Fatalf("the first run has copied %v", c.Records("copy"))
 				}
 				expect(open("other"), "copy", true, "is not an unfinished")
-				expect(open("orders"), "copy", true, "is not an unfinished") // A later cut.
+				expect(open("orders"), "copy", true, "is not an unfinished") // A later restore point.
 				c.Produce("copy", brokertest.Record{Partition: 1, Value: []byte("foreign")})
 				expect(orders, "copy", true, topicrestore.ErrOtherWriter.Error())
 				if got := c.Records("copy"); len(got) != 3 || len(c.Records("live")) > 0 {
@@ -164,7 +164,7 @@ func TestRestoreTopicGivesGroupsTheirOffsets(t *testing.T) {
 		run := func(name string, onlyGroups bool) error {
 			topic, err := restore.OpenTopic(t.Context(), store, choice, "orders", io.Discard)
 			check(err)
-			choice.Cut = topic.Cut
+			choice.RestorePoint = topic.RestorePoint
 			r := &topicRestore{Topic: topic, name: name, isRenamed: name != "orders", apply: true, onlyGroups: onlyGroups, out: &out}
 			return r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial})
 		}

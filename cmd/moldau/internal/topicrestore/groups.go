@@ -35,7 +35,7 @@ func (r *Restore) CheckIsCopy(ctx context.Context, ends kadm.ListedOffsets) (err
 		}
 		if err != nil {
 			return fmt.Errorf("no offsets were set, because the topic %s does not look like a restore from restore point %s: "+
-				"%w; `moldau groups reset-offsets` sets offsets without this check", r.Name, r.Cut, err)
+				"%w; `moldau groups reset-offsets` sets offsets without this check", r.Name, r.RestorePoint, err)
 		}
 	}
 	return nil
@@ -60,7 +60,7 @@ func (r *Restore) CommitGroups(ctx context.Context, groups map[string]map[int32]
 	if len(failures) > 0 { // Not wrapped, or a general hint would replace the text.
 		return errors.New(errors.Join(failures...).Error() + "\n" +
 			"The topic is complete. Stop the consumers of all listed groups, and run this command again with " +
-			"--only-groups --restore-point " + r.Cut)
+			"--only-groups --restore-point " + r.RestorePoint)
 	}
 	return nil
 }

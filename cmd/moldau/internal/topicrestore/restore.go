@@ -115,7 +115,7 @@ func (r *Restore) Copy(ctx context.Context) error {
 		err = r.restoreSettings(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("the topic %s is not complete: %w; keep producers away from it, and continue with --resume --restore-point %s", r.Name, err, r.Cut)
+		return fmt.Errorf("the topic %s is not complete: %w; keep producers away from it, and continue with --resume --restore-point %s", r.Name, err, r.RestorePoint)
 	}
 	return nil
 }
