@@ -20,7 +20,6 @@ import (
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
-	_ "github.com/moldau-broker/moldau/internal/roots/mozilla" // The container images have no root certificates.
 )
 
 func main() {

@@ -185,7 +185,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
 	{[]string{"github.com/aws"}, []string{"plugin/s3"}, false},
 	{[]string{"filippo.io/age", "golang.org/x/crypto/chacha20poly1305"}, []string{"internal/objectstore/encrypted"}, false},
-	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots/mozilla", "cmd/moldau"}, false},
+	{[]string{"golang.org/x/crypto/x509roots"}, []string{"cmd/moldau"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"internal/auth/kerberos", "integration"}, false},
 	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
 	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "cmd/moldau/internal/yamlfile", "integration"}, false},

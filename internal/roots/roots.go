@@ -1,5 +1,5 @@
 // Package roots gives TLS clients the root certificates of the public internet, also on a machine that has none, such
-// as our container images. For that case, the program must import the subpackage mozilla.
+// as our container images. For that case, the program must call [SetFallback].
 //
 // It does not use x509.SetFallbackRoots, which would parse all certificates at each startup of each command.
 package roots

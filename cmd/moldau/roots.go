@@ -1,6 +1,4 @@
-// Package mozilla makes Mozilla's root certificates the fallback of package roots. Only a main package imports it, for
-// that effect, so that programs which embed the broker do not depend on the list.
-package mozilla
+package main
 
 import (
 	"crypto/x509"
@@ -10,9 +8,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/roots"
 )
 
-func init() { roots.SetFallback(load) }
+// The container images have no root certificates, so the command brings those of Mozilla. Programs that embed the
+// broker do not depend on the list.
+func init() { roots.SetFallback(loadMozillaRoots) }
 
-func load() *x509.CertPool {
+func loadMozillaRoots() *x509.CertPool {
 	pool := x509.NewCertPool()
 	for root := range bundle.Roots() {
 		if cert, err := x509.ParseCertificate(root.Certificate); err == nil {
