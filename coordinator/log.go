@@ -2,7 +2,10 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -45,4 +48,14 @@ type Log interface {
 type LossReporter interface {
 	// MayLackCommits reports whether committed records may have been lost since the last append.
 	MayLackCommits() bool
+}
+
+// ErrorCodeForFailedAppend returns the error code for a client whose record could not be appended to
+// the log. The code is normally COORDINATOR_NOT_AVAILABLE, which clients retry. If the record is too
+// large, a retry cannot help, so the code is UNKNOWN_SERVER_ERROR, as in Kafka.
+func ErrorCodeForFailedAppend(err error) int16 {
+	if _, ok := errors.AsType[*batch.TooLargeError](err); ok {
+		return kerr.UnknownServerError.Code
+	}
+	return kerr.CoordinatorNotAvailable.Code
 }

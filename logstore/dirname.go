@@ -1,11 +1,11 @@
 package logstore
 
 import (
-	"crypto/rand"
 	"encoding/hex"
 	"fmt"
 	"strconv"
 	"strings"
+	"uuid"
 )
 
 // These suffixes mark partition directories that do not hold the partition's current log. A random
@@ -28,8 +28,7 @@ func partitionDirName(topic string, partition int32) string {
 // uniqueDirNameWithSuffix returns a unique new name for a partition directory that is being marked as
 // deleted or stray. It shortens a long topic name.
 func uniqueDirNameWithSuffix(topic string, partition int32, suffix string) string {
-	var id [16]byte
-	_, _ = rand.Read(id[:]) // Never fails.
+	id := uuid.New()
 	tail := fmt.Sprintf("-%d.%s%s", partition, hex.EncodeToString(id[:]), suffix)
 	return topic[:min(len(topic), maxNameBytes-len(tail))] + tail
 }

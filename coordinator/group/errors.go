@@ -1,24 +1,11 @@
 package group
 
 import (
-	"errors"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
-
-// errorCodeForFailedAppend maps a failed log append to the error code for the client. If the batch is too
-// large, a retry cannot help, so the code is UNKNOWN_SERVER_ERROR, as in Kafka. Otherwise it
-// is COORDINATOR_NOT_AVAILABLE.
-func errorCodeForFailedAppend(err error) int16 {
-	if _, ok := errors.AsType[*batch.TooLargeError](err); ok {
-		return kerr.UnknownServerError.Code
-	}
-	return kerr.CoordinatorNotAvailable.Code
-}
 
 // replyWithAppendError sends the error response for a request whose records could not be appended to
 // the log.
@@ -28,7 +15,7 @@ func (s *Shard) replyWithAppendError(t coordinator.RequestID, in any, err error)
 		s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Err: err})
 		return
 	}
-	code := errorCodeForFailedAppend(err)
+	code := coordinator.ErrorCodeForFailedAppend(err)
 	switch req := rq.Body.(type) {
 	case *kmsg.OffsetCommitRequest:
 		if code == kerr.UnknownServerError.Code {

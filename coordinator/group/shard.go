@@ -180,7 +180,7 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 	undo, kept := s.undo, s.kept
 	s.resetPerCallState(call)
 	if undo != nil {
-		undo(errorCodeForFailedAppend(err), err)
+		undo(coordinator.ErrorCodeForFailedAppend(err), err)
 	} else {
 		s.eff.Timers = kept.Timers
 		for _, r := range kept.Replies {

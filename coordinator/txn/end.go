@@ -156,6 +156,6 @@ func (s *Shard) abortAndFenceProducer(e *transactionalIDState) (ok bool) {
 func (s *Shard) replyEndTxn(q pendingRequest, req *kmsg.EndTxnRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
-	resp.ErrorCode = fencedErrorCodeForVersion(code, req.Version, endFenced)
+	resp.ErrorCode = FencedCodeForVersion(code, req.Version, endFenced)
 	s.reply(q.ticket, resp)
 }

@@ -127,6 +127,6 @@ func (e *transactionalIDState) withNextEpoch(was producerIDAndEpoch) (*transacti
 func (s *Shard) replyInitProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
-	resp.ErrorCode = fencedErrorCodeForVersion(code, req.Version, initFenced)
+	resp.ErrorCode = FencedCodeForVersion(code, req.Version, initFenced)
 	s.reply(q.ticket, resp)
 }

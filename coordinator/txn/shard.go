@@ -219,7 +219,7 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 	s.resetStepState(call)
 	for _, q := range asked {
 		if !slices.ContainsFunc(s.waiting, func(w pendingRequest) bool { return w.ticket == q.ticket }) {
-			s.replyWithError(q, errorCodeForFailedAppend(err))
+			s.replyWithError(q, coordinator.ErrorCodeForFailedAppend(err))
 		}
 	}
 	for i := range s.eff.Replies { // One append may hold the records of several requests.

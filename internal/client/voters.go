@@ -3,9 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -25,7 +23,7 @@ type Voter struct {
 //   - kerr.UnsupportedVersion if kraft.version is 0 (see AllowVoterChanges);
 //   - kerr.RequestTimedOut if the node has not caught up, or if another change is not committed yet.
 //
-// After an error for which IsVoterChangeUncertain is true, the change may still happen.
+// After a timeout, a network error or a change of the controller, the change may still happen.
 func (cl *Client) AddVoter(ctx context.Context, v Voter) error {
 	req := kmsg.NewPtrAddRaftVoterRequest()
 	req.VoterID, req.VoterDirectoryID, req.Listeners = v.ID, v.DirectoryID, v.Listeners
@@ -48,13 +46,6 @@ func (cl *Client) RemoveVoter(ctx context.Context, id int32, directoryID [16]byt
 		return err
 	}
 	return ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
-}
-
-// IsVoterChangeUncertain reports whether a change of voters that failed with err may have happened, or may
-// succeed later. The caller should describe the quorum, and repeat the request if nothing has changed.
-func IsVoterChangeUncertain(err error) bool {
-	return errors.Is(err, kerr.RequestTimedOut) || errors.Is(err, kerr.NotLeaderForPartition) ||
-		errors.Is(err, kerr.NotController) || errors.Is(err, context.DeadlineExceeded) || isNetworkError(err)
 }
 
 // UnregisterController removes the registration of a controller that has left for good (KIP-1312). Brokers

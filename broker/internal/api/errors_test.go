@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -98,9 +99,9 @@ func TestCodesOfCoordinators(t *testing.T) {
 func TestCodesByVersion(t *testing.T) {
 	fenced, epoch := kerr.ProducerFenced.Code, kerr.InvalidProducerEpoch.Code
 	for name, got := range map[string][2]int16{
-		"fenced before 2, in 1":       {downgradeProducerFencedCode(2, 1, fenced), epoch},
-		"fenced before 2, in 2":       {downgradeProducerFencedCode(2, 2, fenced), fenced},
-		"another before 2, in 1":      {downgradeProducerFencedCode(2, 1, kerr.InvalidTxnState.Code), kerr.InvalidTxnState.Code},
+		"fenced before 2, in 1":       {txn.FencedCodeForVersion(fenced, 1, 2), epoch},
+		"fenced before 2, in 2":       {txn.FencedCodeForVersion(fenced, 2, 2), fenced},
+		"another before 2, in 1":      {txn.FencedCodeForVersion(kerr.InvalidTxnState.Code, 1, 2), kerr.InvalidTxnState.Code},
 		"loading, in 1":               {toClientTxnOffsetCommitErrorCode(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
 		"loading, in 2":               {toClientTxnOffsetCommitErrorCode(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
 		"unknown partition":           {toClientTxnOffsetCommitErrorCode(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},

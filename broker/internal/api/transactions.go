@@ -137,7 +137,7 @@ func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Req
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, downgradeProducerFencedCode(2, req.Version, p.ErrorCode)
+			rp.Partition, rp.ErrorCode = p.Partition, txn.FencedCodeForVersion(p.ErrorCode, req.Version, 2)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -240,17 +240,8 @@ func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 	if err != nil {
 		return resp, err
 	}
-	resp.ErrorCode = downgradeProducerFencedCode(2, req.Version, out.Topics[0].Partitions[0].ErrorCode)
+	resp.ErrorCode = txn.FencedCodeForVersion(out.Topics[0].Partitions[0].ErrorCode, req.Version, 2)
 	return resp, nil
-}
-
-// downgradeProducerFencedCode replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for old request versions.
-// The parameter since is the first version that supports PRODUCER_FENCED.
-func downgradeProducerFencedCode(since, version, errorCode int16) int16 {
-	if errorCode == kerr.ProducerFenced.Code && version < since {
-		return kerr.InvalidProducerEpoch.Code
-	}
-	return errorCode
 }
 
 // serveEndTxn serves EndTxn (26), versions 0 to 5. It commits or aborts a transaction. It responds as

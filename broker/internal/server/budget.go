@@ -166,9 +166,3 @@ func (b *memoryBudget) hasWaiters() bool {
 	defer b.mu.Unlock()
 	return len(b.mu.line) > 0
 }
-
-func (b *memoryBudget) usedBytes() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.used
-}

@@ -158,13 +158,6 @@ func (s *Server) Addr(name string) net.Addr {
 // NewestConnection returns a number that no rpc.Conn.ID exceeds yet, and that the id of each later connection exceeds.
 func (s *Server) NewestConnection() uint64 { return s.ids.Load() }
 
-// ConnectionCount returns the number of open connections.
-func (s *Server) ConnectionCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.mu.conns)
-}
-
 // Shutdown stops accepting connections and closes idle connections. Requests in progress may
 // finish until ctx ends; then their connections are closed. Handlers that are waiting for
 // records are notified through rpc.Conn.Draining and respond immediately.

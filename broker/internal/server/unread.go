@@ -114,9 +114,3 @@ func (u *responseMemoryLimiter) untrack(c *conn) bool {
 	u.gauge.Set(float64(u.mu.used))
 	return true
 }
-
-func (u *responseMemoryLimiter) usedBytes() int64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.mu.used
-}

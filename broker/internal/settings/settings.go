@@ -55,7 +55,6 @@ type Settings struct {
 	Replication Replication
 	Requests    Requests
 	Remote      Remote
-	Tables      Tables
 
 	Groups       Groups
 	Transactions Transactions
@@ -174,7 +173,7 @@ func ParseResolving(properties map[string]string, dir, listen string, resolve fu
 	if err := s.parseRemote(); err != nil {
 		return nil, err
 	}
-	if err := s.parseTables(); err != nil {
+	if err := s.checkTables(); err != nil {
 		return nil, err
 	}
 	s.warnUnusedSecuritySettings()

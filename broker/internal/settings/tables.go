@@ -10,12 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Tables holds the settings of the store of tables.
-type Tables struct {
-	URL string // Empty for none. It has no secret.
-}
-
-func (s parser) parseTables() error {
+func (s parser) checkTables() error {
 	address := s.Values(config.TablesURL)
 	if address == "" {
 		if l := s.Values(config.TablesListener); l != "" && s.Roles.Broker {
@@ -26,7 +21,6 @@ func (s parser) parseTables() error {
 	if err := objectstore.CheckURL(address); err != nil {
 		return fmt.Errorf("setting %s: %w", config.TablesURL, err) // Without the value, which may have a secret.
 	}
-	s.Tables = Tables{address}
 	own, remote := PlaceOf(address)+"/", PlaceOf(s.Remote.URL)+"/"
 	switch u, _ := url.Parse(address); {
 	case u.Query().Has("key-file"):

@@ -18,7 +18,7 @@ func TestPlaceOfTables(t *testing.T) {
 		{"", "", "a catalog needs tables"},
 	} {
 		s, err := Parse(map[string]string{"moldau.tables.url": c.url, "moldau.remote.url": c.remote, "moldau.tables.listener": ":8181"}, "/data", "")
-		if err == nil && PlaceOf(s.Tables.URL) != c.want || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "user:secret")) {
+		if err == nil && PlaceOf(s.Values("moldau.tables.url")) != c.want || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "user:secret")) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -188,11 +188,6 @@ func (c *Client) Parse(ctx context.Context, v Version) (*schema.Schema, error) {
 	})
 }
 
-// ReferencedBy returns the ids of the schemas that refer to a version.
-func (c *Client) ReferencedBy(ctx context.Context, subject string, version int) ([]int32, error) {
-	return request[[]int32](ctx, c, http.MethodGet, versionPath(subject, version)+"/referencedby", nil)
-}
-
 // Register adds a schema to a subject, unless the subject has it. Older registries answer only the field ID.
 func (c *Client) Register(ctx context.Context, subject string, v Version, normalize bool) (Version, error) {
 	v.Subject, v.GUID, v.TimestampMs, v.Deleted = "", "", 0, false // Older registries refuse fields that they do not know.

@@ -49,17 +49,6 @@ func (s *Segment) setHoles(holes []Hole) {
 	}
 }
 
-// CanRead reports whether the system returns the bytes of a hole, whatever they are.
-func (s *Segment) CanRead(h Hole) bool {
-	f, err := s.data().Pin(false)
-	if err != nil {
-		return false
-	}
-	defer f.Unpin()
-	_, err = io.Copy(io.Discard, io.NewSectionReader(f, h.Position, h.SizeBytes))
-	return err == nil
-}
-
 // endOfHoleAt returns the end of the known hole that contains pos. If there is none, it returns pos. An index entry
 // may point into a hole, at a header that looks valid.
 func (s *Segment) endOfHoleAt(pos int64) int64 {
