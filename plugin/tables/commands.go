@@ -13,10 +13,10 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 

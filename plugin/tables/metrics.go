@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/moldau-broker/moldau/internal/table/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 )
 
 // metrics has the counters of a broker, and computes the series of each table for a scrape.

@@ -12,13 +12,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -72,7 +74,7 @@ func (s *service) readSource(m host.Metadata, name string, mode columns.Mode) (k
 		source.Retention = max(t.Settings.Int(config.TableRetention), -1)
 	}
 	for i, l := range t.Partitions {
-		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch, UncleanEpoch: l.UncleanEpoch}); {
+		switch leader := (checkedread.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch, UncleanEpoch: l.UncleanEpoch}); {
 		case l.Broker == s.node.ID:
 			source.Leaders = append(source.Leaders, leader)
 		case l.Broker >= 0:
@@ -92,8 +94,8 @@ func (t *topic) source() *keeper.Source {
 
 // leadsMoreThan reports whether this broker leads a partition that it has not led before.
 func (t *topic) leadsMoreThan(before *topic) bool {
-	return !slices.Equal(t.Leaders, before.Leaders) && slices.ContainsFunc(t.Leaders, func(l keeper.Leader) bool {
-		return !slices.ContainsFunc(before.Leaders, func(old keeper.Leader) bool { return old.Partition == l.Partition })
+	return !slices.Equal(t.Leaders, before.Leaders) && slices.ContainsFunc(t.Leaders, func(l checkedread.Leader) bool {
+		return !slices.ContainsFunc(before.Leaders, func(old checkedread.Leader) bool { return old.Partition == l.Partition })
 	})
 }
 
@@ -120,7 +122,7 @@ type feed struct {
 	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins within patience of that
 	// finds starts, which stay until there is a table. Without them, all that the topic has ever deleted is a gap.
 	enabledAt time.Time
-	starts    map[int32]plan.End // Only the running job uses them.
+	starts    map[int32]position.End // Only the running job uses them.
 	// version is the highest that the table had in a job, 0 before the first append, and -1 after checkVersion has failed.
 	// Only the running job uses it.
 	version int64
@@ -378,7 +380,7 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 		return lag, err
 	}
 	err = s.looks.run(ctx, func() (err error) {
-		lag, err = s.keeper.Look(ctx, &t.Source, h)
+		lag, err = s.keeper.Poll(ctx, &t.Source, h)
 		return err
 	})
 	if stop := s.checkAdoption(h); stop != nil {
@@ -392,7 +394,7 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 }
 
 // diverge changes only this cluster's journal, so it does not ask whether another cluster has the table.
-func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []keeper.Leader) error {
+func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []checkedread.Leader) error {
 	if s.isDrill {
 		return s.checkMayWrite()
 	}
@@ -440,10 +442,10 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 
 // findStarts asks all brokers at once, because the others would go on deleting while one hangs. Until the deadline, it asks
 // again for the partitions that are changing their leaders. The result is not nil.
-func (s *service) findStarts(ctx context.Context, t *topic, deadline time.Time) map[int32]plan.End {
-	starts, isAnswered := map[int32]plan.End{}, map[int32]bool{}
+func (s *service) findStarts(ctx context.Context, t *topic, deadline time.Time) map[int32]position.End {
+	starts, isAnswered := map[int32]position.End{}, map[int32]bool{}
 	for id := t.TopicID; t != nil && t.TopicID == id; t = s.readTopic(s.node.Metadata(), t.Topic) {
-		byBroker := map[int32][]keeper.Leader{}
+		byBroker := map[int32][]checkedread.Leader{}
 		for _, l := range slices.Concat(t.Leaders, t.Others) {
 			if !isAnswered[l.Partition] {
 				byBroker[l.Broker] = append(byBroker[l.Broker], l)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/schemaid"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 )
 
 // registryHost is a host that has only a schema registry.

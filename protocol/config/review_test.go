@@ -105,7 +105,7 @@ func TestSettingsThatWorkAreRead(t *testing.T) {
 // constants of this package that the code uses. It leaves out the tables of settings.
 func stringsOfBrokerCode(t *testing.T) map[string]bool {
 	var tables, code strings.Builder
-	for _, dir := range []string{"broker", "coordinator", "protocol", "internal/auth", "internal/objectstore", "internal/table", "internal/tagged", "plugin"} {
+	for _, dir := range []string{"broker", "coordinator", "protocol", "internal/auth", "internal/objectstore", "internal/tagged", "plugin"} {
 		err := filepath.WalkDir(filepath.Join("..", "..", dir), func(path string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() && (strings.Contains(e.Name(), "test") || e.Name() == "hostile") {
 				return cmp.Or(err, fs.SkipDir)

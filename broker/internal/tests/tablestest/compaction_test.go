@@ -10,10 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
 const (
@@ -142,7 +143,7 @@ func TestCompactionBeforeATableIsNoGap(t *testing.T) {
 	})
 }
 
-// The source's end decides which records that the source has compacted are a gap; see plan.Baseline.Missed.
+// The source's end decides which records that the source has compacted are a gap; see position.Baseline.Missed.
 func TestTableOfACompactedMirrorNotesTheEndOfItsSource(t *testing.T) {
 	for name, c := range map[string]struct {
 		first mirrorstate.Partition
@@ -152,7 +153,7 @@ func TestTableOfACompactedMirrorNotesTheEndOfItsSource(t *testing.T) {
 		"later if the mirror is paused": {mirrorstate.Partition{SourceEnd: 5, Reason: mirrorstate.Paused}, 9},
 		"later if that end is old":      {mirrorstate.Partition{SourceEnd: 5, ConfirmedAgo: time.Minute}, 9},
 	} {
-		first, want := c.first, plan.Baseline{End: 1, SourceEnd: c.want, HasSourceEnd: true}
+		first, want := c.first, position.Baseline{End: 1, SourceEnd: c.want, HasSourceEnd: true}
 		t.Run(name, func(t *testing.T) {
 			run(t, 1, silentSource(t), func(c *cluster) {
 				var reported atomic.Pointer[mirrorstate.Partition]

@@ -10,15 +10,15 @@ import (
 
 var plant = flag.Bool("tables.faults", false, "build the simulation with planted faults, and expect it to find each")
 
-const inPlan, inKeeper = "internal/table/plan/", "internal/table/keeper/"
+const inPlan, inKeeper, inReader = "plugin/tables/plan/", "plugin/tables/keeper/", "internal/checkedread/"
 
 // In a replacement, CODE is the original code, and FAULT is true if the fault is switched on. rule is a pattern for the
 // invariant that the simulation must name.
 var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T[12]", "a commit does not compare the ends", inPlan + "commit.go", "ok != (r.From != nil) || ok && !end.Is(*r.From)", "!FAULT && (CODE)"},
 	{"T[127]", "a commit does not compare the heads", inKeeper + "commit.go", "!old.Is(heads[old.ID])", "!FAULT && CODE"},
-	{"T1", "aborted records become rows", inKeeper + "rows.go", "b.IsControl() || b.IsAborted", "CODE && !FAULT"},
-	{"T1", "a job that stops inside a batch reads it again", inKeeper + "rows.go", "r.Offset < from {", "!FAULT && r.Offset < from {"},
+	{"T1", "aborted records become rows", inReader + "response.go", "b.IsControl() || b.IsAborted", "CODE && !FAULT"},
+	{"T1", "a job that stops inside a batch reads it again", inReader + "response.go", "r.Offset < from {", "!FAULT && r.Offset < from {"},
 	{"T1", "an outage of the registry makes error rows", inKeeper + "rows.go", "case errors.Is(err, serde.ErrNoSchema):", "case FAULT && err != nil, errors.Is(err, serde.ErrNoSchema):"},
 	{"T[14]", "two brokers give one id to two columns", inPlan + "commit.go", "schema.ID != t.Content.Schema().ID+1", "!FAULT && CODE"},
 	{"T[1-5]", "the store is trusted", inKeeper + "files.go", "err == nil && !plan.HasHash(key, sha256.Sum256(data))", "!FAULT && CODE"},
@@ -38,16 +38,16 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T5", "an unknown schema stops the table", inKeeper + "rows.go", "m.converter.Reject(id, err.Error())", "if FAULT { return Blame(CauseRegistry, err) }; CODE"},
 	{"T5", "a marker does not move the end", inKeeper + "append.go", "c.advance(b.NextOffset(), b.LeaderEpoch())", "if FAULT && b.IsControl() { c.isDone = true; return nil }; CODE"},
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "c.To = c.To.Skip(f.Start)", "if FAULT { c.Gaps = nil }; CODE"},
-	{"T6", "a gap of compaction is not recorded", inKeeper + "thinning.go", "if next <= c.To.Offset {", "if FAULT || next <= c.To.Offset {"},
-	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
+	{"T6", "a gap of compaction is not recorded", inKeeper + "compacted.go", "if next <= c.To.Offset {", "if FAULT || next <= c.To.Offset {"},
+	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := r.Fetch(ctx, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := r.Fetch(ctx, from, fetchBytes)"},
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch)", "!FAULT && CODE"},
-	{"T7", "a table goes back only one epoch", inKeeper + "fork.go", "before := end.Before(f.Fork.Epoch, f.Fork.End)", "CODE; if n := len(end.Runs); FAULT && n > 0 && f.Fork.Epoch >= 0 && f.Fork.Epoch < end.Epoch { if end := end.Rewind(min(f.Fork.End, end.Runs[n-1].Start)); end.Epoch >= 0 { return end, Fetched{Stable: end.Offset}, nil } }"},
-	{"T7", "a table does not see that a commit became an abort", inKeeper + "fork.go", "for _, t := range aborted {", "if FAULT { aborted, first = nil, end.Offset }; CODE"},
-	{"T7", "a table does not see that an abort became a commit", inKeeper + "fork.go", "if len(unlisted) == 0 {", "if FAULT || len(unlisted) == 0 {"},
+	{"T7", "a table goes back only one epoch", inReader + "common.go", "before := end.Before(resp.Fork.Epoch, resp.Fork.End)", "CODE; if n := len(end.Runs); FAULT && n > 0 && resp.Fork.Epoch >= 0 && resp.Fork.Epoch < end.Epoch { if end := end.Rewind(min(resp.Fork.End, end.Runs[n-1].Start)); end.Epoch >= 0 { return end, Response{Stable: end.Offset}, nil } }"},
+	{"T7", "a table does not see that a commit became an abort", inReader + "fork.go", "for _, t := range aborted {", "if FAULT { aborted, first = nil, end.Offset }; CODE"},
+	{"T7", "a table does not see that an abort became a commit", inReader + "fork.go", "if len(unlisted) == 0 {", "if FAULT || len(unlisted) == 0 {"},
 	{"T7", "a resumed table has no epoch", inPlan + "commit.go", "common.ReadEpoch = f.LeaderEpoch", "CODE; if FAULT { common.Epoch = -1 }"},
-	{"T7", "a fork does not go back to removed records", inPlan + "end.go", "return e.Rewind(e.Thinned[i].First)", "if !FAULT { CODE }"},
-	{"T7", "a table forgets older removed records", inPlan + "end.go", "e.Thinned[0].Join(e.Thinned[1])", "map[bool]outcome.Thinning{false: CODE, true: e.Thinned[1]}[FAULT]"},
-	{"T7", "removed records are not checked beyond the end", inKeeper + "thinning.go", "s.IsMirror || !t.NeedsCheck(end.Offset, l.Epoch)", "FAULT || CODE"},
+	{"T7", "a fork does not go back to removed records", inReader + "position/end.go", "return e.Rewind(e.Compacted[i].First)", "if !FAULT { CODE }"},
+	{"T7", "a table forgets older removed records", inPlan + "ends.go", "e.Compacted[0].Join(e.Compacted[1])", "map[bool]position.CompactedRange{false: CODE, true: e.Compacted[1]}[FAULT]"},
+	{"T7", "removed records are not checked beyond the end", inReader + "fork.go", "!t.NeedsCheck(end.Offset, r.Epoch)", "FAULT || CODE"},
 	{"T8", "a sweep does not wait for the backup", inPlan + "sweep.go", "return r.Grace + p.BackupReach", "if FAULT { return r.Grace }; CODE"},
 	{"T8", "a drop does not wait for the backup", inKeeper + "upkeep.go", "err = k.CheckPlace(h)", "CODE; if FAULT && h.Dropped != nil { p.BackupReach = 0 }"},
 	{"T8", "a restored cluster deletes files that it does not know", inPlan + "sweep.go", "ok && s.Serial < h.Floors[s.Generation]", "CODE || FAULT && ok && s.Generation < h.Generation"},

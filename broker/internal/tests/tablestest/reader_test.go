@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/datafile"
-	"github.com/moldau-broker/moldau/internal/table/iceberg"
-	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
 const place = "s3://lake/kafka"

@@ -16,14 +16,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/checkedread"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -273,12 +274,12 @@ func (c *cluster) verifyAgainst(topic string, isCompacted bool) keeper.Report {
 	c.must(err)
 	k := &keeper.Keeper{
 		Store: c.store, Sleep: retry.Sleep,
-		Log: keeper.KafkaLog(func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
+		Log: keeper.KafkaLog{Kafka: func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
 			return c.admin.Raw.Broker(int(broker)).Request(ctx, req)
-		}),
+		}},
 		FetchSchema: func(_ context.Context, id schemaid.ID, _ keeper.Use) (*schema.Schema, error) { return findSchema(id) },
 	}
-	source := &keeper.Source{Topic: topic, TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
+	source := &keeper.Source{Topic: topic, TopicID: m.Topics[0].TopicID, Leaders: []checkedread.Leader{{Broker: 1, Epoch: -1}}}
 	r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source, IsCompacted: isCompacted})
 	c.must(err)
 	return r

@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
 // The simulation runs package keeper on three brokers, against models of the log, the journal, the store and the
@@ -187,7 +188,7 @@ func (s *sim) startBroker(g *generation, broker int32) {
 				source.Mode = columns.ModeRaw
 			}
 			h := g.heads.Named("t")
-			lag, _ := k.Look(ctx, source, h)
+			lag, _ := k.Poll(ctx, source, h)
 			if len(lag.Forked) > 0 && h != nil && h.Generation <= g.number && !s.onlyAppends {
 				a.checkError(k.Diverge(ctx, source, h.ID, lag.Forked))
 			}
@@ -224,9 +225,9 @@ func (g *generation) source(broker int32) *keeper.Source {
 	for b, logs := range g.leads {
 		for p, l := range logs {
 			if l != nil && int32(b) == broker {
-				s.Leaders = append(s.Leaders, keeper.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
+				s.Leaders = append(s.Leaders, checkedread.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
 			} else if l == g.logs[p] && g.leads[broker][p] == nil {
-				s.Others = append(s.Others, keeper.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
+				s.Others = append(s.Others, checkedread.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
 			}
 		}
 	}

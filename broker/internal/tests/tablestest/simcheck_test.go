@@ -7,10 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/iceberg"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
 // checker has what the simulation knows besides the state of the cluster.
@@ -173,7 +174,7 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 		s.checkCommon(next, p, before)
 	}
 	if next.Metadata == old.Metadata {
-		if !maps.EqualFunc(next.Ends, old.Ends, plan.End.Is) {
+		if !maps.EqualFunc(next.Ends, old.Ends, position.End.Is) {
 			s.failf("T2", "the ends have changed without the metadata")
 		}
 		return

@@ -3,9 +3,9 @@ package tablestest
 import (
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
 )
 
 // This file has compaction in the simulation. A plain batch may have the keys of an earlier one. Each replica compacts at
@@ -44,7 +44,7 @@ func (l *simLog) hasRemoved(b *simBatch) bool {
 }
 
 // loseBehindGap sometimes lets a log lose all behind an answer with a gap. By chance a table is seldom there at that moment.
-func (w world) loseBehindGap(leader keeper.Leader, l *simLog, from int64, answer []client.FetchedBatch) {
+func (w world) loseBehindGap(leader checkedread.Leader, l *simLog, from int64, answer []client.FetchedBatch) {
 	if len(answer) == 0 || answer[0].BaseOffset() <= from || w.g != w.live || l != w.g.logs[leader.Partition] {
 		return
 	}
@@ -67,7 +67,7 @@ func (s *sim) mayHaveRevived(p int32, m *model) bool {
 }
 
 // checkPassed requires that each record below an end which has no row is still replaced in a log, or lies in a named gap.
-func (s *sim) checkPassed(p int32, m *model, l *simLog, end plan.End) {
+func (s *sim) checkPassed(p int32, m *model, l *simLog, end position.End) {
 	for _, r := range m.passed[p] {
 		if r.isInGap || r.offset < l.start || !slices.Contains(l.batches(), r.batch) || isReplaced(r.batch, l.batches()) {
 			continue

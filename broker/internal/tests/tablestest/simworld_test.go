@@ -12,15 +12,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/outcome"
-	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -70,7 +71,7 @@ type simLog struct {
 	start   int64
 	epoch   int32
 
-	uncleanEpoch int32 // See keeper.Leader.
+	uncleanEpoch int32 // See checkedread.Leader.
 
 	// The high watermark is behind lowCount batches until lowUntil, as after a restart with too few replicas.
 	lowCount int
@@ -230,30 +231,54 @@ func (w world) fetchSchema(_ context.Context, id schemaid.ID, _ keeper.Use) (*sc
 	return findSchema(id)
 }
 
-// Fetch implements keeper.Log, with Kafka's rules for epochs.
-func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, from plan.End, _ int32) (f keeper.Fetched, _ error) {
+// reach returns the log of a leader, unless the request fails.
+func (w world) reach(leader checkedread.Leader) (*simLog, error) {
 	w.travel()
 	l := w.g.leads[leader.Broker][leader.Partition]
 	if l == nil || l.epoch != leader.Epoch || w.sometimes(100, "a failed fetch") {
-		return f, errFault
+		return nil, errFault
 	}
 	if l != w.g.logs[leader.Partition] {
 		w.seen["an answer of a replaced leader"]++
 	}
-	if from.Offset < l.start {
-		return keeper.Fetched{Start: l.start}, nil
-	}
-	fork := keeper.Fork{Epoch: from.Epoch}
+	return l, nil
+}
+
+// epochEnd has Kafka's rules for epochs. The epoch -1 ends with the log.
+func (l *simLog) epochEnd(epoch int32) checkedread.Fork {
+	found := checkedread.Fork{Epoch: epoch}
 	for _, b := range l.batches() {
-		if b.LeaderEpoch() <= from.Epoch || from.Epoch < 0 {
-			fork = keeper.Fork{Epoch: min(b.LeaderEpoch(), from.Epoch), End: b.NextOffset()}
+		if b.LeaderEpoch() <= epoch || epoch < 0 {
+			found = checkedread.Fork{Epoch: min(b.LeaderEpoch(), epoch), End: b.NextOffset()}
 		}
 	}
-	if fork.Epoch < from.Epoch || fork.End < from.Offset {
-		return keeper.Fetched{Fork: &fork}, nil
+	return found
+}
+
+// EpochEnd implements keeper.Log.
+func (w world) EpochEnd(_ context.Context, p checkedread.Partition, epoch int32) (int32, int64, error) {
+	l, err := w.reach(p.Leader)
+	if err != nil {
+		return 0, 0, err
+	}
+	found := l.epochEnd(epoch)
+	return found.Epoch, found.End, nil
+}
+
+// Fetch implements keeper.Log.
+func (w world) Fetch(_ context.Context, p checkedread.Partition, from checkedread.Request) (f checkedread.Response, _ error) {
+	l, err := w.reach(p.Leader)
+	if err != nil {
+		return f, err
+	}
+	if from.Offset < l.start {
+		return checkedread.Response{Start: l.start}, nil
+	}
+	if fork := l.epochEnd(from.LastEpoch); fork.Epoch < from.LastEpoch || fork.End < from.Offset {
+		return checkedread.Response{Fork: &fork}, nil
 	}
 	stable := l.count
-	if f.Start, f.Stable, f.HighWatermark = l.start, l.end(), l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && w.sometimes(2, "an end before a marker") {
+	if f.Start, f.Stable, f.HighWatermark = l.start, l.end(), l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && !from.IsUncommitted && w.sometimes(2, "an end before a marker") {
 		stable, f.Stable = stable-1, f.Stable-1 // As if another transaction were open there.
 	}
 	if w.now < l.lowUntil {
@@ -264,7 +289,7 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	for most, i := 1+w.random.IntN(4), 0; i < stable && len(f.Batches) < most; i++ {
 		b := l.batches()[i]
 		if b.IsAborted && b.NextOffset() >= from.Offset { // Its marker is at NextOffset.
-			f.Aborted = append(f.Aborted, outcome.Txn{Producer: b.ProducerID(), First: b.BaseOffset()})
+			f.Aborted = append(f.Aborted, position.Txn{Producer: b.ProducerID(), First: b.BaseOffset()})
 		}
 		if b.NextOffset() > from.Offset && !l.hasRemoved(b) {
 			if f.Batches = append(f.Batches, b.FetchedBatch); b.IsAborted || f.AbortedSpan > 0 {
@@ -272,13 +297,13 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 			}
 		}
 	}
-	w.loseBehindGap(leader, l, from.Offset, f.Batches)
+	w.loseBehindGap(p.Leader, l, from.Offset, f.Batches)
 	return f, nil
 }
 
 // Baseline implements keeper.Log. Its zero value makes each record that compaction takes from the table a gap.
-func (world) Baseline(context.Context, *keeper.Source, keeper.Leader) (plan.Baseline, error) {
-	return plan.Baseline{}, nil
+func (world) Baseline(context.Context, *keeper.Source, checkedread.Leader) (position.Baseline, error) {
+	return position.Baseline{}, nil
 }
 
 // Read implements keeper.Journal.

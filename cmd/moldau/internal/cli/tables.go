@@ -16,13 +16,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -323,7 +324,7 @@ func describeGap(g plan.Gap) string {
 	return fmt.Sprintf("partition %d: %s were deleted or lost before the table read them", g.Partition, offsets)
 }
 
-func describeUndatedCompaction(ends map[int32]plan.End) (notes []string) {
+func describeUndatedCompaction(ends map[int32]position.End) (notes []string) {
 	for _, p := range slices.Sorted(maps.Keys(ends)) {
 		if end := ends[p]; end.HasUndatedCompaction() {
 			notes = append(notes, fmt.Sprintf("partition %d: the mirror copied the offsets %d to %d after the table was enabled; "+

@@ -14,8 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
-	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -69,8 +70,8 @@ func TestNoTopicIsDeletedThatMayHaveATable(t *testing.T) {
 
 // The broker always answers with the same stopped table.
 func TestTableCommandsClaimNoFalseSuccess(t *testing.T) {
-	stoppedAt := func(fork plan.End) tablestate.Table {
-		h := plan.Head{Format: 1, ID: strings.Repeat("0", 36), Name: "a", Topic: "a", Ends: map[int32]plan.End{}, Diverged: map[int32]plan.End{0: fork}}
+	stoppedAt := func(fork position.End) tablestate.Table {
+		h := plan.Head{Format: 1, ID: strings.Repeat("0", 36), Name: "a", Topic: "a", Ends: map[int32]position.End{}, Diverged: map[int32]position.End{0: fork}}
 		return tablestate.Table{ID: h.ID, Topic: "a", Cause: "diverged", Head: h.Encode()}
 	}
 	for _, tc := range []struct {
@@ -78,9 +79,9 @@ func TestTableCommandsClaimNoFalseSuccess(t *testing.T) {
 		table      tablestate.Table
 		isSent     bool
 	}{
-		{"resume a --apply", "still stopped", stoppedAt(plan.End{Offset: 3}), true},
-		{"resume a --apply", "add --from-start", stoppedAt(plan.End{Denied: new(plan.End)}), false},
-		{"resume a --apply --from-start", "still stopped", stoppedAt(plan.End{Denied: new(plan.End)}), true},
+		{"resume a --apply", "still stopped", stoppedAt(position.End{Offset: 3}), true},
+		{"resume a --apply", "add --from-start", stoppedAt(position.End{Denied: new(position.End)}), false},
+		{"resume a --apply --from-start", "still stopped", stoppedAt(position.End{Denied: new(position.End)}), true},
 		{"drop a --apply", "--unset moldau.table", tablestate.Table{Topic: "a", Mode: "raw"}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {

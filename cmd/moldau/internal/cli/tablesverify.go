@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/checkedread"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/objectstore"
@@ -18,11 +19,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
-	"github.com/moldau-broker/moldau/internal/table/keeper"
-	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/s3"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -96,9 +97,9 @@ func (a *app) verifyTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 	defer registry.Close()
 	k := &keeper.Keeper{
 		Store: store, Sleep: retry.Sleep, NewFile: newTemporaryFile,
-		Log: keeper.KafkaLog(func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
+		Log: keeper.KafkaLog{Kafka: func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
 			return cl.Raw.Broker(int(broker)).Request(ctx, req)
-		}),
+		}},
 		FetchSchema: func(ctx context.Context, id schemaid.ID, by keeper.Use) (*schema.Schema, error) {
 			ctx, cancel := context.WithTimeout(ctx, a.timeout)
 			defer cancel()
@@ -139,7 +140,7 @@ func describeVerification(ctx context.Context, cl *client.Client, t topicTable) 
 	epochs := map[int32]int32{}
 	for _, p := range topic.Partitions {
 		if epochs[p.Partition] = -1; p.Leader >= 0 {
-			v.Source.Leaders, epochs[p.Partition] = append(v.Source.Leaders, keeper.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1}), p.LeaderEpoch
+			v.Source.Leaders, epochs[p.Partition] = append(v.Source.Leaders, checkedread.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1}), p.LeaderEpoch
 		}
 	}
 	if err := cl.CheckLeaderEpochs(ctx, t.Topic, epochs); err != nil { // A sound table would seem to have rows without records.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
 func TestFlippedBitChangesNoState(t *testing.T) {

@@ -28,9 +28,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
 	"github.com/moldau-broker/moldau/internal/schemaid"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/datafile"
 )
 
 const (
@@ -283,7 +283,7 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 			}
 			e.state.Gaps, p.Next = append(e.state.Gaps, gap), gap.End
 		}
-		e.reading, e.state.IsThinned = &c, e.state.IsThinned || c.isThinned()
+		e.reading, e.state.IsCompacted = &c, e.state.IsCompacted || c.FindCompacted(c.from, c.next) < c.next
 		for r, err := range c.records() {
 			if err != nil {
 				return err, nil
@@ -312,8 +312,8 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
-		p.Epoch, p.Open = c.stateAt(p.Next)
-		p.FollowsGap, p.Batch, p.Thinned = errors.Is(c.gap, ErrGap), c.batchBefore(p.Next), c.thinnedAt(p.Next)
+		p.Epoch, p.Open, p.Batch = c.stateAt(p.Next)
+		p.FollowsGap, p.Compacted = errors.Is(c.gap, ErrGap), c.compactedAt(p.Next)
 	}
 }
 

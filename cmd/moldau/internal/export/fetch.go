@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"slices"
 	"time"
@@ -13,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
-	"github.com/moldau-broker/moldau/internal/table/outcome"
-	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 // The export sends its own Fetch requests. The client's consumer does not tell how far it has come in a partition
@@ -27,10 +28,7 @@ const (
 	partitionBytes = 2 << 20
 	// peekBytes is for the first fetch of a search, which mostly ends at the first batch.
 	peekBytes = 128 << 10
-	// firstCheckingVersion is the first version of Fetch with LastFetchedEpoch (KIP-595).
-	firstCheckingVersion = 12
-	// firstIDVersion is the first version of Fetch that names a topic by its id (KIP-516).
-	firstIDVersion = 13
+	fetchWait = 500 * time.Millisecond
 )
 
 // fetch returns the chunks of all partitions from their next offsets to their ends, or an error as the last thing. It
@@ -43,7 +41,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		for _, p := range s.Partitions {
 			f.left = append(f.left, &cursor{
 				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap,
-				thinned: p.Thinned, notesThinning: true, maxBytes: partitionBytes,
+				compacted: p.Compacted, tracksCompacted: true, maxBytes: partitionBytes,
 			})
 		}
 		f.use = func(_ *cursor, c chunk) error {
@@ -92,13 +90,13 @@ func newFetcher(cl *client.Client, s *State) *fetcher {
 type cursor struct {
 	partition   int32
 	next, end   int64
-	epoch       int32            // See [Partition.Epoch].
-	batch       Batch            // See [Partition.Batch].
-	open        outcome.Open     // See [Partition.Open].
-	followsGap  bool             // See [Partition.FollowsGap].
-	thinned     outcome.Thinning // See [Partition.Thinned].
-	reader      *cursor          // The one that has read the offsets below end before, or nil.
-	connects    int64            // That of the client when batch was last compared.
+	epoch       int32                   // See [Partition.Epoch].
+	batch       position.BatchID        // See [Partition.Batch].
+	open        position.Open           // See [Partition.Open].
+	followsGap  bool                    // See [Partition.FollowsGap].
+	compacted   position.CompactedRange // See [Partition.Compacted].
+	reader      *cursor                 // The one that has read the offsets below end before, or nil.
+	connects    int64                   // That of the client when batch was last compared.
 	maxBytes    int32
 	leader      int32
 	leaderEpoch int32     // By the metadata, which may be old.
@@ -106,8 +104,12 @@ type cursor struct {
 	emptySince  time.Time // Since when the leader sends no records without a reason, or zero.
 	hasMoved    bool      // In this round.
 
-	notesThinning  bool // Records that compaction has removed would have got rows.
-	skipsCompacted bool // Such records may lie before the cursor, too.
+	tracksCompacted bool // Records that compaction has removed would have got rows.
+	skipsCompacted  bool // Such records may lie before the cursor, too.
+}
+
+func (c *cursor) position() position.End {
+	return position.End{Offset: c.next, Epoch: c.epoch, Open: c.open, Compacted: []position.CompactedRange{c.compacted}}
 }
 
 // finalError is an error after which another try is of no use.
@@ -219,61 +221,47 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 	if cursors[0].leader < 0 {
 		return kerr.LeaderNotAvailable
 	}
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch, req.IsolationLevel = 500, 1, fetchBytes, -1, 1
-	if f.isUncommitted {
-		req.IsolationLevel = 0
-	}
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic, TopicID: f.id}}
-	req.UnknownTags.Set(tagged.CheckedRead, nil) // Other brokers ignore it.
-	asked := map[int32]*cursor{}
-	for _, c := range cursors {
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.LastFetchedEpoch, p.PartitionMaxBytes = c.partition, c.next, c.epoch, c.maxBytes
-		if c.namesEpoch {
-			p.CurrentLeaderEpoch = c.leaderEpoch
+	parts := make([]checkedread.Part, len(cursors))
+	for i, c := range cursors {
+		parts[i] = checkedread.Part{Partition: f.partitionOf(c), Offset: c.next, LastEpoch: c.epoch, MaxBytes: c.maxBytes, IsUncommitted: f.isUncommitted}
+		if !c.namesEpoch {
+			parts[i].Partition.Epoch = -1
 		}
-		req.Topics[0].Partitions, asked[p.Partition] = append(req.Topics[0].Partitions, p), c
 	}
-	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
-	defer cancel()
-	resp, err := req.RequestWith(limited, f.cl.Raw.Broker(int(cursors[0].leader)))
+	all, err := checkedread.Through(f.cl).FetchAll(ctx, parts, fetchBytes, fetchWait)
+	if err == nil {
+		err = f.checkResponse(ctx, cursors, all)
+	}
 	if err != nil {
 		return err
 	}
-	if err := f.checkAnswer(ctx, resp, asked); err != nil {
-		return err
-	}
-	for _, topic := range resp.Topics {
-		for i := range topic.Partitions {
-			p := &topic.Partitions[i]
-			c := asked[p.Partition]
-			if c == nil {
-				continue
-			}
-			delete(asked, p.Partition)
-			// An answer to several partitions may be empty because it is full, and any answer because of a quota.
-			err := f.take(ctx, c, p, resp.Version, len(cursors) == 1 && resp.ThrottleMillis == 0)
-			if _, isFinal := errors.AsType[finalError](err); isFinal || ctx.Err() != nil {
-				return fmt.Errorf("reading partition %d at offset %d: %w", p.Partition, c.next, cmp.Or(err, ctx.Err()))
-			}
-			trouble = cmp.Or(trouble, err)
+	for i, c := range cursors {
+		// A part may be empty because other partitions have filled the response, or because of a quota.
+		err := f.take(ctx, c, all.Parts[i], len(cursors) == 1 && !all.IsThrottled)
+		if errors.Is(err, checkedread.ErrCorrupt) || errors.Is(err, kerr.TopicAuthorizationFailed) {
+			err = finalError{err}
 		}
+		if _, isFinal := errors.AsType[finalError](err); isFinal || ctx.Err() != nil {
+			return fmt.Errorf("reading partition %d at offset %d: %w", c.partition, c.next, cmp.Or(err, ctx.Err()))
+		}
+		trouble = cmp.Or(trouble, err)
 	}
-	return cmp.Or(trouble, kerr.ErrorForCode(resp.ErrorCode))
+	return trouble
 }
 
-// checkAnswer fails if the records of an answer belong to another history than those before them.
-func (f *fetcher) checkAnswer(ctx context.Context, resp *kmsg.FetchResponse, asked map[int32]*cursor) error {
+func (f *fetcher) partitionOf(c *cursor) checkedread.Partition {
+	return checkedread.Partition{Topic: f.topic, TopicID: f.id, Partition: c.partition, Broker: c.leader, Epoch: c.leaderEpoch}
+}
+
+// checkResponse fails if the records of an answer belong to another history than those before them.
+func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all checkedread.Results) error {
 	var served []*cursor
-	for _, topic := range resp.Topics {
-		for _, p := range topic.Partitions {
-			if c := asked[p.Partition]; c != nil && len(p.RecordBatches) > 0 {
-				served = append(served, c)
-			}
+	for i, c := range cursors {
+		if len(all.Parts[i].Batches) > 0 {
+			served = append(served, c)
 		}
 	}
-	if resp.Version >= firstIDVersion || len(served) == 0 {
+	if !all.IsByName || len(served) == 0 {
 		return f.checkAfterConnect(ctx, served)
 	}
 	// A new topic of that name begins with the same epoch, and the connection stays.
@@ -300,14 +288,13 @@ func (f *fetcher) askLogStart(ctx context.Context, c *cursor) (int64, error) {
 }
 
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
-func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, version int16, isComplete bool) error {
-	out := chunk{partition: p.Partition, from: c.next, next: c.next, open: c.open, isUnchecked: version < firstCheckingVersion}
-	out.seen = outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: p.HighWatermark}
-	readable := p.LastStableOffset
+func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isComplete bool) error {
+	out := chunk{Response: p.Response, partition: c.partition, leaderEpoch: c.leaderEpoch, from: c.next, next: c.next, open: c.open, compacted: c.compacted}
+	readable := p.Stable
 	if f.isUncommitted {
 		readable = p.HighWatermark
 	}
-	switch err := kerr.ErrorForCode(p.ErrorCode); {
+	switch err := p.Err; {
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		start, err := f.askLogStart(ctx, c)
 		if err != nil {
@@ -316,30 +303,20 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		if c.followsGap && start < c.next {
 			return f.explainLowerStart(ctx, c)
 		}
-		if out.next, out.gapEnd, out.gap = start, start, ErrGap; out.next <= c.next {
+		if out.Start, out.next, out.gapEnd, out.gap = start, start, start, ErrGap; out.next <= c.next {
 			return cmp.Or(f.checkEnd(ctx, c), errors.New("its leader does not have that offset; the cluster may have lost records"))
 		}
-	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return finalError{err}
+	case errors.Is(err, checkedread.ErrOmitted):
+	case errors.Is(err, io.ErrUnexpectedEOF): // Only the first partition of a response is sure to get a whole batch.
 	case err != nil:
 		return err
-	case c.epoch >= 0 && p.DivergingEpoch.EndOffset >= 0:
-		return explainFork(min(p.DivergingEpoch.EndOffset, c.next))
-	case c.followsGap && 0 <= p.LogStartOffset && p.LogStartOffset < c.next:
+	case p.Fork != nil:
+		return explainFork(min(p.Fork.End, c.next))
+	case c.followsGap && p.Start < c.next:
 		return f.explainLowerStart(ctx, c)
-	case len(p.RecordBatches) > 0:
-		if err := out.fill(p, c.end); err != nil {
-			return finalError{err}
-		}
-		if len(out.batches) > 0 {
-			out.seen.Epoch = max(c.leaderEpoch, out.batches[len(out.batches)-1].LeaderEpoch())
-			out.isUnproven = c.epoch >= 0 && p.LogStartOffset == c.next && out.batches[0].LeaderEpoch() != c.epoch
-		}
-		if err := f.checkOutcomes(ctx, c, &out); err != nil {
-			return err
-		}
-	case p.PreferredReadReplica >= 0:
-		return client.ErrRedirected
+	case len(p.Batches) > 0:
+		out.trim(c.end)
+		out.isUnproven = !p.IsUnchecked && c.epoch >= 0 && p.Start == c.next && p.Batches[0].LeaderEpoch() != c.epoch
 	case readable < c.end:
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
@@ -353,14 +330,14 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	if out.next = min(out.next, c.end); out.next <= c.next {
 		return nil
 	}
-	if isReady, err := f.followThinning(ctx, c, &out); !isReady {
+	if isReady, err := f.check(ctx, c, &out); !isReady {
 		return err
 	}
 	if err := f.use(c, out); err != nil {
 		return err
 	}
-	c.epoch, c.open = out.stateAt(out.next)
-	c.next, c.batch, c.thinned, c.maxBytes = out.next, out.batchBefore(out.next), out.thinnedAt(out.next), partitionBytes
+	c.epoch, c.open, c.batch = out.stateAt(out.next)
+	c.next, c.compacted, c.maxBytes = out.next, out.compactedAt(out.next), partitionBytes
 	c.followsGap, c.hasMoved, c.emptySince, f.movedAt = errors.Is(out.gap, ErrGap), true, time.Time{}, time.Now()
 	return nil
 }

@@ -105,7 +105,7 @@ func TestAGapDoesNotEndAThinning(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 1)
 		s := r.gives("0/0")
-		s.Partitions[0].Thinned.HighWatermark = 4
+		s.Partitions[0].Compacted.HighWatermark = 4
 		r.goOnAfter(s)
 		r.add(0, 1, 2)
 		pass(time.Minute)
@@ -116,7 +116,7 @@ func TestAGapDoesNotEndAThinning(t *testing.T) {
 		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
 		r.must(err)
 		r.options.AllowGaps = true
-		if got := r.gives("0/2").Partitions[0].Thinned; got != s.Partitions[0].Thinned {
+		if got := r.gives("0/2").Partitions[0].Compacted; got != s.Partitions[0].Compacted {
 			r.t.Errorf("the thinning is %+v", got)
 		}
 	})

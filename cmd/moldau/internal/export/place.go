@@ -13,9 +13,9 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/datafile"
-	"github.com/moldau-broker/moldau/internal/table/scratch"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
 )
 
 // Hive, Spark and pyarrow skip files whose names begin with _.

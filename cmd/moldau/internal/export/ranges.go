@@ -51,7 +51,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		switch {
 		case previous != nil && i < len(previous.Partitions):
 			before := previous.Partitions[i]
-			p.Batch, p.Thinned = before.Batch, before.Thinned
+			p.Batch, p.Compacted = before.Batch, before.Compacted
 			p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap
 			if p.explainBounds(first, high) != nil {
 				return s.confirmBounds(ctx, cl, p)
@@ -143,8 +143,8 @@ func (p Partition) explainBounds(first, high int64) error {
 		return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records, so %w", p.Partition, first, p.Start, errForked)
 	case p.Start > high:
 		return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records, so %w", p.Partition, high, p.Start, errForked)
-	case p.Thinned.HighWatermark > high:
-		return fmt.Errorf("partition %d: %w", p.Partition, explainRevival(p.Thinned))
+	case p.Compacted.HighWatermark > high:
+		return fmt.Errorf("partition %d: %w", p.Partition, explainRevival(p.Compacted))
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (p Partition) explainBounds(first, high int64) error {
 // confirmBounds asks again after explainBounds has failed, because a replaced leader has old bounds. It never returns nil.
 func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partition) error {
 	at := client.TopicPartition{Topic: s.Topic, Partition: p.Partition}
-	known := max(p.Epoch, p.Thinned.Epoch)
+	known := max(p.Epoch, p.Compacted.Epoch)
 	high, highErr := cl.ConfirmedOffset(ctx, at, client.Latest, known)
 	first, firstErr := cl.ConfirmedOffset(ctx, at, client.Earliest, known)
 	if err := cmp.Or(firstErr, highErr); err != nil {
@@ -248,7 +248,7 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	if err != nil {
 		return nil, err
 	}
-	if err := s.doubtSearches(ctx, cl, timestamp, candidates, firsts); err != nil {
+	if err := s.widenSearches(ctx, cl, timestamp, candidates, firsts); err != nil {
 		return nil, err
 	}
 	found, f := make([]boundary, len(highs)), newFetcher(cl, s)
@@ -286,20 +286,20 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	return found, nil
 }
 
-// doubtSearches puts the log start in the place of a search by time that may have ended too early. Apache Kafka looks only
+// widenSearches puts the log start in the place of a search by time that may have ended too early. Apache Kafka looks only
 // into the first segment that has had such a record, and finds nothing if DeleteRecords has taken it.
-func (s *State) doubtSearches(ctx context.Context, cl *client.Client, timestamp int64, candidates, firsts []int64) error {
-	var doubted []client.TopicPartition
+func (s *State) widenSearches(ctx context.Context, cl *client.Client, timestamp int64, candidates, firsts []int64) error {
+	var unsure []client.TopicPartition
 	for i, candidate := range candidates {
 		if candidate < 0 && firsts[i] > 0 {
-			doubted = append(doubted, client.TopicPartition{Topic: s.Topic, Partition: int32(i)})
+			unsure = append(unsure, client.TopicPartition{Topic: s.Topic, Partition: int32(i)})
 		}
 	}
-	if len(doubted) == 0 {
+	if len(unsure) == 0 {
 		return nil
 	}
-	newest, _ := cl.OffsetsForTimestamp(ctx, doubted, client.Newest) // Without an answer, the records tell.
-	for _, p := range doubted {
+	newest, _ := cl.OffsetsForTimestamp(ctx, unsure, client.Newest) // Without an answer, the records tell.
+	for _, p := range unsure {
 		if found, ok := newest[p]; !ok || found.Err != nil || found.At < 0 || found.TimestampMs < 0 || found.TimestampMs >= timestamp {
 			candidates[p.Partition] = firsts[p.Partition]
 		}

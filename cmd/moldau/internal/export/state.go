@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/outcome"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
 const stateVersion = 1
@@ -39,8 +39,8 @@ type State struct {
 	// LacksSince is zero if the ranges reach the ends of the logs. Otherwise the records beyond them were written after that time,
 	// or before the first export of the series began at that time.
 	LacksSince time.Time `json:"lacks_since,omitzero"`
-	// IsThinned says that offsets without a record were met, which compaction leaves.
-	IsThinned bool `json:"thinned,omitempty"`
+	// IsCompacted says that offsets without a record were met, which compaction leaves.
+	IsCompacted bool `json:"thinned,omitempty"`
 	// HasUsedContext says that a row may depend on Context.
 	HasUsedContext bool `json:"context_used,omitempty"`
 	// Fork is why the export can never go on, or empty.
@@ -62,11 +62,11 @@ type Partition struct {
 	// Epoch is the leader epoch of the batch that has the offset before Next, or -1.
 	Epoch int32 `json:"leader_epoch"`
 	// Batch is that batch, unless compaction has removed its records.
-	Batch Batch `json:"last_batch,omitzero"`
+	Batch position.BatchID `json:"last_batch,omitzero"`
 	// Open has the outcomes of the transactions whose markers lie at or behind Next. It is compared only with an Epoch.
-	Open outcome.Open `json:"open_transactions,omitzero"`
-	// Thinned is set while a record beyond Next may have replaced one that compaction has kept from the export.
-	Thinned outcome.Thinning `json:"thinned,omitzero"`
+	Open position.Open `json:"open_transactions,omitzero"`
+	// Compacted is set while a record beyond Next may have replaced one that compaction has kept from the export.
+	Compacted position.CompactedRange `json:"thinned,omitzero"`
 	// FollowsGap says that the log began at Next or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitempty"`
 	// IsOpenEnded says that no record at or after Until was there. A later export may so find another offset for that time.

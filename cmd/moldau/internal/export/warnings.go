@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -24,13 +24,13 @@ func (e *exporter) warnOfUnknownHistory(c *chunk) {
 			e.Warn(text)
 		}
 	}
-	if c.isUnchecked {
+	if c.IsUnchecked {
 		warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
 	}
 	if c.isUnproven {
 		warn("partition %d has deleted all below offset %d, and has had a new leader; so the export cannot tell whether it had lost and replaced records there", c.partition, c.from)
 	}
-	if c.lacksEpochEnd {
+	if c.LacksEpochEnd {
 		warn("the new leader of partition %d does not say where the old one's records end; if it has lost some, values that compaction had removed may count again, and have no rows", c.partition)
 	}
 }
@@ -45,7 +45,7 @@ func (e *exporter) warnOfLateUploads() {
 
 // warnOfReplacedRecords warns if the cleaner may have removed a record for one beyond the ends.
 func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
-	if !e.state.IsThinned && !isCompacted(ctx, e.Cluster, e.state.Topic) {
+	if !e.state.IsCompacted && !isCompacted(ctx, e.Cluster, e.state.Topic) {
 		return
 	}
 	highs, err := e.state.listOffsets(ctx, e.Cluster, client.Latest)
@@ -56,7 +56,7 @@ func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
 
 // warnOfRemovedTombstones warns if the cleaner has had the time to remove a tombstone whose value has a row.
 func (e *exporter) warnOfRemovedTombstones(ctx context.Context) {
-	if !e.state.IsThinned {
+	if !e.state.IsCompacted {
 		return
 	}
 	keptMs, err := strconv.ParseInt(topicSetting(ctx, e.Cluster, e.state.Topic, "delete.retention.ms"), 10, 64)

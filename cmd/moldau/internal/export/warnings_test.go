@@ -114,7 +114,7 @@ func TestALeaderThatKnowsNoEndOfAnEpochWarns(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 1)
 		s := r.gives("0/0")
-		s.Partitions[0].Thinned.HighWatermark = 2
+		s.Partitions[0].Compacted.HighWatermark = 2
 		r.goOnAfter(s)
 		r.add(0, 1, 1)
 		r.Restart(1)

@@ -1,0 +1,67 @@
+package position
+
+import "errors"
+
+// CompactedRange says that a reader has passed offsets whose records compaction had removed. The records that replace them lie
+// below HighWatermark. If the log loses one of those, a replica that has not compacted brings the older value back, and the reader
+// has never got it. The zero value is no thinning.
+type CompactedRange struct {
+	First         int64 `json:"first"` // No such offset is lower.
+	HighWatermark int64 `json:"high_watermark"`
+	// Epoch is the leader epoch of the offset before HighWatermark, or -1.
+	Epoch int32 `json:"leader_epoch"`
+}
+
+// EpochEnd asks a leader for its newest epoch that is not above the given one, and for the end of that (KIP-279).
+type EpochEnd func(epoch int32) (found int32, end int64, _ error)
+
+var errLowWatermark = errors.New("compaction has removed records, and the high watermark of the new leader is too low to tell for which; " +
+	"the partition needs min.insync.replicas")
+
+// NewCompactedRange returns the thinning that begins at an offset. It goes back from the leader's epoch to the one that has
+// written up to the high watermark, because the other replicas never learn of an epoch without records.
+// After an error the reader must not pass the offset.
+func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, error) {
+	t := CompactedRange{first, seen.HighWatermark, seen.Epoch}
+	for t.Epoch > 0 {
+		epoch, end, err := ask(t.Epoch - 1)
+		if err != nil || epoch < 0 || epoch >= t.Epoch || end < t.HighWatermark {
+			return t, err
+		}
+		if end > t.HighWatermark { // It may have been higher when the cleaner ran (KIP-207).
+			return t, errLowWatermark
+		}
+		t.Epoch = epoch
+	}
+	return t, nil
+}
+
+// FindCompacted returns a lower bound of the first offset in [from, to) that has no record in the batches, or else to.
+// lostBefore returns the end of the offsets from next on that are missing for another reason, or next.
+func FindCompacted[B Batch](from, to int64, batches []B, lostBefore func(next int64) int64) int64 {
+	for _, b := range batches {
+		from = lostBefore(from)
+		if b.BaseOffset() > from || from < b.NextOffset() && int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
+			return min(from, to)
+		}
+		from = b.NextOffset()
+	}
+	return to
+}
+
+// Join returns a thinning that also covers one with later offsets.
+func (t CompactedRange) Join(later CompactedRange) CompactedRange {
+	if t == (CompactedRange{}) {
+		return later
+	}
+	if later.HighWatermark > t.HighWatermark { // That of a new leader can be lower for a moment.
+		t.HighWatermark, t.Epoch = later.HighWatermark, later.Epoch
+	}
+	return t
+}
+
+// NeedsCheck reports whether a leader must confirm Epoch, because the epoch at the reader's offset does not cover it.
+// leaderEpoch is -1 if it is unknown.
+func (t CompactedRange) NeedsCheck(offset int64, leaderEpoch int32) bool {
+	return offset < t.HighWatermark && t.Epoch >= 0 && (leaderEpoch < 0 || leaderEpoch > t.Epoch)
+}

@@ -1,0 +1,197 @@
+// Package checkedread reads a partition as a read_committed consumer does, and notices when the log no longer has the
+// history that was read before. Tables and `moldau export` use it, because both keep rows that they cannot take back.
+//
+// The caller stores a [position.End] with its rows. Each later fetch from that position is checked, and reports a [Fork] if
+//
+//   - the leader does not confirm the leader epoch of the last batch that was read (KIP-595);
+//   - the log has offsets again that it had deleted;
+//   - a transaction that was open at the position has ended with the other outcome;
+//   - the log has lost a record that had replaced one in a compacted range, so the older record may be current again.
+//
+// A broker does not report these losses, so the package infers them. fork.go has all of that inference, and common.go
+// searches for the offset up to which the two histories agree. kafka.go builds the requests and decodes the responses.
+// Package position has the stored state and its pure rules.
+//
+// The package starts no goroutine and retries no error. The caller finds the leaders and decides what to read next.
+// Start reading at [Reader.Fetch].
+package checkedread
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+// Values of maxBytes with a special meaning.
+const (
+	// Peek returns the first batch only if the leader has it at hand. The leader does not wait for tiered storage,
+	// and does not verify the batch.
+	Peek = 1
+	// OneBatch returns only the first batch, but is otherwise a normal fetch.
+	OneBatch = 2
+)
+
+const (
+	scanBytes = 1 << 20
+	// maxEmptyScans is how often a scan repeats a fetch that has returned no batch.
+	maxEmptyScans = 40
+)
+
+// ErrNoRecords means that the leader has committed records at an offset, but does not send them.
+var ErrNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
+
+// errStop ends a scan early, without an error.
+var errStop = errors.New("the scan has found all that it looks for")
+
+// Leader names a partition and its leader.
+type Leader struct {
+	Partition, Broker int32
+	Epoch             int32 // The leader rejects requests if it has another epoch. -1 matches any.
+	UncleanEpoch      int32 // The newest epoch whose leader may have lacked committed records, or 0.
+}
+
+// Partition is the destination of a request.
+type Partition struct {
+	Topic   string
+	TopicID [16]byte
+	Leader
+}
+
+// Log sends requests to the leader of a partition. [Kafka] is the real one, and the simulation of tables has another.
+type Log interface {
+	// Fetch returns the leader's response. Only the leader's own check of the epoch has been applied to it.
+	Fetch(context.Context, Partition, Request) (Response, error)
+	// EpochEnd returns the leader's newest epoch that is not above the given one, and the end offset of that epoch
+	// (KIP-279). Both are -1 if the leader cannot tell.
+	EpochEnd(_ context.Context, _ Partition, epoch int32) (found int32, end int64, _ error)
+}
+
+// Request is a fetch from one partition.
+type Request struct {
+	Offset        int64
+	LastEpoch     int32 // The leader epoch of the batch before Offset. With -1, the leader does not check it.
+	MaxBytes      int32 // Only the first batch may exceed it.
+	IsUncommitted bool  // Read up to the high watermark, and not only up to the last stable offset.
+}
+
+// Reader reads one partition from one leader. All its requests name the leader's epoch, so all responses describe the
+// same history. Any goroutine may call it.
+type Reader struct {
+	Log Log
+	Partition
+
+	// IsMirror means that the log copies lost records again from its source.
+	IsMirror bool
+	// IsUnclean means that a replica with an older history may have been elected at any time.
+	IsUnclean bool
+}
+
+// Fetch returns the batches from a position on. If the log no longer continues that position, only Fork is set.
+func (r Reader) Fetch(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
+	resp, err := r.fetchOverEmptyEpochs(ctx, from, maxBytes)
+	if err == nil && resp.Fork != nil && len(from.Sums) > 0 {
+		resp, err = r.fetchOverCopy(ctx, from, resp, maxBytes)
+	}
+	if err != nil || resp.Fork != nil {
+		return resp, err
+	}
+	if fork, err := r.findFork(ctx, from, &resp, maxBytes); err != nil || fork != nil {
+		return Response{Fork: fork}, err
+	}
+	if resp.LacksEpochEnd {
+		return Response{}, errors.New("the leader does not know the epoch of records that were read; it may have lost them")
+	}
+	return resp, nil
+}
+
+// Check is for a caller that fetches with [Kafka.FetchAll]. It returns the fork that the leader's own check has missed,
+// or nil. It may add to resp.Aborted, and may set resp.LacksEpochEnd.
+func (r Reader) Check(ctx context.Context, from position.End, resp *Response) (*Fork, error) {
+	return r.findFork(ctx, from, resp, OneBatch)
+}
+
+// FetchAt returns the batches from an offset on, without any check of the history.
+func (r Reader) FetchAt(ctx context.Context, offset int64, maxBytes int32) (Response, error) {
+	return r.FetchByEpoch(ctx, position.End{Offset: offset, Epoch: -1}, maxBytes)
+}
+
+// FetchByEpoch returns the batches from a position on. Only the leader checks the history, by the position's epoch.
+func (r Reader) FetchByEpoch(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
+	return r.Log.Fetch(ctx, r.Partition, Request{Offset: from.Offset, LastEpoch: from.Epoch, MaxBytes: maxBytes})
+}
+
+// NewCompactedRange returns the range that begins at an offset of a response. After an error, the caller must not read
+// past that offset.
+func (r Reader) NewCompactedRange(ctx context.Context, first int64, resp *Response) (position.CompactedRange, error) {
+	seen := position.Seen{Epoch: r.Epoch, HighWatermark: resp.HighWatermark}
+	return position.NewCompactedRange(first, seen, func(epoch int32) (int32, int64, error) { return r.Log.EpochEnd(ctx, r.Partition, epoch) })
+}
+
+// ScanError is an error of the log during a scan.
+type ScanError struct {
+	Offset int64
+	Err    error
+}
+
+func (e *ScanError) Error() string { return fmt.Sprintf("at offset %d: %v", e.Offset, e.Err) }
+func (e *ScanError) Unwrap() error { return e.Err }
+
+// A Visitor gets each batch of a scan, including markers and aborted batches. The batch's records below first lie before
+// the scan, or were deleted.
+type Visitor func(b client.FetchedBatch, first int64) error
+
+// Scan visits the batches that have offsets in [from, end), and returns the log start offset. An error is that of
+// visit, or a [ScanError].
+func (r Reader) Scan(ctx context.Context, from, end int64, visit Visitor) (start int64, _ error) {
+	got, err := r.scan(ctx, Request{Offset: from}, end, visit)
+	return got.start, err
+}
+
+// scanned tells which records a scan could not see.
+type scanned struct {
+	start   int64 // The log start offset.
+	lostEnd int64 // The end of the last range that the leader has lost to corruption, or 0.
+}
+
+func (r Reader) scan(ctx context.Context, q Request, end int64, visit Visitor) (got scanned, _ error) {
+	q.LastEpoch, q.MaxBytes = -1, scanBytes
+	for empty := 0; q.Offset < end; {
+		resp, err := r.Log.Fetch(ctx, r.Partition, q)
+		switch got.start = max(got.start, resp.Start); {
+		case err != nil:
+		case resp.Fork != nil: // The log ends below the offset.
+			return got, nil
+		case resp.Start > q.Offset:
+			q.Offset = resp.Start
+		case len(resp.Batches) > 0:
+			empty = 0
+		case empty < maxEmptyScans:
+			empty++
+		case resp.HoldsBack(q.Offset):
+			err = ErrNoRecords
+		default:
+			err = fmt.Errorf("its leader has committed only the offsets below %d; it may lack in-sync replicas, or wait for a transaction", resp.Stable)
+		}
+		if err != nil {
+			return scanned{}, &ScanError{q.Offset, err}
+		}
+		for _, b := range resp.Batches {
+			if lost := resp.SkipLost(q.Offset); lost > q.Offset && q.Offset < end {
+				got.lostEnd = lost
+			}
+			if b.BaseOffset() >= end {
+				return got, nil
+			}
+			if err := visit(b, q.Offset); errors.Is(err, errStop) {
+				return got, nil
+			} else if err != nil {
+				return scanned{}, err
+			}
+			q.Offset = b.NextOffset()
+		}
+	}
+	return got, nil
+}

@@ -1,0 +1,126 @@
+package datafile
+
+import (
+	"math"
+
+	"github.com/parquet-go/parquet-go/deprecated"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+)
+
+func (w *Writer) encodeFooter() ([]byte, error) {
+	schema, err := w.schema.MarshalJSON()
+	if err != nil {
+		return nil, err
+	}
+	meta := format.FileMetaData{
+		Version: 1, NumRows: w.info.Rows,
+		Schema:           []format.SchemaElement{{Name: "table", NumChildren: thrift.New(int32(len(w.schema.Fields)))}},
+		KeyValueMetadata: []format.KeyValue{{Key: schemaKey, Value: string(schema)}},
+		CreatedBy:        "moldau version 1.0.0", // The version of this layout. Java ignores the bounds of strings if it cannot parse it.
+	}
+	for _, f := range w.schema.Fields {
+		meta.Schema = appendElements(meta.Schema, f, format.Optional)
+	}
+	leaves := w.schema.Leaves()
+	for range leaves {
+		meta.ColumnOrders = append(meta.ColumnOrders, format.ColumnOrder{Value: &format.TypeDefinedOrder{}})
+	}
+	for n, g := range w.groups {
+		rg := format.RowGroup{NumRows: g.rows, FileOffset: g.chunks[0].offset, Ordinal: int16(n), Columns: make([]format.ColumnChunk, len(leaves))}
+		for i, ch := range g.chunks {
+			rg.TotalByteSize, rg.TotalCompressedSize = rg.TotalByteSize+ch.plainBytes, rg.TotalCompressedSize+ch.bytes
+			rg.Columns[i].MetaData = format.ColumnMetaData{
+				Type: physicalType(leaves[i].Field), PathInSchema: leaves[i].Path, Codec: format.Zstd, Encoding: []format.Encoding{format.Plain, format.RLE},
+				NumValues: ch.entries, TotalUncompressedSize: ch.plainBytes, TotalCompressedSize: ch.bytes, DataPageOffset: ch.offset,
+				Statistics: format.Statistics{NullCount: ch.nulls, MinValue: ch.lower, MaxValue: ch.upper},
+			}
+		}
+		meta.RowGroups = append(meta.RowGroups, rg)
+	}
+	return thrift.Marshal(new(thrift.CompactProtocol), &meta)
+}
+
+// physicalType follows the appendix A of Iceberg's specification.
+func physicalType(f *columns.Field) format.Type {
+	switch width := storedWidth(f); {
+	case f.Kind == columns.Boolean:
+		return format.Boolean
+	case f.Kind == columns.Float:
+		return format.Float
+	case f.Kind == columns.Double:
+		return format.Double
+	case width == 0:
+		return format.ByteArray
+	case f.Precision > maxLongDigits:
+		return format.FixedLenByteArray
+	case width == 4:
+		return format.Int32
+	}
+	return format.Int64
+}
+
+// The most digits of a decimal that is stored as an integer of 32 and of 64 bits.
+const maxIntDigits, maxLongDigits = 9, 18
+
+// storedWidth returns the bytes of a value in a file, or 0 if they vary.
+func storedWidth(f *columns.Field) int {
+	switch {
+	case f.Kind != columns.Decimal:
+		return columns.Width(f.Kind)
+	case f.Precision <= maxIntDigits:
+		return 4
+	case f.Precision <= maxLongDigits:
+		return 8
+	}
+	return int(math.Ceil((float64(f.Precision)*math.Log2(10) + 1) / 8))
+}
+
+// appendElements appends a field and its parts. Each has its annotation in the new and in the old form, because Spark
+// needs the old one.
+func appendElements(dst []format.SchemaElement, f *columns.Field, repetition format.FieldRepetitionType) []format.SchemaElement {
+	e := format.SchemaElement{Name: f.Name, FieldID: f.ID, RepetitionType: thrift.New(repetition)}
+	annotate := func(logical format.LogicalTypeValue, converted deprecated.ConvertedType) {
+		e.LogicalType.Value, e.ConvertedType = logical, thrift.New(converted)
+	}
+	switch f.Kind {
+	case columns.String:
+		annotate(&format.StringType{}, deprecated.UTF8)
+	case columns.Date:
+		annotate(&format.DateType{}, deprecated.Date)
+	case columns.Timestamp, columns.TimestampTZ:
+		micros := format.TimeUnit{Value: &format.MicroSeconds{}}
+		annotate(&format.TimestampType{IsAdjustedToUTC: f.Kind == columns.TimestampTZ, Unit: micros}, deprecated.TimestampMicros)
+	case columns.Decimal:
+		annotate(&format.DecimalType{Precision: int32(f.Precision), Scale: int32(f.Scale)}, deprecated.Decimal)
+		e.Precision, e.Scale = thrift.New(int32(f.Precision)), thrift.New(int32(f.Scale))
+	case columns.List:
+		annotate(&format.ListType{}, deprecated.List)
+	case columns.Map:
+		annotate(&format.MapType{}, deprecated.Map)
+	}
+	switch parts := thrift.New(int32(len(f.Fields))); f.Kind {
+	case columns.Struct:
+		e.NumChildren = parts
+		dst = append(dst, e)
+	case columns.List, columns.Map:
+		e.NumChildren = thrift.New[int32](1)
+		entry := format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: parts}
+		if f.Kind == columns.Map {
+			entry.Name = "key_value"
+			return appendElements(appendElements(append(dst, e, entry), f.Fields[0], format.Required), f.Fields[1], format.Optional)
+		}
+		dst = append(dst, e, entry)
+	default:
+		if e.Type = thrift.New(physicalType(f)); physicalType(f) == format.FixedLenByteArray {
+			e.TypeLength = thrift.New(int32(storedWidth(f)))
+		}
+		dst = append(dst, e)
+	}
+	for _, part := range f.Fields {
+		dst = appendElements(dst, part, format.Optional)
+	}
+	return dst
+}

@@ -1,0 +1,561 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
+)
+
+const (
+	fetchBytes = 1 << 20
+	// maxTurn is how long a table that is behind keeps the others from a processor.
+	maxTurn = 10 * time.Second
+	// rowsPerClockCheck is how many rows a job makes between two looks at the clock. The worst take 70 ms each.
+	rowsPerClockCheck = 16
+	// maxEmptyFetches is how often a job waits for records that come from tiered storage.
+	maxEmptyFetches = 4
+	// maxGroups bounds the footer of a file whose rows shrink to nearly nothing.
+	maxGroups = 512
+)
+
+// Lag is what a table lacks of some partitions.
+type Lag struct {
+	Offsets int64 // Up to the high watermarks, as for a consumer group.
+	// Oldest is the time of the first batch that the table lacks. It is zero if that is unknown.
+	Oldest time.Time
+	// IsUndated means that a partition lags whose next batch could not be read at once, so Oldest may be too late.
+	IsUndated bool
+	// Ageless has the table's ends in the partitions that cannot be read, or whose next batch tells no time or is in an open
+	// transaction.
+	Ageless []tablestate.End
+	// HasWork is false if Append would do nothing.
+	HasWork bool
+	// Forked has the partitions with a fork that the head lacks. See Diverge.
+	Forked []checkedread.Leader
+	// Confirmed has the table's ends in those partitions whose logs have answered, and have not forked.
+	Confirmed []tablestate.End
+}
+
+// Poll compares a head, which may be old or nil, with the log. It needs neither the store nor the journal.
+func (k *Keeper) Poll(ctx context.Context, s *Source, h *plan.Head) (lag Lag, err error) {
+	for _, l := range s.Leaders {
+		c := newCursor(h, l)
+		f, fetchErr := k.reader(s, l).Fetch(ctx, c.To, checkedread.Peek)
+		if fetchErr == nil && f.Fork != nil {
+			lag.Forked = append(lag.Forked, l)
+		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) && max(f.Stable, f.Start) >= c.To.Offset { // A marker may be lost.
+			lag.Confirmed = append(lag.Confirmed, tablestate.End{Partition: l.Partition, Offset: c.To.Offset, LeaderEpoch: l.Epoch})
+		}
+		if fetchErr == nil && f.Start > c.To.Offset {
+			f, fetchErr = k.reader(s, l).FetchAt(ctx, f.Start, checkedread.Peek)
+		}
+		err = cmp.Or(err, c.explain(fetchErr))
+		lag.Offsets += max(f.HighWatermark-max(c.To.Offset, f.Start), 0)
+		lag.IsUndated = lag.IsUndated || len(f.Batches) == 0 && f.Stable > max(c.To.Offset, f.Start)
+		lag.HasWork = lag.HasWork || fetchErr == nil && (c.From == nil || f.Fork != nil || max(f.Stable, f.Start) > c.To.Offset)
+		if len(f.Batches) > 0 && f.Batches[0].MaxTimestamp() >= 0 {
+			if at := time.UnixMilli(f.Batches[0].MaxTimestamp()); lag.Oldest.IsZero() || at.Before(lag.Oldest) {
+				lag.Oldest = at
+			}
+		} else if fetchErr != nil || f.HighWatermark > max(c.To.Offset, f.Start) {
+			lag.Ageless = append(lag.Ageless, tablestate.End{Partition: l.Partition, Offset: c.To.Offset})
+		}
+	}
+	return lag, err
+}
+
+// A cursor is how far a job has read a partition. The job has a row for each committed record from From up to To.
+type cursor struct {
+	checkedread.Leader
+	plan.Range
+
+	target       int64 // The last stable offset of the first answer, or -1 before it.
+	emptyFetches int
+	isDone       bool
+	fork         *checkedread.Fork
+	unsound      error // Why the table must not end at To, or nil.
+}
+
+func newCursor(h *plan.Head, l checkedread.Leader) *cursor {
+	c := &cursor{Leader: l, To: position.End{Epoch: -1}, target: -1}
+	if h != nil {
+		if end, ok := h.Shared(l.Partition); ok {
+			c.From, c.To = &end, end
+		}
+	}
+	c.To.ReadEpoch = max(c.To.ReadEpoch, l.Epoch)
+	return c
+}
+
+func (c *cursor) explain(err error) error { return explainRead(c.Partition, c.To.Offset, err) }
+
+func explainRead(partition int32, offset int64, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, kerr.KafkaStorageError): // A fetch response has only the code, and no message.
+		err = fmt.Errorf("%w If that stays, run: moldau cluster", err)
+	case errors.Is(err, checkedread.ErrCorrupt):
+		err = fmt.Errorf("%w; run: moldau cluster scrub", err)
+	}
+	return blamef(CauseLog, "reading partition %d at offset %d: %w", partition, offset, err)
+}
+
+func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(position.End)).Offset }
+
+// hasDiverged reports whether the leader denies the table's end, and not only one to which the job has come.
+func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !c.hasMoved() }
+
+// advance moves the end to an offset in a batch of this epoch, or to its end.
+func (c *cursor) advance(offset int64, epoch int32) {
+	c.To = c.To.Advance(offset, epoch)
+}
+
+// Appended is the result of Append.
+type Appended struct {
+	Rows, ErrorRows, Bytes int64
+	Gaps                   []plan.Gap
+	// HasMore means that the job has left records that were committed before it began. Call Append again.
+	HasMore bool
+	// Refusal is why the job was thrown away, or nil. That is no error, unless it happens again and again.
+	Refusal error
+}
+
+// Append moves the records that the table lacks into it, as many as fit into one file. It creates the table if there
+// is none. If a partition or a schema fails, it commits the rest and returns the error.
+func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
+	result, err := k.appendUpTo(ctx, s, k.Rules.FileBytes)
+	// Otherwise a table that is behind would never catch up on a disk with less room than a whole file takes.
+	for first, part := err, int64(8); errors.Is(err, errSpool) && part <= 64; part *= 8 {
+		if result, err = k.appendUpTo(ctx, s, k.Rules.FileBytes/part); err == nil && result.HasMore {
+			return result, first // The status names the disk.
+		}
+	}
+	return result, err
+}
+
+func (k *Keeper) appendUpTo(ctx context.Context, s *Source, maxBytes int64) (Appended, error) {
+	a := &appending{Keeper: k, source: s, maxBytes: maxBytes, spool: k.newSpool()}
+	err := a.run(ctx)
+	if len(a.sound) > 0 {
+		rest := *s
+		rest.Leaders = a.sound
+		result, restErr := k.appendUpTo(ctx, &rest, maxBytes)
+		return result, cmp.Or(restErr, err)
+	}
+	if isRefusal(err) {
+		return Appended{HasMore: true, Refusal: err}, nil
+	}
+	if errors.Is(err, plan.ErrDiverged) {
+		return a.result, ExplainDivergence(s.Topic)
+	}
+	return a.result, err
+}
+
+// appending is one try of Append.
+type appending struct {
+	*Keeper
+	source   *Source
+	maxBytes int64 // The job ends with the row group that passes this size.
+	id       string
+	cursors  []*cursor
+	result   Appended
+
+	began   time.Time // When its turn began.
+	hasRows bool
+	rows    *rowMaker
+	spool   *spool
+	writer  *datafile.Writer // Nil until the file has a row group.
+	files   []spooled
+	schema  *columns.Schema // Of the last file. It descends from those of the others.
+	// hasPassedOld is true once the turn has begun again. Otherwise each partition whose next row fails would get a turn.
+	hasPassedOld bool
+	// emptyFetches counts the waits in a row that have brought no batch, in whichever partition.
+	emptyFetches int
+	// stalled is why a cursor has stopped. The rows before it are good.
+	stalled error
+	// sound has the other partitions, if the files were thrown away because of the rows of some.
+	sound []checkedread.Leader
+}
+
+func (a *appending) run(ctx context.Context) error {
+	defer a.spool.close()
+	h, err := a.open(ctx, a.source)
+	if err != nil {
+		return err
+	}
+	if h.Diverged != nil {
+		return plan.ErrDiverged
+	}
+	// If the store is down, the job ends here, before it has cost any work.
+	s, err := a.Columns(ctx, h)
+	if err != nil {
+		return err
+	}
+	a.id = h.ID
+	for _, l := range a.source.Leaders {
+		a.cursors = append(a.cursors, newCursor(h, l))
+	}
+	if n := uint64(len(a.cursors)); n > 0 { // A job may be full before each partition has had its turn.
+		first := a.Random() % n
+		a.cursors = slices.Concat(a.cursors[first:], a.cursors[:first])
+	}
+	if a.source.IsCold {
+		a.awaitRecords(ctx)
+	}
+	err = a.work(ctx, func() error {
+		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
+		a.rows.widen = a.widen
+		defer func() { a.rows, a.writer = nil, nil }() // Their memory belongs to the next job.
+		return a.read(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(a.cursors, (*cursor).hasDiverged) {
+		return a.storeForks(ctx, a.source, a.id, a.cursors)
+	}
+	if err := a.checkNewEnds(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(a.commitFiles(ctx), a.stalled)
+}
+
+func (a *appending) work(ctx context.Context, do func() error) error {
+	if a.source.Queue == nil {
+		return a.Work(ctx, do)
+	}
+	return a.source.Queue(ctx, func() error { return a.Work(ctx, do) })
+}
+
+// awaitRecords waits for tiered storage before the job has a processor, which the other tables need. It ends the cursors that
+// get no records. It stops at the first one for which a wait has helped, because the bucket works then.
+func (a *appending) awaitRecords(ctx context.Context) {
+	isEmpty := func(c *cursor, maxBytes int32) bool {
+		f, err := a.reader(a.source, c.Leader).FetchByEpoch(ctx, c.To, maxBytes)
+		return err == nil && f.Fork == nil && f.HoldsBack(c.To.Offset)
+	}
+	waits := 0
+	for _, c := range a.cursors {
+		if !isEmpty(c, checkedread.Peek) {
+			continue
+		}
+		for ; waits < maxEmptyFetches; waits++ {
+			if !isEmpty(c, fetchBytes) {
+				return
+			}
+		}
+		a.stalled, c.isDone = cmp.Or(a.stalled, c.explain(checkedread.ErrNoRecords)), true
+	}
+}
+
+// checkNewEnds fails if a cursor is unsound, or if a leader denies an end to which its own batches have led, as with a damaged
+// epoch in a header. With that end the table would stop as diverged, and each resume would add the same rows again.
+func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
+	var sound []checkedread.Leader
+	for _, c := range a.cursors {
+		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch { // A leader never denies its own epoch.
+			if f, err := a.reader(a.source, c.Leader).Fetch(ctx, c.To, checkedread.Peek); err == nil { // An error must not hold back the rows before it.
+				c.fork = f.Fork
+			}
+		}
+		if c.fork != nil {
+			c.unsound = c.explain(fmt.Errorf("the leader denies what it has just sent, with the leader epoch %d; if that stays, run: moldau cluster scrub %s", c.To.Epoch, a.source.Topic))
+		}
+		if problem = cmp.Or(problem, c.unsound); c.unsound == nil {
+			sound = append(sound, c.Leader)
+		}
+	}
+	if problem != nil {
+		a.sound = sound
+	}
+	return problem
+}
+
+// read gives the partitions turns, so that a file has the rows of about the same time.
+func (a *appending) read(ctx context.Context) error {
+	a.began = a.Now()
+	for isOpen := true; isOpen; {
+		isOpen = false
+		for _, c := range a.cursors {
+			if c.isDone {
+				continue
+			}
+			err := cmp.Or(ctx.Err(), a.checkTurn())
+			if err == nil {
+				err = a.readOnce(ctx, c)
+			}
+			switch cause := CauseOf(err); {
+			case errors.Is(err, errTurnIsOver):
+				a.result.HasMore = true
+				return a.closeFile()
+			case cause == CauseLog || cause == CauseRegistry:
+				a.stalled, c.isDone = cmp.Or(a.stalled, err), true
+			case err != nil:
+				return err
+			}
+			isOpen = isOpen || !c.isDone
+		}
+	}
+	return a.closeFile()
+}
+
+var errTurnIsOver = errors.New("the job has had its turn")
+
+func (a *appending) checkTurn() error {
+	if a.spool.size >= a.maxBytes || a.Now().Sub(a.began) > maxTurn {
+		return errTurnIsOver
+	}
+	return nil
+}
+
+func (a *appending) readOnce(ctx context.Context, c *cursor) error {
+	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch { // It may have records that the partition has lost.
+		return c.explain(fmt.Errorf("this broker leads it in the epoch %d, and the table has read the epoch %d; is the broker isolated from the controller?", c.Epoch, c.To.ReadEpoch))
+	}
+	r := a.reader(a.source, c.Leader)
+	if a.emptyFetches >= maxEmptyFetches { // The job has a processor, for which the other tables wait.
+		if f, err := r.FetchByEpoch(ctx, c.To, checkedread.Peek); err == nil && f.Fork == nil && len(f.Batches) == 0 && c.To.Offset < f.Stable {
+			return c.explain(checkedread.ErrNoRecords)
+		}
+	}
+	f, err := r.Fetch(ctx, c.To, fetchBytes)
+	switch {
+	case err != nil:
+		return c.explain(err)
+	case f.Fork != nil:
+		c.fork, c.isDone = f.Fork, true
+		return nil
+	case a.source.Newest != nil && !a.source.makesSameRows(a.source.Newest()): // After the fetch, whose records may be newer than the change.
+		return errTurnIsOver
+	case f.Start > c.To.Offset:
+		c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
+		c.To = c.To.Skip(f.Start)
+		return nil
+	case c.target < 0:
+		c.target = f.Stable
+		if len(f.Batches) > 0 {
+			a.learnSourceEnd(ctx, c)
+		}
+	}
+	compacted := position.CompactedRange{First: f.FindCompacted(c.To.Offset, math.MaxInt64)}
+	if compacted.First < math.MaxInt64 {
+		if compacted, err = r.NewCompactedRange(ctx, compacted.First, &f); err != nil {
+			return c.explain(err)
+		}
+	}
+	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
+	a.rows.use.LeaderEpoch = c.Leader.Epoch
+	a.rows.converter.ForgetRejected() // The wait for a missing schema has covered only the records of one partition, up to that time.
+	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
+	c.To.TxnSpan = max(c.To.TxnSpan, position.Span(c.To.Open, c.To.GapEnd(), f.Batches))
+	defer func(from position.End) { // The job may stop at any record.
+		c.To.Open = f.Advance(c.To.Open, from.Offset, c.To.Offset, c.Epoch)
+		if compacted.First < c.To.Offset {
+			c.To = c.To.WithCompacted(compacted)
+		}
+		if a.source.IsMirror && c.To.Offset > from.Offset {
+			c.To = position.WithSums(c.To, from, f.Batches)
+		}
+		for _, g := range f.Lost {
+			if g.End <= c.To.Offset {
+				c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: g.Start, End: g.End})
+			}
+		}
+	}(c.To)
+	for _, b := range f.Batches {
+		if err := a.readBatch(ctx, c, &f, b); err != nil {
+			return err
+		}
+		if b.IsControl() || b.IsAborted { // Their own offsets never get a row.
+			c.noteCompacted(&f, b.BaseOffset(), a.source.IsMirror)
+		} else {
+			c.noteCompacted(&f, b.NextOffset(), a.source.IsMirror)
+		}
+		c.advance(b.NextOffset(), b.LeaderEpoch())
+		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() { // Its records have not asked.
+			return err
+		}
+	}
+	if c.isDone = c.To.Offset >= c.target; len(f.Batches) > 0 {
+		a.emptyFetches, c.emptyFetches = 0, 0
+	} else if !c.isDone {
+		a.emptyFetches++
+		if c.emptyFetches++; c.emptyFetches == maxEmptyFetches {
+			return c.explain(checkedread.ErrNoRecords)
+		}
+	}
+	return nil
+}
+
+// readBatch adds the rows of a batch. It may stop within it, unless its records claim wrong offsets.
+func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Response, b client.FetchedBatch) error {
+	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
+	if isIndivisible {
+		if err := eachRecord(b, c.Partition, from, func(r *columns.Record) error { return a.rows.prepare(ctx, r) }); err != nil {
+			return err
+		}
+	}
+	checkTurn := func() error {
+		if isIndivisible {
+			return nil
+		}
+		return a.checkTurn()
+	}
+	err := eachRecord(b, c.Partition, from, func(r *columns.Record) error {
+		if !a.hasRows && !a.hasPassedOld && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
+			a.began, a.hasPassedOld = a.Now(), true
+		}
+		if err := a.rows.add(ctx, r); err != nil {
+			return err
+		}
+		a.hasRows = true
+		c.Losses.Add(a.rows.converter.Losses())
+		c.noteCompacted(f, r.Offset, a.source.IsMirror)
+		c.advance(r.Offset+1, b.LeaderEpoch())
+		if a.rows.batch.Used() >= min(a.GroupBytes, int(a.maxBytes)) {
+			return cmp.Or(ctx.Err(), a.writeGroup(), checkTurn())
+		}
+		// One batch may name a million unknown schemas, or have as many records that are slow to decode.
+		if a.rows.hasWaited || a.rows.batch.Len()%rowsPerClockCheck == 0 {
+			return cmp.Or(ctx.Err(), checkTurn())
+		}
+		return nil
+	})
+	if CauseOf(err) == CauseRegistry && c.To.Offset > from && isIndivisible { // It has more schemas than the converter keeps.
+		c.unsound = err
+	}
+	return err
+}
+
+func (a *appending) writeGroup() error {
+	b := a.rows.batch
+	if b.Len() == 0 {
+		return nil
+	}
+	if a.writer == nil {
+		a.writer, a.schema = datafile.NewWriter(a.spool, b.Schema()), b.Schema()
+	}
+	err := a.writer.Write(b)
+	if b.Clear(); b.Size() > 2*a.GroupBytes { // Each group may be large in another column.
+		b.Reset()
+	}
+	if err == nil && (a.writer.Groups() == maxGroups || a.writer.HasFullFooter()) {
+		return a.endWriter()
+	}
+	return err
+}
+
+func (a *appending) endWriter() error {
+	if a.writer == nil {
+		return nil
+	}
+	info, err := a.writer.Close()
+	a.files, a.writer = append(a.files, a.spool.cut(info)), nil
+	return err
+}
+
+func (a *appending) closeFile() error {
+	if err := a.writeGroup(); err != nil {
+		return err
+	}
+	return a.endWriter()
+}
+
+// widen commits a schema before any row uses it, so that all brokers give a column the same id.
+func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
+	var current *iceberg.Metadata
+	_, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if err := checkDescent(t, a.rows.batch.Schema()); errors.Is(err, plan.ErrTaken) {
+			return nil, blamef(CauseJournal, "the table has lost the schema %d", a.rows.batch.Schema().ID)
+		} else if err != nil {
+			return nil, err
+		}
+		current = t.Content
+		return t.Widen(toIceberg(wider), wider.LastColumnID(), m)
+	})
+	if errors.Is(err, plan.ErrTaken) {
+		if wider, err = columnsOf(current); err == nil && wider.ID <= a.rows.batch.Schema().ID {
+			err = blamef(CauseJournal, "the table has gone back to the schema %d", wider.ID)
+		}
+	}
+	if err != nil && !errors.Is(err, ErrNotPublished) { // The commit of the rows tries that again.
+		return err
+	}
+	if err := a.endWriter(); err != nil { // A file has one schema.
+		return err
+	}
+	if err := a.rows.batch.Widen(wider); !errors.Is(err, columns.ErrTooLarge) {
+		return err
+	}
+	if err := a.closeFile(); err != nil {
+		return err
+	}
+	return a.rows.batch.Widen(wider)
+}
+
+// checkDescent returns plan.ErrTaken unless a table's schema is the one of some files, or a later form of it. If the
+// journal loses a schema, the next one gives the same ids to other columns.
+func checkDescent(t *plan.Table, ofFiles *columns.Schema) error {
+	current, err := columnsOf(t.Content)
+	if err == nil && columns.NewBatch(ofFiles).Widen(current) != nil {
+		return plan.ErrTaken
+	}
+	return err
+}
+
+func (a *appending) commitFiles(ctx context.Context) error {
+	ranges, result := map[int32]plan.Range{}, a.result
+	for _, c := range a.cursors {
+		if c.From == nil && c.target >= 0 || c.hasMoved() {
+			ranges[c.Partition], result.Gaps = c.Range, append(result.Gaps, c.Gaps...)
+		}
+	}
+	if len(ranges) == 0 {
+		return nil
+	}
+	h, err := a.head(ctx, a.id) // The newer the stamp, the rarer it is below the floor.
+	if err != nil {
+		return err
+	}
+	if err := h.CheckAppend(ranges, nil); err != nil {
+		return err
+	}
+	var files []iceberg.DataFile
+	for _, f := range a.files {
+		file, err := a.upload(ctx, h, f, plan.Origin{Born: a.now()})
+		if err != nil {
+			return fmt.Errorf("uploading a file: %w", err)
+		}
+		files = append(files, file)
+		result.Rows, result.ErrorRows, result.Bytes = result.Rows+f.info.Rows, result.ErrorRows+f.info.ErrorRows, result.Bytes+f.Size
+	}
+	c, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if len(files) > 0 {
+			if err := checkDescent(t, a.schema); err != nil {
+				return nil, err
+			}
+		}
+		m.Settings = a.source.settings()
+		return t.Append(ranges, files, a.source.Mode, m)
+	})
+	if c != nil {
+		a.result = result
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
+)
+
+// Diverge stops a table at the forks that Poll has found in some partitions. It needs no store, and also adds to a
+// table that has stopped, because retention soon removes what shows a fork. It returns nil if there is none.
+func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []checkedread.Leader) error {
+	h, err := k.headInAnyPlace(ctx, id)
+	var cursors []*cursor
+	for i := 0; i < len(forked) && h != nil; i++ {
+		c := newCursor(h, forked[i])
+		f, fetchErr := k.reader(s, c.Leader).Fetch(ctx, c.To, checkedread.OneBatch)
+		if err = cmp.Or(err, c.explain(fetchErr)); fetchErr == nil && f.Fork != nil && c.From != nil {
+			c.fork, cursors = f.Fork, append(cursors, c)
+		}
+	}
+	if len(cursors) > 0 {
+		err = k.storeForks(ctx, s, id, cursors)
+	}
+	switch {
+	case errors.Is(err, plan.ErrDiverged):
+		return ExplainDivergence(s.Topic)
+	case isRefusal(err):
+		return nil
+	}
+	return err
+}
+
+// DivergeBeyond is plan.Head.DivergeBeyond. count must ask the controller, because a broker may not know a new partition yet.
+func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int, error)) error {
+	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
+		partitions, err := count() // After the head was read.
+		if err != nil {
+			return nil, Blame(CauseJournal, err)
+		}
+		return h.DivergeBeyond(partitions)
+	})
+	if isRefusal(err) {
+		return nil
+	}
+	return err
+}
+
+// ExplainDivergence returns the error of a table that has diverged.
+func ExplainDivergence(topic string) error {
+	return blamef(CauseDiverged, "%w, after an unclean election, a power failure or corruption; see: moldau tables resume %s", plan.ErrDiverged, topic)
+}
+
+// storeForks returns plan.ErrDiverged if it has stored one. At least one cursor must have diverged.
+func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors []*cursor) (trouble error) {
+	var forks []plan.Fork
+	for _, c := range cursors {
+		if !c.hasDiverged() {
+			continue
+		}
+		common, err := k.reader(s, c.Leader).FindCommon(ctx, *c.From, c.fork)
+		trouble = cmp.Or(trouble, c.explain(err))
+		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) { // The next leader decides.
+			continue
+		}
+		if err != nil { // Retention may hide the fork before the log can be read.
+			common = c.From.Rewind(0)
+			common.Denied = c.From
+		}
+		forks = append(forks, plan.Fork{Partition: c.Partition, LeaderEpoch: c.Epoch, From: *c.From, Common: common})
+	}
+	if len(forks) == 0 {
+		return trouble
+	}
+	hadDiverged := false
+	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
+		hadDiverged = h.Diverged != nil
+		return h.Diverge(forks)
+	})
+	if trouble != nil && (err == nil || hadDiverged && errors.Is(err, plan.ErrTaken)) { // The head has a lower bound, now or since an earlier look.
+		return blamef(CauseDiverged, "%v; where the two differ is not known yet: %v", ExplainDivergence(s.Topic), trouble)
+	}
+	if errors.Is(err, plan.ErrTaken) {
+		return blamef(CauseLog, "this broker seems to be the leader of partition %d no more", forks[0].Partition)
+	}
+	return cmp.Or(err, plan.ErrDiverged)
+}

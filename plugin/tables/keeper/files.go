@@ -1,0 +1,216 @@
+package keeper
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
+	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
+)
+
+const (
+	// spoolMemoryBytes lets the small files of quiet topics pass without the disk.
+	spoolMemoryBytes = 128 << 10
+	downloadBytes    = 1 << 20
+	// maxStatistics is how many of a value's columns have statistics in manifests. It is Iceberg's own default.
+	maxStatistics = 100
+)
+
+// File is a temporary file.
+type File = scratch.Disk
+
+// A spool holds files, one behind the other, in memory or in a temporary file.
+type spool struct {
+	newFile func() (File, error)
+	memory  []byte
+	file    *scratch.File
+	size    int64
+
+	start int64 // Of the file that is being written.
+	hash  hash.Hash
+}
+
+// spooled is a whole file in a spool.
+type spooled struct {
+	datafile.File
+	sum  [sha256.Size]byte
+	info datafile.Info
+}
+
+var errSpool = errors.New("writing a temporary file")
+
+func (k *Keeper) newSpool() *spool { return &spool{newFile: k.NewFile, hash: sha256.New()} }
+
+func (s *spool) Write(p []byte) (n int, err error) {
+	s.hash.Write(p)
+	if s.file == nil && len(s.memory)+len(p) > spoolMemoryBytes {
+		var disk File
+		if disk, err = s.newFile(); err == nil {
+			s.file = scratch.New(disk)
+			_, err = s.file.Write(s.memory)
+		}
+		s.memory = nil
+	}
+	switch {
+	case err != nil:
+	case s.file == nil:
+		s.memory = append(s.memory, p...)
+	default:
+		_, err = s.file.Write(p)
+	}
+	if err != nil {
+		return 0, blamef(CauseDisk, "%w: %w", errSpool, err)
+	}
+	s.size += int64(len(p))
+	return len(p), nil
+}
+
+// ReadAt needs a range that was written.
+func (s *spool) ReadAt(p []byte, offset int64) (int, error) {
+	if s.file == nil {
+		return copy(p, s.memory[offset:]), nil
+	}
+	n, err := s.file.ReadAt(p, offset)
+	return n, Blame(CauseDisk, err)
+}
+
+// cut ends a file, and begins the next.
+func (s *spool) cut(info datafile.Info) spooled {
+	size := s.size - s.start
+	f := spooled{datafile.File{ReaderAt: io.NewSectionReader(s, s.start, size), Size: size}, [sha256.Size]byte(s.hash.Sum(nil)), info}
+	s.start = s.size
+	s.hash.Reset()
+	return f
+}
+
+func (s *spool) close() {
+	if s.file != nil {
+		_ = s.file.Close() // Nothing in it is needed.
+	}
+}
+
+// upload stores a Parquet file with the stamp of a head.
+func (k *Keeper) upload(ctx context.Context, h *plan.Head, f spooled, o plan.Origin) (iceberg.DataFile, error) {
+	key := h.DataKey(o, f.sum)
+	out := iceberg.DataFile{Path: h.URL(key), Rows: f.info.Rows, Bytes: f.Size, SplitOffsets: f.info.SplitOffsets}
+	for i, c := range f.info.Columns {
+		if i < maxStatistics || c.ID == columns.PartitionID || c.ID == columns.OffsetID || c.ID == columns.TimestampID || c.ID == columns.ErrorID {
+			out.Columns = append(out.Columns, iceberg.Column(c))
+		}
+	}
+	return out, k.retry(ctx, func() error { return k.Store.Put(ctx, key, f, f.Size) })
+}
+
+// download copies a data file into a spool. Nothing parses it before its hash is checked.
+func (k *Keeper) download(ctx context.Context, h *plan.Head, f iceberg.DataFile, to *spool) (got spooled, err error) {
+	key := h.Key(f.Path)
+	for at := int64(0); at < f.Bytes; at += downloadBytes {
+		var data []byte
+		err := k.retry(ctx, func() (err error) {
+			data, err = k.Store.Get(ctx, key, at, min(downloadBytes, f.Bytes-at))
+			return err
+		})
+		if err == nil {
+			_, err = to.Write(data)
+		}
+		if err != nil {
+			to.cut(datafile.Info{})
+			return got, fmt.Errorf("%s: %w", f.Path, err)
+		}
+	}
+	if got = to.cut(datafile.Info{}); !plan.HasHash(key, got.sum) {
+		return got, blamef(CauseStore, "%s: %w", f.Path, errChanged)
+	}
+	return got, nil
+}
+
+var errChanged = fmt.Errorf("it does not have the bytes that were stored: %w", objectstore.ErrDamaged)
+
+// isDamage reports whether the store works, and has not the file that was stored.
+func isDamage(err error) bool {
+	return errors.Is(err, objectstore.ErrDamaged) || errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) ||
+		errors.Is(err, datafile.ErrDamaged)
+}
+
+// get returns a file of the folder metadata, after it has checked the hash. size may be objectstore.ToEnd.
+func (k *Keeper) get(ctx context.Context, key string, size int64) (data []byte, err error) {
+	err = k.retry(ctx, func() (err error) {
+		if data, err = k.Store.Get(ctx, key, 0, size); err == nil && !plan.HasHash(key, sha256.Sum256(data)) {
+			err = errChanged
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading %s: %w", key, err)
+	}
+	return data, nil
+}
+
+// MetadataText returns the metadata.json of a head.
+func (k *Keeper) MetadataText(ctx context.Context, h *plan.Head) ([]byte, error) {
+	return k.get(ctx, h.Metadata.Key, h.Metadata.Bytes)
+}
+
+func (k *Keeper) readMetadata(ctx context.Context, ref plan.Ref) (*iceberg.Metadata, error) {
+	text, err := k.get(ctx, ref.Key, ref.Bytes)
+	if err != nil {
+		return nil, err
+	}
+	m, err := iceberg.DecodeMetadata(text)
+	return m, explainDecoding(ref.Key, err)
+}
+
+func (k *Keeper) readList(ctx context.Context, h *plan.Head, s *iceberg.Snapshot) ([]iceberg.Manifest, error) {
+	data, err := k.get(ctx, h.Key(s.ManifestList), objectstore.ToEnd)
+	if err != nil {
+		return nil, err
+	}
+	manifests, _, err := iceberg.DecodeList(data)
+	return manifests, explainDecoding(s.ManifestList, err)
+}
+
+func (k *Keeper) readManifest(ctx context.Context, h *plan.Head, m iceberg.Manifest) ([]iceberg.Entry, error) {
+	data, err := k.get(ctx, h.Key(m.Path), m.Bytes)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := iceberg.DecodeManifest(data)
+	return entries, explainDecoding(m.Path, err)
+}
+
+func explainDecoding(name string, err error) error {
+	if err != nil {
+		return blamef(CauseStore, "reading %s: %w", name, err)
+	}
+	return nil
+}
+
+func (k *Keeper) load(ctx context.Context, h *plan.Head) (t *plan.Table, err error) {
+	t = &plan.Table{Head: h}
+	if t.Content, err = k.readMetadata(ctx, h.Metadata); err == nil && t.Content.Current() != nil {
+		t.Manifests, err = k.readList(ctx, h, t.Content.Current())
+	}
+	return t, err
+}
+
+// Columns returns the schema of a head.
+func (k *Keeper) Columns(ctx context.Context, h *plan.Head) (*columns.Schema, error) {
+	m, err := k.readMetadata(ctx, h.Metadata)
+	if err != nil {
+		return nil, err
+	}
+	return columnsOf(m)
+}
+
+func columnsOf(m *iceberg.Metadata) (*columns.Schema, error) {
+	s := new(columns.Schema)
+	return s, explainDecoding("the schema of "+m.Location, s.UnmarshalJSON(m.Schema().JSON))
+}

@@ -1,0 +1,67 @@
+package keeper
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+)
+
+const (
+	sourceEndTimeout = 30 * time.Second
+	// maxSourceEndAge covers a few fetches of a mirror. If the source's end is older, records beyond it may predate the table.
+	maxSourceEndAge = 2 * time.Second
+)
+
+// KafkaLog is a Log that sends Kafka requests to a broker.
+type KafkaLog struct{ checkedread.Kafka }
+
+// Baseline implements Log.
+func (log KafkaLog) Baseline(ctx context.Context, s *Source, l checkedread.Leader) (position.Baseline, error) {
+	end, err := log.ListOffset(ctx, s.partition(l), client.Latest)
+	if err != nil {
+		return position.Baseline{}, err
+	}
+	b := position.Baseline{End: end}
+	if s.CompactingSource != "" {
+		b.SourceEnd, b.HasSourceEnd = log.sourceEnd(ctx, s, l)
+	}
+	if end == 0 {
+		return b, nil
+	}
+	got, err := log.Fetch(ctx, s.partition(l), checkedread.Request{Offset: end, LastEpoch: -1, MaxBytes: checkedread.OneBatch})
+	if err == nil && (got.Fork != nil || got.Start > end) { // The log has changed since ListOffsets.
+		err = kerr.OffsetOutOfRange
+	}
+	if err != nil {
+		return position.Baseline{}, err
+	}
+	b.CompactedEnd = got.CompactedEnd
+	return b, nil
+}
+
+// sourceEnd returns the current high watermark at the source of a mirror partition, if the leader here knows it.
+func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Leader) (end int64, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, sourceEndTimeout)
+	defer cancel()
+	req := kmsg.NewPtrDescribeClusterRequest()
+	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: s.CompactingSource})
+	resp, err := log.Kafka(ctx, l.Broker, req)
+	if err != nil { // The next append asks again.
+		return 0, false
+	}
+	reports, _ := mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+	for _, p := range reports {
+		isCurrent := p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo <= maxSourceEndAge
+		if p.Topic == s.Topic && p.Index == l.Partition && isCurrent {
+			return p.SourceEnd, true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,248 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
+)
+
+// This file has all deletions of a table's files, and the check for deletions by others.
+
+const (
+	listLimit = 1000
+	// maxDeletions run at once. Each commit leaves five files, and many brokers commit to one table.
+	maxDeletions = 16
+)
+
+// sweep deletes what a ripe mark does not name. It deletes nothing unless it has read all that the mark names.
+func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
+	mark, ok := h.RipeMark(k.now(), p, k.Rules)
+	if !ok {
+		return nil
+	}
+	if err := k.checkHoldIsOver(ctx, h, mark.StoreAt, p); err != nil {
+		return err
+	}
+	named, err := k.namedBy(ctx, h, mark.Metadata, math.MaxInt, nil)
+	if err == nil {
+		err = k.deleteIf(ctx, h, func(key string) bool { return h.IsGarbage(key, mark, named) }, result)
+	}
+	if err != nil {
+		return err
+	}
+	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
+}
+
+// checkHoldIsOver asks the store's clock, because one wrong clock must not take files from a query or a backup.
+func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
+	slack := k.Rules.Grace / 60 // Stores round their times.
+	now, err := k.storeTime(ctx, h)
+	if age := now - storeSince; err == nil && age < p.Hold(k.Rules)-slack {
+		return blamef(CauseStore, "old files stay, because by the clock of the store they are old for only %v; check the clocks of the brokers",
+			time.Duration(age)*time.Millisecond)
+	}
+	return err
+}
+
+// storeTime returns the time of the store. It stores the hint for that, which also mends a hint that a dead broker has
+// left behind, before a sweep deletes its version.
+func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err error) {
+	if h.Dropped == nil {
+		err = k.publish(ctx, h, nil)
+	} else { // Its metadata may be gone.
+		err = k.putCopies(ctx, h.Copies(nil)[1:])
+	}
+	if err != nil {
+		return 0, err
+	}
+	key := h.HintKey()
+	err = k.retry(ctx, func() error {
+		found, err := k.Store.List(ctx, key, "", 1)
+		if err != nil {
+			return err
+		}
+		if len(found) == 0 || found[0].Key != key {
+			return fmt.Errorf("%s: %w", key, objectstore.ErrNotFound)
+		}
+		millis = found[0].Modified.UnixMilli()
+		return nil
+	})
+	return millis, err
+}
+
+// namedBy returns the keys of a metadata.json, and of all files that its newest snapshots need. Unless dataBytes is nil,
+// it gets the sizes of the data files by key. The other files are read.
+func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int, dataBytes map[string]int64) (map[string]bool, error) {
+	content, err := k.readMetadata(ctx, metadata)
+	if err != nil {
+		return nil, err
+	}
+	named := map[string]bool{metadata.Key: true}
+	for _, s := range content.Snapshots[max(len(content.Snapshots)-snapshots, 0):] {
+		named[h.Key(s.ManifestList)] = true
+		manifests, err := k.readList(ctx, h, &s)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range manifests {
+			if named[h.Key(m.Path)] {
+				continue
+			}
+			named[h.Key(m.Path)] = true
+			entries, err := k.readManifest(ctx, h, m)
+			if err != nil {
+				return nil, err
+			}
+			for _, e := range entries {
+				if e.Status != iceberg.Deleted {
+					if named[h.Key(e.File.Path)] = true; dataBytes != nil {
+						dataBytes[h.Key(e.File.Path)] = e.File.Bytes
+					}
+				}
+			}
+		}
+	}
+	return named, nil
+}
+
+// eachPage lists the files of a table.
+func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []string) error) error {
+	if err := k.eachPageOf(ctx, h.Folder()+"/data/", use); err != nil {
+		return err
+	}
+	return k.eachPageOf(ctx, h.Folder()+"/metadata/", use)
+}
+
+func (k *Keeper) eachPageOf(ctx context.Context, prefix string, use func(keys []string) error) error {
+	return k.listPages(ctx, prefix, func(page []objectstore.Object) error {
+		var keys []string
+		for _, o := range page {
+			keys = append(keys, o.Key)
+		}
+		return use(keys)
+	})
+}
+
+func (k *Keeper) listPages(ctx context.Context, prefix string, use func([]objectstore.Object) error) error {
+	for after := ""; ; {
+		var page []objectstore.Object
+		err := k.retry(ctx, func() (err error) {
+			page, err = k.Store.List(ctx, prefix, after, listLimit)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, o := range page {
+			if o.Key <= after {
+				return blamef(CauseStore, "the store lists %s out of order", prefix)
+			}
+			after = o.Key
+		}
+		if err := use(page); err != nil {
+			return err
+		}
+		if len(page) < listLimit {
+			return nil
+		}
+	}
+}
+
+func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
+	err := k.eachPage(ctx, h, func(keys []string) error {
+		if err := k.MayDelete(ctx); err != nil {
+			return Blame(CauseRestore, err)
+		}
+		for some := range slices.Chunk(slices.DeleteFunc(keys, func(key string) bool { return !isGarbage(key) }), maxDeletions) {
+			err := k.AtOnce(len(some), func(i int) error {
+				return k.retry(ctx, func() error { return k.Store.Delete(ctx, some[i]) })
+			})
+			if err != nil {
+				return err
+			}
+			result.DeletedFiles += int64(len(some))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return k.deleteUnfinished(ctx, h)
+}
+
+// deleteUnfinished may trust this broker's clock, because no table names such a file. At worst an upload is repeated.
+func (k *Keeper) deleteUnfinished(ctx context.Context, h *plan.Head) error {
+	before := k.Now()
+	if h.Dropped == nil {
+		before = before.Add(-time.Duration(k.Rules.Grace) * time.Millisecond)
+	}
+	return k.retry(ctx, func() error {
+		return errors.Join(
+			objectstore.DeleteUnfinished(ctx, k.Store, h.Folder()+"/data", before),
+			objectstore.DeleteUnfinished(ctx, k.Store, h.Folder()+"/metadata", before))
+	})
+}
+
+var errFilesMissing = errors.New("files of the table are missing or have another size")
+
+// LacksFiles reports whether the error of a job shows that the store has lost or damaged a file of its table.
+func LacksFiles(err error) bool {
+	return errors.Is(err, errFilesMissing) || isDamage(err)
+}
+
+// CheckFiles returns an error unless the store has all files of a table's current snapshot. It reads no data file.
+func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
+	h, err := k.head(ctx, id)
+	if isRefusal(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	missing := map[string]int64{}
+	if _, err = k.namedBy(ctx, h, h.Metadata, 1, missing); err == nil {
+		err = k.listPages(ctx, h.Folder()+"/data/", func(page []objectstore.Object) error {
+			for _, o := range page {
+				if missing[o.Key] == o.Size {
+					delete(missing, o.Key)
+				}
+			}
+			return nil
+		})
+	}
+	if err == nil && len(missing) > 0 {
+		err = blamef(CauseStore, "%d %w, such as %s; a copy of this cluster or another program has deleted or changed them; run: moldau tables verify %s",
+			len(missing), errFilesMissing, h.URL(slices.Min(slices.Collect(maps.Keys(missing)))), h.Topic)
+	}
+	return err
+}
+
+// empty deletes the files of a dropped table. A drop is never taken back, so an old head is as good as a new one.
+func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
+	if p.BackupReach > 0 && h.Dropped.EmptiedAt == 0 {
+		if err := k.checkHoldIsOver(ctx, h, h.Dropped.StoreAt, p); err != nil {
+			return err
+		}
+	}
+	if err := k.deleteIf(ctx, h, h.Owns, result); err != nil {
+		return err
+	}
+	return k.replace(ctx, h, h.Emptied(k.now()))
+}
+
+// disown takes the place of empty if the files must stay. Only the head goes.
+func (k *Keeper) disown(ctx context.Context, h *plan.Head, why string, result *Tidied) error {
+	next := h.Emptied(k.now())
+	if next != nil {
+		next.Dropped.IsDisowned = true // The second pass does not wait for the backup.
+		result.WhyFilesStay = why
+	}
+	return k.replace(ctx, h, next)
+}

@@ -1,0 +1,395 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/checkedread"
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
+)
+
+// maxProblems is how many problems a Report describes.
+const maxProblems = 20
+
+// Report is the result of Verify.
+type Report struct {
+	Files int64 `json:"files"`
+	Rows  int64 `json:"rows"`
+	// Equal rows have the values of their records.
+	Equal int64 `json:"equal"`
+	// Undecoded rows have a record, but it cannot be decoded now.
+	Undecoded int64 `json:"undecoded"`
+	// Outlived rows have no record any more, because of the topic's retention or compaction, or of a fork.
+	Outlived int64 `json:"outlived"`
+	// UnreadOffsets lie between the ends of the table and the last stable offsets. GapOffsets never get a row.
+	UnreadOffsets int64 `json:"unread_offsets"`
+	GapOffsets    int64 `json:"gap_offsets"`
+	// IsTopicDeleted means that only the files were checked.
+	IsTopicDeleted bool `json:"is_topic_deleted"`
+	// Forgotten is that of the head.
+	Forgotten []string `json:"forgotten,omitempty"`
+
+	ProblemCount int64    `json:"problem_count"`
+	Problems     []string `json:"problems"` // The first few.
+}
+
+// Verification says what Verify compares.
+type Verification struct {
+	Head *plan.Head
+	// Source has all partitions. It is nil if the topic is gone; then only the files are checked.
+	Source      *Source
+	IsCompacted bool
+	// Newest, if not nil, returns the present head. Upkeep may delete files of Head while a large table is read.
+	Newest func(context.Context) (*plan.Head, error)
+	// Progress, if not nil, is called after each file, with the files and the bytes so far.
+	Progress func(files, bytes int64)
+}
+
+// Verify reads all files of a head's current snapshot, and the topic twice. It needs only the fields Store, Log,
+// FetchSchema, NewFile and Sleep, and one bit of memory for each offset. An error means that it could not finish.
+func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
+	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
+	v.report.GapOffsets, v.report.Forgotten, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Head.Forgotten, v.Source == nil
+	err := v.checkFiles(ctx)
+	if isDamage(err) {
+		v.problemf("%v", err)
+		return v.report, nil
+	}
+	if err == nil && v.Source != nil {
+		err = v.findMissingRows(ctx)
+	}
+	return v.report, err
+}
+
+const blockOffsets = 4096
+
+type offsetBlock struct {
+	partition int32
+	number    int64
+}
+
+type verifier struct {
+	*Keeper
+	Verification
+	schema *columns.Schema
+	makers []*rowMaker // One for each mode.
+	seen   map[offsetBlock]*[blockOffsets / 64]uint64
+	report Report
+}
+
+func (v *verifier) problemf(format string, args ...any) {
+	if v.report.ProblemCount++; v.report.ProblemCount <= maxProblems {
+		v.report.Problems = append(v.report.Problems, fmt.Sprintf(format, args...))
+	}
+}
+
+// see notes that an offset has a row, and reports whether it had one before.
+func (v *verifier) see(partition int32, offset int64) (again bool) {
+	block := offsetBlock{partition, offset / blockOffsets}
+	if v.seen[block] == nil {
+		v.seen[block] = new([blockOffsets / 64]uint64)
+	}
+	word, bit := &v.seen[block][uint64(offset)%blockOffsets/64], uint64(1)<<(uint64(offset)%64)
+	again = *word&bit != 0
+	*word |= bit
+	return again
+}
+
+func (v *verifier) isInFork(partition int32, offset int64) bool {
+	common, hasDiverged := v.Head.Diverged[partition]
+	return hasDiverged && offset >= common.Offset || slices.ContainsFunc(v.Head.Gaps, func(g plan.Gap) bool {
+		return g.IsFork && g.Partition == partition && offset >= g.Start && offset < g.End
+	})
+}
+
+var errNoColumn = errors.New("the table has no column for this record")
+
+func (v *verifier) checkFiles(ctx context.Context) error {
+	t, err := v.load(ctx, v.Head)
+	if err != nil {
+		return err
+	}
+	if v.schema, err = columnsOf(t.Content); err != nil {
+		return err
+	}
+	for _, mode := range v.Head.Modes {
+		m := v.newRowMaker(cmp.Or(v.Source, new(Source)), mode, v.schema)
+		m.widen = func(context.Context, *columns.Schema) error { return errNoColumn }
+		v.makers = append(v.makers, m)
+	}
+	var files []iceberg.DataFile
+	for _, m := range t.Manifests { // All first, because upkeep soon deletes some.
+		entries, err := v.readManifest(ctx, v.Head, m)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.Status != iceberg.Deleted {
+				files = append(files, iceberg.DataFile{Path: e.File.Path, Bytes: e.File.Bytes})
+			}
+		}
+	}
+	slices.SortStableFunc(files, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Bytes, b.Bytes) }) // Merges replace the small ones.
+	var bytes int64
+	for _, f := range files {
+		err := v.checkFile(ctx, f)
+		if errors.Is(err, objectstore.ErrNotFound) && v.Newest != nil && v.report.ProblemCount == 0 {
+			err = cmp.Or(v.checkStillNamed(ctx, f.Path), err)
+		}
+		if isDamage(err) {
+			v.problemf("%v", err)
+		} else if err != nil {
+			return err
+		}
+		if v.report.Files, bytes = v.report.Files+1, bytes+f.Bytes; v.Progress != nil {
+			v.Progress(v.report.Files, bytes)
+		}
+	}
+	if v.report.Rows != v.Head.Totals.Rows {
+		v.problemf("the files have %d rows, and the table counts %d", v.report.Rows, v.Head.Totals.Rows)
+	}
+	return nil
+}
+
+func (v *verifier) checkStillNamed(ctx context.Context, url string) error {
+	h, err := v.Newest(ctx)
+	if err != nil {
+		return err
+	}
+	named, err := v.namedBy(ctx, h, h.Metadata, 1, nil)
+	if err == nil && !named[v.Head.Key(url)] {
+		return fmt.Errorf("table maintenance has removed %s since this check began, which is not corruption; run it again, closer to the bucket", url)
+	}
+	return err
+}
+
+func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
+	in := v.newSpool()
+	defer in.close()
+	got, err := v.download(ctx, v.Head, f, in)
+	if err != nil {
+		return err
+	}
+	for b, err := range datafile.Read(got.File, v.schema) {
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.Path, err)
+		}
+		rows := map[int32]map[int64]columns.Row{}
+		for row := range b.Rows() {
+			v.report.Rows++
+			switch again := v.see(row.Partition, row.Offset); {
+			case v.isInFork(row.Partition, row.Offset):
+				v.report.Outlived++
+			case again:
+				v.problemf("partition %d, offset %d: there is more than one row", row.Partition, row.Offset)
+			case row.Offset >= v.Head.Ends[row.Partition].Offset:
+				v.problemf("partition %d, offset %d: the row is beyond the end of the table", row.Partition, row.Offset)
+			case v.Source == nil:
+				v.report.Outlived++
+			case rows[row.Partition] == nil:
+				rows[row.Partition] = map[int64]columns.Row{row.Offset: row}
+			default:
+				rows[row.Partition][row.Offset] = row
+			}
+		}
+		for _, partition := range slices.Sorted(maps.Keys(rows)) {
+			if err := v.compare(ctx, partition, rows[partition]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// compare compares some rows of a partition with their records.
+func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]columns.Row) error {
+	offsets := slices.Sorted(maps.Keys(rows))
+	l, err := v.Source.leaderOf(partition)
+	if err != nil {
+		return err
+	}
+	start, err := v.scanBatches(ctx, v.Source, l, offsets[0], offsets[len(offsets)-1]+1, func(b client.FetchedBatch, first int64) error {
+		if b.IsAborted || b.IsControl() { // Compaction does not explain these rows.
+			for i, _ := slices.BinarySearch(offsets, first); i < len(offsets) && offsets[i] < b.NextOffset(); i++ {
+				if offsets[i] >= b.BaseOffset() {
+					v.problemf("partition %d, offset %d: the row is that of an aborted record, or of one that the topic has lost", partition, offsets[i])
+					delete(rows, offsets[i])
+				}
+			}
+		}
+		return eachRecord(b, partition, first, func(r *columns.Record) error {
+			row, ok := rows[r.Offset]
+			if delete(rows, r.Offset); !ok {
+				return nil
+			}
+			return v.compareRow(ctx, r, row)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	left, isInGap := slices.Sorted(maps.Keys(rows)), false
+	if n := len(left); n > 0 && left[n-1] >= start && !v.IsCompacted { // Damage, or compaction under an earlier setting, has taken the records.
+		f, err := v.reader(v.Source, l).FetchAt(ctx, left[n-1], checkedread.OneBatch)
+		if isInGap = len(f.Batches) > 0; err != nil || f.HoldsBack(left[n-1]) {
+			return cmp.Or(err, checkedread.ErrNoRecords)
+		}
+	}
+	for _, offset := range left {
+		if offset < start || v.IsCompacted || isInGap {
+			v.report.Outlived++
+		} else {
+			v.problemf("partition %d, offset %d: the row has no committed record", partition, offset)
+		}
+	}
+	return nil
+}
+
+func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row columns.Row) error {
+	isUndecoded := false
+	for i, m := range v.makers {
+		m.batch.Clear()
+		if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
+			return err
+		}
+		for made := range m.batch.Rows() {
+			if made.Digest == row.Digest {
+				v.report.Equal++
+				return nil
+			}
+			isUndecoded = isUndecoded || made.Error != "" && v.Head.Modes[i] == columns.ModeSchema // No other mode needs the registry.
+		}
+	}
+	switch {
+	case isUndecoded:
+		v.report.Undecoded++
+	case row.Error != "":
+		v.problemf("partition %d, offset %d: the record can be decoded now, but its row has only its bytes, because: %.200s", r.Partition, r.Offset, row.Error)
+	default:
+		v.problemf("partition %d, offset %d: the row differs from the record", r.Partition, r.Offset)
+	}
+	return nil
+}
+
+// checkEnd looks for a fork as an append does. The table may be off, and in a compacted topic its rows do not show one.
+// It returns the last stable offset.
+func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64, _ error) {
+	l, err := v.Source.leaderOf(partition)
+	if err != nil {
+		return 0, err
+	}
+	c := newCursor(v.Head, l)
+	f, err := v.reader(v.Source, l).Fetch(ctx, c.To, checkedread.OneBatch)
+	if err == nil && f.Fork != nil {
+		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them, or a record for which compaction had removed one", partition, c.To.Offset)
+	}
+	return f.Stable, c.explain(err)
+}
+
+func (v *verifier) findMissingRows(ctx context.Context) error {
+	partitions := slices.Collect(maps.Keys(v.Head.Ends))
+	for _, l := range v.Source.Leaders { // Some may have been added while the table was off.
+		partitions = append(partitions, l.Partition)
+	}
+	slices.Sort(partitions)
+	for _, partition := range slices.Compact(partitions) {
+		var stable int64
+		var err error
+		end := v.Head.Ends[partition].Offset
+		if common, hasDiverged := v.Head.Diverged[partition]; hasDiverged {
+			end = common.Offset
+			v.problemf("partition %d: the table has diverged from offset %d on; to keep its rows, see: moldau tables resume %s", partition, end, v.Head.Topic)
+		} else if stable, err = v.checkEnd(ctx, partition); err != nil {
+			return err
+		}
+		v.report.UnreadOffsets += max(stable-end, 0)
+		if err := v.findMissingRowsIn(ctx, partition, end, max(end, stable)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxLackingKeys bounds the memory for the records of a compacted partition that have no row. Further ones are problems.
+const maxLackingKeys = 1 << 20
+
+// findMissingRowsIn checks the records below end. The table may have read another replica, which was compacted further. So a
+// record of a compacted topic needs no row if it is a tombstone, or if one below stable has replaced it.
+func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
+	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
+	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
+	mayBeReplaced := func(offset int64) bool { // The topic may have had another cleanup.policy.
+		return v.IsCompacted || slices.ContainsFunc(v.Head.Ends[partition].Compacted, func(t position.CompactedRange) bool { return t.First <= offset && offset < t.HighWatermark })
+	}
+	replace := func(r *columns.Record) error {
+		if len(lacking) > 0 && r.Key != nil {
+			delete(lacking, sha256.Sum256(r.Key))
+		}
+		return nil
+	}
+	_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *columns.Record) error {
+		_ = replace(r)
+		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && (!r.HasTime() || r.Timestamp <= v.Head.Totals.ExpiredUpTo)
+		switch {
+		case v.see(partition, r.Offset), mayHaveExpired:
+		case !mayBeReplaced(r.Offset) || r.Key == nil || len(lacking) == maxLackingKeys:
+			report(r.Offset)
+		case r.Value != nil:
+			lacking[sha256.Sum256(r.Key)] = r.Offset
+		}
+		return nil
+	})
+	if err == nil && len(lacking) > 0 {
+		_, err = v.scan(ctx, v.Source, partition, end, stable, replace)
+	}
+	if err == nil {
+		for _, offset := range slices.Sorted(maps.Values(lacking)) {
+			report(offset)
+		}
+	}
+	return err
+}
+
+func (s *Source) leaderOf(partition int32) (checkedread.Leader, error) {
+	i := slices.IndexFunc(s.Leaders, func(l checkedread.Leader) bool { return l.Partition == partition })
+	if i < 0 {
+		return checkedread.Leader{}, blamef(CauseLog, "partition %d has no leader", partition)
+	}
+	return s.Leaders[i], nil
+}
+
+// scan calls use for the committed records of a partition from an offset up to an end. It returns the log start offset.
+func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*columns.Record) error) (start int64, _ error) {
+	l, err := s.leaderOf(partition)
+	if err != nil {
+		return 0, err
+	}
+	return k.scanBatches(ctx, s, l, from, end, func(b client.FetchedBatch, first int64) error {
+		return eachRecord(b, partition, first, func(r *columns.Record) error {
+			if r.Offset >= end {
+				return nil
+			}
+			return use(r)
+		})
+	})
+}
+
+// scanBatches is scan for whole batches, including markers and aborted batches.
+func (k *Keeper) scanBatches(ctx context.Context, s *Source, l checkedread.Leader, from, end int64, visit checkedread.Visitor) (start int64, _ error) {
+	start, err := k.reader(s, l).Scan(ctx, from, end, visit)
+	if failed, ok := errors.AsType[*checkedread.ScanError](err); ok {
+		err = explainRead(l.Partition, failed.Offset, failed.Err)
+	}
+	return start, err
+}
