@@ -226,3 +226,53 @@ func TestEmptyEpochAfterAnElectionByHand(t *testing.T) {
 		}
 	}
 }
+
+// txnLog has the given batches. Another transaction is open from the offset stable on, and the leader lists no abort.
+type txnLog struct {
+	epochLog
+
+	batches []batch.Batch
+	stable  int64
+	lost    []Range
+}
+
+func (log txnLog) Fetch(_ context.Context, _ Partition, from Request) (Response, error) {
+	f := Response{Stable: log.stable, HighWatermark: int64(len(log.epochLog)), Lost: log.lost}
+	for _, b := range log.batches {
+		if b.NextOffset() > from.Offset && (from.IsUncommitted || b.BaseOffset() < log.stable) {
+			f.Batches = append(f.Batches, client.FetchedBatch{Batch: b})
+		}
+	}
+	return f, nil
+}
+
+// The producer 7 has a record at offset 0, which the log no longer has. The reader is at offset 2.
+func TestOnlyTheMarkerShowsAnotherOutcome(t *testing.T) {
+	plain := func(offset int64) batch.Batch {
+		b := batch.NewBuilder(batch.DefaultHeaderFields(offset, 1))
+		b.Append(1, nil, nil)
+		return b.Build()
+	}
+	marker := func(isCommit bool) batch.Batch {
+		return batch.NewEndTxnMarker(batch.HeaderFields{BaseOffset: 3, ProducerID: 7}, isCommit, 0, 1)
+	}
+	txn, epochs := []position.Txn{{Producer: 7}}, epochLog{1, 1, 1, 2}
+	for name, c := range map[string]struct {
+		open position.Open
+		log  txnLog
+	}{
+		"an abort beyond the last stable offset": {
+			position.Open{Committed: txn, Seen: position.Seen{Epoch: 1, HighWatermark: 4}},
+			txnLog{epochs, []batch.Batch{plain(1), plain(2), marker(false)}, 3, nil},
+		},
+		"a commit of records that corruption has taken": {
+			position.Open{Aborted: txn},
+			txnLog{epochs, []batch.Batch{plain(1), plain(2), marker(true)}, 4, []Range{{0, 1}}},
+		},
+	} {
+		end := position.End{Offset: 2, Epoch: 1, Open: c.open}
+		if f, err := (Reader{Log: c.log, Epoch: 2}).Fetch(t.Context(), end, OneBatch); err != nil || f.Fork == nil || f.Fork.End != 0 {
+			t.Errorf("%s: the fork is %+v: %v", name, f.Fork, err)
+		}
+	}
+}

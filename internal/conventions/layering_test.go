@@ -136,6 +136,12 @@ var forbiddenImports = []struct {
 		"a plug-in is a Kafka client, and knows the node only through internal/host",
 	},
 	{
+		// These would be below plugin/tables/internal, but their simulation also needs broker/internal.
+		[]string{"cmd", "plugin/console", "plugin/mirror", "plugin/registry"},
+		[]string{"plugin/tables/iceberg", "plugin/tables/keeper", "plugin/tables/plan"},
+		"tables are reached through plugin/tables and plugin/tables/command",
+	},
+	{
 		[]string{"cmd"},
 		[]string{"coordinator"},
 		"a command knows the cluster as a client does",
@@ -577,6 +583,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"replica imports its own part":      {"broker/internal/replica/x.go", module + "/broker/internal/replica/state", ""},
 		"control imports shards":            {"broker/internal/control/x.go", module + "/broker/internal/shards", "downwards"},
 		"a plug-in reaches inside":          {"plugin/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
+		"a command reaches into tables":     {"cmd/moldau/internal/cli/x.go", module + "/plugin/tables/keeper", "tables are reached"},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
 		"the log store imports the bucket":  {"logstore/x.go", module + "/logstore/remote/ledger", "nothing of the bucket"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},

@@ -30,6 +30,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/plugin/tables/command"
 )
 
 // Exit codes.
@@ -69,6 +70,9 @@ func ExitCode(err error) int {
 		return ExitNotThere
 	}
 	if _, ok := errors.AsType[*operator.NotFoundError](err); ok {
+		return ExitNotThere
+	}
+	if _, ok := errors.AsType[*command.NotFoundError](err); ok {
 		return ExitNotThere
 	}
 	if errors.Is(err, errAtRisk) || errors.Is(err, errDiffers) || errors.Is(err, errFaulty) {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,25 +12,16 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/units"
-	"github.com/moldau-broker/moldau/plugin/tables/keeper"
-	"github.com/moldau-broker/moldau/plugin/tables/plan"
+	"github.com/moldau-broker/moldau/plugin/tables/command"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-const (
-	tablesGuide = DocsURL + "docs/guide/tables.md"
-	// tablesPause is the time between two questions to the brokers.
-	tablesPause = 200 * time.Millisecond
-)
+const tablesGuide = DocsURL + "docs/guide/tables.md"
 
 func tablesCommand(a *app) *cobra.Command {
 	c := newParentCommand("tables", "Keep topics as Iceberg tables that DuckDB and Spark can query",
@@ -39,88 +29,6 @@ func tablesCommand(a *app) *cobra.Command {
 	c.Long = "Keep topics as Apache Iceberg tables, with one row for each committed record. The brokers need the setting\n" +
 		config.TablesURL + ", and each command needs READ permission on the topic. See\n" + tablesGuide
 	return c
-}
-
-// untilTablesAnswer repeats a call while a broker starts, or has older metadata than another.
-func untilTablesAnswer(ctx context.Context, call func() error) (last error) {
-	_ = retry.Policy{Pause: retry.Every(tablesPause), Tries: 25, IsFinal: isFinalForTables}.Do(ctx, func() error {
-		err := call()
-		if last == nil || ctx.Err() == nil || err == nil { // The end of the time is not the reason.
-			last = err
-		}
-		return err
-	})
-	return last
-}
-
-func isFinalForTables(err error) bool {
-	_, isRefusal := errors.AsType[*client.TablesRefusal](err)
-	return isRefusal || errors.Is(err, client.ErrNoTables) || ExitCode(err) == ExitNotThere || errors.Is(err, kerr.TopicAuthorizationFailed)
-}
-
-// askAnyBroker sends a request to the first broker that answers.
-func askAnyBroker(ctx context.Context, cl *client.Client, q tablestate.Request) error {
-	return untilTablesAnswer(ctx, func() error {
-		m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{q.Topic})
-		if err != nil {
-			return err
-		}
-		failures := []error{}
-		for _, b := range m.Brokers {
-			if _, err = cl.AskTables(ctx, b.NodeID, q); err == nil || isFinalForTables(err) {
-				return err
-			}
-			failures = append(failures, err)
-		}
-		return cmp.Or(append(failures, errors.New("no broker is running"))...)
-	})
-}
-
-// readTopic returns the metadata of a topic that exists.
-func readTopic(ctx context.Context, cl *client.Client, name string) (t kmsg.MetadataResponseTopic, _ error) {
-	m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{name})
-	switch {
-	case err != nil:
-		return t, err
-	case len(m.Topics) != 1 || m.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code:
-		return t, &NotFoundError{fmt.Sprintf("there is no topic %s; `moldau topics` lists them", name)}
-	}
-	if err := client.ErrorFromCode(m.Topics[0].ErrorCode, nil); err != nil {
-		return t, fmt.Errorf("topic %s: %w", name, err)
-	}
-	return m.Topics[0], nil
-}
-
-// topicTable is the table of a topic, or of its earlier namesake.
-type topicTable struct {
-	tablestate.Table
-	head *plan.Head
-	url  string
-}
-
-func newNoTableError(topic string) error {
-	return &NotFoundError{fmt.Sprintf("the topic %s has no table; `moldau tables status` lists the tables", topic)}
-}
-
-func readTable(ctx context.Context, cl *client.Client, topic string) (t topicTable, _ error) {
-	var all client.Tables
-	err := untilTablesAnswer(ctx, func() (err error) {
-		all, err = cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Status, Topic: topic})
-		return err
-	})
-	if err != nil {
-		return t, err
-	}
-	if len(all.Tables) == 0 {
-		return t, newNoTableError(topic)
-	}
-	if all.Tables[0].ID == "" { // A table sorts before a topic that waits.
-		return t, &NotFoundError{fmt.Sprintf("the topic %s has no table yet, but gets one as soon as it can; see `moldau tables status %[1]s`, or prevent it with: moldau topics alter %[1]s --unset %s",
-			topic, config.Table)}
-	}
-	t.Table, t.url = all.Tables[0], all.URL
-	t.head, err = plan.DecodeHead(t.Head)
-	return t, err
 }
 
 func enableTableCommand(a *app) *cobra.Command {
@@ -146,34 +54,8 @@ func enableTableCommand(a *app) *cobra.Command {
 	return c
 }
 
-// sampleTopic asks the leaders in turn, until one has records.
-func sampleTopic(ctx context.Context, cl *client.Client, topic, mode string) (sample *tablestate.Sample, err error) {
-	err = untilTablesAnswer(ctx, func() error {
-		t, err := readTopic(ctx, cl, topic)
-		if err != nil {
-			return err
-		}
-		asked := map[int32]bool{-1: true}
-		for _, p := range t.Partitions {
-			if asked[p.Leader] || sample != nil && sample.Rows > 0 {
-				continue
-			}
-			r, err := cl.AskTables(ctx, p.Leader, tablestate.Request{Action: tablestate.Preview, Topic: topic, Mode: mode})
-			if err != nil {
-				return err
-			}
-			asked[p.Leader], sample = true, r.Preview
-		}
-		if sample == nil {
-			return fmt.Errorf("no partition of %s has a leader", topic)
-		}
-		return nil
-	})
-	return sample, err
-}
-
 func (a *app) enableTable(ctx context.Context, cmd *cobra.Command, cl *client.Client, topic, mode string, f consent) error {
-	sample, err := sampleTopic(ctx, cl, topic, mode)
+	sample, err := command.Sample(ctx, cl, topic, mode)
 	if err != nil {
 		return err
 	}
@@ -214,17 +96,9 @@ func printSample(w io.Writer, s *tablestate.Sample) error {
 		fmt.Fprintf(w, "\nChecked the newest %s and found no decoding errors.\n", units.Count(s.Rows, "record"))
 	}
 	if s.PartialRows > 0 {
-		fmt.Fprintf(w, "\nWARNING: %s\n", describePartialRows(fmt.Sprintf("%d of the newest %d records", s.PartialRows, s.Rows), s.Warnings))
+		fmt.Fprintf(w, "\nWARNING: %s\n", escaped(command.DescribePartialRows(fmt.Sprintf("%d of the newest %d records", s.PartialRows, s.Rows), s.Warnings)))
 	}
 	return err
-}
-
-func describePartialRows(records string, warnings []string) string {
-	lines := []string{records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"}
-	for _, warning := range warnings {
-		lines = append(lines, escaped(warning))
-	}
-	return strings.Join(lines, "\n  ")
 }
 
 func escaped(text string) string { return string(appendForTerminal(nil, []byte(text))) }
@@ -242,7 +116,7 @@ func tableStatusCommand(a *app) *cobra.Command {
 					return err
 				}
 				if topic != "" && len(all.Tables) == 0 {
-					return newNoTableError(topic)
+					return command.NewNoTableError(topic)
 				}
 				return a.printTables(cmd, all)
 			})
@@ -250,43 +124,13 @@ func tableStatusCommand(a *app) *cobra.Command {
 	})
 }
 
-// tableStatus is a table in the JSON of `moldau tables status`.
-type tableStatus struct {
-	tablestate.Table
-	State     string          `json:"state"`
-	Ends      map[int32]int64 `json:"ends,omitempty"`
-	Gaps      []plan.Gap      `json:"gaps,omitempty"`
-	Forgotten []string        `json:"forgotten,omitempty"`
-}
-
 func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
-	t, statuses, notes := newTable("TABLE", "TOPIC", "MODE", "STATE", "ROWS", "ERROR ROWS", "FILES", "SIZE", "LAG", "GAPS"), []tableStatus{}, []string{}
+	t, statuses, notes := newTable("TABLE", "TOPIC", "MODE", "STATE", "ROWS", "ERROR ROWS", "FILES", "SIZE", "LAG", "GAPS"), []command.Status{}, []string{}
 	troubled := 0
 	for _, table := range all.Tables {
-		table.Confirmed = nil
-		s := tableStatus{Table: table, State: table.State()}
-		if s.Trouble != "" {
-			notes, troubled = append(notes, fmt.Sprintf("%s (%s): %s", s.Topic, s.Cause, escaped(s.Trouble))), troubled+1
-		}
-		if s.PartialRows > 0 {
-			notes = append(notes, describePartialRows(fmt.Sprintf("%s: %d records", s.Topic, s.PartialRows), s.Warnings))
-		}
-		if s.IsTopicDeleted {
-			notes = append(notes, s.Topic+": the topic was deleted, and the table lacks the records that it had not read by then, if any")
-		}
-		if h, err := plan.DecodeHead(s.Head); err == nil {
-			s.Head, s.Ends, s.Gaps, notes = nil, map[int32]int64{}, h.Gaps, append(notes, "location: "+s.Location)
-			s.Forgotten, notes = h.Forgotten, append(notes, describeForgotten(h.Forgotten)...)
-			for p, end := range h.Ends {
-				s.Ends[p] = end.Offset
-			}
-			for _, p := range slices.Sorted(maps.Keys(h.Diverged)) {
-				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d may have rows that the topic has lost or aborted", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
-			}
-			for _, g := range h.Gaps {
-				notes = append(notes, describeGap(g))
-			}
-			notes = append(notes, describeUndatedCompaction(h.Ends)...)
+		s, more := command.Describe(table)
+		if notes = append(notes, more...); s.Trouble != "" {
+			troubled++
 		}
 		lag := strconv.FormatInt(s.LagOffsets, 10)
 		if s.LagOffsets > 0 {
@@ -299,7 +143,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 	if w := cmd.OutOrStdout(); a.format == "json" {
 		err = writeJSON(w, statuses)
 	} else if err = t.writeText(w); len(notes) > 0 {
-		fmt.Fprintf(w, "\n%s\n", strings.Join(notes, "\n"))
+		fmt.Fprintf(w, "\n%s\n", escaped(strings.Join(notes, "\n")))
 	}
 	switch {
 	case err != nil:
@@ -310,36 +154,6 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 		return atRiskError{fmt.Errorf("%d of %d tables are stalled or stopped; see %s", troubled, len(all.Tables), runbook.TableStopped.URL())}
 	}
 	return nil
-}
-
-func describeGap(g plan.Gap) string {
-	offsets := fmt.Sprintf("the offsets %d to %d", g.Start, g.End-1)
-	switch {
-	case g.IsFork:
-		return fmt.Sprintf("partition %d: %s may have rows that the topic has lost or aborted, and a second row", g.Partition, offsets)
-	case g.Compacted > 0:
-		return fmt.Sprintf("partition %d: compaction removed %d of %s before the table read them; compaction waits only for a table "+
-			"that is on, for at most %s, and never at the source of a mirror", g.Partition, g.Compacted, offsets, config.CompactionHold)
-	}
-	return fmt.Sprintf("partition %d: %s were deleted or lost before the table read them", g.Partition, offsets)
-}
-
-func describeUndatedCompaction(ends map[int32]position.End) (notes []string) {
-	for _, p := range slices.Sorted(maps.Keys(ends)) {
-		if end := ends[p]; end.HasUndatedCompaction() {
-			notes = append(notes, fmt.Sprintf("partition %d: the mirror copied the offsets %d to %d after the table was enabled; "+
-				"records that its source had compacted by then have no row, and do not count as a gap",
-				p, end.Baseline.End, end.Baseline.SourceEnd-1))
-		}
-	}
-	return notes
-}
-
-func describeForgotten(folders []string) (notes []string) {
-	for _, folder := range folders {
-		notes = append(notes, "the folder "+escaped(folder)+" had an earlier table of this topic, which this cluster does not know; it may have rows that this table lacks")
-	}
-	return notes
 }
 
 // atRiskError gives an error the code ExitAtRisk.
@@ -364,36 +178,12 @@ func flushTableCommand(a *app) *cobra.Command {
 	})
 }
 
-// flushTable waits for longer than ctx lasts, while the table makes progress.
-func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Client, topic string) (table tablestate.Table, _ error) {
-	t, err := readTopic(ctx, cl, topic)
+func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Client, topic string) (tablestate.Table, error) {
+	flush, err := command.BeginFlush(ctx, cl, topic)
 	if err != nil {
-		return table, err
+		return tablestate.Table{}, err
 	}
-	f := tableFlush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID)}
-	for tries := 1; ; tries++ { // A leader may change just now.
-		if err = f.readWanted(ctx); !errors.Is(err, client.ErrOldLeader) || tries == 3 || retry.Sleep(ctx, tablesPause) != nil {
-			break
-		}
-	}
-	if err != nil {
-		return table, err
-	}
-	return f.await(cmd.Context(), cmd.ErrOrStderr(), a.timeout)
-}
-
-func (f *tableFlush) readWanted(ctx context.Context) error {
-	// Not the last stable offsets, because a commit is acknowledged before its markers are written.
-	ends, err := f.cl.ListEndOffsets(ctx, f.topic)
-	if err = cmp.Or(err, ends.Error()); err != nil {
-		return err
-	}
-	epochs := map[int32]int32{}
-	f.wanted = nil
-	for p, end := range ends[f.topic] {
-		f.wanted, epochs[p] = append(f.wanted, tablestate.End{Partition: p, Offset: end.Offset, LeaderEpoch: end.LeaderEpoch}), end.LeaderEpoch
-	}
-	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
+	return flush.Wait(cmd.Context(), func(reason error) { fmt.Fprintln(cmd.ErrOrStderr(), "waiting:", escaped(reason.Error())) })
 }
 
 // flushBeforeDeletion flushes the tables of those topics that have one, and checks their files. It fails for a table that is off.
@@ -409,9 +199,7 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 		_, err := a.flushTable(ctx, cmd, cl, topic)
 		return err
 	}
-	check := func(ctx context.Context, topic string) error {
-		return askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Check, Topic: topic})
-	}
+	check := func(ctx context.Context, topic string) error { return command.CheckFiles(ctx, cl, topic) }
 	for _, step := range []func(context.Context, string) error{flush, check, flush} { // Records may come during the checks.
 		for _, topic := range slices.Sorted(maps.Keys(modes)) {
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
@@ -423,71 +211,6 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 		}
 	}
 	return nil
-}
-
-// tableFlush is one run of `moldau tables flush`.
-type tableFlush struct {
-	cl             *client.Client
-	topic, topicID string
-	wanted         []tablestate.End
-}
-
-func (f *tableFlush) await(ctx context.Context, progress io.Writer, patience time.Duration) (tablestate.Table, error) {
-	began := time.Now()
-	least, movedAt, shownAt := int64(-1), began, began
-	for {
-		t, lacking, err := f.try(ctx)
-		// The setting may be so new that the brokers do not know it yet.
-		isFinal := isFinalForTables(err) && (ExitCode(err) != ExitNotThere || time.Since(began) > 5*tablesPause)
-		if err == nil || isFinal {
-			return t, err
-		}
-		if lacking > 0 && (least < 0 || lacking < least) {
-			least, movedAt = lacking, time.Now()
-		}
-		if time.Since(movedAt) > patience || retry.Sleep(ctx, tablesPause) != nil {
-			return t, fmt.Errorf("the table is not flushed: %v", err) //nolint:errorlint // A deadline in it is not that of the command.
-		}
-		if time.Since(shownAt) > logInterval/2 {
-			fmt.Fprintln(progress, "waiting:", escaped(err.Error()))
-			shownAt = time.Now()
-		}
-	}
-}
-
-// try returns nil if the table has all that is wanted.
-func (f *tableFlush) try(ctx context.Context) (t tablestate.Table, lacking int64, _ error) {
-	all, err := f.cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Flush, Topic: f.topic})
-	if err != nil {
-		return t, 0, err
-	}
-	i := slices.IndexFunc(all.Tables, func(t tablestate.Table) bool { return t.Mode != config.TableOff })
-	if i < 0 {
-		return t, 0, &NotFoundError{fmt.Sprintf("the topic %s feeds no table; run: moldau tables enable %[1]s", f.topic)}
-	}
-	t = all.Tables[i]
-	if t.State() == tablestate.Stopped {
-		return t, 0, &client.TablesRefusal{Message: t.Trouble}
-	}
-	h, err := plan.DecodeHead(t.Head)
-	if err != nil || h.TopicID != f.topicID {
-		return t, 0, errors.New(cmp.Or(t.Trouble, "the table does not exist yet"))
-	}
-	isReached := true
-	for _, end := range f.wanted {
-		lacking, isReached = lacking+max(end.Offset-h.Ends[end.Partition].Offset, 0), isReached && t.Reaches(end)
-	}
-	switch {
-	case isReached:
-		return t, 0, nil
-	case t.Trouble != "":
-		return t, lacking, errors.New(t.Trouble)
-	case all.Unanswered != nil:
-		return t, lacking, all.Unanswered
-	case lacking == 0:
-		return t, 0, errors.New("not all leaders have confirmed that their partitions have the records that the table has")
-	}
-	return t, lacking, fmt.Errorf("it lacks %s, which may be behind an open transaction", units.Count(lacking, "offset"))
 }
 
 func resumeTableCommand(a *app) *cobra.Command {
@@ -503,30 +226,22 @@ func resumeTableCommand(a *app) *cobra.Command {
 			"That also needs ALTER on the cluster.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				t, err := readTable(ctx, cl, args[0])
+				t, err := command.Read(ctx, cl, args[0])
 				if err != nil {
 					return err
 				}
-				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name}
+				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name, What: t.DescribeResume()}
 				switch {
-				case t.Cause == string(keeper.CauseCopy):
-					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the " +
-						"table; the restore points in the former store will soon be unable to restore this table, so make a new " +
-						"backup"
-				case t.head.Diverged != nil:
-					if f.isGiven() && !fromStart && t.head.HasUnplacedFork() {
-						return fmt.Errorf("nothing was changed, because all records of a partition may get a second row: %s; add --from-start if you accept that", describeResume(t.head))
-					}
-					done.What = describeResume(t.head)
-				default:
+				case done.What == "":
 					fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
 					return a.printChanges(cmd, f.isGiven())
+				case f.isGiven() && !fromStart && t.ResumesFromStart():
+					return fmt.Errorf("nothing was changed, because all records of a partition may get a second row: %s; add --from-start if you accept that", done.What)
 				}
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}
-				q := tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID, OnlyTakeOver: t.Cause == string(keeper.CauseCopy), FromStart: fromStart}
-				if err := askAnyBroker(ctx, cl, q); err != nil {
+				if err := t.Resume(ctx, cl, fromStart); err != nil {
 					return err
 				}
 				return errors.Join(a.printChanges(cmd, true, done), checkResumed(ctx, cl, t.Topic))
@@ -540,22 +255,11 @@ func resumeTableCommand(a *app) *cobra.Command {
 
 // checkResumed fails if a table has a second reason to stop, or if the brokers disagree about the first.
 func checkResumed(ctx context.Context, cl *client.Client, topic string) error {
-	t, err := readTable(ctx, cl, topic)
+	t, err := command.Read(ctx, cl, topic)
 	if err == nil && t.State() == tablestate.Stopped {
 		return atRiskError{fmt.Errorf("the table is still stopped (%s): %s", t.Cause, escaped(t.Trouble))}
 	}
 	return nil // The change is made, whether or not the status answers.
-}
-
-func describeResume(h *plan.Head) string {
-	var forks []string
-	for _, p := range slices.Sorted(maps.Keys(h.Diverged)) {
-		forks = append(forks, fmt.Sprintf("partition %d continues at offset %d, and keeps its rows from there up to %d", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
-		if h.Diverged[p].Denied != nil {
-			forks[len(forks)-1] += " (its log could not be read to find the divergence point; if you wait until it can, the offset may be higher)"
-		}
-	}
-	return strings.Join(forks, "; ") + ", so those offsets may get a second row"
 }
 
 func dropTableCommand(a *app) *cobra.Command {
@@ -568,18 +272,15 @@ func dropTableCommand(a *app) *cobra.Command {
 			"ALTER_CONFIGS permissions on the topic.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				t, err := readTable(ctx, cl, args[0])
+				t, err := command.Read(ctx, cl, args[0])
 				if err != nil {
 					return err
 				}
-				done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: fmt.Sprintf("%s, %s in %s", units.Count(t.Rows, "row"), units.FormatBytes(t.Bytes), t.Location)}
-				if t.Cause == string(keeper.CauseCopy) || t.Cause == string(keeper.CauseStore) {
-					done.What += "; the files may stay, because: " + escaped(t.Trouble)
-				}
+				done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: escaped(t.DescribeDrop())}
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}
-				if err := dropTable(ctx, cl, t); err != nil {
+				if err := t.Drop(ctx, cl); err != nil {
 					return err
 				}
 				return a.printChanges(cmd, true, done)
@@ -588,18 +289,4 @@ func dropTableCommand(a *app) *cobra.Command {
 	})
 	f.registerFlags(c)
 	return c
-}
-
-func dropTable(ctx context.Context, cl *client.Client, t topicTable) error {
-	q := tablestate.Request{Action: tablestate.Drop, Topic: t.Topic, TableID: t.ID, KeepsFiles: t.Cause == string(keeper.CauseCopy)}
-	if t.Mode != config.TableOff {
-		// A user who may not drop the table must not leave it turned off.
-		if err := askAnyBroker(ctx, cl, tablestate.Request{Action: q.Action, Topic: q.Topic, TableID: q.TableID, OnlyCheck: true}); err != nil {
-			return err
-		}
-		if err := cl.ChangeSettings(ctx, client.SettingChanges{client.TopicResource(t.Topic): {config.Table: nil}}); err != nil {
-			return err
-		}
-	}
-	return askAnyBroker(ctx, cl, q)
 }

@@ -1,0 +1,122 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/tables/keeper"
+	"github.com/moldau-broker/moldau/plugin/tables/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// reportInterval is the time between two reports of why a flush waits.
+const reportInterval = 5 * time.Second
+
+// Flush is one run of `moldau tables flush`.
+type Flush struct {
+	cl             *client.Client
+	topic, topicID string
+	wanted         []tablestate.End
+}
+
+// BeginFlush notes the end of each partition of a topic.
+func BeginFlush(ctx context.Context, cl *client.Client, topic string) (*Flush, error) {
+	t, err := readTopic(ctx, cl, topic)
+	if err != nil {
+		return nil, err
+	}
+	f := &Flush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID)}
+	for tries := 1; ; tries++ { // A leader may change just now.
+		if err = f.readWanted(ctx); !errors.Is(err, client.ErrOldLeader) || tries == 3 || retry.Sleep(ctx, pause) != nil {
+			break
+		}
+	}
+	return f, err
+}
+
+func (f *Flush) readWanted(ctx context.Context) error {
+	// Use the high watermarks. The last stable offsets may be too low, because a transaction's commit is acknowledged
+	// before its markers are written.
+	ends, err := f.cl.ListEndOffsets(ctx, f.topic)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return err
+	}
+	epochs := map[int32]int32{}
+	f.wanted = nil
+	for p, end := range ends[f.topic] {
+		f.wanted, epochs[p] = append(f.wanted, tablestate.End{Partition: p, Offset: end.Offset, LeaderEpoch: end.LeaderEpoch}), end.LeaderEpoch
+	}
+	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
+}
+
+// Wait makes the brokers commit, and waits until the table has reached the ends. It fails if the table makes no
+// progress for the client's timeout.
+func (f *Flush) Wait(ctx context.Context, report func(reason error)) (tablestate.Table, error) {
+	began := time.Now()
+	least, movedAt, shownAt := int64(-1), began, began
+	for {
+		t, lacking, err := f.try(ctx)
+		// The setting may be so new that the brokers do not know it yet.
+		if err == nil || isFinal(err) && (!isNotFound(err) || time.Since(began) > 5*pause) {
+			return t, err
+		}
+		if lacking > 0 && (least < 0 || lacking < least) {
+			least, movedAt = lacking, time.Now()
+		}
+		if time.Since(movedAt) > f.cl.Timeout || retry.Sleep(ctx, pause) != nil {
+			return t, fmt.Errorf("the table is not flushed: %v", err) //nolint:errorlint // A deadline in it is not that of the command.
+		}
+		if time.Since(shownAt) > reportInterval {
+			report(err)
+			shownAt = time.Now()
+		}
+	}
+}
+
+// try requests one flush. It returns nil if the table has reached the ends, and otherwise the number of missing offsets.
+func (f *Flush) try(ctx context.Context) (t tablestate.Table, lacking int64, _ error) {
+	all, err := f.cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Flush, Topic: f.topic})
+	if err != nil {
+		return t, 0, err
+	}
+	i := slices.IndexFunc(all.Tables, func(t tablestate.Table) bool { return t.Mode != config.TableOff })
+	if i < 0 {
+		return t, 0, &NotFoundError{fmt.Sprintf("the topic %s feeds no table; run: moldau tables enable %[1]s", f.topic)}
+	}
+	t = all.Tables[i]
+	if t.State() == tablestate.Stopped {
+		return t, 0, &client.TablesRefusal{Message: t.Trouble}
+	}
+	h, err := plan.DecodeHead(t.Head)
+	if err != nil || h.TopicID != f.topicID {
+		return t, 0, errors.New(cmp.Or(t.Trouble, "the table does not exist yet"))
+	}
+	isReached := true
+	for _, end := range f.wanted {
+		lacking, isReached = lacking+max(end.Offset-h.Ends[end.Partition].Offset, 0), isReached && t.Reaches(end)
+	}
+	switch {
+	case isReached:
+		return t, 0, nil
+	case t.Trouble != "":
+		return t, lacking, errors.New(t.Trouble)
+	case all.Unanswered != nil:
+		return t, lacking, all.Unanswered
+	case lacking == 0:
+		return t, 0, errors.New("not all leaders have confirmed that their partitions have the records that the table has")
+	}
+	return t, lacking, fmt.Errorf("it lacks %s, which may be behind an open transaction", units.Count(lacking, "offset"))
+}
+
+// CheckFiles makes a broker check that the files of a topic's table exist.
+func CheckFiles(ctx context.Context, cl *client.Client, topic string) error {
+	return askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Check, Topic: topic})
+}
