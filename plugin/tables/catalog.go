@@ -21,13 +21,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// The catalog has the reading routes of Iceberg's open-api/rest-catalog-open-api.yaml. It gives no credentials, so a
-// reader needs its own for the store.
+// The catalog serves the read-only routes of Iceberg's open-api/rest-catalog-open-api.yaml. It hands out no credentials,
+// so a query engine needs its own for the store.
 
 const (
-	// namespace is the only one.
+	// namespace is the catalog's only namespace.
 	namespace = "kafka"
-	// maxLoads bounds the answers that are in memory. One client gets half of them.
+	// maxLoads limits the responses that are in memory at once. One client may use half of them.
 	maxLoads    = 32
 	loadTimeout = 30 * time.Second
 	// maxHeaderBytes has room for the largest token of OAUTHBEARER.
@@ -40,7 +40,7 @@ const (
 	tablePath      = namespacePath + "/tables/{table}"
 )
 
-// catalogError is a refusal in the form of the API.
+// catalogError is an error in the format of the REST API.
 type catalogError struct {
 	Message string `json:"message"`
 	Type    string `json:"type"`
@@ -82,7 +82,7 @@ func routes() []route {
 }
 
 func getConfig(catalogRequest) (any, error) {
-	var endpoints []string // Clients then refuse all changes themselves.
+	var endpoints []string // A client that sees only these endpoints rejects writes by itself.
 	for _, r := range routes() {
 		endpoints = append(endpoints, strings.Replace(r.pattern, "/v1/", "/v1/{prefix}/", 1))
 	}
@@ -126,7 +126,7 @@ func (s *service) listen() error {
 func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) {
 	ctx, cancel := context.WithTimeout(req.Context(), loadTimeout)
 	defer cancel()
-	if s.mayHaveOldMetadata(req.Context()) { // First, because the users are as old as the ACLs.
+	if s.mayHaveOldMetadata(req.Context()) { // Check this before the login, because the users may be as outdated as the ACLs.
 		respond(w, nil, errIsolated)
 		return
 	}
@@ -154,7 +154,7 @@ func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) 
 		}) {
 			err = errors.New("the catalog is busy")
 		}
-		if err != nil { // Without the slot, which a user without rights could else hold by not taking a long refusal.
+		if err != nil { // Write errors after the slot is released, so that an unauthorized client cannot hold it by reading slowly.
 			respond(w, nil, err)
 		}
 	}
@@ -191,7 +191,7 @@ func (q catalogRequest) mayRead(h *plan.Head, logDenial bool) bool {
 	return may(kmsg.ACLOperationRead, h.Topic) && q.appliesTo(h, may)
 }
 
-// heads never returns older heads, because a query would then lack flushed rows without an error.
+// heads reads the newest heads. With cached ones, a query could silently miss rows that were flushed.
 func (q catalogRequest) heads() (plan.Heads, error) { return q.journal.Read(q.http.Context()) }
 
 func (q catalogRequest) listNamespaces() (any, error) {

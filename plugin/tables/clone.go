@@ -15,32 +15,33 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A twin is this broker in a copy of the cluster's disks. Each would take the other's files for garbage, and nothing on
-// the disks tells them apart. So each process stores an empty object with a random name in each round, and deletes those
-// of other processes of its node. An object that comes back belongs to a twin, and one that does not to an earlier run.
+// A clone is this broker, running from a copy of the cluster's disks. Each of the two would delete the other's files as
+// garbage, and nothing on the disks tells them apart. So in each round, a process stores an empty object with a random
+// name, and deletes the objects of other processes with its node id. An object that reappears belongs to a clone. An
+// object that stays deleted was left by an earlier run.
 //
-// A copy that runs while this process gives no sign cannot be told from a cluster that has moved, and may delete files.
-// So after each such time, upkeep checks that the files are there.
+// While this process stores no objects, a clone cannot notice it, and may delete files. So after each such pause, upkeep
+// checks that the tables' files still exist.
 
-// quietRounds without another object prove that there is no twin.
+// quietRounds is how many rounds without a foreign object prove that no clone runs.
 const quietRounds = 3
 
-var errTwin = keeper.Blame(keeper.CauseCopy, errors.New("another process with the identity of this broker uses "+config.TablesURL+
+var errClone = keeper.Blame(keeper.CauseCopy, errors.New("another process with the identity of this broker uses "+config.TablesURL+
 	", as when a copy of the cluster's disks runs; stop the copy, or start it without that setting"))
 
-// twinWatch is what the rounds have shown. Any goroutine may read it.
-type twinWatch struct {
-	aloneAt atomic.Pointer[time.Time] // When the last round began, if it has proven that there is no twin.
-	hasTwin atomic.Bool
+// cloneWatch is the result of the last rounds. Any goroutine may read it.
+type cloneWatch struct {
+	aloneAt  atomic.Pointer[time.Time] // The start of the last round, if that round proved that no clone runs.
+	hasClone atomic.Bool
 }
 
-func (s *service) twinRound() time.Duration {
+func (s *service) cloneRound() time.Duration {
 	return time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 60
 }
 
 func (s *service) isAlone() bool {
-	at := s.twins.aloneAt.Load()
-	return at != nil && time.Since(*at) < quietRounds*s.twinRound()
+	at := s.clones.aloneAt.Load()
+	return at != nil && time.Since(*at) < quietRounds*s.cloneRound()
 }
 
 func (s *service) mayDelete(ctx context.Context) error {
@@ -50,10 +51,10 @@ func (s *service) mayDelete(ctx context.Context) error {
 	return s.node.Backup().CheckGeneration(ctx)
 }
 
-func (s *service) watchForTwin() {
-	// A new broker has no twin itself, and must wait until the others can have told it of theirs.
-	token, seen, doubt := rand.Uint64(), map[string]bool{}, quietRounds
-	var signedAt time.Time // Or when there was no table.
+func (s *service) watchForClone() {
+	// Even a new broker waits for quiet rounds, so that the other brokers have time to report their clones.
+	token, seen, roundsLeft := rand.Uint64(), map[string]bool{}, quietRounds
+	var signedAt time.Time // When this process last stored its object, or last owned no table.
 	var stored string      // The prefix of this cluster's objects, if there may be any.
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		journal, ok := s.node.Metadata().Topic(config.TablesTopic)
@@ -61,60 +62,61 @@ func (s *service) watchForTwin() {
 			continue
 		}
 		if !ok || len(s.journal.known()) == 0 {
-			doubt = 0 // A copy from before now has none of the tables to come.
+			roundsLeft = 0 // The cluster has no table, so no existing clone can share one with it.
 		}
 		if !ok || !s.ownsTable() {
 			if signedAt = time.Now(); stored == "" {
 				continue
 			}
-			s.twins.hasTwin.Store(false)
+			s.clones.hasClone.Store(false)
 			if _, err := s.replaceWriters(stored, ""); err != nil {
-				pause = s.twinRound()
+				pause = s.cloneRound()
 			} else {
 				stored = ""
 			}
 			continue
 		}
-		// Other clusters may share the place, also with the same cluster id.
+		// The prefix has the journal's topic id, because clusters with the same cluster id may share the store.
 		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID, s.keeper.Generation)
 		prefix, began := fmt.Sprintf("%s%d-", stored, s.node.ID), time.Now()
 		others, err := s.replaceWriters(prefix, fmt.Sprintf("%s%016x", prefix, token))
-		if len(others) > 0 || err == nil && time.Since(signedAt) >= quietRounds*s.twinRound() {
+		if len(others) > 0 || err == nil && time.Since(signedAt) >= quietRounds*s.cloneRound() {
 			s.foreignHints.Add(1)
 		}
 		if err == nil {
 			signedAt = began
 		}
 		for _, key := range others {
-			s.twins.aloneAt.Store(nil)
+			s.clones.aloneAt.Store(nil)
 			if seen[key] {
-				s.twins.hasTwin.Store(true)
+				s.clones.hasClone.Store(true)
 			}
 			if seen[key] && !strings.HasSuffix(key, relayed) {
-				s.relayTwin(stored)
+				s.relayClone(stored)
 			}
 			seen[key] = true
 		}
-		if pause = s.twinRound(); err != nil || len(others) > 0 { // The jobs report the troubles of the store.
-			doubt = quietRounds
+		if pause = s.cloneRound(); err != nil || len(others) > 0 { // The jobs report errors of the store.
+			roundsLeft = quietRounds
 			continue
 		}
-		// Whoever deletes an object has stored its own before, so a twin leaves no round quiet.
-		if doubt = max(doubt-1, 0); doubt == 0 {
+		// A process stores its own object before it deletes others, so no round is quiet while a clone runs.
+		if roundsLeft = max(roundsLeft-1, 0); roundsLeft == 0 {
 			clear(seen)
-			if s.twins.aloneAt.Store(&began); s.twins.hasTwin.Swap(false) {
+			if s.clones.aloneAt.Store(&began); s.clones.hasClone.Swap(false) {
 				s.foreignHints.Add(1)
 			}
 		}
 	}
 }
 
-// relayed ends the name of an object that another node has stored. It is not relayed again, or the alarm would never end.
+// relayed is the suffix of an object that another node has stored as a warning. It is not relayed again, or the warnings
+// would never end.
 const relayed = "-relayed"
 
-// relayTwin tells the other brokers of a twin. One of the copy has none if its original is down.
-func (s *service) relayTwin(stored string) {
-	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
+// relayClone warns the other brokers. A cloned broker whose original is down could not notice the copy otherwise.
+func (s *service) relayClone(stored string) {
+	ctx, cancel := context.WithTimeout(s.life, max(s.cloneRound(), 10*time.Second))
 	defer cancel()
 	for _, id := range s.node.Metadata().Brokers() {
 		if id != s.node.ID {
@@ -132,9 +134,9 @@ func (s *service) ownsTable() bool {
 	return false
 }
 
-// replaceWriters stores the own object unless that is "", and deletes the others with the prefix. It returns those that it has seen.
+// replaceWriters stores the object own, unless that is "". It deletes all other objects with the prefix, and returns their keys.
 func (s *service) replaceWriters(prefix, own string) (others []string, _ error) {
-	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
+	ctx, cancel := context.WithTimeout(s.life, max(s.cloneRound(), 10*time.Second))
 	defer cancel()
 	if own != "" {
 		if err := objectstore.PutBytes(ctx, s.store.store, own, nil); err != nil {
@@ -145,8 +147,8 @@ func (s *service) replaceWriters(prefix, own string) (others []string, _ error) 
 	for _, o := range found {
 		if o.Key != own && strings.HasPrefix(o.Key, prefix) { // The store may list any key.
 			if err := s.store.store.Delete(ctx, o.Key); err != nil {
-				s.twins.aloneAt.Store(nil)
-				return others, err // If it counted as seen, it would look like a twin's in the next round.
+				s.clones.aloneAt.Store(nil)
+				return others, err // Omit this key from others, because it would look like a clone's in the next round.
 			}
 			others = append(others, o.Key)
 		}

@@ -24,13 +24,13 @@ const (
 	// commandTimeout is below the ten seconds that clients wait for a response.
 	commandTimeout = 8 * time.Second
 	flushWait      = 4 * time.Second
-	// journalPatience is how long the status waits for the newest heads, before it gets those that this broker knows.
+	// journalPatience is how long a status request waits for the newest heads. After that, it uses the cached ones.
 	journalPatience = 2 * time.Second
 	// slowJob is how long a job may take before the status says so.
 	slowJob = 2 * time.Minute
 )
 
-// refusal is an error that does not pass by itself.
+// refusal is an error that a retry would get again.
 type refusal struct{ error }
 
 func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
@@ -43,7 +43,7 @@ func (s *service) Serve(ctx context.Context, q tablestate.Request, principal str
 	err := errors.New("the broker is busy with other commands for tables")
 	s.commands.Run(ctx, principal, func() { r, err = s.serve(ctx, q, principal, may) })
 	if err != nil {
-		if _, stall := s.store.stall(); stall != nil && ctx.Err() != nil { // Whatever has failed last had no time left.
+		if _, stall := s.store.stall(); stall != nil && ctx.Err() != nil { // The stalled store used up the time, so it is the real cause.
 			err = stall
 		}
 		_, isFinal := errors.AsType[refusal](err)
@@ -56,7 +56,7 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	needed := []kmsg.ACLOperation{kmsg.ACLOperationRead}
 	switch q.Action {
 	case tablestate.Status, tablestate.Flush, tablestate.Check:
-	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, as the table would that this user can turn on.
+	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, so it needs the permission to turn a table on.
 		needed = append(needed, kmsg.ACLOperationAlterConfigs)
 	case tablestate.Drop:
 		needed = append(needed, kmsg.ACLOperationDelete, kmsg.ACLOperationAlterConfigs)
@@ -66,7 +66,7 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	if q.Topic == "" && q.Action != tablestate.Status {
 		return r, refusef("the request names no topic")
 	}
-	if s.node.Authorizer() != nil && s.mayHaveOldMetadata(ctx) { // Without ACLs, the status helps to find the fault.
+	if s.node.Authorizer() != nil && s.mayHaveOldMetadata(ctx) { // Without ACLs, even an isolated broker may respond.
 		return r, errIsolated
 	}
 	for _, op := range needed {
@@ -101,7 +101,8 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	return r, err
 }
 
-// checkFiles asks the store, because only one broker knows what its jobs have met, and only until it restarts.
+// checkFiles checks in the store that a table's files exist. The errors of jobs are not enough, because each broker
+// knows only its own, and forgets them at a restart.
 func (s *service) checkFiles(ctx context.Context, topic string) error {
 	heads, err := s.readHeads(ctx)
 	h := heads.Named(plan.NameOf(topic))
@@ -114,8 +115,8 @@ func (s *service) checkFiles(ctx context.Context, topic string) error {
 	return err
 }
 
-// confirmHint takes back the confirmed ends of a flush until readers without a catalog have them, too. The broker that has
-// committed them may have died, or may still wait for the store.
+// confirmHint withholds the confirmed ends of a flush until version-hint.text names the commit. The broker that has
+// committed may have died before it stored the hint, or may still wait for the store.
 func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 	h := s.journal.known()[t.ID]
 	if h == nil || len(t.Confirmed) == 0 || !s.mayPublish(h) || s.keeper.IsPublished(ctx, h) {
@@ -255,11 +256,11 @@ func presentMode(m host.Metadata, topic string, h *plan.Head) string {
 type entry struct {
 	head  *plan.Head
 	topic *topic
-	lag   keeper.Lag // After the last run.
+	lag   keeper.Lag // The lag after the last job.
 	err   error
 	// failingSince is when the jobs began to fail.
 	failingSince time.Time
-	// mayLackFiles means that the topic may have the only copy of some rows.
+	// mayLackFiles means that files of the table may be missing, so the topic may have the only copy of some rows.
 	mayLackFiles bool
 }
 
@@ -296,7 +297,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 		}
 		if c := s.mu.chores[h.ID]; c != nil {
 			note(&e, &c.job)
-			e.mayLackFiles = e.mayLackFiles || c.isUnpublished // Its check of the files has not passed yet.
+			e.mayLackFiles = e.mayLackFiles || c.isUnpublished // Upkeep has not checked the files yet.
 		}
 		entries = append(entries, e)
 	}
@@ -310,15 +311,15 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 
 	entries = slices.DeleteFunc(entries, func(e entry) bool { return !isWanted(e.topicName()) })
 	for i, e := range entries {
-		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy && (!errors.Is(e.err, errTwin) || !s.twins.hasTwin.Load()) {
+		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy && (!errors.Is(e.err, errClone) || !s.clones.hasClone.Load()) {
 			entries[i].err = err
 		}
 		if e.head == nil {
 			continue
 		}
-		if url := s.keeper.DamagedFile(e.head); url != "" {
-			damage := keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is corrupt or missing; run: moldau tables verify %s", url, e.head.Topic))
-			entries[i].err, entries[i].mayLackFiles = cmp.Or(entries[i].err, damage), true
+		if url := s.keeper.CorruptFile(e.head); url != "" {
+			corrupt := keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is corrupt or missing; run: moldau tables verify %s", url, e.head.Topic))
+			entries[i].err, entries[i].mayLackFiles = cmp.Or(entries[i].err, corrupt), true
 		}
 	}
 	return entries
@@ -354,16 +355,16 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 			if named == nil {
 				named = heads.Named(t.Name)
 			}
-			lag, err := s.look(ctx, e.topic, named)
+			lag, err := s.poll(ctx, e.topic, named)
 			if cause := keeper.CauseOf(e.err); cause == keeper.CauseName || cause == keeper.CauseDiverged && (named == nil || named.Diverged == nil) {
-				e.err = nil // The look is newer.
+				e.err = nil // The last poll is newer than this error.
 			}
 			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
-			if asked != "" && !e.mayLackFiles && journalErr == nil { // An old head may be that of a dropped table.
+			if asked != "" && !e.mayLackFiles && journalErr == nil { // A cached head may belong to a table that was dropped since.
 				t.Confirmed = lag.Confirmed
 			}
 		}
-		if e.head != nil && e.head.Diverged != nil { // Also if the table is off, or its topic is gone.
+		if e.head != nil && e.head.Diverged != nil { // Report the fork even if the table is off, or its topic is gone.
 			e.err = cmp.Or(e.err, keeper.ExplainDivergence(t.Topic))
 		}
 		if err := cmp.Or(e.err, journalErr); err != nil {

@@ -18,10 +18,10 @@ import (
 // journalTimeout is longer than the election of a new leader.
 const journalTimeout = 20 * time.Second
 
-// journalState is what the journal says. The key of a record is the id of a table, and its value is a plan.Head.
+// journalState is the content of the journal. The key of a record is the id of a table, and its value is a plan.Head.
 type journalState struct {
 	heads plan.Heads
-	// err is set while a head cannot be read. That table may have any name, so no table may change.
+	// err is set while any head cannot be decoded. That head could be of any table, so no table may change.
 	err error
 }
 
@@ -83,7 +83,7 @@ type replayer struct {
 	log        *slog.Logger
 	heads      plan.Heads
 	unreadable map[string]error // By key.
-	published  journalState     // It is zero if there are changes.
+	published  journalState     // The cached result of Publish. Each change resets it.
 }
 
 func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
@@ -103,7 +103,7 @@ func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
 		return
 	}
 	if r.heads[id] == nil && h.Dropped == nil {
-		if old := r.heads.Named(h.Name); old != nil { // Its files stay, because it may not have been a drop that is lost.
+		if old := r.heads.Named(h.Name); old != nil { // Keep the old table's files, because the lost record may not have been a drop.
 			r.log.Error("the journal of the tables lacks the end of a table whose name a newer one has; if you have dropped it, delete its folder",
 				slog.String("table", h.Name), slog.String("folder", old.Location()), runbook.TableStopped.Attr())
 			delete(r.heads, old.ID)
@@ -137,6 +137,6 @@ func (r *replayer) Notice(e journal.Event) {
 	case journal.Damaged:
 		r.log.Error("the table journal has a corrupt batch; a table may continue from an earlier state",
 			slog.String("topic", config.TablesTopic), slog.Int64("offset", e.Offset), slog.Any("err", e.Err), runbook.TableStopped.Attr())
-	case journal.Started, journal.Trimmed, journal.Failed, journal.Unavailable: // The jobs report what concerns them.
+	case journal.Started, journal.Trimmed, journal.Failed, journal.Unavailable: // The jobs report the errors that affect them.
 	}
 }

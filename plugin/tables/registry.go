@@ -14,28 +14,28 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A row never changes. So this file decides when the answers of a registry count: whether its ids are those of a
-// topic, and whether a schema that it lacks may still come.
+// A row never changes once it is committed. So this file decides when to trust the registry: whether its ids mean the
+// same as those in the topic, and whether a missing schema may still arrive.
 
 const (
-	// sightLifetime bounds the requests for the state of a mirror, whose answers list all its partitions.
-	sightLifetime = 2 * time.Second
-	// otherRegistryLag is how far a registry may lag of which the broker knows nothing.
+	// mirrorReportLifetime is how long the state of a mirror is cached. Each request for it lists all partitions.
+	mirrorReportLifetime = 2 * time.Second
+	// otherRegistryLag is the lag that we assume for an external registry.
 	otherRegistryLag = time.Minute
-	// maxWaits bounds what deleted topics leave behind.
+	// maxWaits limits the memory for waits, because those of deleted topics are never removed.
 	maxWaits = 100_000
 )
 
-// registryState is what holds for the answers that a registry gives from now on.
+// registryState says how far the registry's next responses can be trusted.
 type registryState struct {
-	id     [16]byte // Of its topic, if it is the cluster's own.
-	source string   // Of the mirror of that topic, if any.
-	// completeAt is a time of which the registry has all schemas. It is zero if there is none.
+	id     [16]byte // The id of the registry's topic, if the registry is the cluster's own.
+	source string   // The name of the mirror's source, if that topic is a mirror.
+	// The registry has all schemas that were registered before completeAt. It is zero if no such time is known.
 	completeAt time.Time
 }
 
-// mirrorSight is the report on the mirror of the registry's topic.
-type mirrorSight struct {
+// mirrorReport is the cached state of the mirror that copies the registry's topic.
+type mirrorReport struct {
 	mirrorstate.Partition
 
 	askedAt time.Time
@@ -46,21 +46,21 @@ type partitionKey struct {
 	partition int32
 }
 
-// A wait says that the records below an offset were there at a time, so their schemas were registered by then.
+// A wait notes that the records below an offset existed at a certain time. Their schemas were registered before that time.
 type wait struct {
 	below       int64
 	leaderEpoch int32 // Another leader may have other records there.
 	at          time.Time
 }
 
-// checkRegistry returns an error unless an id means in the registry what it means in the records of a topic.
+// checkRegistry returns an error if a schema id may mean one schema in the registry and another in the topic's records.
 func (s *schemaSource) checkRegistry(ctx context.Context, topic string) (r registryState, _ error) {
 	if !s.isOwn {
 		return registryState{completeAt: time.Now().Add(-otherRegistryLag)}, nil
 	}
 	m, name := s.node.Metadata(), s.node.Settings(config.RegistryTopic)
 	own, ok := m.Topic(name)
-	if !ok { // An empty registry denies each id. If the producers use another one, all rows would be errors for ever.
+	if !ok { // An empty registry knows no id. If the producers use another registry, every row would permanently be an error row.
 		return r, errNoRegistry
 	}
 	var ofRecords config.MirrorLink
@@ -75,7 +75,7 @@ func (s *schemaSource) checkRegistry(ctx context.Context, topic string) (r regis
 	if !link.IsSet() {
 		return r, nil
 	}
-	p := s.seeMirror(ctx, name, link, own.Partitions[0].Broker)
+	p := s.readMirror(ctx, name, link, own.Partitions[0].Broker)
 	if p.SyncedAgo != mirrorstate.Unknown {
 		r.completeAt = p.askedAt.Add(-p.SyncedAgo)
 	}
@@ -86,17 +86,17 @@ func (s *schemaSource) checkRegistry(ctx context.Context, topic string) (r regis
 	return r, nil
 }
 
-// seeMirror asks the leader of the registry's topic, unless it has done so lately.
-func (s *schemaSource) seeMirror(ctx context.Context, topic string, link config.MirrorLink, leader int32) mirrorSight {
+// readMirror returns the state of the registry's mirror. It asks the topic's leader unless the cached state is recent.
+func (s *schemaSource) readMirror(ctx context.Context, topic string, link config.MirrorLink, leader int32) mirrorReport {
 	key := mirrorstate.Key{Topic: topic, SinceMs: link.SinceMs}
 	s.mu.Lock()
-	sight := s.mu.mirror
+	report := s.mu.mirror
 	s.mu.Unlock()
-	if sight.Key == key && time.Since(sight.askedAt) < sightLifetime {
-		return sight
+	if report.Key == key && time.Since(report.askedAt) < mirrorReportLifetime {
+		return report
 	}
-	sight = mirrorSight{mirrorstate.Partition{Key: key, Reason: mirrorstate.NoLeader, ConfirmedAgo: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown}, time.Now()}
-	ctx, cancel := context.WithTimeout(ctx, sightLifetime/2)
+	report = mirrorReport{mirrorstate.Partition{Key: key, Reason: mirrorstate.NoLeader, ConfirmedAgo: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown}, time.Now()}
+	ctx, cancel := context.WithTimeout(ctx, mirrorReportLifetime/2)
 	defer cancel()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: link.Source})
@@ -104,18 +104,18 @@ func (s *schemaSource) seeMirror(ctx context.Context, topic string, link config.
 		all, _ := mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
 		for _, p := range all {
 			if p.Key == key {
-				sight.Partition = p
+				report.Partition = p
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.mirror = sight
-	return sight
+	s.mu.mirror = report
+	return report
 }
 
-// awaitLocked returns an error while a schema that the registry lacks may still come. One wait covers all records that
-// the partition has, so garbage with many ids delays a table no longer than one id does.
+// awaitLocked returns an error while a missing schema may still arrive. One wait covers all records that the partition
+// has now, so many unknown ids delay a table no longer than a single one.
 func (s *schemaSource) awaitLocked(id schemaid.ID, by keeper.Use, r registryState) error {
 	if by.Stable == 0 || s.isOwn && r.source == "" {
 		return nil

@@ -14,11 +14,11 @@ import (
 // rights reports whether a client has a right on a topic, or on the cluster if that is "".
 type rights func(op kmsg.ACLOperation, topic string) bool
 
-// appliesTo reports whether a client's rights on the name of a table's topic count for the table. Check those rights
-// first, so that the metadata here is not older than the ACLs.
+// appliesTo reports whether a client's permissions on the topic name also apply to the table. Check those permissions
+// first, so that the metadata that it reads is not older than the ACLs.
 //
-// ACLs name topics, and a name may get another owner once its topic is deleted. So the table of a deleted topic is only
-// for those with Alter on the cluster, who can give themselves any right.
+// ACLs refer to topics by name, and a deleted topic's name may get a new owner. So the table of a deleted topic needs
+// ALTER on the cluster, with which a user could grant any permission anyway.
 func (s *service) appliesTo(h *plan.Head, may rights) bool {
 	return s.hasTopic(h) || may(kmsg.ACLOperationAlter, "")
 }
@@ -30,11 +30,12 @@ func (s *service) hasTopic(h *plan.Head) bool {
 
 var errIsolated = errors.New("this broker is isolated from the controller, so its ACLs and tables may be out of date; ask another one")
 
-// maxUnwatched is how long nobody may have seen the contact with the controller, before the metadata is in doubt.
+// maxUnwatched is the longest pause between two calls of watchContact after which the metadata still counts as current.
 const maxUnwatched = 4 * tick
 
-// mayHaveOldMetadata matters because a broker that is cut off still follows the journal, and can still write to it. It may
-// also believe that it leads the journal, and miss newer commits. When its contact is back, it has not yet applied what it has missed.
+// mayHaveOldMetadata reports whether this broker may have missed changes of the metadata. A broker that is isolated from
+// the controller can still read and write the journal, or wrongly believe that it leads it. After it reconnects, it also
+// needs time to apply the missed changes.
 func (s *service) mayHaveOldMetadata(ctx context.Context) bool {
 	if s.watchContact() {
 		return false
@@ -49,7 +50,7 @@ func (s *service) mayHaveOldMetadata(ctx context.Context) bool {
 	return err != nil
 }
 
-// watchContact reports whether the broker has had contact with the controller since it last had all metadata.
+// watchContact reports whether the broker has stayed in contact with the controller since its metadata was last complete.
 func (s *service) watchContact() bool {
 	last := s.inContactAt.Load()
 	if last == nil || time.Since(*last) > maxUnwatched || s.node.IsCutOff() {

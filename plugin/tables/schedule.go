@@ -26,24 +26,24 @@ import (
 
 const (
 	tick = 500 * time.Millisecond
-	// minGap bounds the commits that a reader can cause with flushes.
+	// minGap is the least time between two jobs that flushes start, so that a client cannot cause unlimited commits.
 	minGap = 500 * time.Millisecond
-	// patience is how long a trouble is not logged. A change of leaders is over by then.
+	// patience is how long a job may fail before that is logged. A leader change is over by then.
 	patience = 30 * time.Second
-	// maxRefusals is how many jobs in a row may be thrown away without a trouble. A change of leaders costs one or two.
+	// maxRefusals is how many jobs in a row may lose their commit before the status reports it. A leader change costs one or two.
 	maxRefusals = 10
 )
 
-// topic is a topic that asks for a table. It never changes.
+// topic is an immutable view of a topic whose table is turned on.
 type topic struct {
-	keeper.Source // Its leaders are this broker.
+	keeper.Source // Leaders has the partitions that this broker leads.
 
 	interval       time.Duration
 	topicRetention int64 // Negative for none.
-	leaderless     error // Names a partition that no job reads, or is nil.
+	leaderless     error // An error that names a partition without a leader, or nil.
 }
 
-// readTopic returns nil unless the topic asks for a table.
+// readTopic returns nil unless the topic's table is turned on.
 func (s *service) readTopic(m host.Metadata, name string) *topic {
 	t, ok := m.Topic(name)
 	if !ok {
@@ -119,25 +119,27 @@ type feed struct {
 	topic *topic
 	since int64 // The metadata offset at which this broker has made the feed.
 
-	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins within patience of that
-	// finds starts, which stay until there is a table. Without them, all that the topic has ever deleted is a gap.
+	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins soon after that sets
+	// starts to the partitions' current log starts. Without starts, every record that the topic has ever deleted counts
+	// as a gap.
 	enabledAt time.Time
-	starts    map[int32]position.End // Only the running job uses them.
-	// version is the highest that the table had in a job, 0 before the first append, and -1 after checkVersion has failed.
-	// Only the running job uses it.
+	starts    map[int32]position.End // Kept until the table exists. Only the running job uses it.
+	// version is the table's highest version that a job has seen. It is 0 before the first append, and -1 after
+	// checkVersion has failed. Only the running job uses it.
 	version int64
 
-	// hasInherited means that this broker has got a partition whose last leader may have died between a commit and its hint.
+	// hasInherited means that this broker has become the leader of a partition. The previous leader may have died after
+	// a commit, before it updated version-hint.text.
 	hasInherited bool
 
-	isLooking bool      // lookForForks runs.
-	lookedAt  time.Time // When that or a job has begun.
+	isPolling bool      // pollForForks is running.
+	polledAt  time.Time // When the last poll or job began.
 
 	took         time.Duration
 	hasMore      bool
-	refusals     int // Of the last runs in a row.
+	refusals     int // How many jobs in a row have lost their commit.
 	lag          keeper.Lag
-	agelessSince map[tablestate.End]time.Time // When a look has first found each of lag.Ageless.
+	agelessSince map[tablestate.End]time.Time // When a poll first returned each end of lag.Ageless.
 	// flushed is closed after the next run. It is nil unless somebody waits.
 	flushed chan struct{}
 	// hurry lets the running job overtake those of other tables.
@@ -147,8 +149,8 @@ type feed struct {
 // chore is the state of the upkeep of one table.
 type chore struct{ job }
 
-// setLag keeps the age of the last look while the records of this one are still on their way from the bucket.
-// Records without a time are at least as old as the first look that found them.
+// setLag stores the result of a poll. If the poll could not read the next batch from tiered storage, the previous age
+// stays. A record without a timestamp counts as old as the first poll that found it.
 func (f *feed) setLag(lag keeper.Lag) {
 	if was := f.lag.Oldest; lag.IsUndated && !was.IsZero() && (lag.Oldest.IsZero() || was.Before(lag.Oldest)) {
 		lag.Oldest = was
@@ -171,7 +173,7 @@ func (f *feed) isDue(now time.Time) bool {
 	case f.err != nil:
 		return !now.Before(f.retryAt)
 	default:
-		// A record that has just missed a run is in the table when the next one ends. So begin that earlier.
+		// A record that just misses one job is committed when the next job ends. So start early by the duration of a job.
 		return f.hasMore || since >= max(f.topic.interval-f.took, f.topic.interval/2)
 	}
 }
@@ -211,7 +213,7 @@ func (s *service) refreshLocked() host.Metadata {
 	for _, name := range m.TopicsWith(config.Table) {
 		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
 		if t == nil {
-			if source, ok := s.readSource(m, name, ""); ok && before == nil { // It may have been on before this process began.
+			if source, ok := s.readSource(m, name, ""); ok && before == nil { // The table may have been on before this process began.
 				s.mu.paused[name] = &feed{topic: &topic{Source: source}, since: m.Offset()}
 			}
 			continue
@@ -222,7 +224,7 @@ func (s *service) refreshLocked() host.Metadata {
 			f = &feed{since: m.Offset()}
 		case f == nil || f.topic.TopicID != t.TopicID:
 			f = &feed{since: m.Offset(), enabledAt: time.Now()}
-		case len(t.Leaders) == 0: // What another broker leads is its trouble.
+		case len(t.Leaders) == 0: // The new leader reports the errors from now on.
 			f = &feed{since: m.Offset(), enabledAt: f.enabledAt}
 		}
 		f.hasInherited = f.hasInherited || f.topic != nil && t.leadsMoreThan(f.topic)
@@ -232,7 +234,7 @@ func (s *service) refreshLocked() host.Metadata {
 		if s.mu.feeds[name] != f && (f.isRunning || f.isUnpublished) {
 			s.mu.ended = append(s.mu.ended, f)
 		}
-		if s.mu.feeds[name] == nil { // Also if another broker leads now, because this one may make the table.
+		if s.mu.feeds[name] == nil { // Keep the starts even if another broker leads now, because this broker may still create the table.
 			s.mu.paused[name] = f
 		}
 	}
@@ -258,7 +260,8 @@ func (s *service) renewDroppedFeedsLocked() {
 	}
 }
 
-// forgetMadeTablesLocked removes the paused feeds that have led to a table. One that was dropped before does not count.
+// forgetMadeTablesLocked removes the paused feeds whose table has been created. A table that was dropped before the feed
+// began does not count.
 func (s *service) forgetMadeTablesLocked() {
 	if len(s.mu.paused) == 0 {
 		return
@@ -299,15 +302,15 @@ func (s *service) startDueJobs() {
 	for _, f := range s.mu.feeds {
 		if f.isDue(now) {
 			t, flushed, publish := f.topic, f.flushed, f.isUnpublished
-			f.isRunning, f.startedAt, f.lookedAt, f.flushed = true, now, now, nil
+			f.isRunning, f.startedAt, f.polledAt, f.flushed = true, now, now, nil
 			urgent := make(chan struct{})
 			if f.hurry = sync.OnceFunc(func() { close(urgent) }); flushed != nil {
 				f.hurry()
 			}
 			s.running.Go(func() { s.runFeed(f, t, publish, urgent, flushed) })
-		} else if t := f.topic; f.isRunning && !f.isLooking && now.Sub(f.lookedAt) >= t.interval {
-			f.isLooking, f.lookedAt = true, now
-			s.running.Go(func() { s.lookForForks(f, t) })
+		} else if t := f.topic; f.isRunning && !f.isPolling && now.Sub(f.polledAt) >= t.interval {
+			f.isPolling, f.polledAt = true, now
+			s.running.Go(func() { s.pollForForks(f, t) })
 		}
 	}
 	s.mu.ended = slices.DeleteFunc(s.mu.ended, func(f *feed) bool { return s.handOverLocked(f, heads.Named(plan.NameOf(f.topic.Topic))) })
@@ -336,7 +339,8 @@ func (s *service) startDueJobs() {
 	}
 }
 
-// handOverLocked leaves the hint that an ended feed has not stored to the upkeep, and reports whether that is done. h may be nil.
+// handOverLocked lets upkeep store the version-hint.text that an ended feed has failed to store. It reports whether the
+// feed can be forgotten. h may be nil.
 func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 	if f.isRunning || !f.isUnpublished || h == nil {
 		return !f.isRunning
@@ -350,7 +354,7 @@ func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 
 func (s *service) policyLocked(h *plan.Head) plan.Policy {
 	p := plan.Policy{Generation: s.keeper.Generation, HasBackup: s.keeper.Backup != "", Retention: -1}
-	p.BackupReach, p.OldestCut = s.backupReach()
+	p.BackupReach, p.OldestRestorePoint = s.backupReach()
 	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
 	if f := s.mu.feeds[h.Topic]; f != nil {
 		p.Retention = f.topic.RetentionOf(h)
@@ -366,7 +370,8 @@ func (s *service) confirm(ctx context.Context, name string) (*keeper.Source, err
 	return nil, err
 }
 
-// keepsUp reports whether this broker does the upkeep of a table: the leader of its first partition, or else that of the journal.
+// keepsUp reports whether this broker does a table's upkeep. The leader of the topic's first partition does, or else the
+// leader of the journal.
 func (s *service) keepsUp(m host.Metadata, h *plan.Head) bool {
 	t, ok := m.Topic(h.Topic)
 	if !ok || t.Partitions[0].Broker < 0 {
@@ -375,45 +380,46 @@ func (s *service) keepsUp(m host.Metadata, h *plan.Head) bool {
 	return ok && t.Partitions[0].Broker == s.node.ID
 }
 
-func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.Lag, err error) {
+func (s *service) poll(ctx context.Context, t *topic, h *plan.Head) (lag keeper.Lag, err error) {
 	if err := keeper.CheckOwner(h, &t.Source); err != nil {
 		return lag, err
 	}
-	err = s.looks.run(ctx, func() (err error) {
+	err = s.polls.run(ctx, func() (err error) {
 		lag, err = s.keeper.Poll(ctx, &t.Source, h)
 		return err
 	})
 	if stop := s.checkAdoption(h); stop != nil {
 		lag.HasWork, err = false, stop
-	} else if s.twins.hasTwin.Load() {
-		lag.HasWork, err = false, errTwin
+	} else if s.clones.hasClone.Load() {
+		lag.HasWork, err = false, errClone
 	} else if h != nil && h.Diverged != nil {
 		lag.HasWork, err = false, keeper.ExplainDivergence(t.Topic)
 	}
 	return lag, err
 }
 
-// diverge changes only this cluster's journal, so it does not ask whether another cluster has the table.
+// diverge stores forks in the journal. It changes no file, so it need not check whether another cluster owns the table.
 func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []checkedread.Leader) error {
 	if s.isDrill {
 		return s.checkMayWrite()
 	}
-	return s.looks.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
+	return s.polls.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
 }
 
-// lookForForks runs beside a job that takes long, as when the store hangs. Retention soon removes what shows a fork.
-func (s *service) lookForForks(f *feed, t *topic) {
+// pollForForks runs beside a slow job, for example while the store hangs. It cannot wait for the job, because retention
+// soon deletes the evidence of a fork.
+func (s *service) pollForForks(f *feed, t *topic) {
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil {
-		if lag, _ := s.look(s.life, t, h); len(lag.Forked) > 0 {
+		if lag, _ := s.poll(s.life, t, h); len(lag.Forked) > 0 {
 			_ = s.diverge(s.life, &t.Source, h, lag.Forked) // The job reports it.
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.isLooking = false
+	f.isPolling = false
 }
 
-// checkAdoption is Keeper.CheckAdoption, but a drill has its own reason. h may be nil.
+// checkAdoption calls Keeper.CheckAdoption, except in a restore drill, for which checkMayWrite has a better error. h may be nil.
 func (s *service) checkAdoption(h *plan.Head) error {
 	if h == nil || s.isDrill {
 		return nil
@@ -421,13 +427,14 @@ func (s *service) checkAdoption(h *plan.Head) error {
 	return s.keeper.CheckAdoption(h)
 }
 
-// sourceOf returns what a job appends from. It needs only the log, so no outage of the store hides a gap.
+// sourceOf returns the source for a job. For a new table it finds the log starts without the store, so that an outage of
+// the store cannot hide a gap.
 func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Source {
 	source := t.Source
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
 		f.starts = nil
 	} else if deadline := f.enabledAt.Add(patience); f.starts == nil && time.Now().Before(deadline) {
-		f.starts = s.findStarts(ctx, t, deadline) // It must wait for no other job, because retention goes on.
+		f.starts = s.findStarts(ctx, t, deadline) // Do not queue behind other jobs, because retention keeps deleting.
 	}
 	source.Starts = f.starts
 	newest := &t.Source
@@ -440,8 +447,8 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 	return &source
 }
 
-// findStarts asks all brokers at once, because the others would go on deleting while one hangs. Until the deadline, it asks
-// again for the partitions that are changing their leaders. The result is not nil.
+// findStarts returns the log starts of all partitions, and never nil. It asks the brokers in parallel, because retention
+// goes on while one of them hangs. Until the deadline, it asks again for partitions whose leader is changing.
 func (s *service) findStarts(ctx context.Context, t *topic, deadline time.Time) map[int32]position.End {
 	starts, isAnswered := map[int32]position.End{}, map[int32]bool{}
 	for id := t.TopicID; t != nil && t.TopicID == id; t = s.readTopic(s.node.Metadata(), t.Topic) {
@@ -487,22 +494,22 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		_, unread = s.journal.Read(ctx) // Append reports the error.
 	}
 	h := s.journal.known().Named(name)
-	lag, err := s.look(ctx, t, h)
-	if keeper.CheckOwner(h, source) != nil { // An error with its files would tell their place to a user without the right.
+	lag, err := s.poll(ctx, t, h)
+	if keeper.CheckOwner(h, source) != nil { // The head is another topic's. An error about its files would reveal their location.
 		h = nil
 	}
 	s.mu.Lock()
-	f.hasInherited = f.hasInherited || checkHint && unread != nil // The known head may lack the dead leader's commit.
-	f.setLag(lag)                                                 // The job may wait for long.
+	f.hasInherited = f.hasInherited || checkHint && unread != nil // The cached head may lack the previous leader's last commit.
+	f.setLag(lag)                                                 // Show the lag now, because the job may wait for long.
 	isBehind := f.hasMore || lag.IsUndated
 	s.mu.Unlock()
-	if len(lag.Forked) > 0 && h != nil { // It must not wait behind appends that wait for the store.
+	if len(lag.Forked) > 0 && h != nil { // Store a fork at once, because the append may queue behind others.
 		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged && keeper.CauseOf(err) != keeper.CauseCopy {
 			lag.HasWork, err = false, stop
 		}
 	}
 
-	if checkHint && !publish && h != nil && s.mayPublish(h) { // On a thread, because a thousand tables may come at once.
+	if checkHint && !publish && h != nil && s.mayPublish(h) { // Use an append slot, because a thousand tables may move here at once.
 		_ = s.runAppend(ctx, false, urgent, func() error { publish = !s.keeper.IsPublished(ctx, h); return nil })
 	}
 	if source.IsCold = lag.IsUndated; isBehind {
@@ -530,7 +537,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		if h = s.journal.known().Named(name); h != nil && f.version > 0 {
 			f.version = max(f.version, h.Version)
 		}
-		lag, _ = s.look(ctx, t, h) // The next run reports the error.
+		lag, _ = s.poll(ctx, t, h) // The next run reports the error.
 	}
 	s.metrics.countAppend(result)
 	for _, g := range result.Gaps {
@@ -549,7 +556,8 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		err = cmp.Or(err, keeper.Blame(keeper.CauseJournal, fmt.Errorf("the last %d jobs were thrown away: %w", f.refusals, result.Refusal)))
 	}
 	s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience))
-	// One partition that fails must not slow the others down. A job without progress has lost a race, and waits for a tick.
+	// Go on at once if the job made progress, so that one failing partition does not slow the others. A job without
+	// progress has lost a race, and waits for the next tick.
 	if result.HasMore && result.Bytes > 0 {
 		f.retryAt = time.Time{}
 		s.wakeUp()
@@ -566,8 +574,8 @@ func (s *service) runAppend(ctx context.Context, isBehind bool, urgent <-chan st
 	return s.behindAppends.runOrOvertake(ctx, urgent, func() error { return s.appends.runOrOvertake(ctx, urgent, job) })
 }
 
-// checkVersion looks for the files of a later version if the table may have gone back: at a feed's first append, and if
-// its version has fallen. h may be nil.
+// checkVersion makes sure that the store has no later version than the head, which happens if the journal has lost
+// commits. It checks at a feed's first append, and whenever the head's version has fallen. h may be nil.
 func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error {
 	if h == nil {
 		f.version = 0
@@ -610,7 +618,7 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 			return err
 		}
 		var unpublished error
-		if publish { // Whoever has changed the hint may also have deleted files, or left later versions.
+		if publish { // The process that changed the hint may also have deleted files, or written later versions.
 			unpublished = cmp.Or(s.checkPartitions(ctx, h), s.keeper.OvertakeCopies(ctx, h), s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
 			publish = unpublished != nil
 		}
@@ -632,7 +640,7 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 	s.finishLocked(&c.job, h.Topic, err, publish, 5*time.Minute)
 }
 
-// finishLocked notes the end of a run. wasUnpublished means that the run may not have mended version-hint.text.
+// finishLocked records the result of a job. wasUnpublished means that version-hint.text was outdated, and may still be.
 func (s *service) finishLocked(j *job, topic string, err error, wasUnpublished bool, maxPause time.Duration) {
 	j.isRunning, j.err = false, err
 	j.isUnpublished = err != nil && (wasUnpublished || errors.Is(err, keeper.ErrNotPublished))

@@ -21,15 +21,15 @@ import (
 )
 
 const (
-	// registryTimeout is for one request, and schemaTimeout for all of one schema. Each reference needs one.
+	// registryTimeout limits one request. schemaTimeout limits a whole schema, which needs one request for each reference.
 	registryTimeout, schemaTimeout = 5 * time.Second, 30 * time.Second
-	// registryRest is how long jobs fail at once after the registry has taken longer than slowFailure to fail. Each would else hold a
-	// thread for that time, also against tables that need no registry.
+	// If a request takes longer than slowFailure to fail, all requests fail at once for registryRest. Otherwise each job
+	// would hold a thread while it waits, and delay even the tables that need no registry.
 	registryRest, slowFailure = 15 * time.Second, 500 * time.Millisecond
-	// schemaRest is the same for one schema that has reached schemaTimeout. The registry itself works then.
+	// schemaRest is such a pause for a single schema that has reached schemaTimeout while the registry works.
 	schemaRest = 2 * time.Minute
-	// An id can get another meaning: by a new context, an import, or another registry. So the known schemas are forgotten after
-	// lifetimeFactor times as long as it took to fetch them. Each job then asks again, unless that would hold the tables back.
+	// A new context, an import or another registry can change the meaning of an id. So the cache expires after
+	// lifetimeFactor times the time that it took to fill, which limits the share of time that jobs spend on fetching.
 	lifetimeFactor = 10
 	maxLifetime    = 10 * time.Minute
 )
@@ -52,14 +52,14 @@ type schemaSource struct {
 		known     map[schemaKey]*schema.Schema
 		bytes     int
 		clearedAt time.Time
-		fetchTime time.Duration // Of all known schemas.
+		fetchTime time.Duration // The total time that fetching the known schemas took.
 		failedAt  time.Time
 		failure   error
 		rests     map[schemaKey]rest
-		// registryID is that of the topic from which the known schemas are.
+		// registryID is the id of the registry's topic from which the known schemas came.
 		registryID [16]byte
 
-		mirror mirrorSight
+		mirror mirrorReport
 		waits  map[partitionKey]wait
 	}
 }
@@ -70,7 +70,7 @@ type rest struct {
 	err   error
 }
 
-// schemaKey has the topic, because its subject chooses the context of an id.
+// schemaKey includes the topic, because the topic's subject selects the context of an id.
 type schemaKey struct {
 	id             schemaid.ID
 	topic, context string
@@ -120,13 +120,13 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	case err == nil || ctx.Err() != nil:
 	case asking.Err() != nil:
 		s.mu.rests[key], err = rest{time.Now().Add(schemaRest), errSlowSchema}, errSlowSchema
-	case isOnlyThisSchema && len(s.mu.rests) < 2: // More of them show that the registry fails at another kind of request.
+	case isOnlyThisSchema && len(s.mu.rests) < 2: // If more schemas fail, the registry itself is at fault.
 		s.mu.rests[key] = rest{time.Now().Add(max(registryRest, schemaRest/schemaTimeout*took)), err}
 	case errors.Is(err, context.DeadlineExceeded):
 		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not responded within %v", took.Round(time.Second))
 		err = s.mu.failure
 	case hasFailedSlowly:
-		// err may name a subject of this topic, and the readers of other tables see the failure.
+		// Hide err, because it may name a subject of this topic, and users of other tables see this failure.
 		s.mu.failedAt, s.mu.failure = time.Now(), errors.New("the schema registry has just failed for another request")
 	}
 	return found, err

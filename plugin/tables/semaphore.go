@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// A semaphore serves its callers in the order of their arrival, but gives each second turn to an urgent one.
+// A semaphore serves its callers in the order of arrival, but gives every second free slot to an urgent caller.
 type semaphore struct {
 	slots    chan struct{}
 	handover chan struct{} // Passes a slot to an urgent caller.
@@ -20,7 +20,7 @@ func (s semaphore) run(ctx context.Context, work func() error) error {
 	return s.runOrOvertake(ctx, nil, work)
 }
 
-// runOrOvertake is run for a caller that is urgent once the channel is closed.
+// runOrOvertake is like run, but the caller becomes urgent when the channel is closed.
 func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, work func() error) error {
 	for handover := (chan struct{})(nil); ; {
 		select {
@@ -28,7 +28,7 @@ func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, wo
 			urgent, handover = nil, s.handover
 		case <-handover:
 			err := work()
-			<-s.slots // Not to the next urgent caller, or they could starve all others.
+			<-s.slots // Do not hand the slot to another urgent caller, because they could starve all others.
 			return err
 		case s.slots <- struct{}{}:
 			err := work()

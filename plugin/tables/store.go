@@ -31,7 +31,8 @@ type watchedStore struct {
 		sync.Mutex
 
 		pending int
-		// silentSince is the time of the last answer, or of the first request after it. It is zero if all were answered.
+		// silentSince is when the store last responded, or when the first request after that began. It is zero if no
+		// request is pending.
 		silentSince time.Time
 	}
 }
@@ -62,7 +63,7 @@ func (w *watchedStore) watch(call func() error) error {
 	defer w.mu.Unlock()
 	w.mu.pending--
 	switch isTimeout := err != nil && time.Since(began) >= storeSilence || errors.Is(err, context.DeadlineExceeded); {
-	case isTimeout: // The silence goes on with the retry.
+	case isTimeout: // A timeout is no response, so the store still counts as silent.
 	case w.mu.pending == 0:
 		w.mu.silentSince = time.Time{}
 	case !errors.Is(err, context.Canceled):

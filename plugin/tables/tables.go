@@ -31,15 +31,16 @@ import (
 )
 
 const (
-	// maxAppends and maxUpkeeps are the jobs that may wait for the store at once. With 50 ms for each request, they
-	// serve some 2,000 busy tables a minute. Each may hold a temporary file of Rules.FileBytes, and upkeep two.
+	// maxAppends and maxUpkeeps limit the concurrent jobs. If a request to the store takes 50 ms, they serve about 2,000
+	// busy tables a minute. An append may hold one temporary file of Rules.FileBytes, and an upkeep job two.
 	maxAppends, maxUpkeeps = 16, 8
-	// maxLooks bounds the batches in memory that only tell the lag.
-	maxLooks = 2
+	// maxPolls limits the concurrent polls for the lag, each of which holds a batch in memory.
+	maxPolls = 2
 	// maxCommands bounds the requests of `moldau tables` that are served at once.
 	maxCommands = 64
 
-	// A job holds a row group, its encoding and the garbage of both; a merge holds two groups.
+	// groupsPerThread is a thread's memory, in row groups. A job holds a group, its encoding and the garbage of both,
+	// and a merge holds two groups.
 	groupsPerThread = 8
 	maxGroupBytes   = 32 << 20
 	// minThreadBytes leaves room for a fetch and for zstd.
@@ -57,16 +58,17 @@ type service struct {
 	metrics *metrics
 	rules   plan.Rules
 
-	isDrill      bool                                              // The cluster must not write to any store.
-	authenticate func(*http.Request) (principal string, err error) // Of the catalog's listener.
+	isDrill      bool                                              // The cluster is a restore drill, and must not write to any store.
+	authenticate func(*http.Request) (principal string, err error) // Authenticates requests to the catalog.
 
 	life    context.Context // Ends in Stop.
 	end     context.CancelFunc
 	running sync.WaitGroup
 	wake    chan struct{}
 
-	appends, upkeeps, looks, threads semaphore
-	// A table that is behind passes these first. Otherwise each of them would take a whole turn before a table that is up to date.
+	appends, upkeeps, polls, threads semaphore
+	// A table that lags must first get one of these slots. Otherwise all lagging tables could queue ahead of a table
+	// that is up to date.
 	behindAppends, behindThreads semaphore
 	commands, previews, loads    *slots.Pool
 
@@ -76,28 +78,29 @@ type service struct {
 		metadataOffset int64
 		feeds          map[string]*feed  // By topic.
 		chores         map[string]*chore // By the id of the table.
-		// paused has the feeds that were turned off before their table was made, by topic. Nothing else knows their starts.
+		// paused has, by topic, the feeds that were turned off before their table was created. Only they remember the log starts.
 		paused map[string]*feed
-		// republished has the value of foreignHints for which the hint of a table was stored again.
+		// republished has, by table id, the value of foreignHints at which the table's hint was last stored again.
 		republished map[string]int32
 		// ended has the feeds that this broker no longer runs, whose last job may not have stored its hint.
 		ended []*feed
 	}
-	// generation is locked while one job asks the store for all.
+	// generation caches whether a restore has replaced this cluster. One job asks the backup store while the others wait
+	// for the lock.
 	generation struct {
 		sync.Mutex
 
 		checkedAt time.Time
 		err       error
 	}
-	twins twinWatch
+	clones cloneWatch
 
 	inContactAt atomic.Pointer[time.Time] // See watchContact.
-	// oldestCut is nil until the store of the backup has answered. It is zero if that has no cut, and gets none.
-	oldestCut atomic.Pointer[plan.Cut]
-	// undone is the newest later generation that was undone, or 0.
+	// oldestRestorePoint is nil until the backup store has responded. It is zero if the cluster has no restore point and makes none.
+	oldestRestorePoint atomic.Pointer[plan.RestorePoint]
+	// undone is the newest generation whose restore was undone, or 0.
 	undone atomic.Int32
-	// foreignHints rises whenever another generation or a twin may have left its version-hint.text, or deleted files.
+	// foreignHints rises whenever another generation or a clone may have overwritten version-hint.text, or deleted files.
 	foreignHints atomic.Int32
 }
 
@@ -128,7 +131,7 @@ func (s *service) openStore() (_ objectstore.Store, place string, _ error) {
 
 // Start implements host.Service.
 func (s *service) Start() error {
-	store, place, err := s.openStore() // Again, because the data directory exists only now, and may overlap the store.
+	store, place, err := s.openStore() // Open it again, because only now can it be compared with the data directory.
 	if err != nil {
 		return err
 	}
@@ -136,7 +139,7 @@ func (s *service) Start() error {
 	memory := node.Settings.Int(config.TablesMemoryBytes)
 	threads := max(min(int64(runtime.GOMAXPROCS(0)/4), memory/minThreadBytes), 1)
 	s.isDrill, s.wake = metadata.IsTestRestore(), make(chan struct{}, 1)
-	s.appends, s.upkeeps, s.looks = newSemaphore(maxAppends), newSemaphore(maxUpkeeps), newSemaphore(maxLooks)
+	s.appends, s.upkeeps, s.polls = newSemaphore(maxAppends), newSemaphore(maxUpkeeps), newSemaphore(maxPolls)
 	s.threads, s.behindAppends, s.behindThreads = newSemaphore(threads), newSemaphore(maxAppends*3/4), newSemaphore(threads)
 	s.commands, s.previews, s.loads = slots.NewPool(maxCommands), slots.NewPool(2), slots.NewPool(maxLoads)
 	if s.schemas, err = newSchemaSource(node, int(memory/16)); err != nil {
@@ -163,13 +166,13 @@ func (s *service) Start() error {
 		return err
 	}
 	s.journal.follower.Start()
-	// Only a table that is turned on after the first look counts as new, so that look must come before any client's request.
+	// Read the metadata before any client's request. Only a table that is turned on after this point counts as new.
 	s.mu.Lock()
 	s.refreshLocked()
 	s.mu.Unlock()
 	s.running.Go(s.schedule)
 	if !s.isDrill {
-		s.running.Go(s.watchForTwin)
+		s.running.Go(s.watchForClone)
 		node.HoldCompaction(s.firstUnread)
 	}
 	if s.keeper.Backup != "" {
@@ -199,16 +202,17 @@ func (s *service) checkMayWrite() error {
 	if s.isDrill {
 		return keeper.Blame(keeper.CauseRestore, errDrill)
 	}
-	if s.twins.hasTwin.Load() {
-		return errTwin
+	if s.clones.hasClone.Load() {
+		return errClone
 	}
-	if err := s.checkGeneration(); errors.Is(err, host.ErrReplaced) { // Commits need no answer, so that no outage causes a gap.
+	// Other errors do not stop commits, so that an outage of the backup store causes no gap.
+	if err := s.checkGeneration(); errors.Is(err, host.ErrReplaced) {
 		return err
 	}
 	return nil
 }
 
-// checkGeneration returns nil only if the store of the backup has said lately that no restore has replaced this cluster.
+// checkGeneration returns nil only if the backup store has recently confirmed that no restore has replaced this cluster.
 func (s *service) checkGeneration() error {
 	g := &s.generation
 	g.Lock()
@@ -216,7 +220,7 @@ func (s *service) checkGeneration() error {
 	// Only the wall clock counts the time in which the machine was suspended.
 	age := max(time.Since(g.checkedAt), time.Since(g.checkedAt.Round(0)))
 	if age > generationLifetime || g.err != nil && age > 2*generationTimeout {
-		ctx, cancel := context.WithTimeout(s.life, generationTimeout) // The answer is for all callers.
+		ctx, cancel := context.WithTimeout(s.life, generationTimeout) // All callers share the result, so no caller's context may cancel it.
 		defer cancel()
 		g.checkedAt = time.Now()
 		switch err := s.node.Backup().CheckGeneration(ctx); {
@@ -229,10 +233,10 @@ func (s *service) checkGeneration() error {
 	return g.err
 }
 
-// watchBackup looks for the oldest cut now and then, and more often for a restore that was undone. An old answer only
-// keeps files for longer.
+// watchBackup polls the backup store for the oldest restore point, and more often for a restore that was undone. An
+// outdated restore point is safe, because it only keeps files longer.
 func (s *service) watchBackup() {
-	var cutsSeenAt time.Time
+	var pointsSeenAt time.Time
 	began, mayHaveRival := time.Now(), s.keeper.Generation > 0
 	every := time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
@@ -247,25 +251,25 @@ func (s *service) watchBackup() {
 			mayHaveRival = false
 			s.foreignHints.Add(1)
 		}
-		if time.Since(cutsSeenAt) < every {
+		if time.Since(pointsSeenAt) < every {
 			continue
 		}
 		at, storedAt, err := s.node.Backup().OldestRestorePoint(s.life)
-		if err != nil { // The backup reports the troubles of its store.
+		if err != nil { // The backup reports the errors of its store.
 			continue
 		}
-		if cutsSeenAt = time.Now(); at == 0 && s.node.Backup().Retention() != 0 {
-			at = cutsSeenAt.UnixMilli()
+		if pointsSeenAt = time.Now(); at == 0 && s.node.Backup().Retention() != 0 {
+			at = pointsSeenAt.UnixMilli()
 		}
-		s.oldestCut.Store(&plan.Cut{At: at, StoreAt: storedAt})
+		s.oldestRestorePoint.Store(&plan.RestorePoint{At: at, StoreAt: storedAt})
 	}
 }
 
-// backupReach returns how far back a restore can go, in milliseconds, and to which cut.
-func (s *service) backupReach() (int64, plan.Cut) {
-	oldest := cmp.Or(s.oldestCut.Load(), &plan.Cut{At: 1}) // Without an answer, nothing is deleted.
+// backupReach returns how far back a restore can go, in milliseconds, and the oldest restore point.
+func (s *service) backupReach() (int64, plan.RestorePoint) {
+	oldest := cmp.Or(s.oldestRestorePoint.Load(), &plan.RestorePoint{At: 1}) // Until the store responds, assume a very old point, so that nothing is deleted.
 	if s.keeper.Backup == "" || oldest.At == 0 {
-		return 0, plan.Cut{}
+		return 0, plan.RestorePoint{}
 	}
 	return max(s.node.Backup().Retention().Milliseconds(), time.Now().UnixMilli()-oldest.At, 1), *oldest
 }

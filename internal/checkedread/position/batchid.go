@@ -10,18 +10,19 @@ type Header interface {
 	CRC() uint32
 }
 
-// BatchID is what identifies a record batch. The zero value is no batch.
+// BatchID identifies a record batch, even after compaction. The zero value is no batch.
 type BatchID struct {
-	// Compaction keeps these four.
+	// Compaction does not change these four fields.
 	Start    int64 `json:"start"`
 	End      int64 `json:"end"`
 	Producer int64 `json:"producer"`
 	Sequence int32 `json:"sequence"`
-	// MaxTimestamp can only fall by compaction.
+	// Compaction may lower MaxTimestamp, but never raises it.
 	MaxTimestamp int64 `json:"max_timestamp"`
 	// CRC is 0 if compaction has changed the batch.
 	CRC uint32 `json:"crc,omitempty"`
-	// IsOld says that the batch has no leader epoch, as messages of the formats 0 and 1. Compaction changes their bounds, so the rest is zero.
+	// IsOld means that the batch has no leader epoch, like messages of the formats 0 and 1. The other fields are zero
+	// then, because compaction changes the bounds of such messages.
 	IsOld bool `json:"old,omitempty"`
 }
 
@@ -29,7 +30,7 @@ type BatchID struct {
 func BatchBefore[B Header](offset int64, batches []B) (found BatchID) {
 	for _, b := range batches {
 		switch {
-		case offset <= b.BaseOffset() || offset > b.NextOffset() || b.RecordCount() == 0: // An empty batch may stand for several.
+		case offset <= b.BaseOffset() || offset > b.NextOffset() || b.RecordCount() == 0: // An empty batch may replace several others.
 		case b.LeaderEpoch() < 0:
 			found = BatchID{IsOld: true}
 		default:
@@ -54,5 +55,5 @@ func (b BatchID) Contradicts(other BatchID) bool {
 	case other.CRC != 0:
 		b, other = other, b
 	}
-	return b.CRC != 0 && b.MaxTimestamp >= 0 && other.MaxTimestamp > b.MaxTimestamp // Some clients leave it out.
+	return b.CRC != 0 && b.MaxTimestamp >= 0 && other.MaxTimestamp > b.MaxTimestamp // Some clients set no timestamp.
 }

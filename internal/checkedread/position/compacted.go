@@ -2,11 +2,11 @@ package position
 
 import "errors"
 
-// CompactedRange says that a reader has passed offsets whose records compaction had removed. The records that replace them lie
-// below HighWatermark. If the log loses one of those, a replica that has not compacted brings the older value back, and the reader
-// has never got it. The zero value is no thinning.
+// CompactedRange records that a reader has passed offsets whose records compaction had removed. The newer records with
+// the same keys lie below HighWatermark. If the log loses one of those, a replica that has not compacted yet makes the
+// older record current again, and the reader lacks it. The zero value is no range.
 type CompactedRange struct {
-	First         int64 `json:"first"` // No such offset is lower.
+	First         int64 `json:"first"` // A lower bound of the removed offsets.
 	HighWatermark int64 `json:"high_watermark"`
 	// Epoch is the leader epoch of the offset before HighWatermark, or -1.
 	Epoch int32 `json:"leader_epoch"`
@@ -18,9 +18,9 @@ type EpochEnd func(epoch int32) (found int32, end int64, _ error)
 var errLowWatermark = errors.New("compaction has removed records, and the high watermark of the new leader is too low to tell for which; " +
 	"the partition needs min.insync.replicas")
 
-// NewCompactedRange returns the thinning that begins at an offset. It goes back from the leader's epoch to the one that has
-// written up to the high watermark, because the other replicas never learn of an epoch without records.
-// After an error the reader must not pass the offset.
+// NewCompactedRange returns the range that begins at an offset. It steps back from the leader's epoch to the epoch that
+// wrote the offset before the high watermark, because other replicas never learn of an epoch without records. After an
+// error, the reader must not read past the offset.
 func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, error) {
 	t := CompactedRange{first, seen.HighWatermark, seen.Epoch}
 	for t.Epoch > 0 {
@@ -28,7 +28,7 @@ func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, er
 		if err != nil || epoch < 0 || epoch >= t.Epoch || end < t.HighWatermark {
 			return t, err
 		}
-		if end > t.HighWatermark { // It may have been higher when the cleaner ran (KIP-207).
+		if end > t.HighWatermark { // The high watermark may have been higher when the cleaner ran (KIP-207).
 			return t, errLowWatermark
 		}
 		t.Epoch = epoch
@@ -37,7 +37,8 @@ func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, er
 }
 
 // FindCompacted returns a lower bound of the first offset in [from, to) that has no record in the batches, or else to.
-// lostBefore returns the end of the offsets from next on that are missing for another reason, or next.
+// lostBefore skips offsets that are missing for another reason: it returns the end of a lost range that begins at next,
+// or else next.
 func FindCompacted[B Batch](from, to int64, batches []B, lostBefore func(next int64) int64) int64 {
 	for _, b := range batches {
 		from = lostBefore(from)
@@ -49,12 +50,12 @@ func FindCompacted[B Batch](from, to int64, batches []B, lostBefore func(next in
 	return to
 }
 
-// Join returns a thinning that also covers one with later offsets.
+// Join returns a range that covers both t and a later range.
 func (t CompactedRange) Join(later CompactedRange) CompactedRange {
 	if t == (CompactedRange{}) {
 		return later
 	}
-	if later.HighWatermark > t.HighWatermark { // That of a new leader can be lower for a moment.
+	if later.HighWatermark > t.HighWatermark { // A new leader's high watermark can be lower for a moment.
 		t.HighWatermark, t.Epoch = later.HighWatermark, later.Epoch
 	}
 	return t

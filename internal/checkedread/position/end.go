@@ -5,36 +5,38 @@ import (
 	"slices"
 )
 
-// End is how far a table has a partition. Its methods return changed copies.
+// End is a reader's position in a partition, with the evidence that can later show a fork. A table stores it as JSON.
+// Its methods return changed copies.
 type End struct {
-	Offset int64 `json:"offset"` // The first that is not included.
+	Offset int64 `json:"offset"` // The next offset to read.
 	// Epoch is the leader epoch of the last batch that was read, or -1.
 	Epoch int32 `json:"epoch"`
-	// Runs are the epochs of all offsets since the table's first one, the oldest first. As for a replica (KIP-279),
-	// the last one alone cannot tell where another history has begun.
+	// Runs has the epochs of all offsets that were read, oldest first. Like a replica's epoch cache (KIP-279), it
+	// locates a fork that lies several epochs back.
 	Runs []Run `json:"runs,omitempty"`
 	// ReadEpoch is the newest leader epoch in which the partition was read. An older leader may lack some of the rows.
 	ReadEpoch int32 `json:"read_epoch,omitzero"`
-	// AbortedSpan is the most offsets that were read while one aborted transaction was open, or more.
+	// AbortedSpan is an upper bound of the offsets that one aborted transaction has spanned.
 	AbortedSpan int64 `json:"aborted_span,omitzero"`
-	// TxnSpan is the same for any transaction that had records.
+	// TxnSpan is the same bound for any transaction with records.
 	TxnSpan int64 `json:"txn_span,omitzero"`
-	// Open has the outcomes of the transactions whose markers lie behind the end. The epochs do not cover those markers.
+	// Open has the outcomes of the transactions whose markers lie beyond Offset. Epoch cannot show the loss of those markers.
 	Open Open `json:"open,omitzero"`
-	// Compacted has the offsets that compaction had emptied before they were read. The newest thinning stays apart from all
-	// earlier ones, so that a fork seldom goes back to the table's first day.
+	// Compacted lists the ranges that compaction had emptied before they were read. The newest range is kept separate
+	// from the older ones, so that a fork seldom rewinds to the very first.
 	Compacted []CompactedRange `json:"thinned,omitempty"`
-	// Baseline tells the records that compaction has taken from the table from those that were gone before it began.
+	// Baseline separates the records that compaction removed before the table was turned on from those that it removed later.
 	Baseline Baseline `json:"baseline,omitzero"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
-	// OldEnd is the offset behind the newest batch without an epoch that was read, or 0. Messages of the formats 0 and 1 have none.
+	// OldEnd is the end of the newest batch without a leader epoch that was read, or 0. Messages of the formats 0 and 1
+	// have no epoch.
 	OldEnd int64 `json:"old_end,omitzero"`
-	// Denied is set if an end of Head.Diverged is only a lower bound, because the log could not be read to find the fork. It is the
-	// end that the leader has denied. A later look begins there again, and may raise the bound.
+	// Denied is set if this position is only a lower bound of a fork, because the log could not be read. It is the
+	// position that the leader rejected, from which a later search starts again.
 	Denied *End `json:"denied,omitzero"`
-	// Sums cover the last batches, if a mirror has written them. The last one is at Offset, and older ones are ever
-	// further apart.
+	// Sums has running checksums of the batches, if the log is a mirror. The last one is at Offset, and older ones are
+	// increasingly far apart.
 	Sums []Sum `json:"sums,omitempty"`
 }
 
@@ -43,8 +45,8 @@ type End struct {
 type Baseline struct {
 	CompactedEnd int64 `json:"compacted_end,omitzero"` // The leader had compacted its log up to this offset.
 	End          int64 `json:"end,omitzero"`           // The high watermark.
-	// SourceEnd is the high watermark at the source of a compacted mirror, at that time or as soon as it was known after it.
-	// The source has written all later offsets after the table was turned on. It is valid only with HasSourceEnd.
+	// SourceEnd is the high watermark at the source of a compacted mirror, read as soon as possible after the table was
+	// turned on. All later offsets are newer than the table. It is valid only if HasSourceEnd is set.
 	SourceEnd    int64 `json:"source_end,omitzero"`
 	HasSourceEnd bool  `json:"has_source_end,omitzero"`
 }
@@ -63,7 +65,7 @@ type Run struct {
 	Start int64 `json:"s"`
 }
 
-// A Sum stands for all batches below an offset. Only the difference of two has a meaning.
+// A Sum is a running checksum of the batches below an offset. Only the difference between two sums has a meaning.
 type Sum struct {
 	Offset int64  `json:"o"`
 	Value  uint64 `json:"v"`
@@ -118,11 +120,11 @@ func (e End) moveTo(offset int64, epoch int32) End {
 // Skip returns the end at the start of a log that has deleted the offsets between.
 func (e End) Skip(start int64) End {
 	e = e.moveTo(start, -1)
-	e.Open, e.FollowsGap = e.Open.Skip(start), true // Compacted stays, because another replica may not have deleted them.
+	e.Open, e.FollowsGap = e.Open.Skip(start), true // Keep Compacted, because another replica may still have those offsets.
 	return e
 }
 
-// GapEnd returns the offset behind the newest run without an epoch, or 0.
+// GapEnd returns the end of the newest run without an epoch, or 0.
 func (e End) GapEnd() int64 {
 	end := e.Offset
 	for _, r := range slices.Backward(e.Runs) {
@@ -134,8 +136,8 @@ func (e End) GapEnd() int64 {
 	return 0
 }
 
-// Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
-// none, the end is not above the table's first offset. The result knows no outcomes.
+// Rewind returns the newest position at or below an offset that has a known epoch, so that a leader can confirm it. If
+// none exists, the result is at or below the first offset that was read. The result has no outcomes of transactions.
 func (e End) Rewind(offset int64) End {
 	e = e.rewindRuns(offset)
 	var thinned []CompactedRange
@@ -161,8 +163,9 @@ func (e End) rewindRuns(offset int64) End {
 	return e
 }
 
-// Before returns the newest end that a log may share, if it has no epoch between lastEpoch and e.Epoch, and lastEpoch
-// ends at lastEnd. lastEpoch is -1 if only the log's end is known. The log may lack the result too, so ask it again.
+// Before returns the newest position that a forked log may share with e. lastEpoch is the log's newest epoch up to
+// e.Epoch, or -1 if that is unknown, and lastEnd is its end. The log may reject the result too, so the caller must ask
+// again.
 func (e End) Before(lastEpoch int32, lastEnd int64) End {
 	if i := slices.IndexFunc(e.Runs, func(r Run) bool { return r.Epoch > lastEpoch }); i >= 0 && lastEpoch >= 0 {
 		lastEnd = min(lastEnd, e.Runs[i].Start)
@@ -170,10 +173,10 @@ func (e End) Before(lastEpoch int32, lastEnd int64) End {
 	return e.Rewind(lastEnd)
 }
 
-// WithCompacted returns the end with a thinning behind those that it has.
+// WithCompacted returns e with a new compacted range, which must begin after the existing ones.
 func (e End) WithCompacted(t CompactedRange) End {
 	n := len(e.Compacted)
-	if n > 0 && t.First < e.Compacted[n-1].HighWatermark { // So only the last one can reach beyond the end.
+	if n > 0 && t.First < e.Compacted[n-1].HighWatermark { // Join overlapping ranges, so that only the last one can reach beyond Offset.
 		n--
 		t = e.Compacted[n].Join(t)
 	}
@@ -181,7 +184,8 @@ func (e End) WithCompacted(t CompactedRange) End {
 	return e
 }
 
-// BeforeRevived rewinds the end of a fork to where the log may have records again that compaction had removed.
+// BeforeRevived rewinds the position of a fork to the first compacted range whose replacing records lie beyond it,
+// because those may be lost.
 func (e End) BeforeRevived() End {
 	if i := slices.IndexFunc(e.Compacted, func(t CompactedRange) bool { return e.Offset < t.HighWatermark }); i >= 0 {
 		return e.Rewind(e.Compacted[i].First)

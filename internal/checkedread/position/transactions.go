@@ -1,14 +1,15 @@
-// Package outcome notices that a transaction has ended in another way than a reader was told. It is pure.
+// Package position has the state that a checked reader stores with its offset, and the pure rules for it. [End] is the
+// whole state, and this file has the part for transactions.
 //
-// A reader with read_committed can stop between a record and the marker of its transaction. A power cut or an unclean
-// election may then take only the marker, and the transaction may end in the other way. The leader epochs of the
-// records do not show that. But each answer to a Fetch lists the aborted transactions that are open at its offset.
-// So the reader keeps that list with its offset, and compares it with the next answer.
+// A read_committed reader can stop between a record and the marker of its transaction. A power failure or an unclean
+// election may then lose only the marker, and the transaction may get the other outcome. The leader epochs of the
+// records do not show that. But each Fetch response lists the aborted transactions that are open at its offset. So the
+// reader stores that list, and compares it with the next response.
 //
-// A leader may have forgotten an abort by then. So the reader also keeps the committed transactions that are open at its
-// offset, and looks for their markers if the log has lost offsets behind it.
+// A leader may have forgotten an abort by then. So the reader also stores the committed transactions that are open at
+// its offset, and looks for their markers if the log has lost offsets beyond it.
 //
-// What compaction has removed depends on later offsets in the same way; see [CompactedRange].
+// Compaction depends on later offsets in a similar way; see [CompactedRange].
 package position
 
 import (
@@ -25,33 +26,34 @@ type Txn struct {
 // Open has the outcomes of the transactions that are open at a reader's offset: those that began at Since or later were
 // committed, unless they are in Aborted. Its methods return changed copies.
 type Open struct {
-	// Since rises where compaction has been, because each replica forgets aborted transactions at its own time.
+	// Since moves past compacted offsets, because the replicas forget the aborts there at different times.
 	Since   int64 `json:"since,omitzero"`
 	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
-	// KnowsEarlier says that Aborted also has those that began before Since, if they have records from there on.
+	// KnowsEarlier means that Aborted also lists the transactions that began before Since, if they have records at or after Since.
 	KnowsEarlier bool `json:"knows_earlier,omitzero"`
-	// Committed has the committed ones of which the reader got records, the oldest first. Their markers were below Seen.
+	// Committed lists the committed transactions from which the reader got records, oldest first. Their markers were
+	// below Seen.HighWatermark.
 	Committed []Txn `json:"committed,omitempty"`
 	Seen      Seen  `json:"seen,omitzero"`
 }
 
-// Seen is how far a log reached when it was read.
+// Seen is the leader's epoch and high watermark at the time of a read.
 type Seen struct {
 	Epoch         int32 `json:"leader_epoch"` // Of the leader, or -1.
 	HighWatermark int64 `json:"high_watermark"`
 }
 
-// IsKept reports whether a later leader certainly has those offsets. It takes that leader's newest epoch that is not above
-// s.Epoch, and the end of that. An older epoch that ends at the high watermark proves nothing: s.Epoch may have had no records, but
-// the leader may also have as many other ones.
+// IsKept reports whether a later leader certainly has all offsets below s.HighWatermark. The arguments are that leader's
+// result of [EpochEnd] for s.Epoch. An older epoch proves nothing even if it reaches far enough, because its records may
+// be different ones.
 func (s Seen) IsKept(epoch int32, end int64) bool {
 	return epoch == s.Epoch && end >= s.HighWatermark
 }
 
-// Begin returns the outcomes of a reader that begins at an offset. A replica that begins there knows no earlier transaction.
+// Begin returns the state of a reader that starts at an offset and has read nothing.
 func Begin(offset int64) Open { return Open{Since: offset, KnowsEarlier: offset > 0} }
 
-// Skip is Begin for a reader that has got records before a gap. Their markers may lie behind it.
+// Skip is like Begin, for a reader that jumps over a gap. It keeps the committed transactions, whose markers may lie after the gap.
 func (o Open) Skip(offset int64) Open {
 	next := Begin(offset)
 	next.Committed, next.Seen = o.Committed, o.Seen
@@ -69,18 +71,18 @@ type Batch interface {
 	IsCommitMarker() bool
 }
 
-// Advance returns what is open at the offset to, for a reader that had o at the offset from. The batches, the list
-// and seen are the answer for from, and the batches must reach to.
+// Advance returns the transactions that are open at the offset to, given o at the offset from. batches, listed and seen
+// come from the response for from, and the batches must reach to.
 func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Seen) Open {
 	if to <= from {
 		return o
 	}
-	markers := map[int64]int64{} // The last one of each producer.
+	markers := map[int64]int64{} // The offset of each producer's last marker.
 	open := map[int64]int64{}    // The first offsets, by producer.
 	for _, t := range o.Committed {
 		open[t.Producer] = t.First
 	}
-	if _, unlisted := o.Compare(from, listed); len(unlisted) > 0 { // Another replica may still list them.
+	if _, unlisted := o.Compare(from, listed); len(unlisted) > 0 { // The leader has forgotten aborts that another replica may still list.
 		o.Since = from
 	}
 	for _, b := range batches {
@@ -111,7 +113,7 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 		}
 	}
 	for producer, first := range open {
-		// At the high watermark all have ended, also those whose markers compaction has removed.
+		// No transaction is open at the high watermark, even if compaction has removed its marker.
 		if to < seen.HighWatermark && seen.Epoch >= 0 {
 			o.Committed, o.Seen = append(o.Committed, Txn{producer, first}), seen
 		}
@@ -121,8 +123,9 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 	return o
 }
 
-// Span returns the most offsets that one transaction has been open up to the end of some batches. They begin at the offset of o.
-// A transaction of o that began below gapEnd counts only up to a batch of its producer, because its marker may have been in the gap.
+// Span returns the most offsets that one transaction spans, up to the end of the batches. o is the state where the
+// batches begin. A transaction that began below gapEnd counts only if its producer has another batch, because its marker
+// may have been in the gap.
 func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
 	open, beforeGap := map[int64]int64{}, map[int64]int64{} // The first offsets, by producer.
 	for _, t := range o.Committed {
@@ -164,10 +167,11 @@ func (o Open) Keep(n int) Open {
 	return o
 }
 
-// Compare takes the list of an answer for the reader's offset. The answer must have a batch, or its list is empty.
+// Compare compares o with the aborted transactions that a response lists for the reader's offset. The response must have
+// a batch, because its list is empty otherwise.
 //
-// aborted has the transactions that were committed and are aborted now. unlisted has those that were aborted and are not
-// listed any more. Either they are committed now, or compaction has removed them; only their records can tell.
+// aborted has the transactions that were read as committed, and are aborted now. unlisted has those that were read as
+// aborted, and are no longer listed. Their records show whether they are committed now, or were removed by compaction.
 func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 	was, is := map[int64]bool{}, map[int64]bool{}
 	for _, t := range o.Aborted {
@@ -180,7 +184,7 @@ func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 		i := slices.IndexFunc(o.Committed, func(c Txn) bool { return c.Producer == t.Producer })
 		wasCommitted := t.First >= o.Since || i >= 0 && o.Committed[i].First >= t.First
 		if is[t.Producer] = true; !was[t.Producer] && wasCommitted {
-			if i >= 0 { // A replica that has begun within it knows less.
+			if i >= 0 { // A replica that began within the transaction lists a later first offset.
 				t.First = min(t.First, o.Committed[i].First)
 			}
 			aborted = append(aborted, t)
@@ -194,8 +198,8 @@ func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 	return aborted, unlisted
 }
 
-// Unverified returns the listed transactions that the reader does not know as aborted, and that Compare leaves out because they
-// began before Since. One has ended in another way if a record of it between from and the reader's offset is aborted now.
+// Unverified returns the listed aborts that are new to the reader, but that Compare omits because they began before
+// Since. Such a transaction has changed its outcome if it has an aborted record between from and the reader's offset.
 func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int64) {
 	all, _ := Open{Aborted: o.Aborted}.Compare(offset, listed)
 	from = offset
@@ -207,7 +211,7 @@ func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int
 	return unverified, from
 }
 
-// Owner returns the one of some transactions of which a batch has records. They must all be open behind the batch.
+// Owner returns the transaction to which a batch's records belong. All given transactions must still be open after the batch.
 func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 	i := slices.IndexFunc(open, func(t Txn) bool { return t.Producer == b.ProducerID() && t.First < b.NextOffset() })
 	if i < 0 || b.IsControl() || b.RecordCount() == 0 {
@@ -216,12 +220,12 @@ func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 	return open[i], true
 }
 
-// Follow looks for the marker of a transaction that is open at the offset from, where the batches begin. isLost means
-// that compaction may have removed it, so that the producer's next marker would be that of another transaction.
+// Follow looks in the batches for the marker of a transaction that is open at their start, from. isLost means that
+// compaction may have removed the marker, so the producer's next marker could belong to another transaction.
 func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) {
 	for _, b := range batches {
 		switch {
-		case b.BaseOffset() > from, b.RecordCount() == 0 && b.ProducerID() < 0: // A mirror fills the gaps of its source.
+		case b.BaseOffset() > from, b.RecordCount() == 0 && b.ProducerID() < 0: // A mirror writes empty batches for the gaps of its source.
 			return false, true
 		case b.IsControl() && b.ProducerID() == t.Producer:
 			return b.IsCommitMarker(), false
@@ -234,7 +238,7 @@ func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) 
 // A Search looks for the markers of transactions that were committed. It has their first offsets, by producer.
 type Search map[int64]int64
 
-// NewSearch is for a leader that may have lost offsets below Seen.
+// NewSearch returns a search for the markers of o.Committed. Use it if the leader may have lost offsets below Seen.
 func (o Open) NewSearch() Search {
 	s := Search{}
 	for _, t := range o.Committed {
@@ -243,13 +247,13 @@ func (o Open) NewSearch() Search {
 	return s
 }
 
-// Step takes each batch from the reader's offset on, until s is empty. If a batch aborts one of the transactions, it returns
-// the first offset of that.
+// Step must get each batch from the reader's offset on, until s is empty. If the batch aborts one of the transactions,
+// it returns that transaction's first offset.
 func (s Search) Step(b Batch) (first int64, isAborted bool) {
 	first, isOpen := s[b.ProducerID()]
 	if !isOpen || !b.IsControl() {
 		return 0, false
 	}
 	delete(s, b.ProducerID())
-	return first, b.RecordCount() > 0 && !b.IsCommitMarker() // An emptied marker does not tell.
+	return first, b.RecordCount() > 0 && !b.IsCommitMarker() // A marker that compaction has emptied shows no outcome.
 }

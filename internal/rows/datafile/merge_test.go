@@ -173,7 +173,7 @@ func TestDamageIsFound(t *testing.T) {
 	}
 	// With this file, the reader of parquet-go asks for 189 GB, and the process ends.
 	bomb := fileOf([]byte("PAR1\x49\xfc\xff\xff\xff\xff\x07\x07\x00\x00\x00PAR1"))
-	if _, err := datafile.Merge(io.Discard, tb.batch.Schema(), []datafile.File{bomb}, 0); !errors.Is(err, datafile.ErrDamaged) {
+	if _, err := datafile.Merge(io.Discard, tb.batch.Schema(), []datafile.File{bomb}, 0); !errors.Is(err, datafile.ErrCorrupt) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -22,10 +22,10 @@ const (
 	maxGroupBytes  = 512 << 20 // Room for one record of 100 MiB, as its values and as its bytes.
 )
 
-// ErrDamaged is wrapped by the error for a file whose bytes [Writer] cannot have written. To read it again is of no use.
-var ErrDamaged = errors.New("the file is corrupt, or another program has written it")
+// ErrCorrupt is wrapped by the error for a file whose bytes [Writer] cannot have written. To read it again is of no use.
+var ErrCorrupt = errors.New("the file is corrupt, or another program has written it")
 
-func damaged(err error) error { return fmt.Errorf("%w: %w", ErrDamaged, err) }
+func damaged(err error) error { return fmt.Errorf("%w: %w", ErrCorrupt, err) }
 
 // File is a file that a [Writer] has written.
 type File struct {

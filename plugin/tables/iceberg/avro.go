@@ -11,7 +11,7 @@ import (
 // Manifests and their lists are Avro container files. Ours have one block and no compression.
 const (
 	avroMagic = "Obj\x01"
-	// syncMarker may be constant, because nobody splits such a file. Then equal entries give equal bytes.
+	// syncMarker can be constant, because no reader splits these files. Equal entries then give equal bytes.
 	syncMarker = "moldau.iceberg.2"
 )
 

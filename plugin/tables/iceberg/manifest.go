@@ -17,7 +17,7 @@ type DataFile struct {
 type Column struct {
 	ID                         int32
 	Bytes, Values, Nulls, NaNs int64  // Values includes the nulls.
-	IsFloat                    bool   // Only then NaNs counts.
+	IsFloat                    bool   // NaNs is valid only if this is set.
 	Lower, Upper               []byte // In Iceberg's form for single values; nil if unknown.
 }
 
@@ -156,7 +156,7 @@ func (d *decoder) columns() (columns []Column) {
 		func(c *Column) { c.Lower = d.bytes() },
 		func(c *Column) { c.Upper = d.bytes() },
 	} {
-		rest := columns // Each map has the order of the first.
+		rest := columns // All maps list the columns in the same order.
 		d.require(d.long() == notNull)
 		d.array(func() {
 			for id := int32(d.long()); len(rest) > 0 && rest[0].ID != id; {
@@ -206,7 +206,7 @@ const listSchema = `{"type":"record","name":"manifest_file","fields":[{"name":"m
 	`{"name":"lower_bound","type":["null","bytes"],"default":null,"field-id":510},` +
 	`{"name":"upper_bound","type":["null","bytes"],"default":null,"field-id":511}]}}]}]}`
 
-// numbers returns the fields of listSchema from manifest_length to deleted_rows_count.
+// numbers returns pointers to the fields of listSchema from manifest_length to deleted_rows_count.
 func (m *Manifest) numbers() []*int64 {
 	var specID, content int64
 	return []*int64{

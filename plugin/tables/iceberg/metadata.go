@@ -95,8 +95,8 @@ func (m *Metadata) Encode() []byte {
 		whole.Snapshots = []Snapshot{} // Readers refuse null.
 	}
 	for i, s := range m.Snapshots {
-		// Readers look a time up in this log, DuckDB also the start of a transaction. For the time of an expired snapshot they
-		// must get the next one, because the one before it lacks rows.
+		// Readers find the snapshot for a time in this log; DuckDB does so for each transaction. A time whose snapshot
+		// has expired must lead to the next snapshot, because the previous one lacks rows.
 		since := s.TimestampMillis
 		if i == 0 && s.ParentID != 0 {
 			since = 1 // Before its first entry, a table is empty.

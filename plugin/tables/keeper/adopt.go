@@ -12,11 +12,12 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file decides which cluster has a table after a restore.
+// This file decides which cluster owns a table after a restore.
 
-// CheckAdoption returns an error if a table belongs to an older generation with another backup store. A restore fences
-// the old cluster only in its own store, so that one may still use the table, and each would delete the other's files.
-// For the same reason, a cluster that has left its backup store can no longer tell whether it was replaced.
+// CheckAdoption returns an error if another cluster may still use a table, because each would delete the other's files.
+//
+// A restore fences the old cluster only through the backup store that they share. So it is unsafe to take over a table
+// from a generation with another backup store, or to keep one after this cluster has changed its backup store.
 func (k *Keeper) CheckAdoption(h *plan.Head) error {
 	if h.Backup == claimedElsewhere {
 		return blamef(CauseCopy, "the table was resumed with another moldau.remote.url, so another cluster may use it; "+
@@ -36,18 +37,18 @@ func (k *Keeper) CheckAdoption(h *plan.Head) error {
 
 func (k *Keeper) takeOver(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
 	if t.Generation == k.Generation && t.Head.Backup != m.Backup {
-		return t.Expire(m), nil // Any commit names the new store.
+		return t.Expire(m), nil // Any commit records the new backup store in the head.
 	}
 	return t.Adopt(k.Generation, m)
 }
 
-// claim is the takeover that an operator has asked for. No store of a backup fences the other clusters then: the old one, or
-// one that is restored from the former store later. So a file of the table does.
+// claim takes a table over at an operator's request. No backup store fences the other clusters in this case, so it
+// writes an owner file into the table's folder, which they check before each job.
 func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
-	if _, err := k.load(ctx, h); err != nil { // The owner may have deleted this version, and must then go on.
+	if _, err := k.load(ctx, h); err != nil { // If the owner has deleted this version, the claim fails and the owner keeps the table.
 		return err
 	}
-	if h.Backup == claimedElsewhere { // The owner leaves our newer metadata alone, but not the older files that it names.
+	if h.Backup == claimedElsewhere { // The owner keeps our newer metadata, but may have deleted the older files that it names.
 		if err := k.CheckFiles(ctx, h.ID); err != nil {
 			return err
 		}
@@ -59,16 +60,16 @@ func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
 	return err
 }
 
-// ownerText has a checksum, so that one wrong answer of the store stops no table for good.
+// ownerText returns the content of the owner file. It has a checksum, so that one corrupt response cannot stop a table for good.
 func ownerText(backup string) string {
 	return fmt.Sprintf("%s %08x\n", backup, crc32.ChecksumIEEE([]byte(backup)))
 }
 
-// claimedElsewhere is the Head.Backup of a table that a cluster with another store has claimed.
+// claimedElsewhere is the value of Head.Backup after a cluster with another backup store has claimed the table.
 const claimedElsewhere = "other"
 
-// checkUnclaimed comes before each job that changes the files of a table. It notes a foreign claim in the head, so that
-// CheckAdoption refuses from then on.
+// checkUnclaimed reads the owner file, and must precede each job that changes a table's files. It records another
+// cluster's claim in the head, so that CheckAdoption fails from then on.
 func (k *Keeper) checkUnclaimed(ctx context.Context, h *plan.Head) error {
 	if err := k.CheckAdoption(h); err != nil {
 		return err

@@ -23,29 +23,29 @@ import (
 
 const (
 	fetchBytes = 1 << 20
-	// maxTurn is how long a table that is behind keeps the others from a processor.
+	// maxTurn is how long one job may keep a processor while other tables wait.
 	maxTurn = 10 * time.Second
-	// rowsPerClockCheck is how many rows a job makes between two looks at the clock. The worst take 70 ms each.
+	// rowsPerClockCheck is how many rows a job converts before it reads the clock again. The slowest rows take 70 ms each.
 	rowsPerClockCheck = 16
 	// maxEmptyFetches is how often a job waits for records that come from tiered storage.
 	maxEmptyFetches = 4
-	// maxGroups bounds the footer of a file whose rows shrink to nearly nothing.
+	// maxGroups limits the row groups in a file, so that the footer stays small even if the rows compress extremely well.
 	maxGroups = 512
 )
 
-// Lag is what a table lacks of some partitions.
+// Lag describes how far a table is behind some partitions.
 type Lag struct {
 	Offsets int64 // Up to the high watermarks, as for a consumer group.
 	// Oldest is the time of the first batch that the table lacks. It is zero if that is unknown.
 	Oldest time.Time
-	// IsUndated means that a partition lags whose next batch could not be read at once, so Oldest may be too late.
+	// IsUndated means that the next batch of a lagging partition was not at hand, so Oldest may be too recent.
 	IsUndated bool
-	// Ageless has the table's ends in the partitions that cannot be read, or whose next batch tells no time or is in an open
-	// transaction.
+	// Ageless has the table's ends in the partitions whose lag has no timestamp. Such a partition cannot be read, or its
+	// next batch has no timestamp or is in an open transaction.
 	Ageless []tablestate.End
 	// HasWork is false if Append would do nothing.
 	HasWork bool
-	// Forked has the partitions with a fork that the head lacks. See Diverge.
+	// Forked lists the partitions with a fork that the head does not record yet. Pass them to Diverge.
 	Forked []checkedread.Leader
 	// Confirmed has the table's ends in those partitions whose logs have answered, and have not forked.
 	Confirmed []tablestate.End
@@ -58,7 +58,8 @@ func (k *Keeper) Poll(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 		f, fetchErr := k.reader(s, l).Fetch(ctx, c.To, checkedread.Peek)
 		if fetchErr == nil && f.Fork != nil {
 			lag.Forked = append(lag.Forked, l)
-		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) && max(f.Stable, f.Start) >= c.To.Offset { // A marker may be lost.
+		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) && max(f.Stable, f.Start) >= c.To.Offset {
+			// An end above the last stable offset is not confirmed, because a marker may be lost.
 			lag.Confirmed = append(lag.Confirmed, tablestate.End{Partition: l.Partition, Offset: c.To.Offset, LeaderEpoch: l.Epoch})
 		}
 		if fetchErr == nil && f.Start > c.To.Offset {
@@ -84,11 +85,11 @@ type cursor struct {
 	checkedread.Leader
 	plan.Range
 
-	target       int64 // The last stable offset of the first answer, or -1 before it.
+	target       int64 // The job reads up to here: the last stable offset of the first response. -1 before that.
 	emptyFetches int
 	isDone       bool
 	fork         *checkedread.Fork
-	unsound      error // Why the table must not end at To, or nil.
+	unsound      error // The reason why To must not be committed, or nil.
 }
 
 func newCursor(h *plan.Head, l checkedread.Leader) *cursor {
@@ -118,10 +119,10 @@ func explainRead(partition int32, offset int64, err error) error {
 
 func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(position.End)).Offset }
 
-// hasDiverged reports whether the leader denies the table's end, and not only one to which the job has come.
+// hasDiverged reports whether the fork is at the table's committed end, and not at an offset that only this job has reached.
 func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !c.hasMoved() }
 
-// advance moves the end to an offset in a batch of this epoch, or to its end.
+// advance moves the cursor to an offset within a batch of the given epoch, or to the end of that batch.
 func (c *cursor) advance(offset int64, epoch int32) {
 	c.To = c.To.Advance(offset, epoch)
 }
@@ -132,7 +133,7 @@ type Appended struct {
 	Gaps                   []plan.Gap
 	// HasMore means that the job has left records that were committed before it began. Call Append again.
 	HasMore bool
-	// Refusal is why the job was thrown away, or nil. That is no error, unless it happens again and again.
+	// Refusal is why the commit was rejected, or nil. Usually another job came first, which is harmless unless it repeats.
 	Refusal error
 }
 
@@ -140,10 +141,10 @@ type Appended struct {
 // is none. If a partition or a schema fails, it commits the rest and returns the error.
 func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
 	result, err := k.appendUpTo(ctx, s, k.Rules.FileBytes)
-	// Otherwise a table that is behind would never catch up on a disk with less room than a whole file takes.
+	// If the disk is too full for a whole file, try smaller files. A lagging table could otherwise never catch up.
 	for first, part := err, int64(8); errors.Is(err, errSpool) && part <= 64; part *= 8 {
 		if result, err = k.appendUpTo(ctx, s, k.Rules.FileBytes/part); err == nil && result.HasMore {
-			return result, first // The status names the disk.
+			return result, first // Return the first error, so that the status reports the disk.
 		}
 	}
 	return result, err
@@ -167,7 +168,7 @@ func (k *Keeper) appendUpTo(ctx context.Context, s *Source, maxBytes int64) (App
 	return a.result, err
 }
 
-// appending is one try of Append.
+// appending is one attempt of Append.
 type appending struct {
 	*Keeper
 	source   *Source
@@ -182,14 +183,15 @@ type appending struct {
 	spool   *spool
 	writer  *datafile.Writer // Nil until the file has a row group.
 	files   []spooled
-	schema  *columns.Schema // Of the last file. It descends from those of the others.
-	// hasPassedOld is true once the turn has begun again. Otherwise each partition whose next row fails would get a turn.
+	schema  *columns.Schema // The schema of the last file, which extends those of the earlier files.
+	// hasPassedOld means that the turn was restarted after the job skipped records that the table has. That happens only
+	// once, or each failing partition would get a new turn.
 	hasPassedOld bool
-	// emptyFetches counts the waits in a row that have brought no batch, in whichever partition.
+	// emptyFetches counts the consecutive fetches without a batch, across all partitions.
 	emptyFetches int
-	// stalled is why a cursor has stopped. The rows before it are good.
+	// stalled is the first error that stopped a cursor. The rows before it are still committed.
 	stalled error
-	// sound has the other partitions, if the files were thrown away because of the rows of some.
+	// sound lists the partitions to read again, if invalid rows of other partitions made the job discard its files.
 	sound []checkedread.Leader
 }
 
@@ -211,7 +213,7 @@ func (a *appending) run(ctx context.Context) error {
 	for _, l := range a.source.Leaders {
 		a.cursors = append(a.cursors, newCursor(h, l))
 	}
-	if n := uint64(len(a.cursors)); n > 0 { // A job may be full before each partition has had its turn.
+	if n := uint64(len(a.cursors)); n > 0 { // Start at a random partition, because the file may be full before each has had its turn.
 		first := a.Random() % n
 		a.cursors = slices.Concat(a.cursors[first:], a.cursors[:first])
 	}
@@ -221,7 +223,7 @@ func (a *appending) run(ctx context.Context) error {
 	err = a.work(ctx, func() error {
 		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
 		a.rows.widen = a.widen
-		defer func() { a.rows, a.writer = nil, nil }() // Their memory belongs to the next job.
+		defer func() { a.rows, a.writer = nil, nil }() // Release their memory, which the next job needs.
 		return a.read(ctx)
 	})
 	if err != nil {
@@ -243,8 +245,8 @@ func (a *appending) work(ctx context.Context, do func() error) error {
 	return a.source.Queue(ctx, func() error { return a.Work(ctx, do) })
 }
 
-// awaitRecords waits for tiered storage before the job has a processor, which the other tables need. It ends the cursors that
-// get no records. It stops at the first one for which a wait has helped, because the bucket works then.
+// awaitRecords waits for tiered storage before the job takes a processor, which other tables need. It ends the cursors
+// that get no records. It returns as soon as one wait succeeds, because tiered storage evidently works.
 func (a *appending) awaitRecords(ctx context.Context) {
 	isEmpty := func(c *cursor, maxBytes int32) bool {
 		f, err := a.reader(a.source, c.Leader).FetchByEpoch(ctx, c.To, maxBytes)
@@ -264,13 +266,15 @@ func (a *appending) awaitRecords(ctx context.Context) {
 	}
 }
 
-// checkNewEnds fails if a cursor is unsound, or if a leader denies an end to which its own batches have led, as with a damaged
-// epoch in a header. With that end the table would stop as diverged, and each resume would add the same rows again.
+// checkNewEnds fails if a cursor's end must not be committed. In particular, the leader may reject an end that came from
+// its own batches, if the epoch in a batch header is corrupt. The table would then stop as diverged, and each resume
+// would add the same rows again.
 func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	var sound []checkedread.Leader
 	for _, c := range a.cursors {
 		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch { // A leader never denies its own epoch.
-			if f, err := a.reader(a.source, c.Leader).Fetch(ctx, c.To, checkedread.Peek); err == nil { // An error must not hold back the rows before it.
+			// Ignore an error, so that it does not block the rows that were read.
+			if f, err := a.reader(a.source, c.Leader).Fetch(ctx, c.To, checkedread.Peek); err == nil {
 				c.fork = f.Fork
 			}
 		}
@@ -287,7 +291,7 @@ func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	return problem
 }
 
-// read gives the partitions turns, so that a file has the rows of about the same time.
+// read reads the partitions in turn, so that a file has rows of about the same time.
 func (a *appending) read(ctx context.Context) error {
 	a.began = a.Now()
 	for isOpen := true; isOpen; {
@@ -325,11 +329,11 @@ func (a *appending) checkTurn() error {
 }
 
 func (a *appending) readOnce(ctx context.Context, c *cursor) error {
-	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch { // It may have records that the partition has lost.
+	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch { // This leader was replaced, and may have records that the partition has lost.
 		return c.explain(fmt.Errorf("this broker leads it in the epoch %d, and the table has read the epoch %d; is the broker isolated from the controller?", c.Epoch, c.To.ReadEpoch))
 	}
 	r := a.reader(a.source, c.Leader)
-	if a.emptyFetches >= maxEmptyFetches { // The job has a processor, for which the other tables wait.
+	if a.emptyFetches >= maxEmptyFetches { // Stop waiting for tiered storage, because other tables need the processor.
 		if f, err := r.FetchByEpoch(ctx, c.To, checkedread.Peek); err == nil && f.Fork == nil && len(f.Batches) == 0 && c.To.Offset < f.Stable {
 			return c.explain(checkedread.ErrNoRecords)
 		}
@@ -341,7 +345,8 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case f.Fork != nil:
 		c.fork, c.isDone = f.Fork, true
 		return nil
-	case a.source.Newest != nil && !a.source.makesSameRows(a.source.Newest()): // After the fetch, whose records may be newer than the change.
+	// Check after the fetch, because its records may have been written after a change of the settings.
+	case a.source.Newest != nil && !a.source.makesSameRows(a.source.Newest()):
 		return errTurnIsOver
 	case f.Start > c.To.Offset:
 		c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
@@ -361,10 +366,10 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	a.rows.use.LeaderEpoch = c.Leader.Epoch
-	a.rows.converter.ForgetRejected() // The wait for a missing schema has covered only the records of one partition, up to that time.
+	a.rows.converter.ForgetRejected() // A schema was given up only for the records that one partition had then.
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	c.To.TxnSpan = max(c.To.TxnSpan, position.Span(c.To.Open, c.To.GapEnd(), f.Batches))
-	defer func(from position.End) { // The job may stop at any record.
+	defer func(from position.End) { // Deferred, because the job may stop at any record.
 		c.To.Open = f.Advance(c.To.Open, from.Offset, c.To.Offset, c.Epoch)
 		if compacted.First < c.To.Offset {
 			c.To = c.To.WithCompacted(compacted)
@@ -382,13 +387,13 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		if err := a.readBatch(ctx, c, &f, b); err != nil {
 			return err
 		}
-		if b.IsControl() || b.IsAborted { // Their own offsets never get a row.
+		if b.IsControl() || b.IsAborted { // Markers and aborted records never get a row, so only the offsets before them can be a gap.
 			c.noteCompacted(&f, b.BaseOffset(), a.source.IsMirror)
 		} else {
 			c.noteCompacted(&f, b.NextOffset(), a.source.IsMirror)
 		}
 		c.advance(b.NextOffset(), b.LeaderEpoch())
-		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() { // Its records have not asked.
+		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() { // readBatch does not check the turn within such a batch.
 			return err
 		}
 	}
@@ -403,7 +408,8 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	return nil
 }
 
-// readBatch adds the rows of a batch. It may stop within it, unless its records claim wrong offsets.
+// readBatch adds the rows of a batch. It may stop within the batch, unless the batch has wrong offsets; see
+// client.FetchedBatch.HasWrongOffsets.
 func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Response, b client.FetchedBatch) error {
 	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
 	if isIndivisible {
@@ -418,7 +424,8 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Res
 		return a.checkTurn()
 	}
 	err := eachRecord(b, c.Partition, from, func(r *columns.Record) error {
-		if !a.hasRows && !a.hasPassedOld && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
+		// Restart the turn, because skipping the start of a large batch may have used it up.
+		if !a.hasRows && !a.hasPassedOld && b.BaseOffset() < c.To.Offset {
 			a.began, a.hasPassedOld = a.Now(), true
 		}
 		if err := a.rows.add(ctx, r); err != nil {
@@ -431,13 +438,13 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Res
 		if a.rows.batch.Used() >= min(a.GroupBytes, int(a.maxBytes)) {
 			return cmp.Or(ctx.Err(), a.writeGroup(), checkTurn())
 		}
-		// One batch may name a million unknown schemas, or have as many records that are slow to decode.
+		// Check the turn within a batch, because it may have a million records that need the registry or decode slowly.
 		if a.rows.hasWaited || a.rows.batch.Len()%rowsPerClockCheck == 0 {
 			return cmp.Or(ctx.Err(), checkTurn())
 		}
 		return nil
 	})
-	if CauseOf(err) == CauseRegistry && c.To.Offset > from && isIndivisible { // It has more schemas than the converter keeps.
+	if CauseOf(err) == CauseRegistry && c.To.Offset > from && isIndivisible { // The batch names more schemas than the converter caches.
 		c.unsound = err
 	}
 	return err
@@ -452,7 +459,7 @@ func (a *appending) writeGroup() error {
 		a.writer, a.schema = datafile.NewWriter(a.spool, b.Schema()), b.Schema()
 	}
 	err := a.writer.Write(b)
-	if b.Clear(); b.Size() > 2*a.GroupBytes { // Each group may be large in another column.
+	if b.Clear(); b.Size() > 2*a.GroupBytes { // Free the buffers, because each group may fill another column.
 		b.Reset()
 	}
 	if err == nil && (a.writer.Groups() == maxGroups || a.writer.HasFullFooter()) {
@@ -466,7 +473,7 @@ func (a *appending) endWriter() error {
 		return nil
 	}
 	info, err := a.writer.Close()
-	a.files, a.writer = append(a.files, a.spool.cut(info)), nil
+	a.files, a.writer = append(a.files, a.spool.endFile(info)), nil
 	return err
 }
 
@@ -494,7 +501,7 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 			err = blamef(CauseJournal, "the table has gone back to the schema %d", wider.ID)
 		}
 	}
-	if err != nil && !errors.Is(err, ErrNotPublished) { // The commit of the rows tries that again.
+	if err != nil && !errors.Is(err, ErrNotPublished) { // The commit of the rows publishes again.
 		return err
 	}
 	if err := a.endWriter(); err != nil { // A file has one schema.
@@ -509,8 +516,8 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 	return a.rows.batch.Widen(wider)
 }
 
-// checkDescent returns plan.ErrTaken unless a table's schema is the one of some files, or a later form of it. If the
-// journal loses a schema, the next one gives the same ids to other columns.
+// checkDescent returns plan.ErrTaken unless the table's schema equals or extends the schema of some files. That can fail
+// if the journal has lost a schema, because the next schema then reuses its column ids.
 func checkDescent(t *plan.Table, ofFiles *columns.Schema) error {
 	current, err := columnsOf(t.Content)
 	if err == nil && columns.NewBatch(ofFiles).Widen(current) != nil {
@@ -529,7 +536,7 @@ func (a *appending) commitFiles(ctx context.Context) error {
 	if len(ranges) == 0 {
 		return nil
 	}
-	h, err := a.head(ctx, a.id) // The newer the stamp, the rarer it is below the floor.
+	h, err := a.head(ctx, a.id) // Stamp the files with the newest head, so that a sweep is unlikely to refuse them.
 	if err != nil {
 		return err
 	}

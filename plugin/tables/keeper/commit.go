@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// storeTries lets a job outlive one bad answer. After a longer outage it begins again.
+	// storeTries lets a job survive a brief failure of the store. After a longer outage, a new job starts over.
 	storeTries = 3
 	storePause = 100 * time.Millisecond
 	// maxConflicts ends a job that never wins. Each conflict means that another broker has committed.
@@ -30,10 +30,10 @@ const (
 
 var errConflict = errors.New("other brokers change the table all the time")
 
-// ErrNotPublished means that a commit has succeeded, and that readers without a catalog do not see it yet. Publish mends that.
+// ErrNotPublished means that a commit has succeeded, but readers without a catalog do not see it yet. Call Publish to fix that.
 var ErrNotPublished = errors.New("version-hint.text is not up to date")
 
-// retry makes a call to the store.
+// retry calls the store, up to storeTries times.
 func (k *Keeper) retry(ctx context.Context, call func() error) error {
 	for tries := 1; ; tries++ {
 		err := call()
@@ -58,7 +58,7 @@ func (k *Keeper) head(ctx context.Context, id string) (*plan.Head, error) {
 	return h, k.CheckPlace(h)
 }
 
-// headInAnyPlace is for work that needs no store.
+// headInAnyPlace is like head, but accepts a table in another store. Use it for work that touches no file.
 func (k *Keeper) headInAnyPlace(ctx context.Context, id string) (*plan.Head, error) {
 	heads, err := k.Journal.Read(ctx)
 	switch h := heads[id]; {
@@ -100,7 +100,7 @@ func (k *Keeper) untilNoConflict(ctx context.Context, id string, try func(*plan.
 		if !errors.Is(err, errConflict) || conflicts == maxConflicts {
 			return err
 		}
-		// The brokers that have lost would else all meet again.
+		// Wait for a random time, so that the losing brokers do not collide again.
 		longest := min(max(k.Now().Sub(began), time.Millisecond)*time.Duration(conflicts), 5*time.Second)
 		if err := k.Sleep(ctx, time.Duration(k.Random()%uint64(longest))); err != nil {
 			return err
@@ -119,18 +119,18 @@ func (k *Keeper) changeHead(ctx context.Context, id string, change func(*plan.He
 	})
 }
 
-// commit makes a change of the table with an id. It stores all files first, and the head last. After any error the
-// change may still count, so nothing is deleted. The result is not nil if it counts for certain.
+// commit applies a change to a table. It stores all files first, and the head last. A non-nil result means that the
+// change is committed. After an error the outcome is unknown, so the caller must not delete the files.
 func (k *Keeper) commit(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
 	return k.commitAsOwner(ctx, id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
-		if t.Head.Backup == claimedElsewhere { // Since this job has begun.
+		if t.Head.Backup == claimedElsewhere { // Another cluster has claimed the table since this job began.
 			return nil, k.CheckAdoption(t.Head)
 		}
 		return change(t, m)
 	})
 }
 
-// commitAsOwner is commit, also for a table that another cluster has claimed.
+// commitAsOwner is like commit, but ignores another cluster's claim.
 func (k *Keeper) commitAsOwner(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
 	var c *plan.Commit
 	err := k.untilNoConflict(ctx, id, func(h *plan.Head) error {
@@ -171,7 +171,7 @@ func (k *Keeper) putCopies(ctx context.Context, copies []plan.Object) error {
 	return k.put(ctx, copies)
 }
 
-// Publish stores the files for readers without a catalog again.
+// Publish stores version-hint.text and vN.metadata.json again, for readers without a catalog.
 func (k *Keeper) Publish(ctx context.Context, id string) error {
 	h, err := k.head(ctx, id)
 	if err == nil {
@@ -186,23 +186,24 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 	return err
 }
 
-// IsPublished reports whether readers without a catalog are known to get this head.
+// IsPublished reports whether version-hint.text is known to name this head's version.
 func (k *Keeper) IsPublished(ctx context.Context, h *plan.Head) bool {
 	hint, _ := objectstore.GetAll(ctx, k.Store, h.HintKey()) // Publish reports a store that is down.
 	version, err := strconv.ParseInt(string(hint), 10, 64)
 	return err == nil && version == h.Version
 }
 
-// ErrNewerVersion means that a head has gone back so far that its files are swept.
+// ErrNewerVersion means that the journal has gone back to a head whose files a later version has already deleted.
 var ErrNewerVersion = errors.New("has a newer version than this cluster knows")
 
-// OvertakeCopies commits a version above those that follow the head's in the store. Usually there is none, or another broker has just committed it.
+// OvertakeCopies commits a version above all vN.metadata.json files in the store, if the journal has lost their commits.
+// Usually it finds nothing to do.
 func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 	last, err := k.newestVersion(ctx, h)
 	if err != nil || last == h.Version {
 		return err
 	}
-	if err := k.checkUnclaimed(ctx, h); err != nil { // The later versions may be those of the owner.
+	if err := k.checkUnclaimed(ctx, h); err != nil { // The later versions may belong to another cluster that owns the table.
 		return err
 	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
@@ -214,20 +215,20 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 	return err
 }
 
-// newestVersion returns the version of a head, or a later one that the store has a copy of.
+// newestVersion returns the head's version, or the highest N of a later vN.metadata.json in the store.
 func (k *Keeper) newestVersion(ctx context.Context, h *plan.Head) (int64, error) {
 	last := h.Version
-	if h.Generation != k.Generation { // The adoption comes next, and goes far ahead.
+	if h.Generation != k.Generation { // The table will be adopted next, which raises its version far enough.
 		return last, nil
 	}
-	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error { // A copy may be missing, so it does not count upwards.
+	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error { // List them, because the numbers may have gaps.
 		last = max(last, h.NewestCopy(keys))
 		return nil
 	})
 	return last, err
 }
 
-// publish takes the metadata.json of the head, or nil.
+// publish stores the files for readers without a catalog. metadata is the head's metadata.json, or nil to load it.
 func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (err error) {
 	for range storeTries {
 		if metadata == nil {
@@ -239,7 +240,7 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrNotPublished, err)
 		}
-		// The winner of a later commit may have been faster, and then we have just set its hint back.
+		// A later commit may have stored its hint first, and we may just have overwritten it. Then publish the later one.
 		newest, err := k.head(ctx, h.ID)
 		if err != nil && !isRefusal(err) {
 			return fmt.Errorf("%w: %w", ErrNotPublished, err)
@@ -249,13 +250,13 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 		}
 		h, metadata = newest, nil
 	}
-	return nil // The table is busy, so the next commit is near.
+	return nil // The table is busy, so the next commit will publish soon.
 }
 
 // TopicIDText returns a topic's id as Kafka prints it.
 func TopicIDText(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// CheckOwner returns an error unless the table with the name of a topic is that topic's. h may be nil.
+// CheckOwner returns an error if the table that has the topic's name belongs to another topic. h may be nil.
 func CheckOwner(h *plan.Head, s *Source) error {
 	switch {
 	case h == nil || h.TopicID == TopicIDText(s.TopicID):
@@ -267,7 +268,8 @@ func CheckOwner(h *plan.Head, s *Source) error {
 	return blamef(CauseName, "the name %s is taken by the table of another topic", h.Name)
 }
 
-// confirm returns an error unless the newest settings of a topic pass a check, which may get nil.
+// confirm returns an error unless the topic's settings, as the controller has them now, pass a check. The check gets nil
+// if the table is off.
 func (k *Keeper) confirm(ctx context.Context, topic string, isSame func(*Source) bool) error {
 	switch s, err := k.Confirm(ctx, topic); {
 	case err != nil:
@@ -285,7 +287,7 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 		return nil, Blame(CauseJournal, err)
 	}
 	h := heads.Named(plan.NameOf(s.Topic))
-	if h == nil || h.Settings != s.settings() { // Either the table or this broker is behind.
+	if h == nil || h.Settings != s.settings() { // Either the settings have changed, or this broker's metadata is outdated.
 		if err := k.confirm(ctx, s.Topic, s.makesSameRows); err != nil {
 			return nil, err
 		}
@@ -333,24 +335,27 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 		return check(heads)
 	})
 	if isLost {
-		// No table will ever sweep this folder. The log has gone on without our head, so that can never be stored.
+		// Another broker has created the table, so our head can never be stored. No sweep will visit our folder, so
+		// delete its file now.
 		_ = k.Store.Delete(ctx, c.Metadata.Key) // At worst 2 kB stay.
 	}
 	if err != nil {
 		return nil, Blame(CauseJournal, err)
 	}
-	if len(s.Starts) > 0 { // These partitions need no first append.
+	if len(s.Starts) > 0 { // These partitions may never get an append, which would publish the table.
 		return c.Head, k.publish(ctx, c.Head, nil)
 	}
 	return c.Head, nil
 }
 
-// startTimeout is how long FindStarts waits for a leader. What retention deletes before its answer is no gap.
+// startTimeout is how long FindStarts waits for a leader. Records that retention deletes meanwhile do not count as a gap.
 const startTimeout = 10 * time.Second
 
-// FindStarts returns the ends for a table that is turned on now. What a partition deletes or compacts from now on is a gap,
-// however late the table is made or reads it. All that a partition without an end has ever removed counts as one.
-// answered lists the partitions for which a second call would find no more.
+// FindStarts returns the first ends of a table that is turned on now. Records that a partition deletes or compacts after
+// this call count as a gap if the table has not read them. For a partition that is missing from the result, all records
+// that it has ever removed count.
+//
+// answered lists the partitions that need not be asked again.
 func (k *Keeper) FindStarts(ctx context.Context, s *Source) (_ map[int32]position.End, answered []int32) {
 	ends, isSilent := map[int32]position.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
@@ -370,12 +375,12 @@ func (k *Keeper) FindStarts(ctx context.Context, s *Source) (_ map[int32]positio
 	return ends, answered
 }
 
-// findStart returns what it has found so far together with an error.
+// findStart may return a partial result together with an error.
 func (k *Keeper) findStart(ctx context.Context, s *Source, l checkedread.Leader) (position.End, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	first := position.End{Epoch: -1, ReadEpoch: l.Epoch}
-	f, err := k.reader(s, l).FetchAt(ctx, -1, checkedread.Peek) // Before any start, so the answer has no batch.
+	f, err := k.reader(s, l).FetchAt(ctx, -1, checkedread.Peek) // Offset -1 is below any log start, so only the start is returned.
 	if err != nil {
 		return first, err
 	}
@@ -394,8 +399,8 @@ func toIceberg(s *columns.Schema) iceberg.Schema {
 	return iceberg.Schema{ID: s.ID, JSON: text}
 }
 
-// Resume lets a table go on that CheckAdoption refuses, or else one that has diverged; see plan.Table.Resume. With OnlyTakeOver
-// it never does the second, so that a request can be repeated.
+// Resume takes over a table that CheckAdoption rejects, or else resumes one that has diverged; see plan.Table.Resume.
+// With OnlyTakeOver it does only the former, so that a repeated request has no further effect.
 func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
 	h, err := k.head(ctx, q.TableID)
 	switch {
@@ -418,8 +423,8 @@ func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
 	return err
 }
 
-// Drop takes a table away from its readers, and lets upkeep delete it. It needs no store. In the cluster's metadata
-// up to the offset, the topic must not ask for this table.
+// Drop hides a table from its readers, and lets upkeep delete its files. It needs no store. The table must be turned off
+// in the cluster's metadata at metadataOffset.
 func (k *Keeper) Drop(ctx context.Context, q tablestate.Request, metadataOffset int64) error {
 	for {
 		heads, err := k.Journal.Read(ctx)

@@ -20,8 +20,8 @@ func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	}
 }
 
-// noteCompacted records a gap if compaction has emptied the offsets from the cursor up to next, which is where the cursor
-// moves without a row. The gaps of one job become one, because they may alternate with the rows.
+// noteCompacted records a gap if compaction has removed the records from the cursor up to next. It joins all such gaps
+// of one job, because they may alternate with rows and be very many.
 func (c *cursor) noteCompacted(f *checkedread.Response, next int64, isMirror bool) {
 	if next <= c.To.Offset {
 		return

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// Diverge stops a table at the forks that Poll has found in some partitions. It needs no store, and also adds to a
-// table that has stopped, because retention soon removes what shows a fork. It returns nil if there is none.
+// Diverge stops a table at the forks that Poll has found. It needs no store, and also adds forks to a stopped table,
+// because retention soon deletes their evidence. It returns nil if it finds no fork.
 func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []checkedread.Leader) error {
 	h, err := k.headInAnyPlace(ctx, id)
 	var cursors []*cursor
@@ -35,10 +35,11 @@ func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []che
 	return err
 }
 
-// DivergeBeyond is plan.Head.DivergeBeyond. count must ask the controller, because a broker may not know a new partition yet.
+// DivergeBeyond stops a table whose topic has lost partitions; see plan.Head.DivergeBeyond. count must ask the
+// controller, because this broker may not know a new partition yet.
 func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int, error)) error {
 	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
-		partitions, err := count() // After the head was read.
+		partitions, err := count() // Count after the head was read, so that the count is not older.
 		if err != nil {
 			return nil, Blame(CauseJournal, err)
 		}
@@ -55,7 +56,8 @@ func ExplainDivergence(topic string) error {
 	return blamef(CauseDiverged, "%w, after an unclean election, a power failure or corruption; see: moldau tables resume %s", plan.ErrDiverged, topic)
 }
 
-// storeForks returns plan.ErrDiverged if it has stored one. At least one cursor must have diverged.
+// storeForks finds where the cursors have forked, and stores that in the head. It returns plan.ErrDiverged if it has
+// stored a fork. At least one cursor must have diverged.
 func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors []*cursor) (trouble error) {
 	var forks []plan.Fork
 	for _, c := range cursors {
@@ -67,7 +69,7 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) { // The next leader decides.
 			continue
 		}
-		if err != nil { // Retention may hide the fork before the log can be read.
+		if err != nil { // Store the lowest possible bound now, because retention may soon hide the fork.
 			common = c.From.Rewind(0)
 			common.Denied = c.From
 		}
@@ -81,7 +83,7 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		hadDiverged = h.Diverged != nil
 		return h.Diverge(forks)
 	})
-	if trouble != nil && (err == nil || hadDiverged && errors.Is(err, plan.ErrTaken)) { // The head has a lower bound, now or since an earlier look.
+	if trouble != nil && (err == nil || hadDiverged && errors.Is(err, plan.ErrTaken)) { // The head has only a lower bound of the fork.
 		return blamef(CauseDiverged, "%v; where the two differ is not known yet: %v", ExplainDivergence(s.Topic), trouble)
 	}
 	if errors.Is(err, plan.ErrTaken) {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// spoolMemoryBytes lets the small files of quiet topics pass without the disk.
+	// spoolMemoryBytes is the size up to which a spool stays in memory, so that quiet topics need no disk.
 	spoolMemoryBytes = 128 << 10
 	downloadBytes    = 1 << 20
 	// maxStatistics is how many of a value's columns have statistics in manifests. It is Iceberg's own default.
@@ -27,14 +27,14 @@ const (
 // File is a temporary file.
 type File = scratch.Disk
 
-// A spool holds files, one behind the other, in memory or in a temporary file.
+// A spool holds several files in sequence, in memory or in one temporary file.
 type spool struct {
 	newFile func() (File, error)
 	memory  []byte
 	file    *scratch.File
 	size    int64
 
-	start int64 // Of the file that is being written.
+	start int64 // The offset of the file that is being written.
 	hash  hash.Hash
 }
 
@@ -73,7 +73,7 @@ func (s *spool) Write(p []byte) (n int, err error) {
 	return len(p), nil
 }
 
-// ReadAt needs a range that was written.
+// ReadAt implements io.ReaderAt, for bytes that were already written.
 func (s *spool) ReadAt(p []byte, offset int64) (int, error) {
 	if s.file == nil {
 		return copy(p, s.memory[offset:]), nil
@@ -82,8 +82,8 @@ func (s *spool) ReadAt(p []byte, offset int64) (int, error) {
 	return n, Blame(CauseDisk, err)
 }
 
-// cut ends a file, and begins the next.
-func (s *spool) cut(info datafile.Info) spooled {
+// endFile returns the file that was being written, and begins the next.
+func (s *spool) endFile(info datafile.Info) spooled {
 	size := s.size - s.start
 	f := spooled{datafile.File{ReaderAt: io.NewSectionReader(s, s.start, size), Size: size}, [sha256.Size]byte(s.hash.Sum(nil)), info}
 	s.start = s.size
@@ -93,11 +93,11 @@ func (s *spool) cut(info datafile.Info) spooled {
 
 func (s *spool) close() {
 	if s.file != nil {
-		_ = s.file.Close() // Nothing in it is needed.
+		_ = s.file.Close() // The content is no longer needed.
 	}
 }
 
-// upload stores a Parquet file with the stamp of a head.
+// upload stores a Parquet file. Its name begins with the head's plan.Stamp.
 func (k *Keeper) upload(ctx context.Context, h *plan.Head, f spooled, o plan.Origin) (iceberg.DataFile, error) {
 	key := h.DataKey(o, f.sum)
 	out := iceberg.DataFile{Path: h.URL(key), Rows: f.info.Rows, Bytes: f.Size, SplitOffsets: f.info.SplitOffsets}
@@ -122,11 +122,11 @@ func (k *Keeper) download(ctx context.Context, h *plan.Head, f iceberg.DataFile,
 			_, err = to.Write(data)
 		}
 		if err != nil {
-			to.cut(datafile.Info{})
+			to.endFile(datafile.Info{})
 			return got, fmt.Errorf("%s: %w", f.Path, err)
 		}
 	}
-	if got = to.cut(datafile.Info{}); !plan.HasHash(key, got.sum) {
+	if got = to.endFile(datafile.Info{}); !plan.HasHash(key, got.sum) {
 		return got, blamef(CauseStore, "%s: %w", f.Path, errChanged)
 	}
 	return got, nil
@@ -134,10 +134,10 @@ func (k *Keeper) download(ctx context.Context, h *plan.Head, f iceberg.DataFile,
 
 var errChanged = fmt.Errorf("it does not have the bytes that were stored: %w", objectstore.ErrDamaged)
 
-// isDamage reports whether the store works, and has not the file that was stored.
-func isDamage(err error) bool {
+// isCorruption reports whether the store has responded, but the file is missing or has other content.
+func isCorruption(err error) bool {
 	return errors.Is(err, objectstore.ErrDamaged) || errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) ||
-		errors.Is(err, datafile.ErrDamaged)
+		errors.Is(err, datafile.ErrCorrupt)
 }
 
 // get returns a file of the folder metadata, after it has checked the hash. size may be objectstore.ToEnd.

@@ -11,8 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// The journal can lose the only record of a table. Its topic then gets a new one, which lacks the rows of the records that
-// retention has deleted. Only the store shows that. It is not trusted, so the old table is named, and not taken over.
+// If the journal loses the only record of a table, the topic gets a new table. That one lacks the rows whose records
+// retention has deleted, and only the old folder in the store shows it. The store is not trusted, so the new head only
+// names the old folder for the operator, and does not take it over.
 
 // maxForgotten bounds the size of a head.
 const maxForgotten = 8
@@ -21,7 +22,7 @@ const maxForgotten = 8
 func (k *Keeper) findForgotten(ctx context.Context, id plan.Identity, heads plan.Heads) (folders []string, _ error) {
 	var objects []objectstore.Object
 	err := k.retry(ctx, func() (err error) {
-		objects, err = k.Store.List(ctx, id.FolderPrefix(), "", 0) // Only one folder can be listed in pages.
+		objects, err = k.Store.List(ctx, id.FolderPrefix(), "", 0) // List without a limit, because paging works only within one folder.
 		return err
 	})
 	if err != nil && !errors.Is(err, objectstore.ErrNotFound) {
@@ -45,12 +46,12 @@ func (k *Keeper) findForgotten(ctx context.Context, id plan.Identity, heads plan
 	return folders, nil
 }
 
-// readTopicID reads a table as a reader without a catalog does. It returns "" if the files are missing or damaged.
+// readTopicID returns the topic id in a table's published metadata. It returns "" if the files are missing or corrupt.
 func (k *Keeper) readTopicID(ctx context.Context, h *plan.Head) (string, error) {
 	var text []byte
 	err := k.retry(ctx, func() (err error) {
 		if text, err = objectstore.GetAll(ctx, k.Store, h.HintKey()); err == nil {
-			version, _ := strconv.ParseInt(string(text), 10, 64) // No file has the version 0.
+			version, _ := strconv.ParseInt(string(text), 10, 64) // Invalid text gives version 0, which is not found.
 			text, err = objectstore.GetAll(ctx, k.Store, h.CopyKey(version))
 		}
 		if _, isTooLarge := errors.AsType[*objectstore.TooLargeError](err); isTooLarge || errors.Is(err, objectstore.ErrNotFound) {

@@ -1,11 +1,3 @@
-// Package keeper does the work of tables, one job in each call: it moves records into a table (append.go), tidies it
-// (upkeep.go, sweep.go), and compares it with its topic (verify.go). Package plan decides, and this package reads and
-// writes for it (commit.go).
-//
-// It has no goroutine and no timer, and takes the time, randomness and all I/O from its caller. So the simulation in
-// broker/internal/tests/tablestest runs this very code, and can stop a broker between any two calls.
-//
-// A job keeps nothing for the next one. The log is the buffer: rows that were not committed are read again.
 package keeper
 
 import (
@@ -26,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Keeper is one broker's part in all tables. Any goroutine may call it. No field changes after the first call.
+// Keeper runs one broker's jobs for all tables. Any goroutine may call it. No field changes after the first call.
 type Keeper struct {
 	Store objectstore.Store
 	// Place is the URL of the store; see plan.Identity.
@@ -41,8 +33,8 @@ type Keeper struct {
 	MayDelete func(context.Context) error
 	// MayPublish returns an error if a later generation may use the tables. All generations share version-hint.text.
 	MayPublish func() error
-	// Confirm returns a topic by settings that are not older than the call, or nil if it asks for no table. The journal
-	// does not fence a broker that is cut off from the controller.
+	// Confirm returns a topic with the settings that the controller has now, or nil if its table is off. Jobs need it
+	// because a broker that is isolated from the controller can still write to the journal.
 	Confirm func(ctx context.Context, topic string) (*Source, error)
 
 	Rules plan.Rules
@@ -52,7 +44,7 @@ type Keeper struct {
 	Work func(context.Context, func() error) error
 	// AtOnce calls do for 0 to n-1, at the same time if it can, and returns one of the errors.
 	AtOnce func(n int, do func(i int) error) error
-	// NewFile returns an empty temporary file, which goes when it is closed.
+	// NewFile returns an empty temporary file, which is deleted when it is closed.
 	NewFile func() (File, error)
 
 	Now    func() time.Time
@@ -65,13 +57,13 @@ type Keeper struct {
 
 type leftOut struct {
 	at        time.Time
-	isDamaged bool // Otherwise its rows are too large for the present columns.
+	isCorrupt bool // If false, the file is intact, but its rows are too large for the current columns.
 }
 
-// A Use is the record that names a schema.
+// A Use identifies the record that needs a schema.
 type Use struct {
 	Topic, Context string
-	// Stable is 0 unless the row goes into a table. All offsets below it were there before the call.
+	// Stable is the partition's last stable offset before the call. It is 0 unless the row will be committed to a table.
 	TopicID        [16]byte
 	Partition      int32
 	LeaderEpoch    int32
@@ -80,10 +72,10 @@ type Use struct {
 
 // Journal has the heads of all tables.
 type Journal interface {
-	// Read returns the heads. They are usually the newest, but nothing depends on that.
+	// Read returns the heads. They are usually the newest, but correctness does not depend on that.
 	Read(context.Context) (plan.Heads, error)
-	// Write stores a head, or removes it if next is nil, directly behind a state for which check returns nil.
-	// After an error, also after that of check, it may have been stored.
+	// Write stores a head, or removes it if next is nil. The write succeeds only if check accepts the heads immediately
+	// before it. After any error, even one from check, an earlier attempt may have stored the head.
 	Write(ctx context.Context, id string, next *plan.Head, check func(plan.Heads) error) error
 }
 
@@ -92,18 +84,19 @@ type Source struct {
 	Topic   string
 	TopicID [16]byte
 	Mode    columns.Mode
-	Context string // That of moldau.table.schema.context.
+	Context string // The value of moldau.table.schema.context.
 	// Retention is moldau.table.retention.ms, or -1.
 	Retention int64
-	// IsMirror means that the log gets back from its source what it loses.
+	// IsMirror means that the log copies lost records again from its source.
 	IsMirror bool
 	// CompactingSource is the name of the mirror's source if the topic is a compacted mirror, and otherwise empty.
 	CompactingSource string
 	// IsCold means that the next records of some partitions may have to come from tiered storage.
 	IsCold bool
-	// Queue, if not nil, is passed before Keeper.Work.
+	// Queue, if not nil, is a second limit that the job passes before Keeper.Work.
 	Queue func(context.Context, func() error) error
-	// Newest, if not nil, returns the topic as this broker sees it now, or nil if it asks for no table. A job may have waited for long.
+	// Newest, if not nil, returns the topic as this broker sees it now, or nil if its table is off. The settings may
+	// change while a job waits.
 	Newest func() *Source
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []checkedread.Leader
@@ -111,7 +104,7 @@ type Source struct {
 	IsUnclean bool
 	// Starts is the result of FindStarts when the table was turned on, or nil. Only a new table needs it.
 	Starts map[int32]position.End
-	// MetadataOffset is that of the cluster's metadata from which all this comes.
+	// MetadataOffset is the offset of the cluster metadata from which this Source was built.
 	MetadataOffset int64
 }
 
@@ -120,7 +113,8 @@ func SourceSettings() []string {
 	return []string{config.TableContext, config.UncleanLeaderElection, config.Mirror, config.CleanupPolicy}
 }
 
-// Configure sets how the log is read. An append and a verification must agree on that, or only one sees a fork.
+// Configure reads the settings that affect how the log is checked. Append and Verify must both use it, or they could
+// disagree about a fork.
 func (s *Source) Configure(settings config.SettingValueGetter) {
 	s.Context, s.IsUnclean = settings(config.TableContext), settings.Bool(config.UncleanLeaderElection)
 	link := config.ParseMirrorLink(settings(config.Mirror))
@@ -130,7 +124,7 @@ func (s *Source) Configure(settings config.SettingValueGetter) {
 	}
 }
 
-// RetentionOf is -1 for a table that is off, because its topic may be gone or another one. s may be nil.
+// RetentionOf returns the retention of a table. It returns -1 if s is nil or another topic, so a table that is off keeps its rows.
 func (s *Source) RetentionOf(h *plan.Head) int64 {
 	if s == nil || CheckOwner(h, s) != nil {
 		return -1
@@ -146,7 +140,7 @@ func (s *Source) makesSameRows(now *Source) bool {
 	return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings() && now.IsMirror == s.IsMirror && now.IsUnclean == s.IsUnclean
 }
 
-// LastMode returns the mode with which a table has last read its topic. It is "" if there is no table, or that has read nothing.
+// LastMode returns the mode of a table's last append, or "" if h is nil or has had no append.
 func LastMode(h *plan.Head) (mode string) {
 	if h != nil {
 		mode, _, _ = strings.Cut(h.Settings, " ")
@@ -178,12 +172,13 @@ const (
 	CauseRegistry Cause = "registry"
 	CauseLog      Cause = "log"     // The topic cannot be read.
 	CauseJournal  Cause = "journal" // The topic of the heads cannot be read or written.
-	CauseDisk     Cause = "disk"    // A temporary file.
+	CauseDisk     Cause = "disk"    // A temporary file cannot be written.
 	CauseDiverged Cause = "diverged"
 	CauseName     Cause = "name"    // Another table has the name.
 	CauseRestore  Cause = "restore" // The cluster is a drill, or was replaced by a restored one.
-	CauseCopy     Cause = "copy"    // The cluster was restored with another backup store, or its disks were copied, and the other one may be alive.
-	CauseSlow     Cause = "slow"    // Nothing has failed, but a job takes very long.
+	// Another cluster may use the table: this one was restored with another backup store, or its disks were copied.
+	CauseCopy Cause = "copy"
+	CauseSlow Cause = "slow" // Nothing has failed, but a job takes very long.
 )
 
 // Trouble is an error with its cause.

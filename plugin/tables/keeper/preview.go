@@ -12,7 +12,7 @@ import (
 // previewRecords is how many offsets a preview reads.
 const previewRecords = 100
 
-// Preview is what the newest records of a topic would make of its table.
+// Preview shows the columns and rows that the newest records of a topic would give.
 type Preview struct {
 	Schema          *columns.Schema
 	Rows, ErrorRows int

@@ -14,7 +14,8 @@ import (
 
 var recordLimits = columns.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
 
-// eachRecord calls use for the committed records of a batch from an offset on, in their order, until it fails. Each is valid until the next.
+// eachRecord calls use for each committed record of a batch from an offset on, until use fails. A record is valid only
+// during the call.
 func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*columns.Record) error) error {
 	for r, err := range checkedread.Records(b, recordLimits, partition, from) {
 		if err != nil { // The checksum is right, so no repair helps.
@@ -36,7 +37,7 @@ type rowMaker struct {
 	converter *columns.Converter
 	batch     *columns.Batch
 	hasWaited bool // The last row has needed the registry or a commit.
-	// widen makes the batch wider, though maybe not as the argument says.
+	// widen adds columns to the batch. It may choose another schema than the given one, if another broker has committed that first.
 	widen func(context.Context, *columns.Schema) error
 }
 

@@ -22,7 +22,8 @@ const (
 	maxDeletions = 16
 )
 
-// sweep deletes what a ripe mark does not name. It deletes nothing unless it has read all that the mark names.
+// sweep deletes the files that the newest ripe plan.Mark does not need. It deletes nothing unless it could read all
+// manifests of that mark.
 func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
 	mark, ok := h.RipeMark(k.now(), p, k.Rules)
 	if !ok {
@@ -41,7 +42,8 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
 }
 
-// checkHoldIsOver asks the store's clock, because one wrong clock must not take files from a query or a backup.
+// checkHoldIsOver confirms the age of a mark or a drop with the store's clock. One wrong clock must not delete files
+// that a query or a backup needs.
 func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
 	slack := k.Rules.Grace / 60 // Stores round their times.
 	now, err := k.storeTime(ctx, h)
@@ -52,12 +54,12 @@ func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince i
 	return err
 }
 
-// storeTime returns the time of the store. It stores the hint for that, which also mends a hint that a dead broker has
-// left behind, before a sweep deletes its version.
+// storeTime reads the store's clock, by storing version-hint.text and listing it. That also repairs an outdated hint,
+// before a sweep deletes the version that it names.
 func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err error) {
 	if h.Dropped == nil {
 		err = k.publish(ctx, h, nil)
-	} else { // Its metadata may be gone.
+	} else { // Store only the hint, because a dropped table's metadata may be gone.
 		err = k.putCopies(ctx, h.Copies(nil)[1:])
 	}
 	if err != nil {
@@ -78,8 +80,8 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	return millis, err
 }
 
-// namedBy returns the keys of a metadata.json, and of all files that its newest snapshots need. Unless dataBytes is nil,
-// it gets the sizes of the data files by key. The other files are read.
+// namedBy returns the keys of a metadata.json and of all files that its newest snapshots need. It reads all of them
+// except the data files. If dataBytes is not nil, it receives the sizes of the data files, by key.
 func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int, dataBytes map[string]int64) (map[string]bool, error) {
 	content, err := k.readMetadata(ctx, metadata)
 	if err != nil {
@@ -178,7 +180,8 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 	return k.deleteUnfinished(ctx, h)
 }
 
-// deleteUnfinished may trust this broker's clock, because no table names such a file. At worst an upload is repeated.
+// deleteUnfinished aborts old uploads that never completed. It may trust this broker's clock, because no table names
+// such a file. At worst an upload is repeated.
 func (k *Keeper) deleteUnfinished(ctx context.Context, h *plan.Head) error {
 	before := k.Now()
 	if h.Dropped == nil {
@@ -193,9 +196,9 @@ func (k *Keeper) deleteUnfinished(ctx context.Context, h *plan.Head) error {
 
 var errFilesMissing = errors.New("files of the table are missing or have another size")
 
-// LacksFiles reports whether the error of a job shows that the store has lost or damaged a file of its table.
+// LacksFiles reports whether a job's error shows that a file of its table is missing or corrupt.
 func LacksFiles(err error) bool {
-	return errors.Is(err, errFilesMissing) || isDamage(err)
+	return errors.Is(err, errFilesMissing) || isCorruption(err)
 }
 
 // CheckFiles returns an error unless the store has all files of a table's current snapshot. It reads no data file.
@@ -224,7 +227,7 @@ func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
 	return err
 }
 
-// empty deletes the files of a dropped table. A drop is never taken back, so an old head is as good as a new one.
+// empty deletes the files of a dropped table. The head may be outdated, because a drop is never undone.
 func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
 	if p.BackupReach > 0 && h.Dropped.EmptiedAt == 0 {
 		if err := k.checkHoldIsOver(ctx, h, h.Dropped.StoreAt, p); err != nil {
@@ -237,11 +240,11 @@ func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.replace(ctx, h, h.Emptied(k.now()))
 }
 
-// disown takes the place of empty if the files must stay. Only the head goes.
+// disown replaces empty if the files must stay. It only removes the head.
 func (k *Keeper) disown(ctx context.Context, h *plan.Head, why string, result *Tidied) error {
 	next := h.Emptied(k.now())
 	if next != nil {
-		next.Dropped.IsDisowned = true // The second pass does not wait for the backup.
+		next.Dropped.IsDisowned = true // Then the second pass also keeps the files.
 		result.WhyFilesStay = why
 	}
 	return k.replace(ctx, h, next)

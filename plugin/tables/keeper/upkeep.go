@@ -22,8 +22,8 @@ type Tidied struct {
 	WhyFilesStay string
 }
 
-// Upkeep does each chore that is due for a table once. A chore that fails does not keep the others from their turn.
-// Any number of brokers may call it at once; that only wastes work.
+// Upkeep does each due chore of a table once. If one chore fails, the others still run. Several brokers may call it at
+// once, which only wastes work.
 func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result Tidied, err error) {
 	var failures []error
 	for tried := map[plan.Chore]bool{}; ; {
@@ -40,7 +40,7 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 		if err != nil || next == plan.NoChore {
 			return result, errors.Join(append(failures, Blame(CauseJournal, err))...)
 		}
-		// A merge has lost many races by then, and much work.
+		// A conflict counts as a failure only for a merge, because a merge loses much work.
 		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) && (!errors.Is(err, errConflict) || next == plan.MergeChore) {
 			failures = append(failures, err)
 		}
@@ -54,10 +54,10 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	if err := k.checkUnclaimed(ctx, h); err != nil {
 		return err
 	}
-	if h.Dropped != nil { // Before any chore, because storeTime would set the hint back.
+	if h.Dropped != nil { // Check first, because storeTime would overwrite a newer hint.
 		if last, err := k.newestVersion(ctx, h); err != nil {
 			return err
-		} else if last > h.Version { // The heads have gone back, so the user has not seen these rows, and the topic may lack them.
+		} else if last > h.Version { // The journal has lost commits. The user dropped the table without knowing their rows, so keep the files.
 			return k.disown(ctx, h, fmt.Sprintf("the folder has version %d of the table, and this cluster knows only version %d", last, h.Version), result)
 		}
 	}
@@ -92,22 +92,22 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	return err
 }
 
-// damageLifetime is how long merges leave a damaged file out. Somebody may have mended it since.
-const damageLifetime = time.Hour
+// corruptionLifetime is how long merges skip a corrupt file. After that, an operator may have repaired it.
+const corruptionLifetime = time.Hour
 
 func (k *Keeper) isLeftOut(url string) bool {
 	why, ok := k.leftOut.Load(url)
-	if ok && k.Now().Sub(why.(leftOut).at) > damageLifetime {
+	if ok && k.Now().Sub(why.(leftOut).at) > corruptionLifetime {
 		k.leftOut.Delete(url)
 		return false
 	}
 	return ok
 }
 
-// DamagedFile returns the URL of a file of the table that a merge has found damaged lately, or "".
-func (k *Keeper) DamagedFile(h *plan.Head) (url string) {
+// CorruptFile returns the URL of a file of the table that a recent merge found corrupt, or "".
+func (k *Keeper) CorruptFile(h *plan.Head) (url string) {
 	k.leftOut.Range(func(key, why any) bool {
-		if found := key.(string); strings.HasPrefix(found, h.Location()+"/") && k.isLeftOut(found) && why.(leftOut).isDamaged {
+		if found := key.(string); strings.HasPrefix(found, h.Location()+"/") && k.isLeftOut(found) && why.(leftOut).isCorrupt {
 			url = found
 		}
 		return url == ""
@@ -140,7 +140,8 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 			inputs, unmerged = nil, fmt.Errorf("merging %d files: %w", len(inputs), err)
 		}
 	}
-	if unmerged != nil && h.Unmerged < k.Rules.Appends { // Otherwise join the manifests anyway, because each commit lists them all.
+	// If enough manifests wait, join them even though the files failed, because each commit must list them all.
+	if unmerged != nil && h.Unmerged < k.Rules.Appends {
 		return unmerged
 	}
 	schema, err := columnsOf(t.Content)
@@ -167,10 +168,10 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 	var files []datafile.File
 	for _, f := range inputs {
 		got, err := k.download(ctx, t.Head, f, in)
-		if isDamage(err) { // The bytes may have changed only on their way.
+		if isCorruption(err) { // Try once more, because the bytes may have changed only in transit.
 			got, err = k.download(ctx, t.Head, f, in)
 		}
-		if isDamage(err) {
+		if isCorruption(err) {
 			k.leftOut.Store(f.Path, leftOut{k.Now(), true})
 		}
 		if err != nil {
@@ -189,10 +190,10 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 	if err != nil {
 		return merged, err
 	}
-	return k.upload(ctx, h, out.cut(info), origin)
+	return k.upload(ctx, h, out.endFile(info), origin)
 }
 
-// copyInTurns lets other tables have the processor now and then. Small files can have rows that take minutes.
+// copyInTurns copies the rows of the files, and gives up the processor after each maxTurn. Even small files can take minutes.
 func (k *Keeper) copyInTurns(ctx context.Context, id string, w *datafile.Writer, files []datafile.File) (info datafile.Info, err error) {
 	step, stop := iter.Pull(w.Copy(files, k.GroupBytes))
 	defer stop()
@@ -250,7 +251,7 @@ func (k *Keeper) retain(ctx context.Context, h *plan.Head, p plan.Policy) error 
 			break
 		}
 	}
-	if len(r.Manifests) > 0 { // Only now, because the time and the files are fixed.
+	if len(r.Manifests) > 0 { // Confirm the setting last, so that it is newer than the time and the list of files.
 		if err := k.confirm(ctx, h.Topic, func(s *Source) bool { return s.RetentionOf(h) == p.Retention }); err != nil {
 			return err
 		}

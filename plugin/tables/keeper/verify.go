@@ -26,18 +26,18 @@ const maxProblems = 20
 type Report struct {
 	Files int64 `json:"files"`
 	Rows  int64 `json:"rows"`
-	// Equal rows have the values of their records.
+	// Equal counts the rows that match their records.
 	Equal int64 `json:"equal"`
-	// Undecoded rows have a record, but it cannot be decoded now.
+	// Undecoded counts the rows whose record exists, but cannot be decoded now.
 	Undecoded int64 `json:"undecoded"`
-	// Outlived rows have no record any more, because of the topic's retention or compaction, or of a fork.
+	// Outlived counts the rows whose record is gone, through retention, compaction or a fork.
 	Outlived int64 `json:"outlived"`
-	// UnreadOffsets lie between the ends of the table and the last stable offsets. GapOffsets never get a row.
+	// UnreadOffsets counts the committed offsets that the table has not read yet. GapOffsets counts those that never get a row.
 	UnreadOffsets int64 `json:"unread_offsets"`
 	GapOffsets    int64 `json:"gap_offsets"`
 	// IsTopicDeleted means that only the files were checked.
 	IsTopicDeleted bool `json:"is_topic_deleted"`
-	// Forgotten is that of the head.
+	// Forgotten is plan.Head.Forgotten.
 	Forgotten []string `json:"forgotten,omitempty"`
 
 	ProblemCount int64    `json:"problem_count"`
@@ -62,7 +62,7 @@ func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
 	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
 	v.report.GapOffsets, v.report.Forgotten, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Head.Forgotten, v.Source == nil
 	err := v.checkFiles(ctx)
-	if isDamage(err) {
+	if isCorruption(err) {
 		v.problemf("%v", err)
 		return v.report, nil
 	}
@@ -129,7 +129,7 @@ func (v *verifier) checkFiles(ctx context.Context) error {
 		v.makers = append(v.makers, m)
 	}
 	var files []iceberg.DataFile
-	for _, m := range t.Manifests { // All first, because upkeep soon deletes some.
+	for _, m := range t.Manifests { // Read all manifests first, because upkeep may soon delete some.
 		entries, err := v.readManifest(ctx, v.Head, m)
 		if err != nil {
 			return err
@@ -140,14 +140,15 @@ func (v *verifier) checkFiles(ctx context.Context) error {
 			}
 		}
 	}
-	slices.SortStableFunc(files, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Bytes, b.Bytes) }) // Merges replace the small ones.
+	// Small files first, because merges soon replace them.
+	slices.SortStableFunc(files, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Bytes, b.Bytes) })
 	var bytes int64
 	for _, f := range files {
 		err := v.checkFile(ctx, f)
 		if errors.Is(err, objectstore.ErrNotFound) && v.Newest != nil && v.report.ProblemCount == 0 {
 			err = cmp.Or(v.checkStillNamed(ctx, f.Path), err)
 		}
-		if isDamage(err) {
+		if isCorruption(err) {
 			v.problemf("%v", err)
 		} else if err != nil {
 			return err
@@ -220,7 +221,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 		return err
 	}
 	start, err := v.scanBatches(ctx, v.Source, l, offsets[0], offsets[len(offsets)-1]+1, func(b client.FetchedBatch, first int64) error {
-		if b.IsAborted || b.IsControl() { // Compaction does not explain these rows.
+		if b.IsAborted || b.IsControl() { // A row at such an offset is wrong even in a compacted topic.
 			for i, _ := slices.BinarySearch(offsets, first); i < len(offsets) && offsets[i] < b.NextOffset(); i++ {
 				if offsets[i] >= b.BaseOffset() {
 					v.problemf("partition %d, offset %d: the row is that of an aborted record, or of one that the topic has lost", partition, offsets[i])
@@ -240,7 +241,8 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 		return err
 	}
 	left, isInGap := slices.Sorted(maps.Keys(rows)), false
-	if n := len(left); n > 0 && left[n-1] >= start && !v.IsCompacted { // Damage, or compaction under an earlier setting, has taken the records.
+	// The records may be gone through corruption, or through compaction under an earlier setting.
+	if n := len(left); n > 0 && left[n-1] >= start && !v.IsCompacted {
 		f, err := v.reader(v.Source, l).FetchAt(ctx, left[n-1], checkedread.OneBatch)
 		if isInGap = len(f.Batches) > 0; err != nil || f.HoldsBack(left[n-1]) {
 			return cmp.Or(err, checkedread.ErrNoRecords)
@@ -282,8 +284,8 @@ func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row column
 	return nil
 }
 
-// checkEnd looks for a fork as an append does. The table may be off, and in a compacted topic its rows do not show one.
-// It returns the last stable offset.
+// checkEnd checks the table's end for a fork, as an append does, and returns the last stable offset. No append checks a
+// table that is off, and in a compacted topic a comparison of rows cannot show a fork.
 func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64, _ error) {
 	l, err := v.Source.leaderOf(partition)
 	if err != nil {
@@ -321,11 +323,13 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 	return nil
 }
 
-// maxLackingKeys bounds the memory for the records of a compacted partition that have no row. Further ones are problems.
+// maxLackingKeys limits the memory for keys of a compacted partition whose records have no row. Records beyond it are
+// reported as problems.
 const maxLackingKeys = 1 << 20
 
-// findMissingRowsIn checks the records below end. The table may have read another replica, which was compacted further. So a
-// record of a compacted topic needs no row if it is a tombstone, or if one below stable has replaced it.
+// findMissingRowsIn reports the records below end that have no row. The table may have read another replica, which was
+// compacted further. So in a compacted topic, a record needs no row if it is a tombstone, or if a record below stable
+// has the same key.
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
 	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
 )
 
-// These errors refuse a change for good. The caller forgets its files, and deletes none: a commit whose answer was
-// lost may have added them.
+// These errors reject a change permanently. The caller must not delete the change's files, because an earlier attempt
+// whose response was lost may have committed them.
 var (
 	ErrTaken    = errors.New("another commit has taken these offsets or files")
 	ErrTooLate  = errors.New("upkeep has given this file up, because it came too late")
@@ -34,7 +34,7 @@ type Commit struct {
 	Objects []Object // The last is the metadata.json.
 }
 
-// Moment is what a change needs from outside.
+// Moment has the inputs of a change that a pure function cannot get itself, such as the time.
 type Moment struct {
 	Now        int64 // Unix milliseconds.
 	SnapshotID int64 // Random and positive.
@@ -43,7 +43,7 @@ type Moment struct {
 	Settings   string // See Head.Settings. Only Append needs it.
 }
 
-// Create returns a table without rows, which begins at some ends. Other partitions begin at offset 0.
+// Create returns a table without rows. ends has the first position of some partitions, and the others begin at offset 0.
 func Create(id Identity, generation int32, ends map[int32]position.End, schema iceberg.Schema, lastColumnID int32, m Moment) *Commit {
 	t := Table{
 		Head:    &Head{Format: format, Identity: id, Generation: generation, Ends: map[int32]position.End{}, MarkedAt: m.Now},
@@ -65,7 +65,7 @@ func (t *Table) begin(m Moment) *draft {
 	if content.LastUpdatedMillis > m.Now+maxSkewMillis {
 		setTimesBack(&content, m.Now)
 	}
-	content.LastUpdatedMillis = max(m.Now, content.LastUpdatedMillis+1) // Readers refuse times that fall.
+	content.LastUpdatedMillis = max(m.Now, content.LastUpdatedMillis+1) // Readers reject timestamps that decrease.
 	d := &draft{Commit{Table: Table{t.next(), &content, slices.Clone(t.Manifests)}}, m}
 	d.Version++
 	d.UpdatedAt, d.Head.Backup = m.Now, m.Backup
@@ -102,13 +102,13 @@ type Range struct {
 	// From is the end that the table had. It is nil if the table had none.
 	From *position.End
 	To   position.End
-	// Gaps lie between the two. They need only Start, End and Compacted.
+	// Gaps lie between From and To. Only their Start, End and Compacted are used.
 	Gaps []Gap
-	// Losses are those of the rows.
+	// Losses counts the rows whose columns lack a part of their record.
 	Losses columns.Losses
 }
 
-// CheckAppend returns the error of Append, without the metadata.
+// CheckAppend returns the error that Append would return. It needs only the head.
 func (h *Head) CheckAppend(ranges map[int32]Range, files []iceberg.DataFile) error {
 	if h.Diverged != nil {
 		return ErrDiverged
@@ -166,7 +166,7 @@ func (h *Head) addGap(g Gap) {
 			break
 		}
 	}
-	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > h.maxGaps() { // No total counts the forks, so they go last.
+	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > h.maxGaps() { // Drop the oldest gap that is not a fork, because Totals does not count forks.
 		i := max(slices.IndexFunc(h.Gaps, func(g Gap) bool { return !g.IsFork }), 0)
 		h.Gaps = slices.Delete(h.Gaps, i, i+1)
 	}
@@ -226,18 +226,17 @@ func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []ice
 	d.Content.Snapshots = append(d.Content.Snapshots, *s)
 }
 
-// A Fork says that the leader of a partition, in its epoch, shares only Common with the end From.
+// A Fork says that a partition's leader has rejected the table's end From. The table and the log agree only up to Common.
 type Fork struct {
 	Partition, LeaderEpoch int32
 	From, Common           position.End
 }
 
-// Diverge stops a table, or adds forks to one that has stopped. They are stored at once, because retention removes the
-// proof. The error is ErrTaken if none of them proves anything new.
+// Diverge stops a table, or adds forks to a stopped table. It returns ErrTaken if no fork is both valid and new.
 func (h *Head) Diverge(forks []Fork) (*Head, error) {
 	news := map[int32]position.End{}
 	for _, f := range forks {
-		// A leader that was replaced, and does not know it yet, lacks what its successor has committed.
+		// Ignore the fork of a replaced leader, which lacks the records that its successor has committed.
 		if shared, ok := h.Shared(f.Partition); !ok || !shared.Is(f.From) || f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch) {
 			continue
 		}
@@ -257,8 +256,9 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 	return n, nil
 }
 
-// DivergeBeyond stops a table that has read partitions which its topic no longer has, as after a loss of metadata. A partition
-// that is added again uses the same offsets and leader epochs, so nothing would show the fork. The error is ErrTaken if there is none.
+// DivergeBeyond stops a table that has read partitions which its topic no longer has, as after a loss of metadata. If
+// such a partition were added again, it would reuse offsets and leader epochs, and no fetch could show the fork. It
+// returns ErrTaken if no partition is missing.
 func (h *Head) DivergeBeyond(partitions int) (*Head, error) {
 	forks, isNew := map[int32]position.End{}, false
 	maps.Copy(forks, h.Diverged)
@@ -280,7 +280,8 @@ func (h *Head) HasUnplacedFork() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(h.Diverged)), func(at position.End) bool { return at.Denied != nil })
 }
 
-// Resume lets a table that has diverged go on from what it shares with its topic. It keeps all rows. Only here an end falls.
+// Resume lets a diverged table go on from the offsets up to which it agrees with its topic. It keeps all rows. No other
+// change lowers an end.
 func (t *Table) Resume(m Moment) (*Commit, error) {
 	if t.Diverged == nil {
 		return nil, ErrTaken
@@ -290,7 +291,7 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
 		end := t.Diverged[p]
 		end.Denied = nil
-		// The table has had these offsets, so compaction was free to pass them.
+		// The table had read these offsets, so their compaction is no gap.
 		end.Baseline = position.Baseline{CompactedEnd: d.Ends[p].Offset, End: d.Ends[p].Offset}
 		d.Ends[p] = end
 	}
@@ -298,13 +299,13 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// versionGap keeps the vN.metadata.json of a restored cluster far from those that the old one wrote after the cut.
-// Readers look for vN+1 until there is none. Java's N has 31 bits.
+// versionGap separates the vN.metadata.json files of a restored cluster from those that the old cluster wrote after the
+// restore point. Readers probe for vN+1 until none exists. Java limits N to 31 bits.
 const versionGap = 1_000_000
 
-// Adopt is the first change of a table by a restored cluster. The floors of older generations never rise again, so
-// the files that the old cluster wrote after the cut are never garbage. The time until a sweep begins anew, so that
-// the restore can be undone.
+// Adopt is a restored cluster's first change of a table. The floors of older generations stop rising, so no sweep
+// deletes the files that the old cluster wrote after the restore point. All marks are dropped, which delays the next
+// sweep, so that the restore can still be undone.
 func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	if generation <= t.Generation {
 		return nil, ErrTaken
@@ -315,15 +316,15 @@ func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// Cede notes that a cluster with another store for its backup has had the table since this head.
+// Cede records that a cluster with another backup store has claimed the table.
 func (h *Head) Cede(backup string) *Head {
 	n := h.next()
 	n.Backup = backup
 	return n
 }
 
-// Overtake gives a table a version above one that the store has a copy of. After the heads have gone back, as with a
-// snapshot of a disk, readers that look for vN+1 would else end in the history that was lost.
+// Overtake raises a table's version above one that the store already has. If the journal has lost commits, readers that
+// probe for vN+1 would otherwise end at a lost version.
 func (t *Table) Overtake(version int64, m Moment) (*Commit, error) {
 	if t.Version >= version {
 		return nil, ErrTaken
@@ -333,7 +334,7 @@ func (t *Table) Overtake(version int64, m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// Drop takes a table away from its readers.
+// Drop hides a table from its readers.
 func (h *Head) Drop(now, metadataOffset int64) *Head {
 	n := h.next()
 	n.Dropped = &Drop{At: now, MetadataOffset: metadataOffset}

@@ -24,11 +24,12 @@ func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g
 	return g
 }
 
-// maxRuns for a partition, and the other two for all together, bound the size of a head. Each entry takes some 30 bytes.
+// These limit the size of a head: maxRuns for each partition, and the other two for all partitions together. An entry
+// takes about 30 bytes.
 const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 
-// shrink fits an end into the head of a table with so many partitions. It joins the oldest runs, so a fork in them goes
-// back to their start.
+// shrink reduces an end to its share of a head with that many partitions. It joins the oldest runs, so a fork within
+// them rewinds to their start.
 func shrink(e position.End, partitions int) position.End {
 	e.Open = e.Open.Keep(max(maxAbortedOfHead/partitions, 1))
 	if extra := len(e.Runs) - min(max(maxRunsOfHead/partitions, 2), maxRuns); extra > 0 {

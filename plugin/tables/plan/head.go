@@ -15,11 +15,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
-// format changes when an older release would harm a table by writing its head.
+// format must rise if an older release would corrupt a table by rewriting a head.
 const format = 1
 
-// Head is the state of a table. It has all that is needed to see that there is nothing to do, so an idle table makes
-// no request to the store. A Head never changes. All times are Unix milliseconds.
+// Head is the immutable state of a table. It is enough to decide that no work is due, so an idle table makes no request
+// to the store. All times are Unix milliseconds.
 type Head struct {
 	Format int `json:"format"`
 	Identity
@@ -28,37 +28,38 @@ type Head struct {
 	Serial   int64 `json:"serial"`
 	Version  int64 `json:"version"`
 	Metadata Ref   `json:"metadata"`
-	// Generation is that of the cluster which has written the head. FirstVersion is its first version, or 0.
+	// Generation is the generation of the cluster that wrote the head; each restore raises it. FirstVersion is the
+	// table's first version in that generation, or 0.
 	Generation   int32 `json:"generation,omitzero"`
 	FirstVersion int64 `json:"first_version,omitzero"`
-	// Backup stands for the store in which that cluster would see that a restore has replaced it.
+	// Backup identifies that cluster's backup store, through which a restore would fence it.
 	Backup    string `json:"backup,omitzero"`
-	UpdatedAt int64  `json:"updated_at"` // Of the metadata.
+	UpdatedAt int64  `json:"updated_at"` // When the metadata.json was written.
 
-	// Settings stands for those settings of the topic with which the last append has made its rows.
+	// Settings has the mode and the schema context of the last append.
 	Settings string `json:"settings,omitzero"`
-	// Ends lacks the partitions that were never seen. They begin at offset 0.
+	// Ends has the position of each partition. A missing partition begins at offset 0.
 	Ends   map[int32]position.End `json:"ends"`
-	Modes  []columns.Mode         `json:"modes,omitempty"` // With which rows were made.
+	Modes  []columns.Mode         `json:"modes,omitempty"` // All modes that have produced rows.
 	Totals Totals                 `json:"totals"`
-	Losses columns.Losses         `json:"losses,omitzero"` // Of all rows that were ever appended.
-	Gaps   []Gap                  `json:"gaps,omitempty"`  // The forks, and the newest others; see maxGaps.
-	// Diverged has the partitions that have lost records which the table has, each with the end of what the two share. No
-	// transaction that may have another outcome now is open there. It is nil unless the table has stopped.
+	Losses columns.Losses         `json:"losses,omitzero"` // Counts all rows ever appended whose columns lack a part of their record.
+	Gaps   []Gap                  `json:"gaps,omitempty"`  // The forks and the newest other gaps; see maxGaps.
+	// Diverged lists the partitions that have lost records which are already rows. Each value is the position up to
+	// which the table and the log agree, including the outcomes of transactions. It is nil unless the table has stopped.
 	Diverged map[int32]position.End `json:"shared_ends,omitempty"`
 	Dropped  *Drop                  `json:"dropped,omitempty"`
-	// Forgotten has the folders of other tables of this topic that the journal lacked when this one was made.
+	// Forgotten lists the folders of earlier tables of this topic that the journal did not know when this table was created.
 	Forgotten []string `json:"forgotten,omitempty"`
 
-	Unmerged     int   `json:"unmerged,omitzero"`      // The manifests of appends that upkeep has not seen.
+	Unmerged     int   `json:"unmerged,omitzero"`      // The number of appended manifests since the last merge.
 	MergeIsDue   bool  `json:"merge_is_due,omitzero"`  // Upkeep has left a merge for its next step.
 	HasHistory   bool  `json:"has_history,omitzero"`   // There is more than one snapshot.
-	FirstToGo    int64 `json:"first_to_go,omitzero"`   // No file's newest row is older.
-	RetainedAt   int64 `json:"retained_at,omitzero"`   // When retention has last looked at all files.
+	FirstToGo    int64 `json:"first_to_go,omitzero"`   // The oldest file's newest timestamp, or lower. It tells when retention is due.
+	RetainedAt   int64 `json:"retained_at,omitzero"`   // When retention last checked all files.
 	MarkedAt     int64 `json:"marked_at"`              // The time of the last mark, or of the creation.
-	MarkedSerial int64 `json:"marked_serial,omitzero"` // The last Serial that was a mark, or that ended a sweep behind one.
+	MarkedSerial int64 `json:"marked_serial,omitzero"` // Equals Serial if only marks and sweeps have happened since the last mark.
 
-	// Floors has for each generation the lowest serial that the name of a new file may have.
+	// Floors has, for each generation, the lowest serial that a newly committed file's name may have. See Mark.
 	Floors map[int32]int64 `json:"floors,omitempty"`
 	Marks  []Mark          `json:"marks,omitempty"` // The oldest first.
 }
@@ -91,7 +92,8 @@ type Totals struct {
 	ExpiredUpTo int64 `json:"expired_up_to,omitzero"`
 }
 
-// maxGaps bounds the size of a head. One power cut may fork all partitions. Totals.GapOffsets counts all gaps.
+// maxGaps limits the size of a head. It leaves room for a fork in each partition, as after a power failure.
+// Totals.GapOffsets still counts the dropped gaps.
 func (h *Head) maxGaps() int { return 100 + len(h.Ends) }
 
 // A Gap is a range of offsets in which the table and the topic differ.
@@ -122,16 +124,16 @@ func (g Gap) Join(later Gap) Gap {
 // Drop says that a table is gone for its readers, and that its files are to be deleted.
 type Drop struct {
 	At int64 `json:"at"`
-	// MetadataOffset is that of a cluster's metadata in which the table was off. A broker with older metadata must not
-	// make the table again.
+	// MetadataOffset is an offset of the cluster's metadata at which the table was off. A broker with older metadata
+	// must not create the table again.
 	MetadataOffset int64 `json:"metadata_offset"`
-	// StoreAt is a time of the store after the drop, or 0. Only a cluster with a backup notes it.
+	// StoreAt is a reading of the store's clock after the drop, or 0. Only a cluster with a backup sets it.
 	StoreAt int64 `json:"store_at,omitzero"`
-	// Generation is that of the cluster which has noted StoreAt.
+	// Generation is the generation of the cluster that set StoreAt.
 	Generation int32 `json:"generation,omitzero"`
 	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
 	EmptiedAt int64 `json:"emptied_at,omitzero"`
-	// IsDisowned means that the files may belong to another cluster, or to a newer head that is lost. They then stay.
+	// IsDisowned means that the files are kept, because they may belong to another cluster or to a newer head that was lost.
 	IsDisowned bool `json:"is_disowned,omitzero"`
 }
 
@@ -148,7 +150,7 @@ func (hs Heads) Named(name string) *Head {
 	return nil
 }
 
-// CheckCreate returns ErrTaken or ErrDropped unless a broker with the cluster's metadata up to an offset may create a table.
+// CheckCreate returns ErrTaken if the name is in use, and ErrDropped if the table was dropped after the caller's metadata offset.
 func (hs Heads) CheckCreate(id Identity, metadataOffset int64) error {
 	if hs.Named(id.Name) != nil {
 		return ErrTaken
@@ -170,7 +172,7 @@ func NameOf(topic string) string {
 // meets the files of an earlier one, or those of another cluster.
 func (id Identity) Folder() string { return id.FolderPrefix() + id.ID[:8] }
 
-// FolderPrefix begins the folder of each table of this name.
+// FolderPrefix returns the prefix that the folders of all tables with this name share.
 func (id Identity) FolderPrefix() string {
 	return id.Name[:min(len(id.Name), 200)] + "-" // File systems allow 255 bytes.
 }
@@ -189,8 +191,8 @@ func (h *Head) Is(other *Head) bool {
 	return h == other || h != nil && other != nil && h.Serial == other.Serial && h.Generation == other.Generation && h.Metadata == other.Metadata
 }
 
-// Shared returns the end up to which the table has exactly the records of a partition, as far as is known. While a fork has only
-// a lower bound, it returns the end that the leader has denied, so that each look tries again.
+// Shared returns the position up to which the table is known to match a partition. If a fork has only a lower bound, it
+// returns the position that the leader rejected, so that the next poll searches for the fork again.
 func (h *Head) Shared(partition int32) (end position.End, ok bool) {
 	if end, ok = h.Diverged[partition]; !ok {
 		end, ok = h.Ends[partition]

@@ -14,7 +14,7 @@ import (
 // maxRewrittenManifests bounds the memory of a merge after upkeep has failed for long.
 const maxRewrittenManifests = 256
 
-// An Excerpt is some manifests of a table with their entries, without the deleted ones. A rewrite replaces them.
+// An Excerpt holds some manifests of a table, with their live entries. A merge or the retention replaces those manifests.
 type Excerpt struct {
 	Manifests []string // URLs.
 	Entries   []iceberg.Entry
@@ -39,8 +39,8 @@ func (t *Table) OpenManifests() []iceberg.Manifest {
 	return open[:min(len(open), maxRewrittenManifests)]
 }
 
-// window returns how far apart the rows of one merged file may have come into the table. Retention removes whole
-// files, so a file that got new rows again and again would keep its old ones for ever.
+// window returns the longest time between the commits of the rows in one merged file. Retention removes whole files, so
+// a file that kept getting new rows would keep its old rows forever.
 func (p Policy) window() int64 {
 	if p.Retention < 0 {
 		return 1 << 62
@@ -49,8 +49,8 @@ func (p Policy) window() int64 {
 }
 
 // ChooseMerge returns the files of the next merge, the oldest first, and the origin of the result. It returns no
-// files if no merge is due. It leaves out those for which isDamaged is true.
-func ChooseMerge(entries []iceberg.Entry, isDamaged func(url string) bool, now int64, p Policy, r Rules) (files []iceberg.DataFile, result Origin) {
+// files if no merge is due. It leaves out those for which isCorrupt is true.
+func ChooseMerge(entries []iceberg.Entry, isCorrupt func(url string) bool, now int64, p Policy, r Rules) (files []iceberg.DataFile, result Origin) {
 	type small struct {
 		Origin
 		window int64
@@ -58,12 +58,12 @@ func ChooseMerge(entries []iceberg.Entry, isDamaged func(url string) bool, now i
 	}
 	var all []small
 	for _, e := range entries {
-		if e.Status != iceberg.Deleted && e.File.Bytes < r.FileBytes/2 && !isDamaged(e.File.Path) {
+		if e.Status != iceberg.Deleted && e.File.Bytes < r.FileBytes/2 && !isCorrupt(e.File.Path) {
 			o := originOf(e.File.Path)
 			all = append(all, small{o, o.Born / p.window(), e.File})
 		}
 	}
-	// A window that has passed gets no more files, so all of its levels are one group.
+	// A past window gets no more files, so merge its files regardless of their levels.
 	group := func(s small) int {
 		if s.window < now/p.window() {
 			return -1
@@ -90,9 +90,9 @@ func ChooseMerge(entries []iceberg.Entry, isDamaged func(url string) bool, now i
 	return nil, Origin{}
 }
 
-// Merge replaces the manifests of an excerpt by fewer, and the files inputs by merged, which must have the same rows.
-// Both may be empty. isDamaged is as for ChooseMerge.
-func (t *Table) Merge(x Excerpt, inputs, merged []iceberg.DataFile, isDamaged func(string) bool, p Policy, m Moment) (*Commit, error) {
+// Merge replaces the manifests of an excerpt with fewer manifests. It also replaces the files in inputs with those in
+// merged, which must have the same rows. Both lists may be empty. isCorrupt is as for ChooseMerge.
+func (t *Table) Merge(x Excerpt, inputs, merged []iceberg.DataFile, isCorrupt func(string) bool, p Policy, m Moment) (*Commit, error) {
 	if err := t.checkFloor(merged); err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (t *Table) Merge(x Excerpt, inputs, merged []iceberg.DataFile, isDamaged fu
 	if err != nil {
 		return nil, err
 	}
-	next, _ := ChooseMerge(entries, isDamaged, m.Now, p, m.Rules)
+	next, _ := ChooseMerge(entries, isCorrupt, m.Now, p, m.Rules)
 	d.MergeIsDue = len(next) > 0
 	return d.finish(), nil
 }
@@ -121,7 +121,7 @@ func (p Policy) IsExpired(f iceberg.DataFile, now int64) bool {
 	return p.Retention >= 0 && newestRow(f) < now-p.Retention
 }
 
-// Retention is what a look at the manifests of a table has found.
+// Retention collects the expired files of a table.
 type Retention struct {
 	Excerpt // The manifests that have expired files.
 
@@ -133,7 +133,7 @@ type Retention struct {
 // BeginRetention returns a Retention that has seen no manifest.
 func (h *Head) BeginRetention() *Retention { return &Retention{serial: h.Serial} }
 
-// See looks at a manifest. The caller shows it all manifests of the table, unless it returns false.
+// See adds the expired files of a manifest. Call it for each manifest of the table, until it returns false.
 func (r *Retention) See(url string, entries []iceberg.Entry, now int64, p Policy, rules Rules) (wantsMore bool) {
 	hasExpired := false
 	for _, e := range entries {
@@ -148,11 +148,11 @@ func (r *Retention) See(url string, entries []iceberg.Entry, now int64, p Policy
 	if hasExpired {
 		r.Add(url, entries)
 	}
-	r.isPartial = len(r.Entries) >= 8*rules.SealedFiles // That bounds the memory.
+	r.isPartial = len(r.Entries) >= 8*rules.SealedFiles // Stop early, to limit the memory.
 	return !r.isPartial
 }
 
-// Retain removes the files that have expired at the time now, with which the Retention has seen the manifests.
+// Retain removes the files that have expired. now must be the time that was passed to See.
 func (t *Table) Retain(r *Retention, now int64, p Policy, m Moment) (*Commit, error) {
 	d := t.begin(m)
 	if len(r.Manifests) > 0 {
@@ -169,7 +169,7 @@ func (t *Table) Retain(r *Retention, now int64, p Policy, m Moment) (*Commit, er
 	}
 	if !r.isPartial {
 		d.RetainedAt = m.Now
-		if t.Serial == r.serial { // Otherwise a new file may have older rows.
+		if t.Serial == r.serial { // Otherwise a file that was committed since may have older rows.
 			d.FirstToGo = r.firstToGo
 		}
 	}
@@ -209,7 +209,7 @@ func (d *draft) rewrite(operation string, x Excerpt, isRemoved func(iceberg.Data
 	if len(large)+len(open) > 0 {
 		d.addManifest(kindOpen, s, append(large, open...))
 	}
-	d.Manifests, d.Unmerged = append(d.Manifests, untouched...), 0 // The next merge must find the open manifest among its first.
+	d.Manifests, d.Unmerged = append(d.Manifests, untouched...), 0 // Put the open manifest first, so that the next merge finds it.
 	for _, m := range untouched {
 		if strings.HasSuffix(m.Path, kindAdded) {
 			d.Unmerged++

@@ -17,7 +17,7 @@ import (
 //
 // The journal names the metadata.json, which names the other files. So the hashes prove each byte that we read back.
 
-// The ends of the names of the files in the folder metadata.
+// The suffixes of the files in the folder metadata.
 const (
 	kindMetadata = ".metadata.json"
 	kindList     = ".list.avro"
@@ -26,7 +26,7 @@ const (
 	kindSealed   = ".sealed.avro" // A full manifest of large files. Only retention changes it.
 )
 
-// hashBytes of SHA-256 are in a name.
+// hashBytes is how many bytes of the SHA-256 a name contains.
 const hashBytes = 16
 
 // A Stamp says which head the writer of a file knew. It is the start of the file's name.
@@ -63,9 +63,9 @@ func HasHash(key string, sum [sha256.Size]byte) bool {
 
 // Origin is what the name of a data file tells about its rows.
 type Origin struct {
-	Level int   // How often they were merged.
-	Born  int64 // When the oldest came into the table.
-	Span  int64 // How much later the newest came.
+	Level int   // How often the rows were merged.
+	Born  int64 // When the oldest row was committed.
+	Span  int64 // How much later the newest row was committed.
 }
 
 // DataKey returns the key for a Parquet file with this SHA-256.
@@ -74,7 +74,7 @@ func (h *Head) DataKey(o Origin, sum [sha256.Size]byte) string {
 }
 
 func originOf(key string) (o Origin) {
-	if parts := strings.Split(path.Base(key), "-"); len(parts) == 6 { // The hash has proved the name, so its numbers are numbers.
+	if parts := strings.Split(path.Base(key), "-"); len(parts) == 6 { // The name comes from a verified manifest, so its numbers are valid.
 		o.Level, _ = strconv.Atoi(parts[2])
 		o.Born, _ = strconv.ParseInt(parts[3], 10, 64)
 		o.Span, _ = strconv.ParseInt(parts[4], 10, 64)
@@ -106,7 +106,8 @@ func (h *Head) CopyKey(version int64) string {
 // CopyPrefix begins the key of each vN.metadata.json.
 func (h *Head) CopyPrefix() string { return h.Folder() + "/metadata/v" }
 
-// NewestCopy returns the highest N among the keys, or 0. It leaves out those of a restored cluster, which are far ahead.
+// NewestCopy returns the highest N among keys of vN.metadata.json files, or 0. It ignores the far higher versions of a
+// restored cluster.
 func (h *Head) NewestCopy(keys []string) (newest int64) {
 	for _, key := range keys {
 		if version, ok := versionOfCopy(key); ok && h.Owns(key) && version < h.Version+versionGap/2 {
@@ -119,7 +120,8 @@ func (h *Head) NewestCopy(keys []string) (newest int64) {
 // HintKey returns the key of the file that has the newest version.
 func (h *Head) HintKey() string { return h.Folder() + "/metadata/version-hint.text" }
 
-// NamesakeWithHint returns a head that knows only its folder, if a key is the HintKey of a table with this name.
+// NamesakeWithHint reports whether a key is the HintKey of any table with this name. The returned head is only good for
+// building keys in that folder.
 func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
 	folder, _, _ := strings.Cut(key, "/")
 	if !folderPattern.MatchString(folder) {
@@ -129,7 +131,7 @@ func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
 	return h, h.HintKey() == key
 }
 
-// OwnerKey returns the key of the file that has Head.Backup, once an operator has let that change.
+// OwnerKey returns the key of the owner file. It holds the Head.Backup of the cluster to which an operator has given the table.
 func (h *Head) OwnerKey() string { return h.Folder() + "/metadata/moldau-owner.text" }
 
 func versionOfCopy(key string) (version int64, ok bool) {

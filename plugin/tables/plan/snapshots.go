@@ -15,8 +15,8 @@ func (t *Table) Expire(m Moment) *Commit { return t.begin(m).finish() }
 // maxSkewMillis is how far the time of a table may be ahead of a broker's clock before that broker sets it back.
 const maxSkewMillis = 1000
 
-// setTimesBack undoes the work of a clock that was ahead. DuckDB does not take the current snapshot, but the newest
-// one that is not in the future, so it would lack all later rows until then.
+// setTimesBack lowers timestamps that a fast clock has written. DuckDB reads the newest snapshot that is not in the
+// future, so it would miss all later rows until that time.
 func setTimesBack(m *iceberg.Metadata, now int64) {
 	m.LastUpdatedMillis = now - 1
 	for i := range slices.Backward(m.Snapshots) {
@@ -43,7 +43,7 @@ func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 		if !used[s.SchemaID] {
 			usedBytes += schemaBytes[s.SchemaID]
 		}
-		// A wrong clock can make all snapshots look young, so count them, too.
+		// Limit the number too, because a wrong clock can make all snapshots look recent.
 		if !isCurrent && (usedBytes > maxOldSchemaBytes || len(kept) > r.RecentSnapshots+int(r.History/r.Step)) {
 			break
 		}

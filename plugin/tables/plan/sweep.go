@@ -5,25 +5,25 @@ import (
 	"slices"
 )
 
-// A Mark is a state of the table at which its floor was raised. A file below that floor which this state does not
-// name is in no later state either, because a commit adds only files that are not below the floor. So a sweep by a
-// mark is right however late it comes, and needs no new view.
+// A Mark is the state of a table at the moment when its floor was raised. A commit adds no file below the floor. So a
+// file below the floor that this state does not name can never be in a later state, and a sweep may delete it however
+// late it runs.
 type Mark struct {
 	At       int64 `json:"at"`
-	StoreAt  int64 `json:"store_at"` // The same by the clock of the store.
+	StoreAt  int64 `json:"store_at"` // The same moment, by the store's clock.
 	Serial   int64 `json:"serial"`   // The new floor of the head's generation.
 	Version  int64 `json:"version"`
 	Metadata Ref   `json:"metadata"`
 }
 
-// Mark raises the floor above all files that have been begun so far, and remembers the present state. storeNow must
-// be read after the head.
+// Mark raises the floor above all files that jobs have begun so far, and records the current state. The caller must read
+// storeNow after it has read the head.
 func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 	n := h.next()
 	if n.Floors == nil {
 		n.Floors = map[int32]int64{}
 	}
-	if ripe, ok := h.RipeMark(now, p, r); ok { // Sweeps fail. The next one needs only the newest.
+	if ripe, ok := h.RipeMark(now, p, r); ok { // Sweeps are failing. The next one needs only the newest ripe mark.
 		n.Marks = slices.DeleteFunc(n.Marks, func(m Mark) bool { return m.Serial < ripe.Serial })
 	}
 	n.Floors[n.Generation], n.MarkedAt, n.MarkedSerial = n.Serial, now, n.Serial
@@ -31,14 +31,15 @@ func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 	return n
 }
 
-// Hold returns how long a mark waits for its sweep: no query and no restore may need an earlier state then.
+// Hold returns how long a mark waits for its sweep. After that time, no query and no restore needs an earlier state.
 func (p Policy) Hold(r Rules) int64 { return r.Grace + p.BackupReach }
 
-// Cut is when a cut of the backup was taken, by the brokers' clocks and by that of its store. A time is 0 if there is none.
-type Cut struct{ At, StoreAt int64 }
+// RestorePoint is the time of a backup's restore point, by the brokers' clock and by the backup store's clock. A time of
+// 0 means none.
+type RestorePoint struct{ At, StoreAt int64 }
 
-// follows reports whether the cut has the state of a moment, or a later one, by both clocks.
-func (c Cut) follows(at, storeAt int64, r Rules) bool {
+// follows reports whether the restore point is later than a moment, by both clocks and with a margin.
+func (c RestorePoint) follows(at, storeAt int64, r Rules) bool {
 	return (c.At == 0 || at+r.Grace <= c.At) && (c.StoreAt == 0 || storeAt+r.Grace <= c.StoreAt)
 }
 
@@ -48,7 +49,7 @@ func (h *Head) RipeMark(now int64, p Policy, r Rules) (ripe Mark, ok bool) {
 		if now < m.At+p.Hold(r) {
 			break
 		}
-		if p.OldestCut.follows(m.At, m.StoreAt, r) {
+		if p.OldestRestorePoint.follows(m.At, m.StoreAt, r) {
 			ripe, ok = m, true
 		}
 	}
@@ -89,7 +90,7 @@ func (h *Head) Swept(done Mark) *Head {
 	return n
 }
 
-// chore returns what is due for a dropped table. A restore would bring it back, so its files wait for the backup.
+// chore returns what is due for a dropped table. Its files stay for as long as a restore could bring the table back.
 func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 	switch {
 	case d.EmptiedAt != 0 && now < d.EmptiedAt+r.Grace:
@@ -98,14 +99,14 @@ func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 		return EmptyChore
 	case d.StoreAt == 0 || d.Generation != p.Generation:
 		return TimeDropChore
-	case now < d.At+p.Hold(r) || !p.OldestCut.follows(d.At, d.StoreAt, r):
+	case now < d.At+p.Hold(r) || !p.OldestRestorePoint.follows(d.At, d.StoreAt, r):
 		return NoChore
 	}
 	return EmptyChore
 }
 
-// TimeDrop notes the store's time for a dropped table. The wait begins anew in a restored cluster, because one that
-// was restored from before the drop may have used the table until then, and its cuts need the files.
+// TimeDrop records the store's time for a dropped table. The wait restarts in a restored cluster, because another
+// generation may have used the table until now, and its restore points need the files.
 func (h *Head) TimeDrop(now, storeNow int64, generation int32) *Head {
 	n := h.next()
 	n.Dropped = new(*h.Dropped)

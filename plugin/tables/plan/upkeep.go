@@ -2,18 +2,19 @@ package plan
 
 import "time"
 
-// Rules are the numbers of upkeep. The simulation makes them small. Times are milliseconds.
+// Rules are the thresholds of upkeep. The simulation uses small ones. Times are in milliseconds.
 type Rules struct {
 	// FileBytes is the size at which a file is closed. A file of half this size is never merged.
 	FileBytes int64
 	// FanIn has for each level how many small files make a merge. The last number also holds for higher levels.
 	FanIn []int
-	// Appends is how many manifests of appends upkeep waits for.
+	// Appends is how many appended manifests make a merge due.
 	Appends int
 	// SealedFiles is how many large files fill a manifest.
 	SealedFiles int
 
-	// Of the snapshots, the newest RecentSnapshots of the last Recent are kept, and one for each Step of the last History.
+	// Upkeep keeps up to RecentSnapshots snapshots that are younger than Recent, and one snapshot per Step of those
+	// younger than History.
 	RecentSnapshots       int
 	Recent, Step, History int64
 
@@ -21,8 +22,8 @@ type Rules struct {
 	Grace int64
 }
 
-// DefaultRules keep at most 141 small files, whose rows are written at most three times again in 98,000 commits, and
-// at most 130 snapshots.
+// DefaultRules returns the production values. They keep at most 141 small files and 130 snapshots, and rewrite a row at
+// most three times in 98,000 commits.
 func DefaultRules() Rules {
 	const minute = int64(time.Minute / time.Millisecond)
 	return Rules{
@@ -40,8 +41,9 @@ type Policy struct {
 	Retention int64
 	// BackupReach is how far back a restore can go; 0 without a backup.
 	BackupReach int64
-	// OldestCut also holds files back. BackupReach alone gets too short during a long job, and is so by a slow clock.
-	OldestCut Cut
+	// OldestRestorePoint also delays deletions. BackupReach alone is not enough, because it goes stale during a long job
+	// and depends on this broker's clock.
+	OldestRestorePoint RestorePoint
 	// KeepsFiles means that no file may be deleted for now.
 	KeepsFiles bool
 }
@@ -49,7 +51,7 @@ type Policy struct {
 // A Chore is one step of upkeep.
 type Chore int
 
-// Each names the function that does it.
+// Each comment names the functions that do the chore.
 const (
 	NoChore       Chore = iota
 	AdoptChore          // Table.Adopt.
@@ -78,10 +80,11 @@ func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 			chores = append(chores, c)
 		}
 	}
-	add(AdoptChore, p.HasBackup && h.Backup == "") // Otherwise a restore would take an idle table for that of a copy.
+	// Record the backup store even in an idle table, or a restored cluster would refuse the table.
+	add(AdoptChore, p.HasBackup && h.Backup == "")
 	_, isRipe := h.RipeMark(now, p, r)
 	add(SweepChore, isRipe && !p.KeepsFiles)
-	// A head has few marks, however long the backup reaches.
+	// The interval grows with the backup's reach, so that a head has few marks.
 	add(MarkChore, h.MarkedSerial != h.Serial && now >= h.MarkedAt+max(r.Grace, p.BackupReach/8))
 	add(RetainChore, p.Retention >= 0 && h.Totals.Files > 0 && h.FirstToGo < now-p.Retention && now >= h.RetainedAt+min(r.Grace, p.window()))
 	add(MergeChore, h.MergeIsDue || h.Unmerged >= r.Appends)

@@ -10,8 +10,8 @@ import (
 	"io"
 )
 
-// checksumField is the last field of a stored state. It covers all bytes before it, because one wrong digit of an offset
-// would lose or double rows.
+// checksumField is the last field of a stored state, and covers all bytes before it. One wrong digit in an offset would
+// lose or duplicate rows.
 const checksumField = `,"crc32":`
 
 func endOfState(before []byte) []byte {
@@ -32,14 +32,15 @@ func decodeState(text []byte) (s *State, ok bool) {
 	return s, json.Unmarshal(text, s) == nil && s.isValid()
 }
 
-// checksumOf reads in large pieces, because each can be a request to a bucket. It also writes them to the copies.
+// checksumOf returns the CRC of a file, and writes the file to the copies. It reads large pieces, because each read may
+// be a request to a bucket.
 func checksumOf(file io.ReaderAt, size int64, copies ...io.Writer) (uint32, error) {
 	sum := crc32.NewIEEE()
 	_, err := io.CopyBuffer(io.MultiWriter(append(copies, sum)...), io.NewSectionReader(file, 0, size), make([]byte, min(max(size, 1), 4<<20)))
 	return sum.Sum32(), err
 }
 
-// checkFiles reads the files of earlier runs. Their sizes must have been checked.
+// checkFiles verifies the checksums of the files from earlier runs. The caller must have checked their sizes.
 func (e *exporter) checkFiles(ctx context.Context) error {
 	if len(e.state.Files) > 1 {
 		e.Warn(fmt.Sprintf("reading the %d files that are there, to compare their checksums", len(e.state.Files)))

@@ -23,7 +23,7 @@ func TestFlippedBitChangesNoState(t *testing.T) {
 }
 
 // A file keeps its size if a disk or a copy has zeroed a part of it.
-func TestDamagedFileEndsTheNextRun(t *testing.T) {
+func TestCorruptFileEndsTheNextRun(t *testing.T) {
 	for _, isFinished := range []bool{true, false} {
 		withRig(t, 1, func(r *rig) {
 			r.add(0, 1, 1)

@@ -51,29 +51,30 @@ func (c *chunk) stateAt(offset int64) (epoch int32, _ position.Open, last positi
 	return c.EpochBefore(offset), c.Advance(c.open, c.from, offset, c.leaderEpoch), position.BatchBefore(offset, c.Batches)
 }
 
-// compactedAt returns [Partition.Compacted] for an offset of the chunk behind from.
+// compactedAt returns [Partition.Compacted] for an offset in (from, next].
 func (c *chunk) compactedAt(offset int64) position.CompactedRange {
 	t := c.compacted
 	if c.newlyCompacted != nil && c.newlyCompacted.First < offset {
 		t = t.Join(*c.newlyCompacted)
 	}
-	if offset >= t.HighWatermark { // The epoch at the offset covers it.
+	if offset >= t.HighWatermark { // The reader has passed the replacing records, so its own epoch shows their loss.
 		return position.CompactedRange{}
 	}
 	return t
 }
 
-// splitsWrongOffsets reports whether an offset that the chunk has reached lies within a batch whose records claim wrong offsets.
+// splitsWrongOffsets reports whether an offset lies within a batch of the chunk that has wrong offsets; see
+// client.FetchedBatch.HasWrongOffsets.
 func (c *chunk) splitsWrongOffsets(offset int64) bool {
 	return offset > c.from && slices.ContainsFunc(c.Batches, func(b client.FetchedBatch) bool {
 		return b.BaseOffset() < offset && offset < b.NextOffset() && b.HasWrongOffsets()
 	})
 }
 
-// recordLimits keep a row group small enough to be read again, as a later schema needs it.
+// recordLimits keep a row group small enough to be read back, which a change of the schema requires.
 var recordLimits = columns.RecordLimits{Bytes: 100 << 20, Headers: 1_000_000}
 
-// records returns the records that are not aborted, or an error as the last thing. Each is valid until the next.
+// records returns the chunk's committed records. Each is valid until the next. After a failure, the last element is an error.
 func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
 		for _, b := range c.Batches {

@@ -11,17 +11,20 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// Runs exclude each other without conditional writes, and any of them may freeze at any point.
+// Runs of one export exclude each other without conditional writes, and any of them may freeze at any point. Each run
+// has a note: an object that holds its state.
 //
-// A run first stores an empty note whose key sorts after all that it has seen, and only then reads the state. A commit
-// replaces the run's own note, and then looks for a later one. If there is none, each later run sees this commit. Only
-// then may the run delete a file that its state does not list. So no note that counts lists a deleted file.
+// A run first stores an empty note whose key sorts after all notes that it has seen. Only then does it read the state.
+// To commit, a run replaces its own note, and then checks that no later note exists. If none does, every later run will
+// see this commit. Only then may the run delete a file that its state does not list. So no valid note lists a deleted
+// file.
 //
-// The store may carry out a failed upload at any later time, which would replace a newer state with an older one. So a
-// run never uses the key of a failed upload again. Its next key sorts after that one, and before those of later runs.
+// The store may still carry out a failed upload at any later time, which would replace a newer state with an older one.
+// So a run never reuses the key of a failed upload. Its next key sorts after that key, and before the keys of later
+// runs.
 //
-// One thing cannot be excluded: an upload that has begun may arrive after another run has written _SUCCESS. Its run then
-// deletes it. If that run dies first, the next one deletes it.
+// One race remains: an upload may arrive after another run has written _SUCCESS. The uploading run then deletes the
+// file. If it dies first, the next run does.
 
 var errTakenOver = errors.New("another run has taken this export over")
 
@@ -89,7 +92,7 @@ func (p *place) checkClaim(ctx context.Context) error {
 	return err
 }
 
-// withdraw takes back a claim that has no commit.
+// withdraw deletes this run's notes. The run must not have committed.
 func (p *place) withdraw(ctx context.Context) error {
 	for failures := range p.failedNotes + 1 {
 		if err := p.delete(ctx, p.noteKey(failures)); err != nil {
@@ -107,7 +110,8 @@ func (p *place) release(ctx context.Context) error {
 	return p.withdraw(ctx)
 }
 
-// checkUpload is checkClaim after an upload. uploaded is the file that no stored state lists yet, or empty.
+// checkUpload calls checkClaim after an upload. If another run has taken over, it deletes the uploaded file, which no
+// stored state lists. uploaded may be empty.
 func (p *place) checkUpload(ctx context.Context, uploaded string) error {
 	err := p.checkClaim(ctx)
 	if errors.Is(err, errTakenOver) && uploaded != "" { // The other run may be finished, and would not delete it.
@@ -128,6 +132,6 @@ func (p *place) commit(ctx context.Context, s *State, uploaded string) error {
 	if err := p.putNote(ctx, text); err != nil {
 		return err
 	}
-	// A run that has begun since the first check finds the file. It either lists it or deletes it.
+	// Keep the file even if this check fails. A run that began since the first check sees it, and lists or deletes it.
 	return p.checkClaim(ctx)
 }

@@ -1,17 +1,15 @@
-// Package export writes the records of a topic as Parquet files. It is the work of `moldau export`.
+// Package export writes the records of a topic as Parquet files, for `moldau export`.
 //
-// An export first fixes a range of offsets for each partition. It then reads all partitions as a consumer with
-// read_committed, and uploads one file after the other. After each file it replaces its note, an object that lists
-// the files and says where each partition goes on. That is its only commit. These rules hold:
+// An export first fixes a range of offsets for each partition. It then reads all partitions with read_committed, and
+// uploads one file after the other to its place: a directory, or a folder in a bucket. After each file it replaces its
+// note, an object that lists the files and each partition's next offset. That is its only commit.
 //
-//   - The listed files have each committed record from a partition's start to its next offset once, except for the gaps.
-//   - The rows of a partition come from one history of its log. The leader checks the epoch of the last batch that was read,
-//     and package outcome the transactions that were open there.
-//   - Each file has a new random name. A file that is not listed counts for nothing, and is deleted.
-//   - _SUCCESS comes last, when the place holds exactly the listed files.
-//   - Each run writes only its own note, and stops if it finds a later one. claim.go says why that is enough.
+// The listed files contain each committed record from a partition's start to its next offset exactly once, except for
+// the listed gaps. Package checkedread makes sure that those records come from one history of the log. Each file has a
+// new random name, and a file that no note lists is deleted. _SUCCESS is written last, when the place holds exactly the
+// listed files. Each run writes only its own note, and stops if it finds a later one (claim.go).
 //
-// So a run may die at any moment, and the next one goes on. Start reading at [Run].
+// So a run may die at any moment, and the next run continues. Start reading at [Run].
 package export
 
 import (
@@ -36,7 +34,7 @@ import (
 const (
 	// maxGroupBytes is the memory of a row group. It holds some 60,000 rows of 200 bytes.
 	maxGroupBytes = 16 << 20
-	// maxGroups ends a file whose rows shrink to almost nothing, before its footer gets large.
+	// maxGroups limits the row groups in a file, so that the footer stays small even if the rows compress extremely well.
 	maxGroups = 100
 	// probeRows is the number of values after which an export gives up, if it could decode none.
 	probeRows = 100
@@ -53,9 +51,9 @@ var (
 	ErrRegistry  = errors.New("the schema registry cannot be used")
 )
 
-// Moment is an end of a range of time. The zero value is no end.
+// Moment is one bound of a time range. The zero value is no bound.
 type Moment struct {
-	Text string    `json:"text"` // As the user wrote it. An age is another time in each run, but the same export.
+	Text string    `json:"text"` // As the user wrote it. An age such as 1h identifies the export, although its Time differs in each run.
 	Time time.Time `json:"time"`
 }
 
@@ -72,7 +70,7 @@ type Options struct {
 	KeepUndecoded bool
 	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap], [ErrLost] or [ErrUnsent].
 	AllowGaps bool
-	// AllowDenied makes rows with errors of the records whose schemas the login may not read. Otherwise they are [ErrDenied].
+	// AllowDenied writes error rows for records whose schema the user may not read. Otherwise they cause [ErrDenied].
 	AllowDenied bool
 	FileBytes   int64 // A file ends with the row group that passes this size.
 
@@ -82,7 +80,7 @@ type Options struct {
 
 	// Run calls these from its own goroutine. A warning may quote a record or the registry.
 	Warn     func(text string)
-	Progress func(done, total int64) // In offsets.
+	Progress func(done, total int64) // Both count offsets.
 }
 
 // Run exports the topic, or goes on with the same export, and returns the content of _SUCCESS. If ctx ends or the
@@ -105,14 +103,15 @@ func Run(ctx context.Context, o Options) (*State, error) {
 		cancel()
 	})()
 	stopped, err := e.copyRecords(ctx, saveCtx)
-	if errors.Is(stopped, errForked) && err == nil { // No run needs the rows, so it does not matter where they end.
+	if errors.Is(stopped, errForked) && err == nil { // No run will continue after a fork, so the pending rows need not be saved.
 		e.state.Fork = stopped.Error()
 		return nil, errors.Join(stopped, e.place.commit(saveCtx, e.state, ""))
 	}
 	if err == nil && stopped == nil {
 		err = e.checkProbe(ctx, 1)
 	}
-	if err == nil && (!e.isProbing || e.values == 0) && e.mayStore() { // The next run must probe the same values.
+	// Commit nothing while probing, so that the next run probes the same values.
+	if err == nil && (!e.isProbing || e.values == 0) && e.mayStore() {
 		err = e.commitFile(saveCtx, stopped == nil && len(e.state.Files) == 0)
 	}
 	if err = errors.Join(stopped, err); err != nil {
@@ -129,17 +128,17 @@ type exporter struct {
 	Options
 
 	place *place
-	// state is ahead of the stored one by the rows in file and batch.
+	// state runs ahead of the stored state by the rows in file and batch.
 	state     *State
 	reading   *chunk // The chunk whose records are being added, or nil.
 	converter *columns.Converter
 	batch     *columns.Batch
 	file      *tempFile // Nil until the batch is first written.
 	writer    *datafile.Writer
-	// hasUnlistedFiles is true if a file has ended where the state could not be stored.
+	// hasUnlistedFiles means that a file was uploaded at an offset where the state could not be stored; see mayStore.
 	hasUnlistedFiles bool
 
-	// readSince is the oldest time at which a tombstone of the range may have been written for a key that has a row.
+	// readSince is the earliest time at which a key that has a row may have got a tombstone that the export lacks.
 	readSince time.Time
 	warned    map[string]bool
 
@@ -148,7 +147,7 @@ type exporter struct {
 	firstError string
 }
 
-// begin takes the place over, with a new export or with the one that is there.
+// begin claims the place, and then starts a new export or resumes the stored one.
 func (e *exporter) begin(ctx context.Context) error {
 	wanted, err := describe(ctx, e.Options)
 	if err != nil {
@@ -158,7 +157,7 @@ func (e *exporter) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The first look only lets a run that is refused change nothing. The place may be another one after the claim.
+	// Read the place before the claim, so that a rejected run changes nothing. It must be read again after the claim.
 	err = e.open(ctx, wanted)
 	hasRanges := e.state == nil
 	switch {
@@ -168,7 +167,7 @@ func (e *exporter) begin(ctx context.Context) error {
 		return e.checkFinished(ctx)
 	case hasRanges:
 		if err := wanted.findRanges(ctx, e.Cluster, previous, e.Warn); errors.Is(err, errForked) {
-			wanted.Fork, wanted.Partitions = err.Error(), nil // It is stored, because the log may grow, and hide that.
+			wanted.Fork, wanted.Partitions = err.Error(), nil // Store the fork, because the log may grow and hide it from a later run.
 		} else if err != nil {
 			return err
 		}
@@ -207,7 +206,7 @@ func (e *exporter) begin(ctx context.Context) error {
 	return nil
 }
 
-// open sets the state to that of the place, which is nil if that is empty. It refuses another export.
+// open loads the place's state, which is nil if the place is empty. It fails if the place holds another export.
 func (e *exporter) open(ctx context.Context, wanted *State) (err error) {
 	if e.state, err = e.place.open(ctx); e.state != nil && e.state.differsFrom(wanted) != "" {
 		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
@@ -239,7 +238,7 @@ func (e *exporter) checkFinished(ctx context.Context) error {
 	return e.checkFiles(ctx)
 }
 
-// readPrevious returns the export after which the wanted one begins, or nil. It notes that in wanted.
+// readPrevious returns the export that --after names, or nil. It copies that export's id, context and schema to wanted.
 func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, error) {
 	if e.After == nil {
 		return nil, nil
@@ -252,7 +251,7 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 		return nil, errors.New("--after: that place has no _SUCCESS; complete its export first")
 	case previous.differsInSource(wanted) != "":
 		return nil, fmt.Errorf("--after: that place holds an export %s", previous.differsInSource(wanted))
-	case len(previous.Partitions) > len(wanted.Partitions): // The export after this one would take the others for new.
+	case len(previous.Partitions) > len(wanted.Partitions): // The next export would mistake the missing partitions for new ones.
 		return nil, fmt.Errorf("--after: that export has %d partitions, and the broker knows only %d; its metadata may be old, so try again", len(previous.Partitions), len(wanted.Partitions))
 	}
 	wanted.Context = cmp.Or(wanted.Context, previous.Context)
@@ -267,7 +266,7 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 	return previous, nil
 }
 
-// copyRecords turns the records into rows. stopped says why it did not reach the ends, although its rows are sound.
+// copyRecords turns the records into rows. stopped is an error that ended the reading early, but leaves the rows valid.
 func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
 	e.Progress(e.state.progress())
 	for c, err := range fetch(ctx, e.Cluster, e.state) {
@@ -308,7 +307,7 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 	return nil, nil
 }
 
-// notePosition stores with the next offset of a partition what shows later that its history has changed.
+// notePosition updates the evidence for a fork that the state keeps with the current partition's next offset.
 func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
@@ -317,7 +316,7 @@ func (e *exporter) notePosition() {
 	}
 }
 
-// mayStore reports whether a later run could go on from the state.
+// mayStore reports whether a later run could resume from the state. It could not within a batch that has wrong offsets.
 func (e *exporter) mayStore() bool {
 	return e.reading == nil || !e.reading.splitsWrongOffsets(e.state.Partitions[e.reading.partition].Next)
 }
@@ -346,8 +345,8 @@ func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stop
 	return nil, nil
 }
 
-// checkProbe gives the place up if at least so many values were read and none was decoded. The user has then most
-// likely chosen the wrong mode or registry.
+// checkProbe fails and releases the place if at least that many values were read, and none could be decoded. The user
+// has most likely chosen the wrong mode or registry.
 func (e *exporter) checkProbe(ctx context.Context, values int) error {
 	if !e.isProbing || e.values < values {
 		return nil
@@ -430,7 +429,7 @@ func (e *exporter) writeGroup() (err error) {
 	e.noteFirstError()
 	e.isProbing = false
 	err = e.writer.Write(e.batch)
-	if e.batch.Clear(); e.batch.Size() > 2*maxGroupBytes { // The large columns change from group to group.
+	if e.batch.Clear(); e.batch.Size() > 2*maxGroupBytes { // Free the buffers, because each group may fill another column.
 		e.batch.Reset()
 	}
 	return err
@@ -501,7 +500,7 @@ func (e *exporter) rewrite(ctx context.Context, i int) error {
 	}
 	defer file.close()
 	s, old := e.state, e.state.Files[i]
-	checked, err := e.download(ctx, old) // The new checksum would hide a change in the store.
+	checked, err := e.download(ctx, old) // Verify the old file first, because the new checksum would hide its corruption.
 	if err != nil {
 		return err
 	}

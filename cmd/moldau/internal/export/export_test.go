@@ -968,7 +968,7 @@ func TestALossBeforeOlderRecordsIsNoBoundary(t *testing.T) {
 	})
 }
 
-func TestAnotherBatchThatCompactionHasThinned(t *testing.T) {
+func TestAnotherBatchThatCompactionHasReduced(t *testing.T) {
 	thin := func(b batch.Batch) batch.Batch {
 		b, _ = b.FilterRecords(func(i int32) bool { return i > 0 }, batch.NoTimestamp)
 		return b

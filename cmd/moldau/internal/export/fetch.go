@@ -20,8 +20,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 )
 
-// The export sends its own Fetch requests. The client's consumer does not tell how far it has come in a partition
-// that ends with aborted or compacted records.
+// This file schedules the fetches of all partitions, finds their leaders and retries. It does not use the client's
+// consumer, which does not report its position in a partition that ends with aborted or compacted records.
 
 const (
 	fetchBytes     = 8 << 20
@@ -31,8 +31,9 @@ const (
 	fetchWait = 500 * time.Millisecond
 )
 
-// fetch returns the chunks of all partitions from their next offsets to their ends, or an error as the last thing. It
-// reads one chunk ahead. All partitions advance together, because retention takes the oldest records of all.
+// fetch returns the chunks of all partitions, from their next offsets to their ends. After a failure, the last element
+// is an error. It reads one chunk ahead. All partitions advance together, because retention deletes the oldest records
+// of each.
 func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, error] {
 	return func(yield func(chunk, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -55,7 +56,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		var err error
 		go func() {
 			defer close(chunks)
-			if err = f.checkAfterConnect(ctx, f.left); err == nil { // Also where nothing is left to read.
+			if err = f.checkAfterConnect(ctx, f.left); err == nil { // Check even the partitions that have nothing left to read.
 				err = f.run(ctx)
 			}
 		}()
@@ -80,7 +81,7 @@ type fetcher struct {
 
 	id      [16]byte
 	left    []*cursor // The partitions that were served longest ago come first.
-	movedAt time.Time // Or when a leader last said that it has no records.
+	movedAt time.Time // When a cursor last moved, or a leader last reported that it has no records.
 }
 
 func newFetcher(cl *client.Client, s *State) *fetcher {
@@ -95,17 +96,17 @@ type cursor struct {
 	open        position.Open           // See [Partition.Open].
 	followsGap  bool                    // See [Partition.FollowsGap].
 	compacted   position.CompactedRange // See [Partition.Compacted].
-	reader      *cursor                 // The one that has read the offsets below end before, or nil.
-	connects    int64                   // That of the client when batch was last compared.
+	reader      *cursor                 // For a cursor that only checks the last batch: the cursor that has read that batch.
+	connects    int64                   // The client's count of connections when batch was last compared.
 	maxBytes    int32
 	leader      int32
 	leaderEpoch int32     // By the metadata, which may be old.
-	namesEpoch  bool      // Its fetches fail if leaderEpoch is old.
-	emptySince  time.Time // Since when the leader sends no records without a reason, or zero.
+	namesEpoch  bool      // Fetches name leaderEpoch, so that they fail if it is outdated.
+	emptySince  time.Time // Since when the leader has sent no records for no known reason, or zero.
 	hasMoved    bool      // In this round.
 
-	tracksCompacted bool // Records that compaction has removed would have got rows.
-	skipsCompacted  bool // Such records may lie before the cursor, too.
+	tracksCompacted bool // The cursor records the compacted ranges that it passes.
+	skipsCompacted  bool // Assume that compaction has also removed records before the cursor.
 }
 
 func (c *cursor) position() position.End {
@@ -208,7 +209,7 @@ func (f *fetcher) findLeaders(ctx context.Context) error {
 	for _, c := range f.left {
 		p, ok := partitions[c.partition]
 		if c.leader != p.Leader || c.leaderEpoch != p.LeaderEpoch {
-			c.connects = -1 // The epoch of a fetch does not cover old messages.
+			c.connects = -1 // Compare the last batch again, because no leader can check the epoch of old messages.
 		}
 		if c.leader, c.leaderEpoch = p.Leader, p.LeaderEpoch; !ok {
 			c.leader = -1
@@ -253,7 +254,7 @@ func (f *fetcher) partitionOf(c *cursor) checkedread.Partition {
 	return checkedread.Partition{Topic: f.topic, TopicID: f.id, Partition: c.partition, Broker: c.leader, Epoch: c.leaderEpoch}
 }
 
-// checkResponse fails if the records of an answer belong to another history than those before them.
+// checkResponse fails if the broker may have served a new topic of the same name, or has other last batches after a reconnect.
 func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all checkedread.Results) error {
 	var served []*cursor
 	for i, c := range cursors {
@@ -264,7 +265,7 @@ func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all chec
 	if !all.IsByName || len(served) == 0 {
 		return f.checkAfterConnect(ctx, served)
 	}
-	// A new topic of that name begins with the same epoch, and the connection stays.
+	// The broker has ignored the topic id. A new topic of that name would have the same epoch and connection, so check for one.
 	if f.id == [16]byte{} {
 		return f.checkLastBatches(ctx, served)
 	}
@@ -287,7 +288,8 @@ func (f *fetcher) askLogStart(ctx context.Context, c *cursor) (int64, error) {
 	return found[partition].At, cmp.Or(err, found[partition].Err)
 }
 
-// take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
+// take turns one partition's response into a chunk, and moves the cursor. isComplete means that the leader had no reason
+// to hold records back.
 func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isComplete bool) error {
 	out := chunk{Response: p.Response, partition: c.partition, leaderEpoch: c.leaderEpoch, from: c.next, next: c.next, open: c.open, compacted: c.compacted}
 	readable := p.Stable
@@ -320,7 +322,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isC
 	case readable < c.end:
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
-		// Compaction may have removed the last records. No answer proves that, so it is a gap that the user must allow.
+		// Compaction may have removed the last records. No response proves that, so it becomes a gap that the user must allow.
 		if c.emptySince = cmp.Or(c.emptySince, time.Now()); time.Since(c.emptySince) <= f.cl.Timeout {
 			f.movedAt = time.Now()
 		} else {

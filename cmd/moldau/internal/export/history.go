@@ -11,14 +11,15 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// This file finds out whether a partition still has the history from which the export has its rows. The leader checks the
-// epoch of each fetch. But an epoch comes again if a disk is put back from a snapshot, so the export also compares its last batch.
+// This file applies the checks of package checkedread to the export's cursors, and explains a fork to the user. It also
+// compares the last batch after each reconnect, because a disk that is restored from a snapshot repeats a leader epoch.
 
-// anchorRanges finds the epoch and the batch before each range that has none. A later run or export could else not see
-// that the log has been cut below the start, and has grown again.
+// anchorRanges reads the epoch and the batch before the start of each new range. Without them, a later run could not
+// notice that the log was truncated below the start and has grown again.
 //
-// A range that begins at a time may lack records before its start, which compaction has removed. Nothing tells their times, so
-// that is a thinning. isCompacted is false if the settings are hidden. Only the offset before the start can show it then.
+// If a range begins at a time, compaction may have removed records of that time before its start. So the offsets before
+// the start count as a compacted range. If isCompacted is false, perhaps because the settings are hidden, they count
+// only if the last of them was removed.
 func (s *State) anchorRanges(ctx context.Context, cl *client.Client, beginsAtTime, isCompacted bool) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
@@ -63,10 +64,10 @@ func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error
 	return back.run(ctx)
 }
 
-// checkAfterConnect calls checkLastBatches if an answer for the cursors may have come over a new connection. Only a
-// broker that has restarted can have another history in the same epoch.
+// checkAfterConnect calls checkLastBatches if the client has opened a connection since the last check. Only a broker
+// that has restarted can have another history in the same epoch.
 func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) error {
-	connects := f.cl.Connects() // The broker may restart again during the check.
+	connects := f.cl.Connects() // Read it first, because the broker may restart again during the check.
 	unsure := slices.DeleteFunc(slices.Clone(cursors), func(c *cursor) bool { return c.connects == connects })
 	if err := f.checkLastBatches(ctx, unsure); err != nil {
 		return err
@@ -77,7 +78,8 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 	return nil
 }
 
-// checkEnd is for an answer that lacks offsets. A follower may only lag, but the leader has then lost records.
+// checkEnd fails if the log ends below the batch that a cursor checks. It asks a confirmed leader, because a replaced
+// leader may only lag.
 func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	if c.reader == nil {
 		return nil
@@ -89,12 +91,12 @@ func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	return err
 }
 
-// explainLowerStart is for an answer whose log has offsets again that were deleted, and maybe with other records.
+// explainLowerStart returns the error for a log that has offsets again which it had deleted. They may hold other records now.
 func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
 	switch start, err := f.cl.ConfirmedOffset(ctx, f.nameOf(c), client.Earliest, c.leaderEpoch); {
 	case err != nil:
 		return err
-	case start >= c.next: // A replaced leader also answers, and learns of a deletion a moment later.
+	case start >= c.next: // The response came from a replaced leader, which learns of a deletion later.
 		return errors.New("the response came from a follower that still has deleted records")
 	default:
 		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean "+
@@ -102,7 +104,7 @@ func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
 	}
 }
 
-// errForked ends an export for good, because retention soon hides the fork from a later run.
+// errForked ends an export permanently, because retention would soon hide the fork from a later run.
 var errForked = errors.New("export again to an empty place, without --after")
 
 func explainFork(offset int64) error {

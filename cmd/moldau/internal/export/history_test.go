@@ -101,7 +101,7 @@ func TestATopicIsMadeAgainBetweenTwoFetchesByName(t *testing.T) {
 	}
 }
 
-func TestAGapDoesNotEndAThinning(t *testing.T) {
+func TestAGapDoesNotEndACompactedRange(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 1)
 		s := r.gives("0/0")
@@ -117,12 +117,12 @@ func TestAGapDoesNotEndAThinning(t *testing.T) {
 		r.must(err)
 		r.options.AllowGaps = true
 		if got := r.gives("0/2").Partitions[0].Compacted; got != s.Partitions[0].Compacted {
-			r.t.Errorf("the thinning is %+v", got)
+			r.t.Errorf("the compacted range is %+v", got)
 		}
 	})
 }
 
-// The offset before the range has no batch either, so only the empty answer tells the high watermark of its thinning.
+// The offset before the range has no batch either, so only the empty answer tells the high watermark of its compacted range.
 func TestARangeBeginsAmongUnsentRecords(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.makeUnclean("cleanup.policy=compact")

@@ -32,12 +32,12 @@ func isPartName(key string) bool {
 type place struct {
 	store       objectstore.Store
 	patience    time.Duration
-	run         string   // The beginning of the keys of this run's notes, after its claim.
+	run         string   // The prefix of this run's notes. claim sets it.
 	failedNotes int      // Counts this run's failed uploads of notes.
-	repeated    []string // The files whose upload has failed at first. The store may still carry that one out.
+	repeated    []string // The files whose first upload failed. The store may still carry that upload out.
 }
 
-// try repeats a call that fails, until the patience has passed. It does not cut a call short, because an upload may be slow.
+// try repeats a failing call until p.patience has passed. It does not interrupt a call, because an upload may be slow.
 func (p *place) try(ctx context.Context, call func() error) error {
 	var since time.Time
 	return retry.Policy{Pause: pause, IsFinal: func(err error) bool {
@@ -107,7 +107,8 @@ func (p *place) open(ctx context.Context) (*State, error) {
 	return nil, err
 }
 
-// checkUnlisted refuses the files that a list leaves out, because no key has such a name. A reader of *.parquet would take them.
+// checkUnlisted fails if a directory has a file that List omits, because its name is not a valid key. A query for
+// *.parquet would still read it.
 func (p *place) checkUnlisted(ctx context.Context) error {
 	store, ok := p.store.(interface {
 		FindUnlisted(context.Context) (string, error)
@@ -187,7 +188,7 @@ func (p *place) findLeftovers(ctx context.Context, s *State) (left []string, _ e
 // tidy deletes what other runs have left behind. The state must be committed.
 func (p *place) tidy(ctx context.Context, s *State) error {
 	left, err := p.findLeftovers(ctx, s)
-	// The check follows the listing, so that has no file of a later run.
+	// Check the claim after the listing, so that the listing cannot have a later run's file.
 	if err = cmp.Or(p.checkClaim(ctx), err); err != nil {
 		return err
 	}
@@ -241,7 +242,8 @@ func newTempFile() (*tempFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; set TMPDIR to a directory with space for two files of the export", err)
 	}
-	return &tempFile{scratch.New(f), f.Name(), os.Remove(f.Name()) == nil}, nil // So kill -9 leaves nothing behind. Windows refuses.
+	// Remove the name at once, so that even kill -9 leaves no file. Windows refuses that.
+	return &tempFile{scratch.New(f), f.Name(), os.Remove(f.Name()) == nil}, nil
 }
 
 func (f *tempFile) close() {

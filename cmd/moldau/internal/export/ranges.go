@@ -20,8 +20,8 @@ import (
 // A time stands for the first offset whose record has that time or a later one. Two exports that meet at a time have each
 // record once if both find the same record. findRanges warns where that is not sure.
 func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *State, warn func(string)) error {
-	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now()) // Records that are on time can still come behind the ends otherwise.
-	// The ends come first. If a time then has no offset, all records below the end are older.
+	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now()) // If Until is in the future, records of the range may still arrive.
+	// Read the ends first. If the search for a time then finds no offset, all records below the end are older.
 	highs, stables, err := s.findEnds(ctx, cl)
 	if err != nil {
 		return err
@@ -40,7 +40,8 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	}
 	oldest := firsts
 	if froms != nil { // Compaction may have removed the records at the log start.
-		if found, err := s.listOffsets(ctx, cl, 0); err == nil { // They may be in a bucket that is down, and only a warning needs them.
+		// Ignore an error, because tiered storage may be down, and only a warning needs the result.
+		if found, err := s.listOffsets(ctx, cl, 0); err == nil {
 			oldest = found
 		}
 	}
@@ -81,7 +82,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		if p.End > max(stable, p.Start) {
 			open, p.End = append(open, p.Partition), stable
 		}
-		if p.Epoch < 0 { // Of earlier transactions, only those count that have rows before a gap.
+		if p.Epoch < 0 { // Without an epoch, keep only the transactions that already have rows.
 			p.Open = p.Open.Skip(p.Start)
 		}
 		p.Next, p.End, p.FollowsGap = p.Start, max(p.Start, p.End), p.FollowsGap || p.Epoch < 0 && p.Start <= first
@@ -91,7 +92,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		s.Partitions[i] = p
 	}
 	s.LacksSince = s.findLacksSince(previous)
-	if len(open) > 0 && isPast { // The next range would not have these records.
+	if len(open) > 0 && isPast { // A range that begins at Until would miss the records of that transaction.
 		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
 	}
 	searchesCompacted := (froms != nil || untils != nil && previous == nil) && isCompacted(ctx, cl, s.Topic)
@@ -121,7 +122,8 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	return nil
 }
 
-// findEnds returns the high watermark and the last stable offset of each partition. An isolated leader has older ones.
+// findEnds returns the high watermark and the last stable offset of each partition. It confirms the leaders, because an
+// isolated one reports old values.
 func (s *State) findEnds(ctx context.Context, cl *client.Client) (highs, stables []int64, _ error) {
 	highOf, stableOf, err := cl.ConfirmedEnds(ctx, s.Topic)
 	if err != nil {
@@ -161,7 +163,7 @@ func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partitio
 	return cmp.Or(p.explainBounds(first, high), fmt.Errorf("a replaced leader has responded for partition %d; try again", p.Partition))
 }
 
-// findLacksSince does not go by Until, because one record with a wrong time can hold the ends back.
+// findLacksSince returns [State.LacksSince]. It does not use Until, because one record with a wrong timestamp can end a range early.
 func (s *State) findLacksSince(previous *State) time.Time {
 	switch {
 	case !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.LogEnd > 0 }):
@@ -178,7 +180,7 @@ func isCompacted(ctx context.Context, cl *client.Client, topic string) bool {
 	return strings.Contains(topicSetting(ctx, cl, topic, "cleanup.policy"), "compact")
 }
 
-// topicSetting is empty if the cluster does not tell, because an export needs no right to read settings.
+// topicSetting returns a setting of a topic, or "" if that fails. An export must work without the permission to read settings.
 func topicSetting(ctx context.Context, cl *client.Client, topic, key string) string {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -226,11 +228,11 @@ func awaitLeaders(ctx context.Context, cl *client.Client, ask func(context.Conte
 	return retry.Policy{Pause: retry.Every(time.Second / 2), IsFinal: isFinal}.Do(ctx, func() error { return ask(ctx) })
 }
 
-// boundary is the offset for which a time stands in a partition.
+// boundary is the first offset of a partition whose record is not older than a time.
 type boundary struct {
 	offset int64
-	time   time.Time // Of the record there, or zero.
-	// searchedFrom is where the first record or marker is that is not older than the time.
+	time   time.Time // The timestamp of that record, or zero.
+	// searchedFrom is the offset that ListOffsets returned. It may be that of a marker.
 	searchedFrom int64
 }
 
@@ -258,7 +260,7 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 			next = candidates[i]
 		}
 		if found[i].offset, found[i].searchedFrom = high, next; isStart && next > firsts[i] {
-			next-- // Lost records have no time any more. If they lie directly before the range, they may belong to it.
+			next-- // Lost records have no timestamp. If they lie directly before the range, they may belong to it.
 		}
 		f.left = append(f.left, &cursor{partition: int32(i), next: next, end: high, epoch: -1, maxBytes: peekBytes})
 	}
@@ -286,8 +288,9 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	return found, nil
 }
 
-// widenSearches puts the log start in the place of a search by time that may have ended too early. Apache Kafka looks only
-// into the first segment that has had such a record, and finds nothing if DeleteRecords has taken it.
+// widenSearches replaces a failed search by time with the log start, if the search may have given up too early. Apache
+// Kafka searches only the first segment that has had a matching record, and finds nothing if DeleteRecords has removed
+// that record.
 func (s *State) widenSearches(ctx context.Context, cl *client.Client, timestamp int64, candidates, firsts []int64) error {
 	var unsure []client.TopicPartition
 	for i, candidate := range candidates {
@@ -298,7 +301,7 @@ func (s *State) widenSearches(ctx context.Context, cl *client.Client, timestamp 
 	if len(unsure) == 0 {
 		return nil
 	}
-	newest, _ := cl.OffsetsForTimestamp(ctx, unsure, client.Newest) // Without an answer, the records tell.
+	newest, _ := cl.OffsetsForTimestamp(ctx, unsure, client.Newest) // After an error, all these partitions are searched from their start.
 	for _, p := range unsure {
 		if found, ok := newest[p]; !ok || found.Err != nil || found.At < 0 || found.TimestampMs < 0 || found.TimestampMs >= timestamp {
 			candidates[p.Partition] = firsts[p.Partition]

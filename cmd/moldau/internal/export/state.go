@@ -33,13 +33,14 @@ type State struct {
 
 	Rows          int64 `json:"rows"`
 	ErrorRows     int64 `json:"error_rows"`
-	PartialRows   int64 `json:"partial_rows"`              // They have no error, but their columns lack a part of the record.
-	RowsOutOfTime int64 `json:"rows_out_of_time"`          // Their timestamps lie before From.
-	RowsPastUntil int64 `json:"rows_past_until,omitempty"` // The search for Until should have ended the range before them.
-	// LacksSince is zero if the ranges reach the ends of the logs. Otherwise the records beyond them were written after that time,
-	// or before the first export of the series began at that time.
+	PartialRows   int64 `json:"partial_rows"`     // Rows without an error whose columns lack a part of the record.
+	RowsOutOfTime int64 `json:"rows_out_of_time"` // Rows whose timestamps lie before From.
+	// Rows whose timestamps are not before Until, although the search put them into the range.
+	RowsPastUntil int64 `json:"rows_past_until,omitempty"`
+	// LacksSince is zero if the ranges reach the ends of the logs. Otherwise the records beyond the ranges were written
+	// after this time, or this is when the first export of the series began.
 	LacksSince time.Time `json:"lacks_since,omitzero"`
-	// IsCompacted says that offsets without a record were met, which compaction leaves.
+	// IsCompacted means that the export has passed offsets whose records compaction had removed.
 	IsCompacted bool `json:"thinned,omitempty"`
 	// HasUsedContext says that a row may depend on Context.
 	HasUsedContext bool `json:"context_used,omitempty"`
@@ -63,13 +64,13 @@ type Partition struct {
 	Epoch int32 `json:"leader_epoch"`
 	// Batch is that batch, unless compaction has removed its records.
 	Batch position.BatchID `json:"last_batch,omitzero"`
-	// Open has the outcomes of the transactions whose markers lie at or behind Next. It is compared only with an Epoch.
+	// Open has the outcomes of the transactions whose markers lie at or after Next. It is checked only if Epoch is known.
 	Open position.Open `json:"open_transactions,omitzero"`
-	// Compacted is set while a record beyond Next may have replaced one that compaction has kept from the export.
+	// Compacted is set while the export lacks records that compaction has replaced with records at or after Next.
 	Compacted position.CompactedRange `json:"thinned,omitzero"`
 	// FollowsGap says that the log began at Next or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitempty"`
-	// IsOpenEnded says that no record at or after Until was there. A later export may so find another offset for that time.
+	// IsOpenEnded means that the partition had no record at or after Until. So a later export may find another offset for that time.
 	IsOpenEnded bool `json:"open_ended,omitempty"`
 	// LogEnd is the high watermark at the start of the export, or 0 if End reaches it.
 	LogEnd int64 `json:"log_end,omitempty"`
@@ -80,7 +81,7 @@ type Gap struct {
 	Partition int32 `json:"partition"`
 	Start     int64 `json:"start"`
 	End       int64 `json:"end"`
-	// IsUnsent says that the leader has only sent nothing for these offsets. See [ErrUnsent].
+	// IsUnsent means that the leader sent nothing for these offsets, and gave no reason. See [ErrUnsent].
 	IsUnsent bool `json:"unsent,omitempty"`
 }
 
@@ -93,7 +94,7 @@ type File struct {
 	Name     string `json:"name"`
 	Rows     int64  `json:"rows"`
 	Bytes    int64  `json:"bytes"`
-	SchemaID int32  `json:"schema_id"` // Of the export's own schemas, not of the registry's.
+	SchemaID int32  `json:"schema_id"` // The id of the export's own schema, not of one in the registry.
 	CRC32    uint32 `json:"crc32"`     // IEEE, of all bytes.
 }
 

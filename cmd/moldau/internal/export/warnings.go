@@ -35,7 +35,8 @@ func (e *exporter) warnOfUnknownHistory(c *chunk) {
 	}
 }
 
-// warnOfLateUploads is for a run that has not finished. The next one does not know these names, and may replace their rows.
+// warnOfLateUploads warns of failed uploads that the store may still carry out, if the run has not finished. The next
+// run does not know these files, and may write their rows again.
 func (e *exporter) warnOfLateUploads() {
 	if names := slices.Compact(e.place.repeated); len(names) > 0 && !e.isFinished() {
 		e.Warn("an upload of " + strings.Join(names, ", ") + " has failed, but the store may still carry it out; " +
@@ -43,7 +44,7 @@ func (e *exporter) warnOfLateUploads() {
 	}
 }
 
-// warnOfReplacedRecords warns if the cleaner may have removed a record for one beyond the ends.
+// warnOfReplacedRecords warns if compaction may have removed a record of the range because a newer one lies beyond it.
 func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
 	if !e.state.IsCompacted && !isCompacted(ctx, e.Cluster, e.state.Topic) {
 		return
@@ -54,7 +55,7 @@ func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
 	}
 }
 
-// warnOfRemovedTombstones warns if the cleaner has had the time to remove a tombstone whose value has a row.
+// warnOfRemovedTombstones warns if compaction has had time to remove a tombstone for a key that has a row.
 func (e *exporter) warnOfRemovedTombstones(ctx context.Context) {
 	if !e.state.IsCompacted {
 		return
@@ -69,7 +70,8 @@ func (e *exporter) warnOfRemovedTombstones(ctx context.Context) {
 	}
 }
 
-// warnOfMovedEnds searches for Until again. An export with that time as its From begins where it lies now.
+// warnOfMovedEnds warns if Until now leads to other offsets than at the start. An export with that time as From would
+// begin at the new offsets.
 func (e *exporter) warnOfMovedEnds(ctx context.Context) {
 	s := e.state
 	if s.Until.Time.IsZero() {
@@ -89,7 +91,8 @@ func (e *exporter) warnOfMovedEnds(ctx context.Context) {
 	}
 }
 
-// warnOfForeignIDs is for a mirror. Nothing tells to which cluster a registry belongs, so this cannot refuse.
+// warnOfForeignIDs warns that a mirrored topic has the schema ids of its source. It cannot fail instead, because nothing
+// shows to which cluster a registry belongs.
 func (e *exporter) warnOfForeignIDs(ctx context.Context) {
 	if e.Mode != columns.ModeSchema {
 		return
