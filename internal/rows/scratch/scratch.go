@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"os"
 )
 
 // blockBytes is what one checksum covers. A read takes whole blocks.
@@ -20,6 +21,22 @@ type Disk interface {
 	io.WriterAt
 	io.Closer
 }
+
+// CreateTemp returns a Disk in the system's temporary directory. The prefix begins its name.
+func CreateTemp(prefix string) (Disk, error) {
+	f, err := os.CreateTemp("", prefix)
+	if err != nil {
+		return nil, err
+	}
+	if os.Remove(f.Name()) == nil { // Then even kill -9 leaves no file. Windows refuses that.
+		return f, nil
+	}
+	return removedOnClose{f}, nil
+}
+
+type removedOnClose struct{ *os.File }
+
+func (f removedOnClose) Close() error { return errors.Join(f.File.Close(), os.Remove(f.Name())) }
 
 // File appends to a Disk, and keeps checksums in memory. Reads may run concurrently, but not beside a write.
 type File struct {

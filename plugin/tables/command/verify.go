@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/checkedread"
@@ -12,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
@@ -32,7 +32,8 @@ func (t Table) Verify(ctx context.Context, cl *client.Client, store objectstore.
 		return Report{}, err
 	}
 	k := &keeper.Keeper{
-		Store: store, Sleep: retry.Sleep, NewFile: newTemporaryFile, Log: keeper.KafkaLog{Kafka: checkedread.Through(cl)},
+		Store: store, Sleep: retry.Sleep, Log: keeper.KafkaLog{Kafka: checkedread.Through(cl)},
+		NewFile: func() (scratch.Disk, error) { return scratch.CreateTemp("moldau-table-") },
 		FetchSchema: func(ctx context.Context, id schemaid.ID, by keeper.Use) (*schema.Schema, error) {
 			ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 			defer cancel()
@@ -77,21 +78,4 @@ func describeVerification(ctx context.Context, cl *client.Client, t Table) (keep
 	v.Source.Configure(func(key string) string { return settings[resource][key].Value })
 	v.IsCompacted = strings.Contains(settings[resource][config.CleanupPolicy].Value, "compact")
 	return v, err
-}
-
-// temporaryFile is removed when it is closed.
-type temporaryFile struct{ *os.File }
-
-func newTemporaryFile() (keeper.File, error) {
-	f, err := os.CreateTemp("", "moldau-table-")
-	if err != nil {
-		return nil, err
-	}
-	_ = os.Remove(f.Name()) // So that an interrupt leaves nothing. Windows refuses it.
-	return temporaryFile{f}, nil
-}
-
-func (f temporaryFile) Close() error {
-	defer os.Remove(f.Name()) //nolint:errcheck // It is usually gone.
-	return f.File.Close()
 }

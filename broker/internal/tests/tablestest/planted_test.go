@@ -38,7 +38,7 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T5", "an unknown schema stops the table", inKeeper + "rows.go", "m.converter.Reject(id, err.Error())", "if FAULT { return Blame(CauseRegistry, err) }; CODE"},
 	{"T5", "a marker does not move the end", inKeeper + "append.go", "c.advance(b.NextOffset(), b.LeaderEpoch())", "if FAULT && b.IsControl() { c.isDone = true; return nil }; CODE"},
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "c.To = c.To.Skip(f.Start)", "if FAULT { c.Gaps = nil }; CODE"},
-	{"T6", "a gap of compaction is not recorded", inKeeper + "compacted.go", "if next <= c.To.Offset {", "if FAULT || next <= c.To.Offset {"},
+	{"T6", "a gap of compaction is not recorded", inKeeper + "baseline.go", "if next <= c.To.Offset {", "if FAULT || next <= c.To.Offset {"},
 	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := r.Fetch(ctx, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := r.Fetch(ctx, from, fetchBytes)"},
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch)", "!FAULT && CODE"},
 	{"T7", "a table goes back only one epoch", inReader + "common.go", "before := end.Before(resp.Fork.Epoch, resp.Fork.End)", "CODE; if n := len(end.Runs); FAULT && n > 0 && resp.Fork.Epoch >= 0 && resp.Fork.Epoch < end.Epoch { if end := end.Rewind(min(resp.Fork.End, end.Runs[n-1].Start)); end.Epoch >= 0 { return end, Response{Stable: end.Offset}, nil } }"},

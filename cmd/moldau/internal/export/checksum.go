@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
 )
 
 // checksumField is the last field of a stored state, and covers all bytes before it. One wrong digit in an offset would
@@ -56,13 +58,13 @@ func (e *exporter) checkFiles(ctx context.Context) error {
 }
 
 // download returns a copy of a file if that still has its checksum. The caller must close it.
-func (e *exporter) download(ctx context.Context, f File) (*tempFile, error) {
+func (e *exporter) download(ctx context.Context, f File) (*scratch.File, error) {
 	file, err := newTempFile()
 	if err != nil {
 		return nil, err
 	}
 	if sum, err := checksumOf(e.place.file(ctx, f), f.Bytes, file); err != nil || sum != f.CRC32 {
-		file.close()
+		_ = file.Close() // Its bytes are no longer needed.
 		return nil, cmp.Or(err, errChangedFile(f))
 	}
 	return file, nil

@@ -28,6 +28,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
@@ -133,7 +134,7 @@ type exporter struct {
 	reading   *chunk // The chunk whose records are being added, or nil.
 	converter *columns.Converter
 	batch     *columns.Batch
-	file      *tempFile // Nil until the batch is first written.
+	file      *scratch.File // Nil until the batch is first written.
 	writer    *datafile.Writer
 	// hasUnlistedFiles means that a file was uploaded at an offset where the state could not be stored; see mayStore.
 	hasUnlistedFiles bool
@@ -437,7 +438,7 @@ func (e *exporter) writeGroup() (err error) {
 
 func (e *exporter) closeFile() {
 	if e.file != nil {
-		e.file.close()
+		_ = e.file.Close() // Its bytes are no longer needed.
 	}
 	e.file, e.writer = nil, nil
 }
@@ -498,13 +499,13 @@ func (e *exporter) rewrite(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	defer file.close()
+	defer func() { _ = file.Close() }()
 	s, old := e.state, e.state.Files[i]
 	checked, err := e.download(ctx, old) // Verify the old file first, because the new checksum would hide its corruption.
 	if err != nil {
 		return err
 	}
-	defer checked.close()
+	defer func() { _ = checked.Close() }()
 	info, err := datafile.Merge(file, s.Schema, []datafile.File{{ReaderAt: checked, Size: old.Bytes}}, 0)
 	if err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -229,26 +228,11 @@ type readerAt func(b []byte, offset int64) (int, error)
 // ReadAt implements io.ReaderAt.
 func (f readerAt) ReadAt(b []byte, offset int64) (int, error) { return f(b, offset) }
 
-// tempFile holds a file until it is uploaded.
-type tempFile struct {
-	*scratch.File
-
-	name      string
-	isRemoved bool
-}
-
-func newTempFile() (*tempFile, error) {
-	f, err := os.CreateTemp("", "moldau-export-")
+// newTempFile returns a file that holds rows until they are uploaded.
+func newTempFile() (*scratch.File, error) {
+	disk, err := scratch.CreateTemp("moldau-export-")
 	if err != nil {
 		return nil, fmt.Errorf("%w; set TMPDIR to a directory with space for two files of the export", err)
 	}
-	// Remove the name at once, so that even kill -9 leaves no file. Windows refuses that.
-	return &tempFile{scratch.New(f), f.Name(), os.Remove(f.Name()) == nil}, nil
-}
-
-func (f *tempFile) close() {
-	_ = f.Close() // Its bytes are uploaded, or not needed.
-	if !f.isRemoved {
-		_ = os.Remove(f.name)
-	}
+	return scratch.New(disk), nil
 }
