@@ -405,7 +405,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 			f.throttle.limit(f.env.Replicas.Throttles().Leader, &q)
 		}
 	}
-	mustCopy := !minOne && r.partition.AreFilesScarce()
+	mustCopy := !minOne && r.partition.Log().AreFilesScarce()
 	if mustCopy {
 		q.MaxBytes = min(q.MaxBytes, f.roomForCopies())
 	}
@@ -447,7 +447,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 	}
 	if f.mustCheck {
 		r.out.losses = r.partition.Losses()
-		if end := r.partition.CompactedEnd(); end > 0 {
+		if end := r.partition.Log().CompactedOffset(); end > 0 {
 			r.out.compacted = []logstore.Hole{{To: end}}
 		}
 	}
@@ -509,9 +509,9 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Re
 			bytes += r.out.recordsSize()
 			f.env.Requests.CountError(f.call.Key, r.out.code)
 			if r.partition != nil {
-				r.partition.CountFetchTraffic(r.span.Len(), f.isFromFollower())
+				r.partition.Traffic().CountFetch(r.span.Len(), f.isFromFollower())
 				if f.isFromFollower() {
-					r.partition.ChargeLeaderThrottle(time.Now(), r.span.Len(), r.slowed)
+					r.partition.Throttle().ChargeLeader(time.Now(), r.span.Len(), r.slowed)
 				}
 			}
 		}

@@ -342,7 +342,7 @@ func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.Describe
 		return nil, errorCodeOf(err)
 	}
 	var active []kmsg.DescribeProducersResponseTopicPartitionActiveProducer
-	for _, e := range r.ProducerStates() {
+	for _, e := range r.Log().ProducerStates() {
 		p := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
 		p.ProducerID, p.ProducerEpoch = e.ProducerID, int32(e.Epoch)
 		p.LastSequence, p.LastTimestamp = e.LastSequence, e.TimestampMs

@@ -76,7 +76,7 @@ func (w *txnMarkerWriter) syncAborts() {
 	var syncs sync.WaitGroup
 	slots := make(chan struct{}, parallelAbortSyncs)
 	for _, a := range w.aborts {
-		if *a.code == 0 && a.replica.SyncsAborts() {
+		if *a.code == 0 && a.replica.LeaderAndISR().SyncsAborts() {
 			slots <- struct{}{}
 			syncs.Go(func() {
 				*a.code = errorCodeOf(a.replica.SyncAbort())

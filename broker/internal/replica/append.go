@@ -98,18 +98,18 @@ type AppendResult struct {
 // The error is one of this package's errors, or comes from batch.ValidateForAppend or
 // logstore.Log.Append.
 func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ AppendResult, err error) {
-	p.addToTrafficCounter(Produces, 1)
-	defer func() { p.countFailedRequest(FailedProduces, err) }()
+	p.traffic.Add(Produces, 1)
+	defer func() { p.traffic.countFailure(FailedProduces, err) }()
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
-		return p.mirror.answerRetry(in, err)
+		return p.mirror.Load().answerRetry(in, err)
 	}
 	cfg := p.config.Load()
 	rules := cfg.Rules
 	rules.NowMs, rules.AllowZstd, rules.AllowSkipping = now.UnixMilli(), o.AllowZstd, o.AllowSkipping
 	if cfg.SchemaIDs.Key || cfg.SchemaIDs.Value {
-		rules.SchemaIDs = p.schemaIDRules(cfg.SchemaIDs, o)
+		rules.SchemaIDs = cfg.SchemaIDs.rules(p.topic, o, p.opt.CheckSchemaID)
 	}
 	b, err := batch.ValidateForAppend(in, rules)
 	if err != nil {
@@ -119,7 +119,7 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	a.onlyAt, a.conditional = batch.Batch(in).AppendCondition() // From the input, because b may be a rewritten batch.
 	result, err := p.Append(now, b, a)
 	if err != nil {
-		return p.mirror.answerRetry(b, err)
+		return p.mirror.Load().answerRetry(b, err)
 	}
 	return result, nil
 }
@@ -146,14 +146,19 @@ func (p *Partition) checkAppendAllowed(acks Acks) error {
 	}
 	defer p.owner.Unlock()
 	// Check leadership first, because a follower may not know yet that the mirror was promoted.
-	return cmp.Or(p.checkAppendAllowedLocked(acks), p.mirror.checkClientsMayWrite())
+	return cmp.Or(p.checkLeaderLocked(acks, -1), p.config.Load().checkClientsMayWrite(p.topic))
 }
 
-func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
-	if err := p.Err(); err != nil {
+// checkLeaderLocked returns an error unless this replica leads, with enough in-sync replicas for acks. An epoch other than
+// -1 fences a coordinator that was loaded in an earlier one, because its state lacks what other leaders have written since.
+func (p *Partition) checkLeaderLocked(acks Acks, epoch int32) error {
+	if err := cmp.Or(p.Err(), p.owner.state.CheckAppendAllowed(acks == AcksAll)); err != nil {
 		return err
 	}
-	return p.owner.state.CheckAppendAllowed(acks == AcksAll)
+	if v := p.view.Load(); epoch >= 0 && epoch != v.LeaderEpoch {
+		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
+	}
+	return nil
 }
 
 // Append appends a batch to the leader's log. Unlike Produce, it expects a batch that is already
@@ -177,81 +182,63 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 	return out, nil
 }
 
-// append appends b to the leader's log and reports the new end offset to the replication state
-// machine. epoch must be the current leader epoch, or -1 to skip that check. If a coordinator wrote
-// the batch and the topic uses LogAppendTime, append sets the batch's timestamp, because such batches
-// skip the validation that normally sets it.
-func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.AppendResult, error) {
+// append checks b, appends it to the leader's log, and reports the new end offset to the replication state machine.
+// epoch must be the current leader epoch, or -1 to skip that check.
+func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (a logstore.AppendResult, err error) {
 	if o.Origin == producer.Coordinator && p.config.Load().Rules.LogAppendTime {
-		b.SetLogAppendTime(now.UnixMilli())
+		b.SetLogAppendTime(now.UnixMilli()) // Its batches skip the validation that normally sets the time.
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if err := p.checkAppendAllowedLocked(o.Acks); err != nil {
-		return logstore.AppendResult{}, err
+
+	// Check.
+	if err := p.checkLeaderLocked(o.Acks, epoch); err != nil {
+		return a, err
 	}
-	v := p.view.Load()
-	// Fence a coordinator that was loaded in an earlier leader epoch, because its state lacks the records that
-	// other leaders have written since.
-	if epoch >= 0 && epoch != v.LeaderEpoch {
-		return logstore.AppendResult{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
-	}
-	if err := p.mirror.restartLocked(now); err != nil {
-		return logstore.AppendResult{}, err
-	}
-	if err := p.mirror.checkClientsMayWrite(); err != nil {
-		if !b.IsControl() || batch.IsMirroredProducer(b.ProducerID()) {
-			return logstore.AppendResult{}, err
-		}
-		if a, skips := p.mirror.skipsMarkerLocked(b); skips {
-			return a, nil
-		}
-	}
-	if p.mirror.hasOpenTxns.Load() {
-		if err := p.mirror.abortTxnsLocked(now); err != nil {
-			return logstore.AppendResult{}, err
-		}
-		// Reject a transactional batch while a transaction that was mirrored from the same producer id is
-		// still open. If this topic is mirrored in turn, both producers would get one id there, and one marker
-		// would end both transactions.
-		e, isOpen := p.log.OpenTransaction(b.ProducerID() + batch.MirrorProducerStep)
-		if isOpen && b.IsTransactional() && !p.mirror.awaitsOwnTxn(e) {
-			return logstore.AppendResult{}, ErrEarlierTxnOpen
+	if m := p.mirror.Load(); m != nil {
+		if skipped, err := m.admitLocked(now, b); err != nil || skipped.Duplicate {
+			return skipped, err
 		}
 	}
 	if o.conditional && o.onlyAt != p.LogEndOffset() {
-		return logstore.AppendResult{}, &AppendConditionError{o.onlyAt, p.LogEndOffset()}
+		return a, &AppendConditionError{o.onlyAt, p.LogEndOffset()}
 	}
 	if o.Origin == producer.Client {
 		if err := p.admitLocked(now, len(b)); err != nil {
-			return logstore.AppendResult{}, err
+			return a, err
 		}
 	}
 	if b.IsTransactional() {
 		if err := p.txns.admitLocked(b, o); err != nil {
-			return logstore.AppendResult{}, err
+			return a, err
 		}
 	}
-	var a logstore.AppendResult
-	var err error
-	if b.IsControl() {
-		a, err = p.txns.appendMarkerLocked(now, b, v.LeaderEpoch, o)
+
+	// Append.
+	if epoch = p.view.Load().LeaderEpoch; b.IsControl() {
+		a, err = p.txns.appendMarkerLocked(now, b, epoch, o)
 	} else {
-		a, err = p.log.AppendWithVerificationGuard(now, b, v.LeaderEpoch, o.Origin, o.Guard)
+		a, err = p.log.AppendWithVerificationGuard(now, b, epoch, o.Origin, o.Guard)
 	}
-	if err := p.finishLeaderAppendLocked(now, err); err != nil {
+
+	// Report.
+	switch err := p.finishLeaderAppendLocked(now, err); {
+	case err != nil:
 		return logstore.AppendResult{}, err
-	}
-	if a.Duplicate && !b.IsControl() && p.isLost(a.Base) { // The producers' state outlives a salvage, but the retry must not succeed.
-		return logstore.AppendResult{}, &producer.OutOfOrderSequenceError{
-			ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Want: b.BaseSequence() + b.RecordCount(),
-		}
-	}
-	if !a.Duplicate {
-		p.addToTrafficCounter(BytesIn, len(b))
-		p.addToTrafficCounter(RecordsIn, int(b.RecordCount()))
+	case !a.Duplicate:
+		p.traffic.countAppend(len(b), int(b.RecordCount()))
+	case !b.IsControl() && p.StoredLosses().contain(a.Base):
+		return logstore.AppendResult{}, newLostRetryError(b)
 	}
 	return a, nil
+}
+
+// newLostRetryError is for the retry of a batch that a salvage has given up. The producer's state outlives the salvage,
+// but the retry must not succeed.
+func newLostRetryError(b batch.Batch) error {
+	return &producer.OutOfOrderSequenceError{
+		ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Want: b.BaseSequence() + b.RecordCount(),
+	}
 }
 
 // finishLeaderAppendLocked runs after each write to the leader's log, with the error of that write. It reports

@@ -341,9 +341,9 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if a.leads(want) && !a.leads(p.assigned) {
 		p.stepStateMachine(a.now, a.m.apply.brokers)
 	}
-	// The other replicas were all that kept its abort markers through a power cut; see Partition.SyncsAborts.
+	// The other replicas were all that kept its abort markers through a power cut; see state.LeaderAndISR.SyncsAborts.
 	isLeftAlone := p.assigned != nil && len(p.assigned.Replicas) > 1 && len(want.Replicas) == 1
-	p.noteRole(a.m.opt.NodeID, p.assigned, want)
+	p.changeCondition(a.now, state.AssignmentChanged{Was: p.assigned, Next: want})
 	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
 		var named *logdir.Dir
@@ -392,7 +392,10 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	found := a.found(logstore.PartitionDir{Topic: t.Name, Partition: n})
 	p.keptAtStart = log.Store().HasKeptAllWrites()
-	p.isOnlyUnverified.Store(found.unverified && !found.lost)
+	p.changeCondition(a.now, state.LogOpened{
+		MayBeShort: a.m.apply.offset < 0 && mayHaveLostAtStart(p, found), IsOnlyUnverified: found.unverified && !found.lost,
+		HasAllSynced: !found.lost && !log.LostEnd(),
+	})
 	if found.lost || found.unverified {
 		p.stepStateMachine(a.now, state.RecordsLost{All: a.isGone(found, log, cfg)})
 	}
@@ -402,9 +405,13 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	if found.moveTo != nil {
 		a.m.moves.request(p, found.moveTo, &found.earlier)
 	}
-	p.mayBeShort.Store(a.m.apply.offset < 0 && mayHaveLostAtStart(p, found))
-	p.txns.hasAllAborts.Store(!found.lost && !log.LostEnd())
-	p.reportDamageOfStart(a.now)
+	if log.LostEnd() {
+		p.stepStateMachine(a.now, state.RecordsLost{})
+	}
+	if log.Store().IsUnverified(log) {
+		p.stepStateMachine(a.now, state.LogUnverified{})
+	}
+	p.reportDamage(a.now)
 	into.partitions.set(n, p)
 }
 

@@ -24,13 +24,17 @@ func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
 	h.Unread, h.ReaderWait = p.opt.readerHold(p.Dir(), p.topic, p.number)
 	p.owner.Lock()
 	defer p.owner.Unlock()
+	isKeptForMirror := false
+	h.End = math.MaxInt64
+	if m := p.mirror.Load(); m != nil {
+		h.End, isKeptForMirror = m.cleanEnd(), m.keepsDeletions(now)
+	}
 	switch hold := p.owner.state.DeletionHold(now, time.UnixMilli(p.lastCopyReadMs.Load())); {
 	case hold == state.FullHold:
 		h.Deletions = math.MaxInt64
-	case hold == state.BoundedHold, now.UnixMilli() < p.keepDeletionsMs.Load(), p.mirror.keepsDeletions(now):
+	case hold == state.BoundedHold, now.UnixMilli() < p.keepDeletionsMs.Load(), isKeptForMirror:
 		h.Deletions = p.opt.Timing.CompactionHold
 	}
-	h.End = p.mirror.cleanEnd()
 	return h
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -27,7 +28,7 @@ type TopicConfig struct {
 	// ThrottledLeaders and ThrottledFollowers are this broker's part of leader.replication.throttled.replicas
 	// and follower.replication.throttled.replicas.
 	ThrottledLeaders, ThrottledFollowers throttle.Replicas
-	// Mirror is moldau.mirror.
+	// Mirror is moldau.useMirror().
 	Mirror config.MirrorLink
 }
 
@@ -182,4 +183,11 @@ func (t ReplicationTimeouts) withDefaults() ReplicationTimeouts {
 		t.Backoff = time.Second
 	}
 	return t
+}
+
+func (c *TopicConfig) replication(t ReplicationTimeouts) state.Config {
+	return state.Config{
+		MinISR: int32(c.MinISR), LagTime: t.LagTime, Backoff: t.Backoff,
+		FlushedOnly: c.commitRequiresFlush(),
+	}
 }

@@ -29,20 +29,9 @@ func checkEnd(log *logstore.Log, p *controller.Partition) error {
 	return log.CheckEnd()
 }
 
-// reportDamageOfStart tells a new replica what the start has found in its log.
-func (p *Partition) reportDamageOfStart(now time.Time) {
-	if p.log.LostEnd() {
-		p.MarkRecordsLost(now)
-	}
-	if p.log.Store().IsUnverified(p.log) {
-		p.stepStateMachine(now, state.LogUnverified{})
-	}
-	p.reportDamage(now)
-}
-
 // reportDamage tells the replication state whether the log has a hole.
 func (p *Partition) reportDamage(now time.Time) {
-	if !p.damaged.Load() && p.log.Damage() == nil {
+	if !p.Condition().IsCorrupt && p.log.Damage() == nil {
 		return
 	}
 	p.owner.Lock()
@@ -69,7 +58,7 @@ func (p *Partition) handleDamage(now time.Time, err error) {
 // checkNoDamage returns a *logstore.DamagedError if the log has a hole. It is for requests whose answer
 // can be wrong although they do not read the hole: it may have had a marker or the first record of a time.
 func (p *Partition) checkNoDamage() error {
-	if p.damaged.Load() {
+	if p.Condition().IsCorrupt {
 		if hole := p.log.Damage(); hole != nil {
 			return hole
 		}
@@ -88,7 +77,7 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 		} else if isCorrected {
 			return &logstore.DamagedError{Dir: p.log.Dir(), From: byEpochs.End, To: byEpochs.End + 1} // The follower asks again.
 		}
-	} else if !p.damaged.Load() {
+	} else if !p.Condition().IsCorrupt {
 		return nil
 	}
 	var holes []repair.Range

@@ -163,7 +163,7 @@ func (m *Manager) assignments(all bool) (list []assignment) {
 				continue
 			}
 			if id, send := p.directoryToAssign(); send {
-				list = append(list, assignment{id, p.id, p.topic, p.number, id == controller.LostDirID() && !p.LacksRecords()})
+				list = append(list, assignment{id, p.id, p.topic, p.number, id == controller.LostDirID() && !p.Condition().LacksRecords()})
 			}
 		}
 		for _, off := range h.(*topicReplicas).broken {
@@ -257,7 +257,7 @@ func (p *Partition) admitLocked(now time.Time, n int) error {
 
 // setFullLocked tells the replication state whether the replica refuses records for lack of space.
 func (p *Partition) setFullLocked(now time.Time, full bool) {
-	if p.full.Swap(full) != full && !p.owner.closed {
+	if p.Condition().IsDiskFull != full && !p.owner.closed {
 		p.stepStateMachineLocked(now, state.RoomChanged{Full: full})
 		if full {
 			p.requestRefresh()

@@ -190,7 +190,7 @@ func TestStopWithUnreportedLossSyncs(t *testing.T) {
 	}
 	mustProduce(t, h.partition(), "kept")
 	lost, _ := h.m.Partition("lost", 0)
-	if lost.MarkRecordsLost(time.Now()); !h.m.HasUnreportedLoss() {
+	if lost.stepStateMachine(time.Now(), state.RecordsLost{}); !h.m.HasUnreportedLoss() {
 		t.Fatal("there is no loss to report")
 	}
 	if err := h.m.Close(10); err != nil {

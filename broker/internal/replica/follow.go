@@ -9,7 +9,6 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // NextFetchRequest returns the next fetch request to send to the leader. If ok is false, there is
@@ -29,9 +28,6 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 	}
 	return f, retry, ok
 }
-
-// HasFiles is logstore.Log.HasFiles.
-func (p *Partition) HasFiles() bool { return p.log.HasFiles() }
 
 // OnFetchResponse handles the leader's response to a fetch, and appends its records. It returns true
 // if the fetch offset was out of range. The caller must then ask the leader for its earliest and
@@ -58,14 +54,12 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 		p.leaderHighWatermark.Store(f.HighWatermark)
 	}
 	f.NoRoom = f.Records && p.admitLocked(now, len(records)) != nil
-	if p.owner.followerThrottled {
-		p.chargeThrottle(now, p.opt.Throttles.Follower, config.FollowerThrottledRate, len(records), p.IsSlowed())
-	}
+	p.throttle.chargeFollower(now, len(records))
 	start := p.LogStartOffset()
 	eff := p.stepStateMachineLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
-		p.addToTrafficCounter(ReplicationBytesIn, len(records))
+		p.traffic.Add(ReplicationBytesIn, len(records))
 		flush = p.appendAsFollowerLocked(now, records, epochs, &f)
 	}
 	p.owner.Unlock()

@@ -28,7 +28,7 @@ func (a *metadataImageApplier) noteLeader(t *controller.Topic, p *controller.Par
 	isListed := p.Leader < 0 && slices.Contains(p.Replicas, a.m.opt.NodeID)
 	if isListed && len(p.Replicas) == 1 {
 		replica, err := a.m.Partition(t.Name, p.ID)
-		isListed = err == nil && replica.LacksRecords()
+		isListed = err == nil && replica.Condition().LacksRecords()
 	}
 	l.Lock()
 	defer l.Unlock()
@@ -75,16 +75,15 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	if p.owner.closed || p.id != r.TopicID || p.view.Load().LeaderEpoch != r.LeaderEpoch {
 		return false
 	}
-	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
-	// A missing file of ours is no evidence against a record, so it must not make the winner fence its producers.
-	r.Whole = !p.mayBeShort.Load() && !p.leadsAfterLoss.Load() && (!p.owner.state.LacksRecords() || p.isOnlyUnverified.Load())
+	c := p.Condition()
+	r.Dir, r.Kept, r.Whole = p.Dir().ID, p.keptAtStart, c.IsWhole()
 	// Compaction sees only committed records, and its horizon is synced before the log has a gap. The high watermark is stored later.
 	compacted := min(p.log.Horizon().Values, p.LogEndOffset())
-	isUnverified := p.view.Load().IsUnverified || p.isOnlyUnverified.Load() && p.LogEndOffset() == 0 // An empty log has no mark.
+	isUnverified := c.IsUnverifiedAt(p.LogEndOffset())
 	r.Log = logreport.Log{
 		End: p.LogEndOffset(), HighWatermark: max(p.HighWatermark(), compacted),
-		Damaged: p.owner.state.Damaged() || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
-		Lacking: p.owner.state.LacksRecords(), Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
+		Damaged: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
+		Lacking: c.LacksRecords(), Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
 	}
 	holes := append(p.log.Holes(), p.opt.salvager.lostSinceStartup(p)...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -15,12 +14,6 @@ import (
 // This file finds the replicas that have lost records, and tells the controller and the operator.
 // state/directory.go decides when such a replica may lead again.
 
-// MarkRecordsLost says that the log may lack committed records that it once had. The broker then asks
-// the controller to remove the replica from the ISR and not to elect it, until it has reached the high
-// watermark of a leader. So the caller must first truncate the log to its intact part. The only replica
-// of a partition stays a candidate.
-func (p *Partition) MarkRecordsLost(now time.Time) { p.stepStateMachine(now, state.RecordsLost{}) }
-
 // isGone reports whether a log that the start has opened lacks all its records, so that an only replica must wait for an operator.
 // The source of a mirror has another copy. A controller of Apache Kafka could never elect the replica again.
 func (a *metadataImageApplier) isGone(found foundReplica, log *logstore.Log, cfg *TopicConfig) bool {
@@ -28,13 +21,6 @@ func (a *metadataImageApplier) isGone(found foundReplica, log *logstore.Log, cfg
 		return false
 	}
 	return found.isLossProven && log.EndOffset() == 0 && !cfg.Mirror.IsSet()
-}
-
-// LacksRecords reports whether the replica has lost records and has not copied them again yet.
-func (p *Partition) LacksRecords() bool {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	return p.owner.state.LacksRecords()
 }
 
 // ConfirmStart records this start in the directories. It returns false and does nothing while the
@@ -57,7 +43,7 @@ func (m *Manager) HasUnreportedLoss() bool {
 func (m *Manager) wouldForgetLoss() bool {
 	return slices.ContainsFunc(m.assignments(true), func(a assignment) bool {
 		p, err := m.Partition(a.topic, a.number)
-		return a.dir == controller.LostDirID() && (err != nil || p.LacksRecords())
+		return a.dir == controller.LostDirID() && (err != nil || p.Condition().LacksRecords())
 	})
 }
 
@@ -72,14 +58,14 @@ type lossReport struct {
 func (a *metadataImageApplier) noteLostRecords(p *Partition, want *controller.Partition) {
 	switch {
 	case len(want.Replicas) == 1:
-		if found := a.found(logstore.PartitionDir{Topic: p.topic, Partition: p.number}); found.empty || found.shortLog || found.lost && p.LacksRecords() {
+		if found := a.found(logstore.PartitionDir{Topic: p.topic, Partition: p.number}); found.empty || found.shortLog || found.lost && p.Condition().LacksRecords() {
 			list := &a.losses.short
-			if p.LacksRecords() {
+			if p.Condition().LacksRecords() {
 				list = &a.losses.gone
 			}
 			*list = append(*list, fmt.Sprintf("%s-%d", p.topic, p.number))
 		}
-	case want.Leader < 0 && p.directory == state.DirLost && p.LacksRecords():
+	case want.Leader < 0 && p.directory == state.DirLost && p.Condition().LacksRecords():
 		a.losses.offline = append(a.losses.offline, fmt.Sprintf("%s-%d", p.topic, p.number))
 	}
 }

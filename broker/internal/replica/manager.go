@@ -39,7 +39,7 @@ type Options struct {
 	Propose func(*Partition, state.ISRProposal)
 	// Fetch is called when a follower replica may have a new fetch request to send. It runs under the
 	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR
-	// and IsSlowed. If it is nil, followers do not fetch.
+	// and Throttle. If it is nil, followers do not fetch.
 	Fetch func(*Partition)
 	// Mirror is an optional callback. It is called when the result of Partition.AsMirror may have changed. It runs under
 	// the partition's lock, and must not block.

@@ -84,7 +84,7 @@ func (m *Manager) countReplicas() (n replicaCounts) {
 		if p.Err() != nil {
 			n.offline++
 		}
-		if p.damaged.Load() {
+		if p.Condition().IsCorrupt {
 			n.damaged++
 		}
 		n.ranges = append(n.ranges, m.opt.salvager.describe(p)...)

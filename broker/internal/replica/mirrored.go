@@ -37,6 +37,9 @@ var (
 // mirrorState is the part of a Partition that concerns mirrors. It keeps clients from writing to a mirror, holds its
 // cleaner back, restarts its log (restart.go), and aborts the source's transactions after a promotion. Methods that
 // end in Locked need Partition.owner, and any goroutine may call the others.
+//
+// A replica has none unless its topic has been a mirror: it gets one before the setting, with a stored restart, or when
+// it finds an open transaction of a source in its log.
 type mirrorState struct {
 	replica *Partition
 
@@ -45,7 +48,23 @@ type mirrorState struct {
 	hasOpenTxns atomic.Bool                       // abortTxnsLocked has failed, or waits. It changes only under Partition.owner.
 }
 
-// MirrorLog is a mirror partition in one leader epoch, and with one value of the setting moldau.mirror. Its methods
+// useMirror returns the replica's mirrorState, and creates it at the first call.
+func (p *Partition) useMirror() *mirrorState {
+	if p.mirror.Load() == nil {
+		p.mirror.CompareAndSwap(nil, &mirrorState{replica: p})
+	}
+	return p.mirror.Load()
+}
+
+// abortSourceTxnsLocked calls abortTxnsLocked if the topic has been a mirror. Only the log may show that, because the
+// replica may be younger than the promotion. The next append and Manager.Refresh repeat an abort that fails.
+func (p *Partition) abortSourceTxnsLocked(now time.Time) {
+	if p.mirror.Load() != nil || len(slices.DeleteFunc(p.log.OpenTransactions(), isOwnTxn)) > 0 {
+		_ = p.useMirror().abortTxnsLocked(now)
+	}
+}
+
+// MirrorLog is a mirror partition in one leader epoch, and with one value of the setting moldau.useMirror(). Its methods
 // change nothing after either has changed. It can be compared with ==.
 type MirrorLog struct {
 	Partition *Partition
@@ -91,7 +110,7 @@ func (m MirrorLog) change(do func() error) error {
 
 func (m MirrorLog) checkMayAppendLocked(now time.Time, end int64, sizeBytes int) error {
 	p := m.Partition
-	if err := p.mirror.restartLocked(now); err != nil {
+	if err := p.useMirror().restartLocked(now); err != nil {
 		return err
 	}
 	if end != p.LogEndOffset() {
@@ -151,8 +170,7 @@ func (m MirrorLog) appendLocked(now time.Time, end int64, batches []byte, record
 	if err := p.finishLeaderAppendLocked(now, p.log.AppendAsFollower(now, batches)); err != nil {
 		return err
 	}
-	p.addToTrafficCounter(BytesIn, len(batches))
-	p.addToTrafficCounter(RecordsIn, records)
+	p.traffic.countAppend(len(batches), records)
 	return nil
 }
 
@@ -167,7 +185,7 @@ func (m MirrorLog) checkMarkersLocked(batches []byte) error {
 		e, isOpen := p.log.OpenTransaction(b.ProducerID())
 		if isOpen && lostEnd < 0 {
 			lostEnd = 0
-			for _, l := range p.storedLosses() { // Under any link, because a transaction stays open when the source is restored.
+			for _, l := range p.StoredLosses() { // Under any link, because a transaction stays open when the source is restored.
 				lostEnd = max(lostEnd, l.To)
 			}
 		}
@@ -213,7 +231,7 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 // MayHaveForgottenOwnTxn reports whether CheckNoForgottenOwnTxn is needed. Other leaders must not wait for the bucket.
 func (m MirrorLog) MayHaveForgottenOwnTxn() bool {
 	start, local := m.Partition.log.StartOffsets()
-	return start < local && (local == m.Partition.LogEndOffset() || m.Partition.LastLoss() != nil)
+	return start < local && (local == m.Partition.LogEndOffset() || m.Partition.Condition().LastLoss != nil)
 }
 
 // CheckNoForgottenOwnTxn returns ErrTxnAtDamage if the log has lost the end of a transaction from before the mirror.
@@ -244,7 +262,7 @@ func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }
 // LostEnd returns the offset after the last record that was given up as damaged under this link, or 0. A comparison
 // decides about earlier losses, because the source may lack the same records.
 func (m MirrorLog) LostEnd() (end int64) {
-	for _, l := range m.Partition.storedLosses() {
+	for _, l := range m.Partition.StoredLosses() {
 		if l.MirrorSinceMs == m.Link.SinceMs {
 			end = max(end, l.To)
 		}
@@ -310,7 +328,7 @@ func (m *Manager) CheckMirrorBuckets(ctx context.Context, topics []string) error
 		}
 	}
 	return inParallel(leaders, func(p *Partition) error {
-		txnErr := p.mirror.reopenForgottenTxns(ctx) // First, because the listing of all objects may take too long.
+		txnErr := p.useMirror().reopenForgottenTxns(ctx) // First, because the listing of all objects may take too long.
 		return cmp.Or(p.tiered.CheckBucket(ctx), txnErr)
 	})
 }
@@ -369,7 +387,7 @@ type cleanLimit struct {
 func (m *Manager) SetMirrorCleanLimits(now time.Time, limits []mirrorstate.CleanLimit) {
 	for _, limit := range limits {
 		if p, err := m.Partition(limit.Topic, limit.Index); err == nil {
-			p.mirror.cleanLimit.Store(&cleanLimit{limit, now})
+			p.useMirror().cleanLimit.Store(&cleanLimit{limit, now})
 		}
 	}
 }
@@ -395,29 +413,59 @@ func (s *mirrorState) cleanEnd() int64 {
 }
 
 // checkClientsMayWrite returns a *PolicyViolationError if the topic is read-only for clients.
-func (s *mirrorState) checkClientsMayWrite() error {
-	p := s.replica
-	if link := p.config.Load().Mirror; link.IsSet() {
+func (c *TopicConfig) checkClientsMayWrite(topic string) error {
+	if link := &c.Mirror; link.IsSet() {
 		return &PolicyViolationError{fmt.Sprintf(
 			"the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s",
-			p.topic, link.Source)}
+			topic, link.Source)}
 	}
 	return nil
+}
+
+// admitLocked runs before each append of a producer or a coordinator. The append must end with this result if there is
+// an error, or if the result is a duplicate.
+func (s *mirrorState) admitLocked(now time.Time, b batch.Batch) (none logstore.AppendResult, _ error) {
+	p := s.replica
+	if err := s.restartLocked(now); err != nil {
+		return none, err
+	}
+	if err := p.config.Load().checkClientsMayWrite(p.topic); err != nil {
+		if !b.IsControl() || batch.IsMirroredProducer(b.ProducerID()) {
+			return none, err
+		}
+		if a, skips := s.skipsMarkerLocked(b); skips {
+			return a, nil
+		}
+	}
+	if !s.hasOpenTxns.Load() {
+		return none, nil
+	}
+	if err := s.abortTxnsLocked(now); err != nil {
+		return none, err
+	}
+	// Reject a transactional batch while a transaction that was mirrored from the same producer id is
+	// still open. If this topic is mirrored in turn, both producers would get one id there, and one marker
+	// would end both transactions.
+	e, isOpen := p.log.OpenTransaction(b.ProducerID() + batch.MirrorProducerStep)
+	if isOpen && b.IsTransactional() && !s.awaitsOwnTxn(e) {
+		return none, ErrEarlierTxnOpen
+	}
+	return none, nil
 }
 
 // answerRetry returns the error of a produce, unless a mirror has refused a batch that it has from its time as an ordinary topic.
 // Its producer has missed the answer. After a refusal, the application would write the records again at the other side.
 func (s *mirrorState) answerRetry(in []byte, refusal error) (AppendResult, error) {
-	p := s.replica
-	if !isErrorOfType[*PolicyViolationError](refusal) {
+	if s == nil || !isErrorOfType[*PolicyViolationError](refusal) {
 		return AppendResult{}, refusal
 	}
+	p := s.replica
 	b, err := batch.ParseSingleBatch(in, true)
 	if err != nil || batch.IsMirroredProducer(b.ProducerID()) || !p.lockOwnerOrGiveUp() {
 		return AppendResult{}, refusal
 	}
 	defer p.owner.Unlock()
-	if err := p.checkAppendAllowedLocked(AcksLeader); err != nil {
+	if err := p.checkLeaderLocked(AcksLeader, -1); err != nil {
 		return AppendResult{}, err
 	}
 	a, found := p.log.FindDuplicate(b)
@@ -442,11 +490,12 @@ func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
 	if cfg.Mirror.IsSet() != link.IsSet() {
 		a.unflushed = append(a.unflushed, p)
 	}
+	m := p.useMirror()
 	cfg.Mirror = link
 	p.config.Store(&cfg)
 	p.opt.Mirror(p)
-	_ = p.mirror.restartLocked(a.now) // The next append and the upkeep try both again.
-	_ = p.mirror.abortTxnsLocked(a.now)
+	_ = m.restartLocked(a.now) // The next append and the upkeep try both again.
+	_ = m.abortTxnsLocked(a.now)
 }
 
 // abortTxnsLocked ends the transactions that were open when a mirror was promoted. Their markers will never come.
@@ -464,7 +513,7 @@ func (s *mirrorState) abortTxnsLocked(now time.Time) error {
 			s.hasOpenTxns.Store(true)
 			continue
 		}
-		if p.LastLoss() != nil || p.hasLossAfter(e.TxnFirst) {
+		if p.Condition().LastLoss != nil || p.StoredLosses().reachBeyond(e.TxnFirst) {
 			p.txns.logAbortAtLoss(e)
 		}
 		_, err := p.log.AppendMarker(now, newAbortMarker(e, now), v.LeaderEpoch, 0)
@@ -501,7 +550,7 @@ func (s *mirrorState) skipsMarkerLocked(b batch.Batch) (logstore.AppendResult, b
 	p := s.replica
 	_, isOpen := p.log.OpenTransaction(b.ProducerID())
 	// During a change of sides, damage may hide a transaction that the other side has copied.
-	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || len(p.storedLosses()) > 0) {
+	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || len(p.StoredLosses()) > 0) {
 		isOpen = true
 	}
 	last := p.LogEndOffset() - 1 // The caller waits for the commit of an earlier try.

@@ -81,12 +81,12 @@ func (m *Manager) MoveReplica(topic string, n int32, to *logdir.Dir) error {
 // checkMoveFits refuses a move that would fill its disk, because the producers of all replicas there would pay for
 // that. The response has only an error code, so the log says why.
 func (m *Manager) checkMoveFits(p *Partition, to *logdir.Dir) error {
-	needed := p.SizeBytes()
+	needed := p.log.Size()
 	for _, mv := range m.Moves() {
 		if mv.To == to {
 			needed -= mv.SizeBytes
 			if mv.Replica != p {
-				needed += mv.Replica.SizeBytes()
+				needed += mv.Replica.log.Size()
 			}
 		}
 	}

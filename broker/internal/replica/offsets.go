@@ -74,7 +74,7 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 	case Earliest, EarliestLocal:
 		start := p.LogStartOffset()
 		if timestampMs == EarliestLocal {
-			start = p.LocalStartOffset()
+			start = p.log.LocalStartOffset()
 		}
 		return ListOffsetResult{start, -1, p.log.EpochForOffset(start)}, nil
 	case LatestTiered, EarliestPending:
@@ -157,7 +157,7 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if err := p.view.Load().CheckIsLeader(); err != nil {
 		return err
 	}
-	if err := p.mirror.checkClientsMayWrite(); err != nil {
+	if err := p.config.Load().checkClientsMayWrite(p.topic); err != nil {
 		return err
 	}
 	if cfg := p.config.Load(); cfg.Log.Compact && !cfg.Log.Delete {

@@ -46,9 +46,6 @@ type txnGuard struct {
 	watch     state.TxnWatch
 	markers   state.MarkerOrder
 	inLeaders bool // The replica is in txnLeaders.
-	// hasAllAborts is true if the startup has found all that was synced, and the replica has been the only one since.
-	// See Partition.SyncsAborts.
-	hasAllAborts atomic.Bool
 }
 
 // OpenTxn is a transaction that may hang in a partition that this broker leads.
@@ -124,11 +121,11 @@ func (g *txnGuard) joinLeadersLocked() {
 
 // inheritLocked watches the transactions that are open when a leader epoch begins.
 func (g *txnGuard) inheritLocked(afterLoss bool) {
-	p := g.replica
+	p, c := g.replica, g.replica.Condition()
 	for _, t := range g.listOpen() {
 		g.joinLeadersLocked()
 		switch {
-		case p.isBeforeLoss(t.First), p.hasLossAfter(t.First), afterLoss && !g.hasAllAborts.Load():
+		case c.IsBeforeLoss(t.First, p.log.EpochForOffset), p.StoredLosses().reachBeyond(t.First), afterLoss && !c.HasAllAborts:
 			g.watch.Doubt(t)
 		case afterLoss:
 			g.watch.DoubtUnsynced(t)
@@ -136,11 +133,6 @@ func (g *txnGuard) inheritLocked(afterLoss bool) {
 		p.opt.txnLeaders.urgent.Store(true) // There may also be doubts from an earlier epoch.
 	}
 }
-
-// SyncsAborts reports whether an abort marker without an epoch of its own (before KIP-890) counts as written only after
-// SyncAbort. If a power cut took that marker, the producer's next commit would also commit the aborted records, so the leader
-// would have to abort that commit. With further replicas, only a power cut of all of them can take a marker, and no abort waits.
-func (p *Partition) SyncsAborts() bool { return len(p.view.Load().Replicas) == 1 }
 
 // SyncAbort makes the abort markers durable that were appended so far.
 func (p *Partition) SyncAbort() error { return p.flush(time.Now()) }
@@ -177,7 +169,7 @@ func (g *txnGuard) admitLocked(b batch.Batch, o AppendOptions) error {
 	case o.endsTxnAt == nil && !g.watch.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: commit}):
 		p.opt.txnLeaders.urgent.Store(true)
 		return ErrEarlierTxnOpen
-	case abort && p.hasLossAfter(e.TxnFirst):
+	case abort && p.StoredLosses().reachBeyond(e.TxnFirst):
 		g.logAbortAtLoss(e)
 	}
 	return nil

@@ -17,7 +17,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -27,8 +26,8 @@ import (
 // Partition connects a log (logstore.Log) to the replication state machine (package state), which makes all
 // decisions but does no I/O. Appends, follower fetches and metadata changes each become an event.
 // stepStateMachineLocked passes the event to the state machine under the owner lock, and applies the resulting
-// effects to the log. Readers normally avoid that lock: they use view, an immutable copy of the leader and
-// ISR.
+// effects to the log. Readers normally avoid that lock: they use view, an immutable copy of the leader, the
+// ISR and the replica's condition.
 //
 // See append.go for writes, read.go for reads, and follow.go for the follower's side.
 type Partition struct {
@@ -40,7 +39,7 @@ type Partition struct {
 	id           [16]byte // Topic id.
 	log          *logstore.Log
 	tiered       tiering.Partition
-	mirror       mirrorState
+	mirror       atomic.Pointer[mirrorState] // Nil for an ordinary topic.
 	txns         txnGuard
 	opt          *Options // The Manager's options.
 
@@ -49,7 +48,6 @@ type Partition struct {
 	keptAtStart bool            // See logreport.Report.Kept.
 	internal    bool            // See isInternalTopic.
 	directory   state.Directory // Where assigned places this replica.
-	full        atomic.Bool     // The replication state knows that the disk is full.
 
 	view     atomic.Pointer[state.LeaderAndISR]
 	config   atomic.Pointer[TopicConfig]
@@ -59,22 +57,9 @@ type Partition struct {
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushDue atomic.Bool           // A flush failed on a full disk, and Manager.Refresh must retry it.
 	flushing atomic.Bool           // True while a background flush is in progress.
-	damaged  atomic.Bool           // The replication state knows of a hole in the log.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 	// offlineReplicas lists the replicas in assigned whose log directory is offline or lost.
 	offlineReplicas []int32
-
-	// isOnlyUnverified is true if the replica counts as lacking records only because this startup has found it unverified. It
-	// ends with mayBeShort.
-	isOnlyUnverified atomic.Bool
-
-	// mayBeShort is true after a startup that may have lost records, until the replica becomes the leader or
-	// joins the ISR. leadsAfterLoss carries that information into the next leader epoch.
-	mayBeShort     atomic.Bool
-	leadsAfterLoss atomic.Bool
-	loss           atomic.Pointer[Loss]
-	// storedLossEpoch is controller.Partition.LossEpoch.
-	storedLossEpoch atomic.Int32
 
 	unreadable atomic.Bool // A read has failed as if files were cut or deleted.
 	repairing  atomic.Bool // A goroutine runs a Repair, and owns nextRepair.
@@ -83,10 +68,9 @@ type Partition struct {
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 	lastCopyReadMs  atomic.Int64 // When a follower's rebuild last got records from this leader.
 
-	traffic             *TrafficCounters // Shared by the replicas of the topic.
-	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
-	leaderThrottled     atomic.Bool      // TopicConfig.ThrottledLeaders has this partition.
-	slowed              atomic.Bool      // See IsSlowed. It is changed only while p.owner is held.
+	traffic             Traffic
+	leaderHighWatermark atomic.Int64 // From the last response that this replica got as a follower.
+	throttle            Throttle
 
 	// owner is the mutex that guards the replication state and serializes changes to the log.
 	// It is held during writes to the log, but not during a sync.
@@ -106,8 +90,6 @@ type Partition struct {
 		bucketStart *tiering.Start // Set during the truncation state.ToBucket.
 
 		closed bool
-
-		followerThrottled bool // TopicConfig.ThrottledFollowers has this partition.
 	}
 }
 
@@ -118,15 +100,18 @@ type watchedOffsets struct{ start, end, watermark, stable int64 }
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *TrafficCounters, o *Options) *Partition {
 	p := &Partition{
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
-		opt: o, traffic: traffic, internal: isInternalTopic(log.Topic()),
+		opt: o, traffic: Traffic{traffic, o.traffic}, internal: isInternalTopic(log.Topic()),
 	}
-	p.mirror.replica, p.txns.replica = p, p
+	p.txns.replica, p.throttle.rates, p.throttle.logger = p, &o.Throttles, o.Logger
 	p.tiered.Init(o.Tiering, tieredReplica{p}, log)
 	p.dir.Store(o.Dirs.Of(log))
+	if cfg.Mirror.IsSet() {
+		p.useMirror()
+	}
 	p.config.Store(cfg)
-	p.setThrottledLocked(cfg)
+	p.throttle.configure(cfg, p.number)
 	p.started.Store(log.StartOffset())
-	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
+	p.owner.state = state.New(node, cfg.replication(p.opt.Timing), log, state.InitialLogOffsets{
 		Start: log.StartOffset(), End: log.EndOffset(),
 		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark(),
 	})
@@ -138,13 +123,6 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 
 // unassigned is the LeaderAndISR of a replica that is neither leader nor follower yet.
 var unassigned = &state.LeaderAndISR{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1, EpochStart: -1}
-
-func (p *Partition) replicationConfig(cfg *TopicConfig) state.Config {
-	return state.Config{
-		MinISR: int32(cfg.MinISR), LagTime: p.opt.Timing.LagTime, Backoff: p.opt.Timing.Backoff,
-		FlushedOnly: cfg.commitRequiresFlush(),
-	}
-}
 
 // Topic returns the topic's name.
 func (p *Partition) Topic() string { return p.topic }
@@ -158,14 +136,14 @@ func (p *Partition) TopicID() [16]byte { return p.id }
 // LeaderAndISR returns the partition's role, leader and epochs.
 func (p *Partition) LeaderAndISR() *state.LeaderAndISR { return p.view.Load() }
 
+// Condition returns what may be wrong with the replica's log. It takes no lock.
+func (p *Partition) Condition() state.Condition { return p.view.Load().Condition }
+
 // Config returns the topic's configuration.
 func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 
 // LogStartOffset returns the first readable offset, on disk or in the bucket.
 func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
-
-// LocalStartOffset returns the first offset on this broker's disk.
-func (p *Partition) LocalStartOffset() int64 { return p.log.LocalStartOffset() }
 
 // LogEndOffset returns the offset of the next record.
 func (p *Partition) LogEndOffset() int64 { return p.log.EndOffset() }
@@ -178,17 +156,11 @@ func (p *Partition) LastStableOffset() int64 {
 	stable := p.log.LastStableOffset()
 	// The log never reports a last stable offset below its local start offset. However, an unclean election
 	// can reopen a transaction that began in tiered storage.
-	if start := p.LogStartOffset(); start < stable && stable <= p.LocalStartOffset() {
+	if start := p.LogStartOffset(); start < stable && stable <= p.log.LocalStartOffset() {
 		return min(stable, max(start, p.log.FirstUnstableOffset()))
 	}
 	return stable
 }
-
-// SizeBytes returns the size of the log's batches.
-func (p *Partition) SizeBytes() int64 { return p.log.Size() }
-
-// ProducerStates lists the known producers of the partition, ordered by producer id.
-func (p *Partition) ProducerStates() []producer.SnapshotEntry { return p.log.ProducerStates() }
 
 // FollowerProgress returns the replication progress of each follower. The list is empty if this broker is
 // not the leader.
@@ -228,7 +200,7 @@ func (p *Partition) stepStateMachine(now time.Time, ev state.Event) (flush bool)
 // The caller must perform any log syncs and network requests that the result lists. The caller must
 // hold the p.owner lock.
 func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.Effects {
-	eff := p.owner.state.Step(now, ev)
+	eff, wasCorrupt := p.owner.state.Step(now, ev), p.Condition().IsCorrupt
 	var what partitionChangeFlags
 	if eff.View {
 		v := p.owner.state.LeaderAndISR()
@@ -238,7 +210,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 			// leader's records at the same offsets for its own.
 			p.resignations.Add(1)
 		}
-		if was.IsUnverified && !v.IsUnverified {
+		if was.Condition.IsUnverified && !v.Condition.IsUnverified {
 			p.log.Store().ForgetUnverified(p.log)
 		}
 		p.opt.Metrics.countISRChange(was, v)
@@ -253,6 +225,8 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		if off := p.offline.Load(); off != nil {
 			p.reportLeaderWriteFailure(off.Err) // If the partition is idle, an offline replica can still be elected leader.
 		}
+	} else {
+		p.publishConditionLocked()
 	}
 	if eff.AssignEpoch >= 0 {
 		p.log.AssignEpoch(eff.AssignEpoch)
@@ -269,14 +243,15 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 			_ = p.handleLogErrorLocked(err)
 		}
 	}
-	if damaged := p.owner.state.Damaged(); damaged != p.damaged.Load() {
-		p.damaged.Store(damaged)
+	if p.Condition().IsCorrupt != wasCorrupt {
 		p.requestRepair()
 	}
 	if eff.AssignEpoch >= 0 {
-		_ = p.mirror.restartLocked(now) // The next append or background check retries both mirror calls.
+		if m := p.mirror.Load(); m != nil {
+			_ = m.restartLocked(now) // The next append or Manager.Refresh tries again.
+		}
 		p.beginLeaderEpochLocked(now)
-		_ = p.mirror.abortTxnsLocked(now)
+		p.abortSourceTxnsLocked(now)
 	}
 	if what&changedRole != 0 && p.config.Load().Mirror.IsSet() {
 		p.opt.Mirror(p)
@@ -285,7 +260,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.Metrics.ISRChanges.Inc()
 		p.opt.Propose(p, *eff.Propose)
 	}
-	if (p.updateSlowedLocked(now) || eff.Fetch) && p.opt.Fetch != nil {
+	if (p.throttle.update(now, p.owner.state) || eff.Fetch) && p.opt.Fetch != nil {
 		p.opt.Fetch(p)
 	}
 	if _, send := p.directoryToAssignLocked(); send && p.opt.AssignDirectory != nil {
@@ -302,6 +277,22 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.completeOffsetWaiterLocked(a)
 	}
 	return eff
+}
+
+// changeCondition is stepStateMachine for an event that has no effects.
+func (p *Partition) changeCondition(now time.Time, ev state.Event) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	p.owner.state.Step(now, ev)
+	p.publishConditionLocked()
+}
+
+func (p *Partition) publishConditionLocked() {
+	if c, v := p.owner.state.Condition(), p.view.Load(); c != v.Condition {
+		next := *v
+		next.Condition = c
+		p.view.Store(&next)
+	}
 }
 
 // notifyWatchersLocked reports changes to the fetch sessions and share groups that watch the partition.
@@ -376,8 +367,8 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		}
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
-	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.LocalStartOffset(), End: p.LogEndOffset()})
-	if damaged := p.log.Damage() != nil; damaged != p.damaged.Load() {
+	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.log.LocalStartOffset(), End: p.LogEndOffset()})
+	if damaged := p.log.Damage() != nil; damaged != p.Condition().IsCorrupt {
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: damaged})
 	}
 }
@@ -386,7 +377,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 // batch. A leader whose log has diverged can name an offset in the middle of a local batch. Truncation removes
 // the whole batch, so the follower must fetch again from the batch's base offset.
 func (p *Partition) startOfBatch(offset int64) (int64, error) {
-	start := p.LocalStartOffset()
+	start := p.log.LocalStartOffset()
 	if offset <= start || offset >= p.LogEndOffset() {
 		return offset, nil
 	}
@@ -505,11 +496,14 @@ func (p *Partition) close(now time.Time) {
 
 // setConfig applies changed settings.
 func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
+	if cfg.Mirror.IsSet() {
+		p.useMirror()
+	}
 	p.config.Store(cfg)
 	p.owner.Lock()
 	p.log.SetConfig(cfg.Log)
-	p.setThrottledLocked(cfg)
-	flush := !p.owner.closed && p.stepStateMachineLocked(now, state.ConfigChanged{Config: p.replicationConfig(cfg)}).Flush
+	p.throttle.configure(cfg, p.number)
+	flush := !p.owner.closed && p.stepStateMachineLocked(now, state.ConfigChanged{Config: cfg.replication(p.opt.Timing)}).Flush
 	p.owner.Unlock()
 	if flush {
 		p.flushInBackground()
@@ -525,10 +519,10 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
 	p.requestRepair()
-	if p.mirror.hasOpenTxns.Load() || p.mirror.startsBelowRestart() {
+	if m := p.mirror.Load(); m != nil && (m.hasOpenTxns.Load() || m.startsBelowRestart()) {
 		p.owner.Lock()
-		_ = p.mirror.restartLocked(now) // The log reports a failed write.
-		_ = p.mirror.abortTxnsLocked(now)
+		_ = m.restartLocked(now) // The log reports a failed write.
+		_ = m.abortTxnsLocked(now)
 		p.owner.Unlock()
 	}
 	if start := p.log.StartOffset(); start != p.started.Load() {

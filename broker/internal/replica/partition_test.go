@@ -64,7 +64,7 @@ func TestProduceDuplicate(t *testing.T) {
 	if got := readValues(t, p, 0, Uncommitted); got != "before once" {
 		t.Errorf("log holds %q", got)
 	}
-	if entries := p.ProducerStates(); len(entries) != 1 || entries[0].ProducerID != 7 {
+	if entries := p.log.ProducerStates(); len(entries) != 1 || entries[0].ProducerID != 7 {
 		t.Errorf("producers %+v", entries)
 	}
 }

@@ -129,17 +129,13 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	return p.read(now, q)
 }
 
-// AreFilesScarce reports whether responses already hold so many segment files open that a reader should copy
-// further records instead. See logstore.Log.AreFilesScarce.
-func (p *Partition) AreFilesScarce() bool { return p.log.AreFilesScarce() }
-
 // read retries the read if the log changed underneath it, or if the read found corruption that has since been
 // handled.
 func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
 		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrStale) {
 			p.handleDamage(now, err)
-			p.countFailedRequest(FailedFetches, err)
+			p.traffic.countFailure(FailedFetches, err)
 			return r, err
 		}
 	}
@@ -160,7 +156,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			return ReadResult{}, err
 		}
 	}
-	if v := p.view.Load(); v.IsUnverified {
+	if v := p.view.Load(); v.Condition.IsUnverified {
 		return ReadResult{}, v.CheckIsLeader()
 	} else if v.Role != state.Leader {
 		if err := p.checkNoDamage(); err != nil {

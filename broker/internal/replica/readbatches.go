@@ -46,7 +46,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	if err := p.checkNoDamage(); err != nil {
 		return logstore.BatchSpan{}, nil, err
 	}
-	if !q.MinOne && p.AreFilesScarce() { // The response has other records. These come with the next one.
+	if !q.MinOne && p.log.AreFilesScarce() { // The response has other records. These come with the next one.
 		return logstore.BatchSpan{}, nil, nil
 	}
 	log, upTo := p.log.View(), q.Isolation.limit()

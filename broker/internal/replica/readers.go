@@ -57,6 +57,3 @@ func (o *Options) readerHold(d *logdir.Dir, topic string, partition int32) (unre
 	}
 	return o.Readers.firstUnread(topic, partition), wait
 }
-
-// CompactedEnd returns the offset up to which this replica has compacted its log, or 0.
-func (p *Partition) CompactedEnd() int64 { return p.log.CompactedOffset() }

@@ -54,7 +54,7 @@ func (p *Partition) NeedsRebuild() bool {
 }
 
 func (p *Partition) needsRebuildLocked() bool {
-	return p.owner.state.RebuildReason() != state.NoRebuild && !p.owner.closed && p.Err() == nil
+	return p.Condition().Rebuild != state.NoRebuild && !p.owner.closed && p.Err() == nil
 }
 
 // NewRebuild returns a rebuild that has not begun. The caller calls Step while p.NeedsRebuild is true, and then Close.
@@ -81,7 +81,7 @@ func (r *Rebuild) Step(ctx context.Context) (progress bool, err error) {
 
 func (r *Rebuild) step(ctx context.Context) (progress bool, err error) {
 	p := r.p
-	isTiered := p.config.Load().Log.Tiered || p.LogStartOffset() < p.LocalStartOffset()
+	isTiered := p.config.Load().Log.Tiered || p.LogStartOffset() < p.log.LocalStartOffset()
 	var noRoom error
 	if r.files == nil && !isTiered {
 		noRoom = r.checkRoom()
@@ -141,7 +141,7 @@ func (r *Rebuild) step(ctx context.Context) (progress bool, err error) {
 
 // checkRoom assumes that the copy will be as large as the old log.
 func (r *Rebuild) checkRoom() error {
-	dir, needed := r.p.Dir(), r.p.SizeBytes()
+	dir, needed := r.p.Dir(), r.p.log.Size()
 	u := dir.Usage()
 	if !r.hasFilledDisk && !u.Full && (u.UsableBytes < 0 || needed <= u.UsableBytes-u.ReserveBytes) {
 		return nil
@@ -171,7 +171,7 @@ func (r *Rebuild) append(res CopyResponse) error {
 	}
 	log.Backdate(now, res.Event.WriteAge)
 	log.SetHighWatermark(res.Event.HighWatermark)
-	r.p.addToTrafficCounter(ReplicationBytesIn, len(res.Records))
+	r.p.traffic.Add(ReplicationBytesIn, len(res.Records))
 	if now.Sub(r.lastReport) >= rebuildProgressInterval {
 		r.lastReport = now
 		r.log(slog.LevelInfo, "rebuild of a replica continues", slog.Int64("offset", log.EndOffset()), slog.Int64("bytes", log.Size()))
@@ -207,7 +207,7 @@ func (r *Rebuild) finishIfComplete() error {
 	}
 	m.replaceReplica(p, next)
 	m.opt.Metrics.Rebuilds.Inc()
-	if p.damaged.Load() {
+	if p.Condition().IsCorrupt {
 		m.opt.caretakers[p.Dir()].repaired.Add(1)
 	}
 	r.log(slog.LevelInfo, "replica rebuilt", slog.Int64("bytes", log.Size()))
@@ -218,7 +218,7 @@ func (r *Rebuild) finishIfComplete() error {
 // quarantineSalvaged must run before the old log goes. That log may have records which a leader has given up: this replica was
 // away, or compaction had left it with other bytes, so that it could not refill the leader.
 func (r *Rebuild) quarantineSalvaged() error {
-	for _, loss := range r.p.storedLosses() {
+	for _, loss := range r.p.StoredLosses() {
 		if err := r.p.log.CopyToQuarantine(loss.From, loss.To); err != nil {
 			return err
 		}
@@ -239,10 +239,10 @@ func (r *Rebuild) switchLogs() (*Partition, error) {
 	if err := r.files.Switch(); err != nil {
 		return nil, p.handleLogErrorLocked(err)
 	}
-	next := newPartition(p.opt.NodeID, log, cfg, p.traffic, p.opt)
+	next := newPartition(p.opt.NodeID, log, cfg, p.traffic.topic, p.opt)
 	next.owner.state.TakeOver(p.owner.state)
 	next.trustedDir, next.keptAtStart = p.trustedDir, p.keptAtStart
-	next.mayBeShort.Store(p.mayBeShort.Load())
+	next.publishConditionLocked()
 	next.leaderHighWatermark.Store(p.leaderHighWatermark.Load())
 	return next, nil
 }

@@ -56,7 +56,7 @@ func (b *rebuilder) run(ctx context.Context, m *Manager) {
 		r := m.NewRebuild(p, fetchWithinThrottle)
 		defer r.Close()
 		for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil && ctx.Err() == nil && !b.release(p); {
-			pause = copyInSlot(ctx, r, slotsByThrottle[p.isFollowerThrottled()])
+			pause = copyInSlot(ctx, r, slotsByThrottle[isThrottled(p)])
 			if !p.NeedsRebuild() {
 				pause = 0
 			}
@@ -114,16 +114,10 @@ func copyInSlot(ctx context.Context, r *Rebuild, slots chan struct{}) time.Durat
 	}
 }
 
-func (p *Partition) isFollowerThrottled() bool {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	return p.owner.followerThrottled && p.owner.state.Role() == state.Follower
-}
-
 // fetchWithinThrottle is Options.FetchCopy at the rate of a reassignment.
 func fetchWithinThrottle(ctx context.Context, p *Partition, f state.FetchRequest) CopyResponse {
 	limiter := p.opt.Throttles.Follower
-	for p.isFollowerThrottled() && ctx.Err() == nil {
+	for isThrottled(p) && ctx.Err() == nil {
 		bytes, wait := limiter.Allowance(time.Now())
 		if bytes > 0 {
 			res := p.opt.FetchCopy(ctx, p, f)
@@ -133,4 +127,8 @@ func fetchWithinThrottle(ctx context.Context, p *Partition, f state.FetchRequest
 		_ = retry.Sleep(ctx, wait)
 	}
 	return p.opt.FetchCopy(ctx, p, f)
+}
+
+func isThrottled(p *Partition) bool {
+	return p.Throttle().AppliesToFollower() && p.LeaderAndISR().Role == state.Follower
 }

@@ -18,7 +18,7 @@ type AskReplica func(ctx context.Context, p *Partition, r repair.Request) repair
 
 // NeedsRepair reports whether the log has a corrupt range or a wrong index.
 func (p *Partition) NeedsRepair() bool {
-	return p.Err() == nil && (p.damaged.Load() || p.log.NeedsRewrite())
+	return p.Err() == nil && (p.Condition().IsCorrupt || p.log.NeedsRewrite())
 }
 
 // A Repair is one attempt to make a replica's log whole. It refills the corrupt ranges from the other replicas, and
@@ -93,7 +93,7 @@ func (r *Repair) report(view *state.LeaderAndISR, holes []logstore.Hole, result 
 	}
 	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 	if result.Filled > 0 {
-		_ = p.mirror.abortTxnsLocked(now) // One may have come back. The next append and the upkeep try again.
+		p.abortSourceTxnsLocked(now) // One may have come back.
 	}
 	return p.stepStateMachineLocked(now, state.RepairAttempted{
 		LeaderEpoch: view.LeaderEpoch, Replicas: view.Replicas, Hole: state.OffsetRange{From: holes[0].From, To: holes[0].To}, Result: result,

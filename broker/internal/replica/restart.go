@@ -58,7 +58,7 @@ func (m *Manager) UnstoredRestarts() (requests []logreport.RestartRequest) {
 		// An empty log may have taken an earlier request. One with new records has found that the source still has them.
 		end := p.LogEndOffset()
 		hasGoneOn := end >= want.To || end != want.From && end > p.LogStartOffset()
-		if current, leads := p.AsMirror(); !leads || current != log || p.mirror.storedRestart().Covers(want) || hasGoneOn {
+		if current, leads := p.AsMirror(); !leads || current != log || p.useMirror().storedRestart().Covers(want) || hasGoneOn {
 			delete(r.mu.all, log)
 		} else {
 			requests = append(requests, logreport.RestartRequest{PartitionID: p.partitionID(), Restart: want})
@@ -72,10 +72,10 @@ func (m *Manager) UnstoredRestarts() (requests []logreport.RestartRequest) {
 
 // TakeRestart empties the log if the metadata has a restart above its end.
 func (m MirrorLog) TakeRestart(now time.Time) error {
-	if !m.Partition.mirror.isBelowRestart() {
+	if !m.Partition.useMirror().isBelowRestart() {
 		return nil
 	}
-	return m.change(func() error { return m.Partition.mirror.restartLocked(now) })
+	return m.change(func() error { return m.Partition.useMirror().restartLocked(now) })
 }
 
 // Missed returns the last offsets [from, to) that the source has deleted before this link has copied them, or zeros. The log may not
@@ -86,7 +86,7 @@ func (m MirrorLog) Missed() (from, to int64) {
 	r, isRequested := requests.mu.all[m]
 	requests.mu.Unlock()
 	if !isRequested {
-		if r = p.mirror.storedRestart(); !p.mirror.startsBelowRestart() && p.LogStartOffset() < r.To {
+		if r = p.useMirror().storedRestart(); !p.useMirror().startsBelowRestart() && p.LogStartOffset() < r.To {
 			return 0, 0 // Later records have these offsets.
 		}
 	}
@@ -97,8 +97,8 @@ func (m MirrorLog) Missed() (from, to int64) {
 }
 
 func (s *mirrorState) storedRestart() (r logreport.Restart) {
-	if stored := s.restart.Load(); stored != nil {
-		r = *stored
+	if s != nil && s.restart.Load() != nil {
+		r = *s.restart.Load()
 	}
 	return r
 }
@@ -118,8 +118,8 @@ func (s *mirrorState) isBelowRestart() bool {
 // updateRestart must come before a new role or a new link of the same image. It leaves the work on the disk to the fetchers of
 // mirrors and to the upkeep, because a first copy restarts all its partitions at once.
 func (a *metadataImageApplier) updateRestart(p *Partition) {
-	if r := a.im.Restart(p.partitionID()); r != p.mirror.storedRestart() {
-		p.mirror.restart.Store(new(r))
+	if r := a.im.Restart(p.partitionID()); r != p.mirror.Load().storedRestart() {
+		p.useMirror().restart.Store(new(r))
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	p.log.AssignEpoch(p.view.Load().LeaderEpoch)
 	p.started.Store(start)
 	p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: start})
-	if p.damaged.Load() {
+	if p.Condition().IsCorrupt {
 		p.stepStateMachineLocked(now, state.DamageChanged{})
 	}
 	if end > 0 {

@@ -29,12 +29,12 @@ func TestLeaderWithAHoleTakesTheRestart(t *testing.T) {
 			err = errors.Join(err, f.Close())
 		}
 		_, _ = p.log.Scrub(0, logstore.ScrubOptions{})
-		if p.handleBackgroundLogChanges(time.Now()); err != nil || !p.damaged.Load() {
+		if p.handleBackgroundLogChanges(time.Now()); err != nil || !p.Condition().IsCorrupt {
 			t.Fatal("the leader knows no damage:", err)
 		}
 		c.storeRestart()
-		if a := mustProduce(t, p, "own"); a.Base != 100 || p.damaged.Load() {
-			t.Errorf("the record has the offset %d; damaged: %v", a.Base, p.damaged.Load())
+		if a := mustProduce(t, p, "own"); a.Base != 100 || p.Condition().IsCorrupt {
+			t.Errorf("the record has the offset %d; damaged: %v", a.Base, p.Condition().IsCorrupt)
 		}
 	})
 }

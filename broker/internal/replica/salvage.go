@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -182,7 +181,7 @@ func (m *Manager) UnstoredLosses() (losses []logreport.PartitionLoss) {
 
 func (s *salvager) unstored(p *Partition, o salvageOffer) (losses []logreport.PartitionLoss) {
 	for _, h := range o.ranges {
-		if l := (logreport.Loss{From: h.From, To: h.To, MirrorSinceMs: p.config.Load().Mirror.SinceMs}); !l.IsCoveredBy(p.storedLosses()) {
+		if l := (logreport.Loss{From: h.From, To: h.To, MirrorSinceMs: p.config.Load().Mirror.SinceMs}); !l.IsCoveredBy(p.StoredLosses()) {
 			losses = append(losses, logreport.PartitionLoss{PartitionID: p.partitionID(), Loss: l})
 		}
 	}
@@ -237,10 +236,10 @@ func (s *salvager) install(p *Partition, o salvageOffer, job *logstore.Salvage) 
 	now := time.Now()
 	p.txns.doubtSalvagedLocked(wasOpen, lost[len(lost)-1].To)
 	if p.internal { // Its coordinator never sees the lost records.
-		p.noteLossLocked(now)
+		p.stepStateMachineLocked(now, state.LossNoticed{End: p.LogEndOffset()})
 	}
 	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
-	_ = p.mirror.abortTxnsLocked(now) // The next append and the upkeep try again.
+	p.abortSourceTxnsLocked(now)
 	return err
 }
 
@@ -278,32 +277,4 @@ func (s *salvager) describe(p *Partition) (list []scrubstate.Damage) {
 
 func (p *Partition) partitionID() logreport.PartitionID {
 	return logreport.PartitionID{TopicID: p.id, Partition: p.number}
-}
-
-// storedLosses returns what any leader of the partition has given up, unless the log start offset has passed it.
-func (p *Partition) storedLosses() []logreport.Loss {
-	all := (*p.opt.salvager.stored.Load())[p.partitionID()]
-	return slices.DeleteFunc(slices.Clone(all), func(l logreport.Loss) bool { return l.To <= p.LogStartOffset() })
-}
-
-// hasLossAfter reports whether records were given up behind an offset.
-func (p *Partition) hasLossAfter(offset int64) bool {
-	return slices.ContainsFunc(p.storedLosses(), func(l logreport.Loss) bool { return l.To > offset })
-}
-
-// isLost reports whether a salvage has given up an offset.
-func (p *Partition) isLost(offset int64) bool {
-	return slices.ContainsFunc(p.storedLosses(), func(l logreport.Loss) bool { return l.From <= offset && offset < l.To })
-}
-
-// Losses returns the ranges in which compaction does not explain an offset without a batch. Without compaction that is
-// everywhere, because a repair of the metadata can take a stored loss.
-func (p *Partition) Losses() (gaps []logstore.Hole) {
-	for _, l := range p.storedLosses() {
-		gaps = append(gaps, logstore.Hole{From: l.From, To: l.To})
-	}
-	if !p.log.MayBeCompacted() {
-		gaps = append(gaps, logstore.Hole{To: math.MaxInt64})
-	}
-	return gaps
 }

@@ -50,7 +50,7 @@ func repairOnce(t *testing.T, h *testBroker, away ...int32) {
 // storeLosses does what the controller does with the report of a broker that has one partition.
 func (h *testBroker) storeLosses() {
 	for _, l := range h.m.UnstoredLosses() {
-		text, _ := json.Marshal(map[string]any{"topic_id": l.TopicID, "losses": append(h.partition().storedLosses(), l.Loss)})
+		text, _ := json.Marshal(map[string]any{"topic_id": l.TopicID, "losses": append(h.partition().StoredLosses(), l.Loss)})
 		h.c.commitMetadata(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), ResourceName: "-3", Name: "losses", Value: new(string(text))})
 	}
 }

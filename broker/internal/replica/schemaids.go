@@ -30,25 +30,25 @@ func (e *SchemasUnavailableError) Error() string {
 	return "the schema id cannot be checked now: " + e.Err.Error()
 }
 
-// schemaIDRules returns the rules for one batch.
-func (p *Partition) schemaIDRules(c SchemaIDConfig, o ProduceOptions) *batch.SchemaIDRules {
+// rules returns the rules for one batch. check is Options.CheckSchemaID.
+func (c SchemaIDConfig) rules(topic string, o ProduceOptions, check func(context.Context, schemaid.Use) (bool, error)) *batch.SchemaIDRules {
 	ctx := o.Connection
 	if ctx == nil || o.Acks == AcksNone { // Such a client may send its records and leave.
 		ctx = context.Background()
 	}
 	accepted := map[schemaid.Use]bool{} // The records may alternate between schemas.
 	return &batch.SchemaIDRules{Key: c.Key, Value: c.Value, Check: func(id schemaid.ID, isKey bool) (string, error) {
-		if p.opt.CheckSchemaID == nil {
+		if check == nil {
 			return host.MissingError("the validation of schema ids", "registry").Error(), nil
 		}
-		use := schemaid.Use{ID: id, Topic: p.topic, IsKey: isKey, Strategy: c.ValueStrategy}
+		use := schemaid.Use{ID: id, Topic: topic, IsKey: isKey, Strategy: c.ValueStrategy}
 		if isKey {
 			use.Strategy = c.KeyStrategy
 		}
 		if accepted[use] {
 			return "", nil
 		}
-		switch allowed, err := p.opt.CheckSchemaID(ctx, use); {
+		switch allowed, err := check(ctx, use); {
 		case err != nil:
 			return "", &SchemasUnavailableError{err}
 		case allowed:

@@ -100,7 +100,7 @@ func (c *caretaker) request(replicas []*Partition, bytesPerSecond int64) {
 		if !waiting[p] {
 			c.mu.queue = append(c.mu.queue, p)
 			c.mu.progress.Replicas++
-			c.mu.progress.Bytes += p.SizeBytes()
+			c.mu.progress.Bytes += p.log.Size()
 		}
 	}
 	c.mu.rate = bytesPerSecond

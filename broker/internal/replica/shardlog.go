@@ -72,7 +72,7 @@ func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.R
 // are in sync.
 func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
-	if l.p.endsAtOwnLoss() {
+	if l.p.Condition().EndsAtLoss(l.p.LogEndOffset()) {
 		// The metadata may lack the loss. The first record after it must be in the log before another replica can lead.
 		o.Acks = AcksLeader
 	}
@@ -90,7 +90,8 @@ func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (
 
 // MayLackCommits implements coordinator.LossReporter.
 func (l *coordinatorLog) MayLackCommits() bool {
-	return l.p.endsAtOwnLoss() || l.p.isBeforeLoss(l.p.LogEndOffset()-1)
+	c, end := l.p.Condition(), l.p.LogEndOffset()
+	return c.EndsAtLoss(end) || c.IsBeforeLoss(end-1, l.p.log.EpochForOffset)
 }
 
 // toCoordinatorError converts a replica's error for package coordinator. The result wraps

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -30,43 +31,63 @@ func (m *Manager) Throttles() Throttles { return m.opt.Throttles }
 // SlowsFollower reports whether this leader must keep to Throttles.Leader when it serves a follower
 // that fetches at the offset.
 func (p *Partition) SlowsFollower(now time.Time, id int32, offset int64) bool {
-	if !p.leaderThrottled.Load() || !p.lockOwnerOrGiveUp() {
+	if !p.throttle.asLeader.Load() || !p.lockOwnerOrGiveUp() {
 		return false
 	}
 	defer p.owner.Unlock()
 	return p.owner.state.MaySlowFollower(now, id, offset)
 }
 
-// ChargeLeaderThrottle records the bytes of this partition in a response to a follower. slowed is the
-// result of SlowsFollower.
-func (p *Partition) ChargeLeaderThrottle(now time.Time, bytes int, slowed bool) {
-	if p.leaderThrottled.Load() {
-		p.chargeThrottle(now, p.opt.Throttles.Leader, config.LeaderThrottledRate, bytes, slowed)
-	}
+// Throttle returns the replica's part in the throttles.
+func (p *Partition) Throttle() *Throttle { return &p.throttle }
+
+// Throttle is the part of one replica in the Throttles of its broker. Any goroutine may call the exported methods.
+type Throttle struct {
+	rates  *Throttles
+	logger *slog.Logger
+
+	asLeader, asFollower atomic.Bool // The topic's settings name the replica.
+	slowed               atomic.Bool
 }
 
 // IsSlowed reports whether this follower must keep to Throttles.Follower. Options.Fetch reports each change.
-func (p *Partition) IsSlowed() bool { return p.slowed.Load() }
+func (t *Throttle) IsSlowed() bool { return t.slowed.Load() }
 
-func (p *Partition) chargeThrottle(now time.Time, l *throttle.Limiter, setting string, bytes int, slowed bool) {
+// AppliesToFollower reports whether TopicConfig.ThrottledFollowers has the replica.
+func (t *Throttle) AppliesToFollower() bool { return t.asFollower.Load() }
+
+// ChargeLeader records the bytes of this partition in a response to a follower. slowed is the result of
+// Partition.SlowsFollower.
+func (t *Throttle) ChargeLeader(now time.Time, bytes int, slowed bool) {
+	if t.asLeader.Load() {
+		t.charge(now, t.rates.Leader, config.LeaderThrottledRate, bytes, slowed)
+	}
+}
+
+func (t *Throttle) chargeFollower(now time.Time, bytes int) {
+	if t.asFollower.Load() {
+		t.charge(now, t.rates.Follower, config.FollowerThrottledRate, bytes, t.IsSlowed())
+	}
+}
+
+func (t *Throttle) charge(now time.Time, l *throttle.Limiter, setting string, bytes int, slowed bool) {
 	switch {
 	case bytes == 0:
 	case slowed:
 		l.Charge(now, bytes)
 	case l.Count(now, bytes):
-		p.opt.Logger.Warn("throttled replicas make no progress, because the traffic of in-sync replicas alone exceeds the rate; raise it",
+		t.logger.Warn("throttled replicas make no progress, because the traffic of in-sync replicas alone exceeds the rate; raise it",
 			slog.String("setting", setting), slog.Int64("bytes_per_second", l.Rate()))
 	}
 }
 
-// setThrottledLocked notes whether the settings of the topic name this replica.
-func (p *Partition) setThrottledLocked(cfg *TopicConfig) {
-	p.leaderThrottled.Store(cfg.ThrottledLeaders.Has(p.number))
-	p.owner.followerThrottled = cfg.ThrottledFollowers.Has(p.number)
+func (t *Throttle) configure(cfg *TopicConfig, partition int32) {
+	t.asLeader.Store(cfg.ThrottledLeaders.Has(partition))
+	t.asFollower.Store(cfg.ThrottledFollowers.Has(partition))
 }
 
-// updateSlowedLocked updates the result of IsSlowed, and reports whether it has changed.
-func (p *Partition) updateSlowedLocked(now time.Time) bool {
-	slowed := p.owner.followerThrottled && p.owner.state.Role() == state.Follower && p.owner.state.MaySlowItself(now)
-	return slowed != p.slowed.Load() && p.slowed.CompareAndSwap(!slowed, slowed)
+// update sets the result of IsSlowed, and reports whether it has changed.
+func (t *Throttle) update(now time.Time, s *state.ReplicaStateMachine) bool {
+	slowed := t.asFollower.Load() && s.Role() == state.Follower && s.MaySlowItself(now)
+	return slowed != t.slowed.Load() && t.slowed.CompareAndSwap(!slowed, slowed)
 }

@@ -31,35 +31,45 @@ const (
 // concurrent use.
 type TrafficCounters [trafficCounterCount]atomic.Int64
 
-// addToTrafficCounter adds n to a counter of the topic and to the same counter of the broker. The broker's
-// total is kept separately, because a sum over all topics would decrease when a topic is deleted.
-func (p *Partition) addToTrafficCounter(counter TrafficCounterKind, n int) {
+// Traffic counts for one topic and for the whole broker. The broker's total is kept separately, because a sum over all
+// topics would decrease when a topic is deleted.
+type Traffic struct{ topic, broker *TrafficCounters }
+
+// Add adds n to a counter.
+func (t Traffic) Add(counter TrafficCounterKind, n int) {
 	if n > 0 {
-		p.traffic[counter].Add(int64(n))
-		p.opt.traffic[counter].Add(int64(n))
+		t.topic[counter].Add(int64(n))
+		t.broker[counter].Add(int64(n))
 	}
 }
 
-// countFailedRequest increments the counter if err is not nil. Like Kafka, it ignores errors that only
+func (t Traffic) countAppend(bytes, records int) {
+	t.Add(BytesIn, bytes)
+	t.Add(RecordsIn, records)
+}
+
+// countFailure increments the counter if err is not nil. Like Kafka, it ignores errors that only
 // mean that the client's view of the partition is outdated.
-func (p *Partition) countFailedRequest(counter TrafficCounterKind, err error) {
+func (t Traffic) countFailure(counter TrafficCounterKind, err error) {
 	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
 		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) && !isErrorOfType[*FollowerBehindError](err) {
-		p.addToTrafficCounter(counter, 1)
+		t.Add(counter, 1)
 	}
 }
 
-// CountFetchTraffic adds one fetch and its bytes to the traffic counters. The caller calls it once
-// for each fetch response that includes this partition. Read cannot do the counting, because a
-// waiting fetch reads the same records several times.
-func (p *Partition) CountFetchTraffic(bytes int, byFollower bool) {
-	p.addToTrafficCounter(Fetches, 1)
+// CountFetch adds one fetch and its bytes. The caller calls it once for each partition of a fetch response.
+// Partition.Read cannot do the counting, because a waiting fetch reads the same records several times.
+func (t Traffic) CountFetch(bytes int, byFollower bool) {
+	t.Add(Fetches, 1)
 	if byFollower {
-		p.addToTrafficCounter(ReplicationBytesOut, bytes)
+		t.Add(ReplicationBytesOut, bytes)
 	} else {
-		p.addToTrafficCounter(BytesOut, bytes)
+		t.Add(BytesOut, bytes)
 	}
 }
+
+// Traffic returns the counters of the replica's topic.
+func (p *Partition) Traffic() Traffic { return p.traffic }
 
 // FollowerLag returns how many committed records this follower lacked after its last fetch. It is 0
 // for a leader.

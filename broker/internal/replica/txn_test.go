@@ -51,8 +51,8 @@ func TestShardLogInTransactions(t *testing.T) {
 	if len(got) != 3 || !got[0].IsTransactional() || got[0].ProducerID() != 7 || got[0].IsControl() || !got[2].IsControl() || got[2].ProducerEpoch() != 2 {
 		t.Errorf("the log holds %d batches: %v", len(got), got)
 	}
-	if p.ProducerStates()[0].CoordinatorEpoch != 3 {
-		t.Errorf("producers: %+v", p.ProducerStates())
+	if p.log.ProducerStates()[0].CoordinatorEpoch != 3 {
+		t.Errorf("producers: %+v", p.log.ProducerStates())
 	}
 }
 
@@ -148,7 +148,7 @@ func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
 		replicateOnce(t, h, c.homes[1])
 		replicateOnce(t, h, c.homes[1])
 		damageHeaderAt(t, h, len(first))
-		p.mirror.hasOpenTxns.Store(true)
+		p.useMirror().hasOpenTxns.Store(true)
 		if own, other := produce(txnBatch(7, 0, "own")), produce(txnBatch(8, 0, "other")); !errors.Is(own, ErrEarlierTxnOpen) || other != nil {
 			t.Errorf("the namesake gets %v, and another producer %v", own, other)
 		}
@@ -171,7 +171,7 @@ func TestLateAbortWaitsForItsLocalNamesake(t *testing.T) {
 	if err := p.log.AdvanceStartOffset(1); err != nil {
 		t.Fatal(err)
 	}
-	p.mirror.hasOpenTxns.Store(true)
+	p.useMirror().hasOpenTxns.Store(true)
 	if produce(7, 1); p.LogEndOffset() != 3 {
 		t.Error("the abort has come within the local transaction")
 	}

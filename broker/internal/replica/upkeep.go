@@ -128,7 +128,7 @@ func (c *caretaker) refresh(now time.Time, p *Partition, full bool) {
 	}
 	p.handleBackgroundLogChanges(now)
 	c.scrubIfUnreadable(p)
-	if !full && p.full.Load() {
+	if !full && p.Condition().IsDiskFull {
 		p.owner.Lock()
 		p.setFullLocked(now, false)
 		p.owner.Unlock()
@@ -136,7 +136,7 @@ func (c *caretaker) refresh(now time.Time, p *Partition, full bool) {
 	if p.flushDue.Swap(false) {
 		p.flushInBackground()
 	}
-	if p.full.Load() || p.unreadable.Load() {
+	if p.Condition().IsDiskFull || p.unreadable.Load() {
 		p.requestRefresh()
 	}
 }

@@ -245,7 +245,7 @@ func TestReplicasTakeTurnsAtRefreshes(t *testing.T) {
 	p.owner.Lock()
 	p.setFullLocked(time.Now(), true)
 	p.owner.Unlock()
-	if h.m.Refresh(time.Now(), h.m.dirs.Metadata); p.full.Load() {
+	if h.m.Refresh(time.Now(), h.m.dirs.Metadata); p.Condition().IsDiskFull {
 		t.Error("a replica that refuses records has waited for its turn, although the disk has room")
 	}
 }

@@ -242,7 +242,7 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	first := headers[inflight.BatchIndexForOffset(batches, deliveries[0].First)]
 	last := headers[inflight.BatchIndexForOffset(batches, deliveries[len(deliveries)-1].End-1)]
 	span.ShrinkToByteRange(first.Position, last.Position+last.SizeBytes)
-	p.replica.CountFetchTraffic(span.Len(), false)
+	p.replica.Traffic().CountFetch(span.Len(), false)
 	return deliveries, span, nil
 }
 

@@ -200,7 +200,7 @@ func moveMetrics() []*metricDefinition {
 		},
 		{
 			own: "moldau_replica_slowed_followers", help: "Followers here that are throttled and not in sync.",
-			from: partitionSumMetric(hasLocalReplica, func(p scrapedPartition) int { return boolToInt(p.replica.IsSlowed()) }),
+			from: partitionSumMetric(hasLocalReplica, func(p scrapedPartition) int { return boolToInt(p.replica.Throttle().IsSlowed()) }),
 		},
 		{
 			own: "moldau_replica_throttle_bytes_per_second", help: "The replication throttle of the leaders or followers here; absent without one.",

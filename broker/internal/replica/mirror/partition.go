@@ -361,7 +361,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	if r.Reason == mirrorstate.Unreachable && now.Sub(p.mu.failingSince) < mirrorstate.FailoverTime && !p.router.isSilent.Load() {
 		r.Reason, r.Detail = mirrorstate.Waiting, "retrying, as after a change of leaders at the source: "+r.Detail
 	}
-	if p.log.Partition.LastLoss() != nil {
+	if p.log.Partition.Condition().LastLoss != nil {
 		r.MayBeShort = r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
 	}
 	if loss := p.log.Partition.KnownLoss(); loss != nil {

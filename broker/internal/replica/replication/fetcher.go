@@ -431,7 +431,7 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 			if p.OnFetchResponse(now, toFetchResponseEvent(part.asked, rp), rp.RecordBatches, leaderEpochs(rp)...) {
 				outside = append(outside, p)
 			}
-			if rp.ErrorCode == 0 && rp.DivergingEpoch.Epoch >= 0 && p.LacksRecords() {
+			if rp.ErrorCode == 0 && rp.DivergingEpoch.Epoch >= 0 && p.Condition().LacksRecords() {
 				// The replica has ignored this high watermark, and is complete only after it has reached one. If the
 				// partition is idle, the leader tells it again only in a new session.
 				f.session.OnFetchFailed()

@@ -81,7 +81,7 @@ func NewFetcherManager(o FetcherOptions) *FetcherManager {
 // OnPartitionChanged tells the fetchers that p has a new leader, or that the parameters of its next
 // fetch have changed. It does not block, so the caller may hold the partition's lock.
 func (f *FetcherManager) OnPartitionChanged(p *replica.Partition) {
-	from := source{p.LeaderAndISR().Leader, p.IsSlowed(), p.IsJournal()}
+	from := source{p.LeaderAndISR().Leader, p.Throttle().IsSlowed(), p.IsJournal()}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	was := f.mu.at[p]

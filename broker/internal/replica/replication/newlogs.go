@@ -33,7 +33,7 @@ func (q *newLogQueue) forget(p *replica.Partition) { delete(q.waits, p) }
 // mayAppend reports whether p gets the records of this response. If not, p waits. left counts down the logs that the
 // response may still create.
 func (q *newLogQueue) mayAppend(p *replica.Partition, left *int) bool {
-	if _, hasWaited := q.waits[p]; hasWaited || p.HasFiles() {
+	if _, hasWaited := q.waits[p]; hasWaited || p.Log().HasFiles() {
 		q.forget(p)
 		return true
 	}

@@ -32,11 +32,8 @@ type RepairAttempted struct {
 	Hole        OffsetRange // The first one.
 }
 
-// Damaged reports whether the log has a corrupt range.
-func (s *ReplicaStateMachine) Damaged() bool { return s.damaged }
-
 // awaitsRepair reports whether another replica may be able to repair the log.
-func (s *ReplicaStateMachine) awaitsRepair() bool { return s.damaged && !s.sharesDamage }
+func (s *ReplicaStateMachine) awaitsRepair() bool { return s.cond.IsCorrupt && !s.sharesDamage }
 
 // stepsAside reports whether the replica must be no candidate for leadership because of a corrupt range.
 func (s *ReplicaStateMachine) stepsAside() bool {
@@ -58,8 +55,8 @@ func (s *ReplicaStateMachine) mayAskForElection() bool {
 
 func (s *ReplicaStateMachine) onDamageChanged(ev DamageChanged) Effects {
 	eff := newEmptyEffects()
-	s.damaged, eff.Fetch = ev.Damaged, s.damaged && !ev.Damaged
-	if !s.damaged {
+	s.cond.IsCorrupt, eff.Fetch = ev.Damaged, s.cond.IsCorrupt && !ev.Damaged
+	if !s.cond.IsCorrupt {
 		s.sharesDamage, s.unrepairable, s.fetch.compare, s.hasAskedForElection = false, nil, false, false
 	}
 	return eff
@@ -67,7 +64,7 @@ func (s *ReplicaStateMachine) onDamageChanged(ev DamageChanged) Effects {
 
 func (s *ReplicaStateMachine) onRepairAttempted(ev RepairAttempted) Effects {
 	eff := newEmptyEffects()
-	if !s.damaged || ev.Filled > 0 || ev.LeaderEpoch != s.known.LeaderEpoch || !slices.Equal(ev.Replicas, s.known.Replicas) {
+	if !s.cond.IsCorrupt || ev.Filled > 0 || ev.LeaderEpoch != s.known.LeaderEpoch || !slices.Equal(ev.Replicas, s.known.Replicas) {
 		return eff
 	}
 	if s.role == Leader {

@@ -24,29 +24,20 @@ const (
 	DirUnsupported
 )
 
-// lossState says whether the log has all committed records that it ever had.
-type lossState int8
-
-const (
-	intact  lossState = iota
-	lacking           // The log may lack such records.
-	copied            // The log has since reached a leader's high watermark.
-)
-
 // onDirectoryReceived runs before the replica adopts the metadata a.
 func (s *ReplicaStateMachine) onDirectoryReceived(a PartitionMetadataReceived) {
 	switch {
 	case s.known.PartitionEpoch < 0 && a.Directory == DirLost:
-		s.loss = lacking // The disk is new, or an earlier process has reported a loss.
+		s.cond.loss = lacking // The disk is new, or an earlier process has reported a loss.
 	case s.known.Directory == DirLost && a.Leader == s.node && a.Unclean:
-		s.loss, s.isGone = intact, false // An operator has accepted the loss.
+		s.cond.loss, s.cond.isGone = intact, false // An operator has accepted the loss.
 	}
 }
 
 // endLossIfRepaired makes the replica a candidate again if no other replica can have more committed
 // records.
 func (s *ReplicaStateMachine) endLossIfRepaired() {
-	if s.loss == intact {
+	if s.cond.loss == intact {
 		return
 	}
 	a := &s.known
@@ -55,20 +46,17 @@ func (s *ReplicaStateMachine) endLossIfRepaired() {
 	// replica can then be elected only after a leader has added it to the ISR.
 	withdrawn := a.Directory == DirLost && a.Leader >= 0 && !slices.Contains(a.ELR, s.node)
 	// An only replica goes on with what is left. If nothing is, its disk may only be unmounted, and new records would take the offsets of the old.
-	isBestLeft := len(a.Replicas) == 1 && (!s.isGone || a.Directory == DirUnsupported)
-	if isBestLeft || s.loss == copied && (withdrawn || a.Directory == DirUnsupported) {
-		s.loss, s.isGone = intact, false
+	isBestLeft := len(a.Replicas) == 1 && (!s.cond.isGone || a.Directory == DirUnsupported)
+	if isBestLeft || s.cond.loss == copied && (withdrawn || a.Directory == DirUnsupported) {
+		s.cond.loss, s.cond.isGone = intact, false
 	}
 }
-
-// LacksRecords reports whether the replica has lost records and has not copied them again yet.
-func (s *ReplicaStateMachine) LacksRecords() bool { return s.loss != intact }
 
 // DirectoryToAssign returns DirHere or DirLost, and whether the caller must send that directory to the
 // controller (AssignReplicasToDirs). The caller repeats the request until the metadata agrees, so a lost
 // or late request does no lasting harm.
 func (s *ReplicaStateMachine) DirectoryToAssign() (d Directory, send bool) {
-	if s.LacksRecords() || s.stepsAside() || s.makesRoom() {
+	if s.cond.LacksRecords() || s.stepsAside() || s.makesRoom() {
 		d = DirLost
 	}
 	return d, s.role != Idle && s.known.Directory != d && s.known.Directory != DirUnsupported

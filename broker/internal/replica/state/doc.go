@@ -16,8 +16,8 @@
 // reproduce every decision that could lose data.
 //
 // Start reading at event.go (inputs and outputs), then leader.go (the high watermark), isr.go (the
-// in-sync replicas), follower.go (fetching and truncation), directory.go (a replica that has lost
-// records), damage.go (a replica with damaged records) and rebuild.go (a follower that copies its log again).
+// in-sync replicas), follower.go (fetching and truncation), condition.go (what may be wrong with a log), directory.go (a
+// replica that has lost records), damage.go (a corrupt replica) and rebuild.go (a follower that copies its log again).
 //
 // Other packages handle the log (logstore), locking and waiting (replica), requests between brokers
 // (replication) and leader elections (controller).

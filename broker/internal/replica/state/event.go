@@ -121,10 +121,6 @@ type FollowerFetchServed struct {
 // this check at intervals of replica.lag.time.max.ms / 2.
 type ISRCheckTick struct{}
 
-// LossNoticed says that the leader may lack committed records since its present epoch began. It tells the controller, so
-// that later leaders know it.
-type LossNoticed struct{}
-
 // AlterPartitionResponseReceived carries the controller's response to a proposed ISR change.
 type AlterPartitionResponseReceived struct {
 	Proposal uint64
@@ -240,7 +236,6 @@ func (LowWatermarkWaitRequested) isEvent()      {}
 func (OffsetWaitCanceled) isEvent()             {}
 func (FollowerFetchServed) isEvent()            {}
 func (ISRCheckTick) isEvent()                   {}
-func (LossNoticed) isEvent()                    {}
 func (AlterPartitionResponseReceived) isEvent() {}
 func (FetchResponseReceived) isEvent()          {}
 func (LeaderOffsetsReceived) isEvent()          {}

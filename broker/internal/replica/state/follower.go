@@ -164,7 +164,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 	s.confirmedEpoch = s.known.LeaderEpoch
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
 	switch {
-	case s.awaitsRepair(), s.stale != NoRebuild, s.isUnverified: // It has only compared its log.
+	case s.awaitsRepair(), s.stale != NoRebuild, s.cond.IsUnverified: // It has only compared its log.
 	case ev.NoRoom:
 		s.startFetchBackoff(now)
 	case ev.Records && s.hasOnlyDeletedRecords(ev.LogStart):
@@ -245,11 +245,11 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 		panic("BUG: log truncated, which was not asked for")
 	}
 	eff := newEmptyEffects()
-	if s.damaged && ev.End < s.end {
-		s.loss = lacking // A start cannot tell the epochs in a hole, so it may only have looked diverged.
+	if s.cond.IsCorrupt && ev.End < s.end {
+		s.cond.loss = lacking // A start cannot tell the epochs in a hole, so it may only have looked diverged.
 	}
 	if ev.End == ev.LocalStart {
-		s.stale, s.isUnverified, eff.View = NoRebuild, false, s.isUnverified
+		s.stale, s.cond.IsUnverified, eff.View = NoRebuild, false, s.cond.IsUnverified
 	} else if ev.End < s.end && s.lacksValuesAt(ev.End) { // The cleaner may have advanced since the request.
 		s.stale = LacksValues
 	}
@@ -312,7 +312,7 @@ func (s *ReplicaStateMachine) onLeaderOffsetsReceived(now time.Time, ev LeaderOf
 		// The leader has already deleted the records that this follower needs next, so restart
 		// the log at the leader's start offset.
 		s.requestTruncation(Fully, ev.Start, &eff)
-	case s.isUnverified && s.log.LastEpoch() > s.known.LeaderEpoch:
+	case s.cond.IsUnverified && s.log.LastEpoch() > s.known.LeaderEpoch:
 		// Without seals, no checksum covers the epoch of a batch. The leader cannot compare one that it has not reached.
 		_, end := s.log.EndOffsetForEpoch(s.known.LeaderEpoch)
 		s.requestTruncation(To, max(end, s.start), &eff)
@@ -355,8 +355,8 @@ func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(now time.Time, eff
 	if s.end >= s.fetch.leaderHW {
 		s.fetch.caughtUp = now
 	}
-	if s.loss == lacking && s.end >= s.fetch.leaderHW && !s.isUnverified {
-		s.loss = copied
+	if s.cond.loss == lacking && s.end >= s.fetch.leaderHW && !s.cond.IsUnverified {
+		s.cond.loss = copied
 	}
 	// The log start offset must not pass the high watermark, because records above the high
 	// watermark may still be truncated.

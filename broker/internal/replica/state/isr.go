@@ -70,7 +70,7 @@ func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 // NeedsISRCheck reports whether an ISRCheckTick could change anything, now or later. The passage of time alone
 // never turns the result from false to true, so an idle partition needs no ticks.
 func (s *ReplicaStateMachine) NeedsISRCheck() bool {
-	if s.role == Leader && s.isLossUntold {
+	if s.role == Leader && s.cond.isLossUntold {
 		return true
 	}
 	if s.role != Leader || len(s.followers) == 0 {
@@ -117,20 +117,10 @@ func (s *ReplicaStateMachine) onISRCheckTick(now time.Time) Effects {
 	return eff
 }
 
-func (s *ReplicaStateMachine) onLossNoticed() Effects {
-	eff := newEmptyEffects()
-	if s.role == Leader {
-		s.lossEpoch, s.isLossUntold = s.known.LeaderEpoch, true
-		eff.View = true
-		s.tellLoss(&eff)
-	}
-	return eff
-}
-
 // tellLoss reports a loss of records to the controller by proposing the unchanged ISR. It cannot wait for the
 // next real ISR change, because a leader without followers never has one.
 func (s *ReplicaStateMachine) tellLoss(eff *Effects) {
-	if s.isLossUntold && s.pending == nil {
+	if s.cond.isLossUntold && s.pending == nil {
 		s.proposeISR(s.isr, -1, eff)
 	}
 }
@@ -176,7 +166,7 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 			return newEmptyEffects()
 		}
 		if s.pending.LossEpoch == s.lossEpoch {
-			s.isLossUntold = false
+			s.cond.isLossUntold = false
 		}
 		s.pending = nil
 		s.noteEligibleReplicas(ev.ISR)

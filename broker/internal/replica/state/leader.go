@@ -70,7 +70,7 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 	}
 	s.role = Leader
 	s.known, s.confirmedEpoch = a, a.LeaderEpoch
-	s.fetch, s.stale, s.unrepairable, s.isUnverified = followerFetchState{}, NoRebuild, nil, false
+	s.fetch, s.stale, s.unrepairable, s.cond.IsUnverified = followerFetchState{}, NoRebuild, nil, false
 	s.rebuildFollowerList(a.Replicas)
 	s.setISR(a.ISR)
 	if newEpoch {

@@ -10,7 +10,7 @@ import "slices"
 
 // noteNewCopy runs after the replica has adopted new metadata.
 func (s *ReplicaStateMachine) noteNewCopy() {
-	isFilled := s.LacksRecords() || slices.Contains(s.known.Adding, s.node)
+	isFilled := s.cond.LacksRecords() || slices.Contains(s.known.Adding, s.node)
 	s.isNewCopy = s.role == Follower && !s.IsInSyncByMetadata() && (s.isNewCopy || isFilled)
 }
 

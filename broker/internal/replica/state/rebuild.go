@@ -123,7 +123,7 @@ const (
 // RebuildReason returns NoRebuild unless the replica is a follower that must copy its log again.
 func (s *ReplicaStateMachine) RebuildReason() RebuildReason {
 	switch {
-	case s.isUnverified:
+	case s.cond.IsUnverified:
 		return Unverified
 	case s.stale == NoRebuild && s.unrepairable != nil:
 		return Unrepairable
@@ -133,7 +133,7 @@ func (s *ReplicaStateMachine) RebuildReason() RebuildReason {
 
 func (s *ReplicaStateMachine) onLogUnverified() Effects {
 	eff := newEmptyEffects()
-	s.isUnverified, s.loss, eff.View = true, lacking, true
+	s.cond.IsUnverified, s.cond.loss, eff.View = true, lacking, true
 	return eff
 }
 
@@ -197,7 +197,7 @@ func (s *ReplicaStateMachine) mayBeOverruled(c *Copy) bool {
 
 // CopyStart returns the offset at which BeginCopy creates the copy.
 func (s *ReplicaStateMachine) CopyStart() int64 {
-	if s.isUnverified { // It may have lost its first segments.
+	if s.cond.IsUnverified { // It may have lost its first segments.
 		return s.fetch.leaderStart
 	}
 	return max(s.start, s.fetch.leaderStart)
@@ -221,21 +221,13 @@ func (s *ReplicaStateMachine) onCopyImpossible(ev CopyImpossible) Effects {
 	if _, ok := s.NextCopyRequest(nil); !ok || !s.fetch.isPrefix || !ev.IsTiered && !s.MayRebuildInPlace() {
 		return eff
 	}
-	if s.loss = lacking; s.RebuildReason() == Unrepairable {
+	if s.cond.loss = lacking; s.RebuildReason() == Unrepairable {
 		s.requestTruncation(To, max(s.unrepairable.From, s.start), &eff)
 	} else {
 		s.requestTruncation(Fully, min(s.start, s.CopyStart()), &eff)
 	}
 	eff.Truncate.BelowHW, eff.Truncate.IsRedundant = false, true
 	return eff
-}
-
-// TakeOver makes a new state machine, that of a rebuilt log, remember what the replica has told the controller or still
-// must tell it. The caller then passes the partition's metadata again.
-func (s *ReplicaStateMachine) TakeOver(old *ReplicaStateMachine) {
-	s.known, s.confirmedEpoch, s.isNewCopy = old.known, old.known.LeaderEpoch, old.isNewCopy
-	s.lossEpoch, s.isLossUntold = old.lossEpoch, old.isLossUntold
-	s.loss = old.loss
 }
 
 // maxCopyPause is how long a leader keeps all deletions for a rebuild that has stopped reading.

@@ -166,7 +166,7 @@ func TestLogWithoutASecondCopyIsDroppedOnlyIfThatIsSafe(t *testing.T) {
 		}
 		s.copyFrom(nil, FetchResponseReceived{}, BeginCopy)
 		cut := s.Step(epoch0, CopyImpossible{IsTiered: c.isTiered}).Truncate
-		if cut.Kind != c.want || c.want == To && (cut.Offset != 4 || !s.LacksRecords() || s.MayCutCommitted(cut)) {
+		if cut.Kind != c.want || c.want == To && (cut.Offset != 4 || !s.cond.LacksRecords() || s.MayCutCommitted(cut)) {
 			t.Errorf("%s: the truncation is %+v", name, cut)
 		}
 	}

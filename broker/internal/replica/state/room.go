@@ -18,7 +18,7 @@ func (RoomChanged) isEvent() {}
 // makesRoom reports whether the replica must be no candidate for leadership because its disk is full.
 func (s *ReplicaStateMachine) makesRoom() bool {
 	a := &s.known
-	if !s.full || a.Leader < 0 || s.role == Leader && !a.Substitute {
+	if !s.cond.IsDiskFull || a.Leader < 0 || s.role == Leader && !a.Substitute {
 		return false
 	}
 	others := len(a.ISR)

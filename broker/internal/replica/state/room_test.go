@@ -15,7 +15,7 @@ func TestFullReplicaStepsAsideOnlyIfOthersSuffice(t *testing.T) {
 		"it has left, and one remains":    {2, []int32{2}, false},
 		"the partition has lost its lead": {-1, []int32{2, 3}, false},
 	} {
-		s := &ReplicaStateMachine{node: 1, cfg: Config{MinISR: 2}, role: Follower, full: true}
+		s := &ReplicaStateMachine{node: 1, cfg: Config{MinISR: 2}, role: Follower, cond: Condition{IsDiskFull: true}}
 		if s.known = (PartitionMetadataReceived{Leader: tc.leader, ISR: tc.isr, Substitute: true}); tc.leader == 1 {
 			s.role = Leader
 		}

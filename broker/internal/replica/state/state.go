@@ -81,10 +81,9 @@ type ReplicaStateMachine struct {
 	// disk. hw is the high watermark.
 	start, end, flushed, hw int64
 
-	// lossEpoch is the leader epoch of the last LossNoticed event, or 0. isLossUntold is true until the
-	// controller has accepted an ISR proposal that reports this epoch.
-	lossEpoch    int32
-	isLossUntold bool
+	cond Condition // Without the field Rebuild, which Condition derives.
+	// lossEpoch is the leader epoch of the last loss that this replica has had to report, or 0.
+	lossEpoch int32
 
 	// The following fields are used only while this broker is the leader.
 	isr        []int32 // The ISR as committed by the controller. It is shared, so it is only replaced.
@@ -107,24 +106,17 @@ type ReplicaStateMachine struct {
 	// confirmedEpoch is the last leader epoch in which the log is known to have agreed with the leader's, or 0.
 	confirmedEpoch int32
 	role           Role
-	loss           lossState
 	// stale is the reason why compaction forces this follower to copy the whole log again, or NoRebuild.
-	stale        RebuildReason
-	isUnverified bool // See LogUnverified.
-	isGone       bool // See RecordsLost.All. It ends with the loss.
-	// damaged is true if the log has a corrupt range. sharesDamage is true if the last repair has shown that neither the
-	// leader nor, for a leader, any in-sync replica can read its ranges.
-	damaged, sharesDamage bool
+	stale RebuildReason
+	// sharesDamage is true if the last repair has shown that neither the leader nor, for a leader, any in-sync replica
+	// can read the corrupt ranges.
+	sharesDamage bool
 	// hasAskedForElection is true once the leader of the epoch askedInEpoch has stepped aside without a substitute.
 	hasAskedForElection bool
 	askedInEpoch        int32
 	// isNewCopy is true while a new or emptied replica has not yet synced the records that it copied. See
 	// newcopy.go.
 	isNewCopy bool
-	// full is true from the time a full disk rejects a write until the disk has free space again.
-	full bool
-	// forced is true while this broker leads after an unclean election.
-	forced bool
 }
 
 // New returns the initial replication state of a replica. node is this broker's id.
@@ -174,7 +166,7 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	case DamageChanged:
 		return s.onDamageChanged(ev)
 	case RoomChanged:
-		s.full = ev.Full
+		s.cond.IsDiskFull = ev.Full
 		return newEmptyEffects()
 	case RepairAttempted:
 		return s.onRepairAttempted(ev)
@@ -185,7 +177,7 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	case LogUnverified:
 		return s.onLogUnverified()
 	case RecordsLost:
-		s.loss, s.isGone = lacking, s.isGone || ev.All
+		s.cond.loss, s.cond.isGone = lacking, s.cond.isGone || ev.All
 		return newEmptyEffects()
 	case LogStartAdvanced:
 		return s.onLogStartAdvanced(ev)
@@ -198,7 +190,11 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	case ISRCheckTick:
 		return s.onISRCheckTick(now)
 	case LossNoticed:
-		return s.onLossNoticed()
+		return s.onLossNoticed(ev)
+	case LogOpened:
+		return s.onLogOpened(ev)
+	case AssignmentChanged:
+		return s.onAssignmentChanged(ev)
 	case AlterPartitionResponseReceived:
 		return s.onAlterPartitionResponse(now, ev)
 	case FetchResponseReceived:
@@ -224,7 +220,6 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 		return newEmptyEffects()
 	}
 	s.onDirectoryReceived(a)
-	s.forced = a.Leader == s.node && (s.forced || a.Unclean)
 	var eff Effects
 	if a.Leader == s.node {
 		eff = s.becomeLeader(now, a)

@@ -3,15 +3,11 @@ package state
 import "slices"
 
 // LeaderAndISR is an immutable snapshot of a partition's leader, epochs and ISR, and of this
-// broker's role.
+// replica's role and condition.
 type LeaderAndISR struct {
 	Role Role
 	// InSync is true if the newest metadata has this broker in the ISR.
-	InSync bool
-	// IsLossUntold is true from a LossNoticed until a controller has accepted the report.
-	IsLossUntold bool
-	// IsUnverified is true from a LogUnverified until the log is empty or leads. Consumers must not read it.
-	IsUnverified   bool
+	InSync         bool
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
 	PartitionEpoch int32
@@ -21,6 +17,8 @@ type LeaderAndISR struct {
 	ISR []int32
 	// EpochStart is the end of the log when the leader epoch began; -1 at a follower.
 	EpochStart int64
+	// Condition is here so that a reader gets it together with the role.
+	Condition Condition
 }
 
 // LeaderAndISR returns a snapshot of the partition's leader, epochs and ISR. When Step returns with
@@ -30,7 +28,7 @@ func (s *ReplicaStateMachine) LeaderAndISR() *LeaderAndISR {
 		Role: s.role, Leader: s.known.Leader,
 		LeaderEpoch: s.known.LeaderEpoch, PartitionEpoch: s.known.PartitionEpoch,
 		Replicas: s.known.Replicas, Adding: s.known.Adding,
-		ISR: s.isr, InSync: s.IsInSyncByMetadata(), IsLossUntold: s.isLossUntold, IsUnverified: s.isUnverified, EpochStart: s.epochStart,
+		ISR: s.isr, InSync: s.IsInSyncByMetadata(), EpochStart: s.epochStart, Condition: s.Condition(),
 	}
 }
 
@@ -76,3 +74,8 @@ func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start
 	}
 	return nil, true
 }
+
+// SyncsAborts reports whether an abort marker without an epoch of its own (before KIP-890) counts as written only after
+// a sync. If a power cut took that marker, the producer's next commit would also commit the aborted records, so the leader
+// would have to abort that commit. With further replicas, only a power cut of all of them can take a marker, and no abort waits.
+func (v *LeaderAndISR) SyncsAborts() bool { return len(v.Replicas) == 1 }

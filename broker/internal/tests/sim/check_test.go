@@ -332,10 +332,10 @@ func (w *simulation) compareWithHistory(p *process, k partitionIndex, log *logst
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || p.hasHistory(k, log) {
 		return
 	}
-	if r := p.replica(k); r != nil && r.LacksRecords() && !p.confirmed && a.Leader != p.id {
+	if r := p.replica(k); r != nil && r.Condition().LacksRecords() && !p.confirmed && a.Leader != p.id {
 		return // It stays fenced until it has reported the loss, so it cannot be elected.
 	}
-	if r := p.replica(k); r != nil && r.LacksRecords() && !w.hasDirectory(a, p.id) && a.Leader != p.id {
+	if r := p.replica(k); r != nil && r.Condition().LacksRecords() && !w.hasDirectory(a, p.id) && a.Leader != p.id {
 		return // It had stepped aside before it lost them. It cannot lead until it claims its directory.
 	}
 	if a.Recovering {

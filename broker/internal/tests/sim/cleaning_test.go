@@ -209,7 +209,7 @@ func (w *simulation) checkTable(p *process, k partitionIndex) {
 		w.checkAgreesWithLeader(p, k)
 		return
 	}
-	if !slices.Contains(a.ISR, p.id) || r.LogEndOffset() < l.end || r.LacksRecords() || p.isCorrupted() {
+	if !slices.Contains(a.ISR, p.id) || r.LogEndOffset() < l.end || r.Condition().LacksRecords() || p.isCorrupted() {
 		return
 	}
 	if got, ok := tableOf(r.Log(), l.end); ok {

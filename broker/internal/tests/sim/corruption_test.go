@@ -333,7 +333,7 @@ func (p *process) readLocalRecords(k partitionIndex) {
 	if r == nil || r.TopicID() != p.w.history.topicIDs[k] {
 		return
 	}
-	for offset, last := r.LocalStartOffset(), int64(-1); offset > last; {
+	for offset, last := r.Log().LocalStartOffset(), int64(-1); offset > last; {
 		res := readReplica(r, replica.ReadRequest{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 12, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
 		})

@@ -47,7 +47,7 @@ var tieredFaults = []injectedBug{
 
 var faults = []injectedBug{
 	{"the winner of a recovery is not told that nothing is lost", []sourceEdit{
-		{replicaDir + "lostcommits.go", "next.IsLossless()", "(!FAULT && CODE)"},
+		{stateDir + "condition.go", "next.IsLossless()", "(!FAULT && CODE)"},
 	}},
 	{"the permission to stop does not end when its holder is back", []sourceEdit{
 		{controllerDir + "stoppermit.go", "s.processOf(id) == process", "FAULT || CODE"},

@@ -106,7 +106,7 @@ var rareFaults = []struct {
 	},
 	{
 		"a rebuild destroys the records that the leader has given up", "TestRebuildQuarantinesWhatTheLeaderHasGivenUp",
-		sourceEdit{replicaDir + "rebuild.go", "range r.p.storedLosses() {", "CODE if FAULT { break };"},
+		sourceEdit{replicaDir + "rebuild.go", "range r.p.StoredLosses() {", "CODE if FAULT { break };"},
 	},
 	{
 		"a salvage begins before its loss is stored", "TestOnlyNodeSalvagesOnceTheLossIsStored",

@@ -322,7 +322,7 @@ func (p *process) applyImage() {
 	p.noteAppends()
 	p.noteIncompleteLeaders(im)
 	for k := range partCount {
-		p.wasUnverified[k] = p.replica(k) != nil && p.replica(k).LeaderAndISR().IsUnverified
+		p.wasUnverified[k] = p.replica(k) != nil && p.replica(k).Condition().IsUnverified
 	}
 	p.mustUnlessOffline(p.replicas.ApplyMetadataImage(im, p.applyThrottles(im)))
 	synctest.Wait() // A sync in the background would race with the rest of this event.

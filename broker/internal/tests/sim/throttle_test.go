@@ -67,7 +67,7 @@ func (p *process) applyThrottles(im *controller.Image) func(topic string) replic
 
 // followerMustWait reports whether the follower throttle delays the next fetch, and then schedules it.
 func (p *process) followerMustWait(k partitionIndex) bool {
-	if !p.replica(k).IsSlowed() {
+	if !p.replica(k).Throttle().IsSlowed() {
 		return false
 	}
 	bytes, wait := p.replicas.Throttles().Follower.Allowance(time.Now())
@@ -93,6 +93,6 @@ func (p *process) readForFollower(r *replica.Partition, req replica.ReadRequest)
 		}
 	}
 	res = readReplica(r, req)
-	r.ChargeLeaderThrottle(time.Now(), len(res.records), slowed)
+	r.Throttle().ChargeLeader(time.Now(), len(res.records), slowed)
 	return res, wait
 }

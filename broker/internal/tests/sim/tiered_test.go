@@ -126,8 +126,8 @@ func (p *process) runTiering() {
 	}
 	for k := range partitionIndex(dataParts) {
 		if r := p.replica(k); r != nil {
-			if !r.LeaderAndISR().IsUnverified { // A fault may have taken its first segments.
-				p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.LocalStartOffset())
+			if !r.Condition().IsUnverified { // A fault may have taken its first segments.
+				p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.Log().LocalStartOffset())
 			}
 			p.w.checkBucket(k)
 			r.Tiered().DropUploadedDamage(time.Now())
@@ -202,11 +202,11 @@ func (p *process) checkKnowsProducers(k partitionIndex, r *replica.Partition) {
 	if p.w.history.hasLoss {
 		return
 	}
-	known := r.ProducerStates()
-	for offset := max(p.w.bucket.deleted[k], p.w.bucket.restored[k]); offset < r.LocalStartOffset(); {
+	known := r.Log().ProducerStates()
+	for offset := max(p.w.bucket.deleted[k], p.w.bucket.restored[k]); offset < r.Log().LocalStartOffset(); {
 		b := p.w.history.parts[k].batches[offset]
 		if id := b.ProducerID(); id >= 0 && !slices.ContainsFunc(known, func(e producer.SnapshotEntry) bool { return e.ProducerID == id }) {
-			failInvariant("once and in order", "node %d begins %s at offset %d without the producer of offset %d: %+v", p.id, parts[k], r.LocalStartOffset(), offset, known)
+			failInvariant("once and in order", "node %d begins %s at offset %d without the producer of offset %d: %+v", p.id, parts[k], r.Log().LocalStartOffset(), offset, known)
 		}
 		offset = b.NextOffset()
 	}
@@ -355,7 +355,7 @@ func (w *simulation) unhealthyBucketReason() string {
 		if a := w.history.assigned[k]; isTiered(w.seed) && a != nil {
 			for _, id := range a.Replicas {
 				r := w.nodes[id-1].running.replica(k)
-				if c := r.Config().Log; r.SizeBytes() > c.LocalRetentionBytes+3*c.SegmentBytes+maxFetchBytes || r.Tiered().Status().LagSegments > 0 {
+				if c := r.Config().Log; r.Log().Size() > c.LocalRetentionBytes+3*c.SegmentBytes+maxFetchBytes || r.Tiered().Status().LagSegments > 0 {
 					return "a closed segment of " + parts[k] + " is still on a disk"
 				}
 			}
