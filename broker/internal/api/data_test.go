@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -25,7 +26,7 @@ import (
 type testNode struct {
 	*HandlerEnv
 	t       *testing.T
-	manager *replica.Manager
+	manager *maintenance.Replicas
 	images  *controller.ImageBuilder
 	offset  int64
 	current atomic.Pointer[controller.Image]
@@ -47,7 +48,7 @@ func newNodeWithStore(t *testing.T, brokers int, o logstore.Options) *testNode {
 	}
 	n := &testNode{t: t, images: controller.NewImageBuilder("cluster", nil), config: map[string]replica.TopicConfig{}}
 	dirs := logdir.Single(store, vfs.NewMemFS())
-	n.manager = replica.New(replica.Options{Dirs: dirs, NodeID: 1})
+	n.manager = maintenance.New(replica.Options{Dirs: dirs, NodeID: 1}, maintenance.Options{})
 	t.Cleanup(func() {
 		if err := n.manager.CloseUncleanly(); err != nil {
 			t.Error(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/move"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
@@ -190,12 +191,17 @@ type ProducerIDs interface {
 // ControllerSender sends a request to the active controller, and returns the response.
 type ControllerSender func(context.Context, kmsg.Request) (kmsg.Response, error)
 
-// ReplicaManager has the methods of replica.Manager that handlers use.
-type ReplicaManager interface {
+// ReplicaFinder is the part of replica.Manager that finds a replica.
+type ReplicaFinder interface {
 	Partition(topic string, n int32) (*replica.Partition, error)
+}
+
+// ReplicaManager has the methods of maintenance.Replicas that handlers use.
+type ReplicaManager interface {
+	ReplicaFinder
 	Partitions() iter.Seq[*replica.Partition]
 	Dirs() []*logdir.Dir
-	Moves() []replica.MoveProgress
+	Moves() []move.Progress
 	StartScrub(topic string, bytesPerSecond int64)
 	ScrubStatus(*logdir.Dir) scrubstate.Status
 	AcceptLosses([]scrubstate.Damage)

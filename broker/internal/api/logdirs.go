@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/move"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/internal/tagged/dirstate"
@@ -43,7 +44,7 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 	if len(scrub.AcceptLosses) > 0 {
 		env.Replicas.AcceptLosses(scrub.AcceptLosses)
 	}
-	replicas, moves := env.replicasForDescribeLogDirs(req), map[*replica.Partition]replica.MoveProgress{}
+	replicas, moves := env.replicasForDescribeLogDirs(req), map[*replica.Partition]move.Progress{}
 	for _, m := range env.Replicas.Moves() {
 		moves[m.Replica] = m
 	}
@@ -78,7 +79,7 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 
 // describeLogDirTopics returns the size and offset lag of those replicas that are in a directory or move to
 // it, grouped by topic.
-func describeLogDirTopics(dir *logdir.Dir, replicas []*replica.Partition, moves map[*replica.Partition]replica.MoveProgress) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
+func describeLogDirTopics(dir *logdir.Dir, replicas []*replica.Partition, moves map[*replica.Partition]move.Progress) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
 	for _, p := range replicas {
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		switch m := moves[p]; dir {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/move"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -300,7 +301,7 @@ func (b brokenReplicas) Dirs() []*logdir.Dir {
 	return set.Dirs
 }
 
-func (brokenReplicas) Moves() []replica.MoveProgress { return nil }
+func (brokenReplicas) Moves() []move.Progress { return nil }
 
 func (brokenReplicas) Partitions() iter.Seq[*replica.Partition] {
 	return func(func(*replica.Partition) bool) {}

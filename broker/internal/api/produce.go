@@ -407,7 +407,7 @@ func (p *produceOperation) buildResponse() rpc.Response {
 // ProduceToLocalLeader appends a batch that the broker itself has created, such as dead-letter
 // records. This broker must be the partition's leader. The function waits until the batch is
 // committed, as with acks=all. A returned error wraps the *kerr.Error that a client would get.
-func ProduceToLocalLeader(ctx context.Context, replicas ReplicaManager, topic string, partition int32, records []byte) error {
+func ProduceToLocalLeader(ctx context.Context, replicas ReplicaFinder, topic string, partition int32, records []byte) error {
 	var appended replica.AppendResult
 	p, err := replicas.Partition(topic, partition)
 	if err == nil {

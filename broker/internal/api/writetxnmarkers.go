@@ -44,7 +44,7 @@ const markersWait = 30 * time.Second
 // WriteTxnMarkers writes transaction markers to partitions of this broker and waits until they
 // are committed. Markers for __consumer_offsets are written by the group coordinator shard
 // that owns the partition, so that the shard can apply the transaction's offset commits.
-func WriteTxnMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoordinator, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+func WriteTxnMarkers(ctx context.Context, replicas ReplicaFinder, groups GroupCoordinator, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	ctx, cancel := context.WithTimeout(ctx, markersWait)
 	defer cancel()
 	w := txnMarkerWriter{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
@@ -90,7 +90,7 @@ func (w *txnMarkerWriter) syncAborts() {
 // txnMarkerWriter holds the state of one WriteTxnMarkers request.
 type txnMarkerWriter struct {
 	ctx      context.Context
-	replicas ReplicaManager
+	replicas ReplicaFinder
 	groups   GroupCoordinator
 	now      time.Time
 	appended []uncommittedTxnMarker

@@ -127,7 +127,7 @@ func (n *Node) createMetrics(context.Context) error {
 		Replicas: b.replicas, Fetchers: b.fetchers, FetchSessions: b.env.Fetches.Stats,
 		Groups: c.Groups.Runtime, Transactions: c.Transactions.Runtime, TransactionLoadTime: &c.Transactions.LoadTime,
 		ShareState: c.Shares.State, ShareCoordinator: c.Shares.Runtime,
-		Lag: lag.Meter{NodeID: n.Settings.NodeID, Replicas: b.replicas, Send: a.lagPeers.Do},
+		Lag: lag.Meter{NodeID: n.Settings.NodeID, Replicas: b.replicas.Manager, Send: a.lagPeers.Do},
 	}
 	return nil
 }

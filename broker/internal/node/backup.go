@@ -62,7 +62,7 @@ func (r *backupRole) create(b *brokerRole) {
 		NodeID: s.NodeID, Store: n.remote, Interval: s.Remote.BackupInterval, Retention: s.Remote.BackupRetention,
 		DailyRetention: s.Remote.DailyRetention, WeeklyRetention: s.Remote.WeeklyRetention, Day: 24 * time.Hour, WallClock: time.Now,
 		Limits: catalog.DefaultLimits, Parallel: 4, Logger: n.Logger, Metrics: backup.NewMetrics(n.Metrics), Random: rand.Uint64,
-		Replicas: b.replicas, Transactions: b.coordinators.Transactions, Cluster: r,
+		Replicas: b.replicas.Manager, Transactions: b.coordinators.Transactions, Cluster: r,
 	}
 	if s.Remote.LeftOut != nil {
 		cfg.IsLeftOut = s.Remote.LeftOut.MatchString

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
 	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/server"
@@ -33,7 +34,7 @@ import (
 type brokerRole struct {
 	node *Node
 
-	replicas     *replica.Manager
+	replicas     *maintenance.Replicas
 	tiering      *tieredStorage
 	loaded       bool        // The replicas have begun to open their logs.
 	caughtUp     atomic.Bool // A health check has seen all replicas in sync since the start.
@@ -115,7 +116,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 			return 0
 		})
 	}
-	b.replicas = replica.New(replica.Options{
+	b.replicas = maintenance.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
 		Throttles:       throttles,
 		Tiering:         b.tiering.forReplicas(),
@@ -130,16 +131,18 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		Readers:         &n.readers,
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
 		IsCordoned:      s.IsDirCordoned,
-		Scrub:           s.Log.Scrub,
-		AskReplica:      replication.NewRepairFetcher(b.repairs, n.images.Newest, n.Logger),
-		FetchCopy:       replication.NewCopyFetcher(b.repairs, n.images.Newest, n.Logger),
 		IsCutOff: func() bool {
 			_, tooLong := b.member.Silence()
 			return tooLong && !s.IsSingleNode()
 		},
+	}, maintenance.Options{
+		Metrics:    n.Metrics,
+		Scrub:      s.Log.Scrub,
+		AskReplica: replication.NewRepairFetcher(b.repairs, n.images.Newest, n.Logger),
+		FetchCopy:  replication.NewCopyFetcher(b.repairs, n.images.Newest, n.Logger),
 	})
 	b.coordinators = shards.New(shards.Options{
-		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas,
+		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas.Manager,
 		NewBrokers: b.newBrokers, BrokerEpoch: b.epoch, Ready: n.ready, Logger: n.Logger, Metrics: n.Metrics,
 		Now: n.Harness.coordinatorClock(), Seed: n.Harness.Seed,
 		NewestConnection: func() uint64 {
@@ -163,7 +166,7 @@ func (b *brokerRole) stopReplication() {
 // createHandlers creates what the handlers of client requests need.
 func (b *brokerRole) createHandlers(context.Context) error {
 	n, s, c := b.node, b.node.Settings, b.coordinators
-	b.deadLetters = deadLetterWriter{nodeID: s.NodeID, replicas: b.replicas, peers: b.newBrokers()}
+	b.deadLetters = deadLetterWriter{nodeID: s.NodeID, replicas: b.replicas.Manager, peers: b.newBrokers()}
 	b.sharePartitions = share.NewManager(share.Config{
 		Now: n.Harness.coordinatorClock(), MaxSessions: s.Shares.MaxSessions, Store: c.Shares.State,
 		Image: n.images.Newest, Layers: n.live.Layers, Logger: n.Logger, Metrics: n.Metrics,
@@ -288,7 +291,7 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 		return ok && !self.Fenced
 	})
 	n.loops.Go(b.replicas.Run)
-	b.tiering.start(b.replicas)
+	b.tiering.start(b.replicas.Manager)
 	if len(n.Settings.LogDirs) > 1 {
 		n.loops.Go(func(ctx context.Context) { b.replicas.RunMoves(ctx, n.live.MoveRate) })
 	}

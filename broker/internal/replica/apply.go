@@ -32,12 +32,15 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 		return &StaleMetadataImageError{Offset: im.Offset, Applied: m.apply.offset}
 	}
 	d := im.DeltaFromPreviousImage()
-	if d == nil || d.Full || d.Since != m.apply.offset {
-		m.opt.salvager.apply(im, nil)
+	isFull := d == nil || d.Full || d.Since != m.apply.offset
+	if isFull || d.ChangesLosses() { // Before the roles, so that a new leader knows what the old one has lost.
+		m.opt.losses.stored.Store(new(im.Losses()))
+	}
+	m.isOnlyBroker.Store(hasOneBroker(im))
+	if isFull {
 		a.noteFlushedTopics(nil)
 		a.applyFullImage()
 	} else {
-		m.opt.salvager.apply(im, d)
 		if a.noteFlushedTopics(d) {
 			a.updateInternalTopicConfigs()
 		}
@@ -51,6 +54,16 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	}
 	a.flushLogsInBackground()
 	return errors.Join(a.errs...)
+}
+
+func hasOneBroker(im *controller.Image) bool {
+	brokers := 0
+	for range im.Brokers() {
+		if brokers++; brokers > 1 {
+			break
+		}
+	}
+	return brokers == 1
 }
 
 // metadataImageApplier holds the temporary state for applying one cluster metadata update to this broker's
@@ -403,7 +416,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 		p.trustedDir = a.m.namedDirID(a.im, t.Partitions[n])
 	}
 	if found.moveTo != nil {
-		a.m.moves.request(p, found.moveTo, &found.earlier)
+		a.m.opt.Moves.Resume(p, found.moveTo, found.earlier)
 	}
 	if log.LostEnd() {
 		p.stepStateMachine(a.now, state.RecordsLost{})
@@ -411,7 +424,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	if log.Store().IsUnverified(log) {
 		p.stepStateMachine(a.now, state.LogUnverified{})
 	}
-	p.reportDamage(a.now)
+	p.ReportDamage(a.now)
 	into.partitions.set(n, p)
 }
 

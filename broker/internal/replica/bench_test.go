@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -16,16 +17,15 @@ import (
 )
 
 // newDiskPartition returns a leader partition whose log is in a temporary directory on the real disk.
-func newDiskPartition(b *testing.B) *Partition {
+func newDiskPartition(b *testing.B) *replica.Partition {
 	s, err := logstore.Open(logstore.Options{Dir: b.TempDir(), Rand: rand.New(rand.NewPCG(1, 2))})
 	if err != nil {
 		b.Fatal(err)
 	}
 	dirs := logdir.Single(s, vfs.NewMemFS())
-	m := New(Options{Dirs: dirs, NodeID: 1})
+	m := replica.New(replica.Options{Dirs: dirs, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
-	a := &metadataImageApplier{m: m, im: new(controller.Image), now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
-	a.reconcileTopicReplicas(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}})
+	m.OpenTopic(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}}, defaultTopicConfig())
 	p, err := m.Partition("t", 0)
 	if err != nil {
 		b.Fatal(err)
@@ -51,7 +51,7 @@ func BenchmarkProduce(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				in.SetBaseOffset(0) // As a client sends it.
-				a, err := p.Produce(time.Now(), in, ProduceOptions{Acks: AcksAll})
+				a, err := p.Produce(time.Now(), in, replica.ProduceOptions{Acks: replica.AcksAll})
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -73,7 +73,7 @@ func BenchmarkAppend(b *testing.B) {
 			b.SetBytes(int64(len(in)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := p.Append(time.Now(), in, AppendOptions{Acks: AcksAll}); err != nil {
+				if _, err := p.Append(time.Now(), in, replica.AppendOptions{Acks: replica.AcksAll}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -87,7 +87,7 @@ func BenchmarkRead(b *testing.B) {
 			p := newDiskPartition(b)
 			in := batchOfSize(16<<10, 16)
 			for range 1000 {
-				if _, err := p.Append(time.Now(), in, AppendOptions{}); err != nil {
+				if _, err := p.Append(time.Now(), in, replica.AppendOptions{}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -95,7 +95,7 @@ func BenchmarkRead(b *testing.B) {
 			b.ReportAllocs()
 			next := int64(0)
 			for b.Loop() {
-				r, err := p.Read(time.Now(), ReadRequest{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: size, MinOne: true})
+				r, err := p.Read(time.Now(), replica.ReadRequest{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: size, MinOne: true})
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -110,14 +110,14 @@ func BenchmarkRead(b *testing.B) {
 // partition sends.
 func BenchmarkReadNothing(b *testing.B) {
 	p := newDiskPartition(b)
-	a, err := p.Append(time.Now(), batchOfSize(1<<10, 1), AppendOptions{})
+	a, err := p.Append(time.Now(), batchOfSize(1<<10, 1), replica.AppendOptions{})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
 	now := time.Now()
 	for b.Loop() {
-		if _, err := p.Read(now, ReadRequest{Offset: a.Last + 1, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}); err != nil {
+		if _, err := p.Read(now, replica.ReadRequest{Offset: a.Last + 1, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -136,19 +136,18 @@ func BenchmarkIdlePartitions(b *testing.B) {
 		b.Fatal(err)
 	}
 	dirs := logdir.Single(s, vfs.NewMemFS())
-	m := New(Options{Dirs: dirs, NodeID: 1})
+	m := replica.New(replica.Options{Dirs: dirs, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	began := time.Now()
-	a := &metadataImageApplier{m: m, im: new(controller.Image), now: began, cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
-	a.reconcileTopicReplicas(t)
+	m.OpenTopic(t, defaultTopicConfig())
 	took := time.Since(began)
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	for b.Loop() {
-		m.Refresh(began, m.dirs.Metadata)
+		m.Refresh(began, m.Dirs()[0])
 	}
 	b.ReportMetric(float64(took.Microseconds())/count, "us/create")
 	b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/count, "B/partition")

@@ -55,7 +55,7 @@ func (p *Partition) limitHorizonLocked() {
 	if p.owner.state.IsIncomplete() {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"replica was elected without all records that compaction had seen, so keys whose newest value is lost may lack their older value too",
-			p.logAttrs(slog.Int64("log_end", p.LogEndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsCutOff.Attr())...)
+			p.LogAttrs(slog.Int64("log_end", p.LogEndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsCutOff.Attr())...)
 	}
 	if err := p.log.LimitHorizon(); err != nil {
 		_ = p.handleLogErrorLocked(err)

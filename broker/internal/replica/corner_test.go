@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -33,7 +34,7 @@ func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
 		"nothing to cut off": {nil, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := len(dropBatchesAfterEpoch(tc.in, tc.epoch)); got != tc.want {
+			if got := len(replica.DropBatchesAfterEpoch(tc.in, tc.epoch)); got != tc.want {
 				t.Errorf("%d bytes, want %d", got, tc.want)
 			}
 		})
@@ -46,9 +47,9 @@ func TestFetchReadAgainDoesNotCount(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		read := func(again bool) time.Time {
-			_, err := p.Read(time.Now(), ReadRequest{
-				CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: LogEnd,
-				Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11, Again: again},
+			_, err := p.Read(time.Now(), replica.ReadRequest{
+				CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: replica.LogEnd,
+				Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11, Again: again},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -70,8 +71,8 @@ func TestMarkedThenWoken(t *testing.T) {
 	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a")
-	w := NewFetchWaiter()
-	p.Watch(w, Uncommitted, "u")
+	w := replica.NewFetchWaiter()
+	p.Watch(w, replica.Uncommitted, "u")
 	if _, err := p.DeleteRecords(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -133,8 +134,8 @@ func TestAfterTheEnd(t *testing.T) {
 		}
 		before := f.LeaderAndISR()
 		cfg := defaultTopicConfig()
-		f.setConfig(time.Now(), &cfg)
-		f.handleBackgroundLogChanges(time.Now())
+		f.SetConfig(time.Now(), &cfg)
+		f.HandleBackgroundLogChanges(time.Now())
 		if f.OnFetchResponse(time.Now(), okFetchResponse(ask, 0), batchOf("x")) || f.LogEndOffset() != 0 {
 			t.Error("takes records")
 		}

@@ -29,8 +29,8 @@ func checkEnd(log *logstore.Log, p *controller.Partition) error {
 	return log.CheckEnd()
 }
 
-// reportDamage tells the replication state whether the log has a hole.
-func (p *Partition) reportDamage(now time.Time) {
+// ReportDamage tells the replication state whether the log has a hole.
+func (p *Partition) ReportDamage(now time.Time) {
 	if !p.Condition().IsCorrupt && p.log.Damage() == nil {
 		return
 	}
@@ -44,14 +44,14 @@ func (p *Partition) reportDamage(now time.Time) {
 // handleDamage starts the repair of what the error of a read has shown.
 func (p *Partition) handleDamage(now time.Time, err error) {
 	if isErrorOfType[*logstore.StorageError](err) {
-		p.requestRepair()
+		p.RequestRepair()
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) {
 			p.unreadable.Store(true)
 			p.requestRefresh()
 		}
 	}
 	if isErrorOfType[*logstore.DamagedError](err) {
-		p.reportDamage(now)
+		p.ReportDamage(now)
 	}
 }
 
@@ -95,9 +95,9 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 	return nil
 }
 
-// requestRepair makes the caretaker of the directory look at the replica, if it needs that.
-func (p *Partition) requestRepair() {
+// RequestRepair calls Options.Repair if the replica needs that.
+func (p *Partition) RequestRepair() {
 	if p.NeedsRepair() {
-		p.opt.caretakers[p.Dir()].mayNeedRepair.Store(true)
+		p.opt.Repair(p)
 	}
 }

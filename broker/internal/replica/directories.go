@@ -84,7 +84,7 @@ func (a *metadataImageApplier) chooseDir(key logstore.PartitionDir, p *controlle
 	if len(set.Dirs) == 1 {
 		return set.Dirs[0]
 	}
-	asked := a.m.moves.takeWish(key)
+	asked := a.m.opt.Moves.TakeWish(key)
 	if i := set.IndexOf(a.m.namedDirID(a.im, p)); i != policy.None {
 		return set.Dirs[i]
 	}
@@ -228,8 +228,8 @@ func (a *metadataImageApplier) handleUnopenedReplica(p *controller.Partition, of
 
 // TakeReplicasOffline fails the requests that wait for the replicas of an offline directory. Run calls it.
 func (m *Manager) TakeReplicasOffline(d *logdir.Dir) {
-	for p := range m.partitionsIn(d) {
-		_ = p.handleLogError(d.Err())
+	for p := range m.PartitionsIn(d) {
+		_ = p.HandleLogError(d.Err())
 	}
 	if m.opt.AssignDirectory != nil {
 		m.opt.AssignDirectory() // The controller may not know yet that some of them are there.
@@ -263,4 +263,34 @@ func (p *Partition) setFullLocked(now time.Time, full bool) {
 			p.requestRefresh()
 		}
 	}
+}
+
+// AnnounceDir asks that the metadata name the directory "to", or with nil the one that has the log. It reports
+// whether the metadata names "to", or cannot name directories.
+func (p *Partition) AnnounceDir(to *logdir.Dir) bool {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	p.owner.announced = to
+	p.requestISRCheckLocked() // The replica may just have changed its directory.
+	id, send := p.directoryToAssignLocked()
+	if send && p.opt.AssignDirectory != nil {
+		p.opt.AssignDirectory()
+	}
+	return to != nil && id == to.ID && !send
+}
+
+// EndMove makes the replica use the directory that has its log after a move is done, canceled or has failed.
+func (p *Partition) EndMove() {
+	p.dir.Store(p.opt.Dirs.Of(p.log))
+	p.AnnounceDir(nil)
+	if p.log.Err() != nil {
+		_ = p.HandleLogError(p.log.Err())
+	}
+}
+
+// NamedDir returns the directory of this broker that the metadata names for the replica, or nil.
+func (p *Partition) NamedDir() (_ *logdir.Dir, isClosed bool) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.owner.named, p.owner.closed
 }

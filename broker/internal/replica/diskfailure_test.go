@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -51,8 +52,8 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 			mustProduce(t, h.partition(), "x")
 			h.fault.AddRule(vfs.FaultRule{Op: tc.op, Path: "*.log", Err: tc.err, Times: 1})
 			p := h.partition()
-			_, err := p.Produce(time.Now(), batchOf("y"), ProduceOptions{Acks: AcksLeader})
-			if err = errors.Join(err, p.flush(time.Now())); !errors.Is(err, tc.err) {
+			_, err := p.Produce(time.Now(), batchOf("y"), replica.ProduceOptions{Acks: replica.AcksLeader})
+			if err = errors.Join(err, p.Flush(time.Now())); !errors.Is(err, tc.err) {
 				t.Fatalf("writing ended with %v, want %v", err, tc.err)
 			}
 			if errors.Is(h.cannotLead, tc.err) != tc.giveUp {
@@ -69,7 +70,7 @@ func TestOfflineReplicaIsElected(t *testing.T) {
 	mustProduce(t, leader.partition(), "x")
 	replicateOnce(t, leader, follower)
 	follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
-	if err := follower.partition().flush(time.Now()); err == nil || follower.cannotLead != nil {
+	if err := follower.partition().Flush(time.Now()); err == nil || follower.cannotLead != nil {
 		t.Fatalf("the sync ended with %v and the broker would stop for %v; want an error and no call", err, follower.cannotLead)
 	}
 	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})

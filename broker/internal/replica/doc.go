@@ -9,9 +9,13 @@
 //
 // Locking: the mutex Partition.owner serializes changes to a partition's log and replication
 // state. It is held during writes to the log, but never during a sync or while a caller waits.
-// Readers do not take it: they use the published state.LeaderAndISR and log offsets. A partition's
+// Readers do not take it: they use the log's offsets and the published state.LeaderAndISR, which
+// includes the replica's state.Condition. A partition's
 // list of watches and each FetchWaiter have their own locks, which may be taken while
 // Partition.owner is held.
+//
+// The jobs that take long are packages above this one, and package maintenance joins them: scrub, salvage,
+// rebuild and move. They call down into repair.go, rebuild.go and directories.go.
 //
 // Other packages handle request formats and authorization (api), fetch sessions (fetchsession),
 // tiered storage (tiering) and leader elections (coordinator/controller).

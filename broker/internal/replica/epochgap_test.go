@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -19,7 +21,7 @@ func leadWithGap(t *testing.T, c *cluster, b *testBroker, first int64, unclean b
 	copied := batchOf("copied")
 	copied.SetBaseOffset(first)
 	copied.SetLeaderEpoch(1)
-	if err := errors.Join(b.partition().log.AppendAsFollower(time.Now(), copied), b.m.Close(1)); err != nil {
+	if err := errors.Join(b.partition().Log().AppendAsFollower(time.Now(), copied), b.m.Close(1)); err != nil {
 		t.Fatal(err)
 	}
 	b.start()
@@ -36,14 +38,14 @@ func TestOverruledCopyTakesOlderValuesBack(t *testing.T) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "older")
 		mustProduce(t, a.partition(), "both")
-		if err := b.partition().log.InheritHorizon(compact.Horizon{Values: 3}); err != nil {
+		if err := b.partition().Log().InheritHorizon(compact.Horizon{Values: 3}); err != nil {
 			t.Fatal(err)
 		}
 		for i, v := range []string{"both", "newer"} {
 			copied := batchOf(v)
 			copied.SetBaseOffset(int64(i + 1))
 			copied.SetLeaderEpoch(0)
-			if err := b.partition().log.AppendAsFollower(time.Now(), copied); err != nil {
+			if err := b.partition().Log().AppendAsFollower(time.Now(), copied); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -61,10 +63,10 @@ func TestOverruledCopyTakesOlderValuesBack(t *testing.T) {
 	})
 }
 
-func storedValues(t *testing.T, p *Partition) string {
+func storedValues(t *testing.T, p *replica.Partition) string {
 	t.Helper()
 	var values []string
-	for stored, err := range p.log.Batches(0, p.LogEndOffset()) {
+	for stored, err := range p.Log().Batches(0, p.LogEndOffset()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +120,7 @@ func TestOverruledLogIsCutBeforeItIsRepaired(t *testing.T) {
 		mustProduce(t, a.partition(), "both")
 		replicateOnce(t, a, b)
 		mustProduce(t, a.partition(), "the only copy")
-		position := a.partition().log.Size()
+		position := a.partition().Log().Size()
 		mustProduce(t, a.partition(), "damaged")
 		mustProduce(t, a.partition(), "last")
 		f, err := a.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
@@ -127,7 +129,7 @@ func TestOverruledLogIsCutBeforeItIsRepaired(t *testing.T) {
 			err = errors.Join(err, f.Close())
 		}
 		leadWithGap(t, c, b, 6, true)
-		if _, scrubErr := a.partition().Scrub(0, nil); err != nil || scrubErr != nil || !a.partition().NeedsRepair() {
+		if _, scrubErr := scrub.Segment(a.partition(), 0, nil); err != nil || scrubErr != nil || !a.partition().NeedsRepair() {
 			t.Fatal("no hole is found", err, scrubErr)
 		}
 		repairOnce(t, a)

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -13,13 +13,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // newFlushingBroker returns a single broker and the partition of its topic, which has flush.messages=1.
-func newFlushingBroker(t testing.TB) (*testBroker, *Partition) {
+func newFlushingBroker(t testing.TB) (*testBroker, *replica.Partition) {
 	h := newSingleBroker(t)
 	cfg := defaultTopicConfig()
 	cfg.Log.FlushMessages = 1
@@ -39,7 +40,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 		}
 	})
 	for i := range 3 {
-		a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll})
+		a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), replica.ProduceOptions{Acks: replica.AcksAll})
 		if err != nil || p.HighWatermark() != a.Last+1 {
 			t.Fatalf("high watermark %d after %+v, %v", p.HighWatermark(), a, err)
 		}
@@ -83,7 +84,7 @@ func TestFlushIsShared(t *testing.T) {
 	var all sync.WaitGroup
 	produce := func(i int) {
 		all.Go(func() {
-			if _, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll}); err != nil {
+			if _, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), replica.ProduceOptions{Acks: replica.AcksAll}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -109,21 +110,21 @@ func TestFlushIsShared(t *testing.T) {
 func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	h, p := newFlushingBroker(t)
 	mustProduce(t, p, "good")
-	w := NewFetchWaiter()
-	p.Watch(w, Uncommitted, nil)
+	w := replica.NewFetchWaiter()
+	p.Watch(w, replica.Uncommitted, nil)
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
-	var off *OfflineError
-	if _, err := p.Produce(time.Now(), batchOf("x"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &off) {
+	var off *replica.OfflineError
+	if _, err := p.Produce(time.Now(), batchOf("x"), replica.ProduceOptions{Acks: replica.AcksAll}); !errors.As(err, &off) {
 		t.Fatal(err)
 	}
 	// A second sync would succeed, but the partition must stay offline.
-	if _, err := p.Produce(time.Now(), batchOf("y"), ProduceOptions{}); !errors.As(err, &off) {
+	if _, err := p.Produce(time.Now(), batchOf("y"), replica.ProduceOptions{}); !errors.As(err, &off) {
 		t.Error(err)
 	}
-	if _, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
+	if _, err := p.Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
-	if err := p.WaitUntilCommitted(t.Context(), AppendResult{Last: 1}); !errors.As(err, &off) {
+	if err := p.WaitUntilCommitted(t.Context(), replica.AppendResult{Last: 1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
 	select {
@@ -143,11 +144,11 @@ func TestFullDiskRefusesAndGoesOn(t *testing.T) {
 	mustProduce(t, p, "a")
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: errors.New("no space left"), Times: 1})
 	var refused *logstore.StorageError
-	if _, err := p.Produce(time.Now(), batchOf("x"), ProduceOptions{}); !errors.As(err, &refused) {
+	if _, err := p.Produce(time.Now(), batchOf("x"), replica.ProduceOptions{}); !errors.As(err, &refused) {
 		t.Fatal(err)
 	}
 	mustProduce(t, p, "b")
-	if got := readValues(t, p, 0, Uncommitted); got != "a b" {
+	if got := readValues(t, p, 0, replica.Uncommitted); got != "a b" {
 		t.Errorf("log holds %q", got)
 	}
 }
@@ -182,7 +183,7 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 func TestStopWithUnreportedLossSyncs(t *testing.T) {
 	c := newCluster(t, 2)
 	h := c.homes[0]
-	h.m.dirs.Dirs[0].ID = [16]byte{1} // Losses are reported by directory.
+	h.m.Dirs()[0].ID = [16]byte{1} // Losses are reported by directory.
 	c.createTopic()
 	c.commitMetadata(topicRecords("lost", id2, []int32{2, 1}, []int32{2, 1})...)
 	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil {
@@ -190,7 +191,7 @@ func TestStopWithUnreportedLossSyncs(t *testing.T) {
 	}
 	mustProduce(t, h.partition(), "kept")
 	lost, _ := h.m.Partition("lost", 0)
-	if lost.stepStateMachine(time.Now(), state.RecordsLost{}); !h.m.HasUnreportedLoss() {
+	if lost.Step(time.Now(), state.RecordsLost{}); !h.m.HasUnreportedLoss() {
 		t.Fatal("there is no loss to report")
 	}
 	if err := h.m.Close(10); err != nil {
@@ -198,7 +199,7 @@ func TestStopWithUnreportedLossSyncs(t *testing.T) {
 	}
 	h.fault = vfs.NewFaultFS(h.mem.SimulateCrash(nil, vfs.CrashLoseAll))
 	h.start()
-	if got := readValues(t, h.partition(), 0, LogEnd); got != "kept" {
+	if got := readValues(t, h.partition(), 0, replica.LogEnd); got != "kept" {
 		t.Errorf("the log holds %q", got)
 	}
 }

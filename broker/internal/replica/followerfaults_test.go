@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"sync/atomic"
@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -37,7 +38,7 @@ func TestFollowerSurvivesEachFailedWrite(t *testing.T) {
 				if p.Err() != nil && follower.log.Len() == 0 {
 					t.Errorf("call %d: the replica is offline without a word: %v", skip, p.Err())
 				}
-				if p.Err() == nil && readValues(t, p, p.LogStartOffset(), Uncommitted) != readValues(t, leader.partition(), p.LogStartOffset(), Uncommitted) {
+				if p.Err() == nil && readValues(t, p, p.LogStartOffset(), replica.Uncommitted) != readValues(t, leader.partition(), p.LogStartOffset(), replica.Uncommitted) {
 					t.Errorf("call %d: the follower has not caught up, it ends at %d", skip, p.LogEndOffset())
 				}
 			})
@@ -66,7 +67,7 @@ func TestFollowerGoesOnAfterAFullDisk(t *testing.T) {
 				follower.fault.ClearRules()
 				p := follower.partition()
 				for range 5 {
-					time.Sleep(refreshEvery)
+					time.Sleep(replica.RefreshEvery)
 					follower.m.Refresh(time.Now(), p.Dir())
 					synctest.Wait()
 					replicateOnce(t, leader, follower)
@@ -105,13 +106,13 @@ func playFollowerLife(c *cluster, flushMessages int64) {
 		replicate()
 	}
 	elect(2)
-	_, _ = follower.partition().Produce(time.Now(), batchOf("diverges"), ProduceOptions{Acks: AcksLeader})
+	_, _ = follower.partition().Produce(time.Now(), batchOf("diverges"), replica.ProduceOptions{Acks: replica.AcksLeader})
 	elect(1)
 	mustProduce(c.t, leader.partition(), "c")
 	replicate()
 	start := mustProduce(c.t, leader.partition(), "d", "e", "f").Base + 1
 	elect(1) // The new epoch ends a proposed ISR, which holds the high watermark back.
-	if err := leader.partition().log.AdvanceStartOffset(start); err != nil {
+	if err := leader.partition().Log().AdvanceStartOffset(start); err != nil {
 		c.t.Fatal(err)
 	}
 	replicate()

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"bytes"
@@ -13,6 +13,10 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -46,9 +50,10 @@ type testBroker struct {
 	mem        *vfs.MemFS
 	fault      *vfs.FaultFS // Wraps mem.
 	store      *logstore.Store
-	m          *Manager
+	m          *maintenance.Replicas
 	images     *controller.ImageBuilder
-	cfg        map[string]TopicConfig
+	cfg        map[string]replica.TopicConfig
+	scrub      scrub.Options // For the next start.
 	log        bytes.Buffer
 	led        []string // The calls of the Leadership callback.
 	asked      []state.ISRProposal
@@ -59,7 +64,7 @@ type testBroker struct {
 func newCluster(t testing.TB, n int) *cluster {
 	c := &cluster{t: t}
 	for i := range n {
-		h := &testBroker{c: c, node: int32(i + 1), mem: vfs.NewMemFS(), cfg: map[string]TopicConfig{}}
+		h := &testBroker{c: c, node: int32(i + 1), mem: vfs.NewMemFS(), cfg: map[string]replica.TopicConfig{}}
 		h.fault = vfs.NewFaultFS(h.mem)
 		h.start()
 		c.homes = append(c.homes, h)
@@ -112,16 +117,18 @@ func (h *testBroker) tryOpenLogs() error {
 		FS: h.fault, Paths: []string{"/data"}, MetadataPath: "/data", Logger: logger, Fatal: func(err error) { h.cannotLead = err },
 	})
 	dirs.Metadata.Attach(h.store)
-	h.m = New(Options{
+	h.m = maintenance.New(replica.Options{
 		Dirs: dirs, NodeID: h.node, Logger: logger,
-		Propose: func(_ *Partition, p state.ISRProposal) { h.asked = append(h.asked, p) },
-		Leadership: func(l LeadershipChange) {
+		Propose: func(_ *replica.Partition, p state.ISRProposal) { h.asked = append(h.asked, p) },
+		Leadership: func(l replica.LeadershipChange) {
 			gone := ""
 			if l.Gone {
 				gone = " gone"
 			}
 			h.led = append(h.led, fmt.Sprintf("%s-%d epoch %d leads %v%s", l.Partition.Topic(), l.Partition.Index(), l.Epoch, l.Leads, gone))
 		},
+	}, maintenance.Options{
+		Scrub: h.scrub, AskReplica: func(context.Context, *replica.Partition, repair.Request) repair.Response { return repair.Response{} },
 	})
 	h.images = controller.NewImageBuilder("cluster", nil)
 	for i, rec := range h.c.log {
@@ -166,14 +173,14 @@ func (c *cluster) commitMetadataTo(homes []*testBroker, recs ...metadata.Record)
 	}
 }
 
-func defaultTopicConfig() TopicConfig {
-	return TopicConfig{
+func defaultTopicConfig() replica.TopicConfig {
+	return replica.TopicConfig{
 		Log:   logstore.Config{Delete: true},
 		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000, MaxBytes: 1 << 20},
 	}
 }
 
-func (h *testBroker) topicConfig(topic string) TopicConfig {
+func (h *testBroker) topicConfig(topic string) replica.TopicConfig {
 	if cfg, ok := h.cfg[topic]; ok {
 		return cfg
 	}
@@ -206,7 +213,7 @@ func (c *cluster) createTopic() {
 	c.commitMetadata(topicRecords("t", id1, all, all)...)
 }
 
-func (h *testBroker) partition() *Partition {
+func (h *testBroker) partition() *replica.Partition {
 	h.c.t.Helper()
 	p, err := h.m.Partition("t", 0)
 	if err != nil {
@@ -226,9 +233,9 @@ func batchAtTime(at time.Time, vs ...string) batch.Batch {
 	return b.Build()
 }
 
-func mustProduce(t testing.TB, p *Partition, vs ...string) AppendResult {
+func mustProduce(t testing.TB, p *replica.Partition, vs ...string) replica.AppendResult {
 	t.Helper()
-	a, err := p.Produce(time.Now(), batchOf(vs...), ProduceOptions{Acks: AcksLeader})
+	a, err := p.Produce(time.Now(), batchOf(vs...), replica.ProduceOptions{Acks: replica.AcksLeader})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,9 +244,9 @@ func mustProduce(t testing.TB, p *Partition, vs ...string) AppendResult {
 
 // readValues returns the record values that a consumer reads when it starts at the given offset. The
 // values are separated by spaces.
-func readValues(t testing.TB, p *Partition, from int64, iso IsolationLevel) string {
+func readValues(t testing.TB, p *replica.Partition, from int64, iso replica.IsolationLevel) string {
 	t.Helper()
-	r, err := p.Read(time.Now(), ReadRequest{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
+	r, err := p.Read(time.Now(), replica.ReadRequest{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +254,7 @@ func readValues(t testing.TB, p *Partition, from int64, iso IsolationLevel) stri
 }
 
 // takeRecordBytes returns a copy of the record bytes in r, and releases r.Span.
-func takeRecordBytes(t testing.TB, r ReadResult) []byte {
+func takeRecordBytes(t testing.TB, r replica.ReadResult) []byte {
 	t.Helper()
 	buf := make([]byte, r.Span.Len())
 	if err := r.Span.CopyTo(buf); err != nil {
@@ -300,15 +307,15 @@ func replicateOnce(t testing.TB, l, f *testBroker) {
 	if !ok {
 		return
 	}
-	r, err := l.partition().Read(now, ReadRequest{
+	r, err := l.partition().Read(now, replica.ReadRequest{
 		Offset: ask.Offset, CurrentEpoch: ask.CurrentEpoch, LastFetchedEpoch: ask.LastEpoch,
-		MaxBytes: 1 << 20, MinOne: true, Isolation: LogEnd,
-		Follower: &FollowerFetchInfo{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart, HighWatermark: ask.HighWatermark},
+		MaxBytes: 1 << 20, MinOne: true, Isolation: replica.LogEnd,
+		Follower: &replica.FollowerFetchInfo{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart, HighWatermark: ask.HighWatermark},
 	})
 	got := state.FetchResponseReceived{Request: ask}
 	if err != nil {
 		got.Failure = state.Later
-		if _, ok := errors.AsType[*OffsetError](err); ok {
+		if _, ok := errors.AsType[*replica.OffsetError](err); ok {
 			got.Failure = state.OutOfRange
 		}
 		if follower.OnFetchResponse(now, got, nil) {
@@ -339,12 +346,17 @@ func txnBatch(pid int64, seq int32, vs ...string) batch.Batch {
 	return b.Build()
 }
 
-func endTxn(t testing.TB, p *Partition, pid int64, commit bool) {
+func endTxn(t testing.TB, p *replica.Partition, pid int64, commit bool) {
 	t.Helper()
 	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.Transactional = pid, 0, true
-	_, err := p.Append(time.Now(), batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli()), AppendOptions{Acks: AcksAll, Origin: producer.Coordinator})
+	_, err := p.Append(time.Now(), batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli()), replica.AppendOptions{Acks: replica.AcksAll, Origin: producer.Coordinator})
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func isErrorOfType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
 }

@@ -85,7 +85,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		Damaged: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
 		Lacking: c.LacksRecords(), Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
 	}
-	holes := append(p.log.Holes(), p.opt.salvager.lostSinceStartup(p)...)
+	holes := append(p.log.Holes(), p.opt.losses.recentFrom(p.ID(), p.LogStartOffset())...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
 	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
 		epoch := p.log.EpochForOffset(end - 1)

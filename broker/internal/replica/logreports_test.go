@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"testing"
@@ -19,7 +19,7 @@ func TestReportCountsCompactedOffsetsAsCommittedAfterAPowerCut(t *testing.T) {
 			cfg := h.cfg["t"]
 			cfg.Log.SegmentBytes, cfg.Log.MinCleanableRatio, cfg.Log.FlushMessages = 300, -1, 1
 			h.cfg["t"] = cfg
-			h.partition().setConfig(time.Now(), &cfg)
+			h.partition().SetConfig(time.Now(), &cfg)
 		}
 		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 		a.write("key=1", "key=2", "key=3")
@@ -35,7 +35,7 @@ func TestReportCountsCompactedOffsetsAsCommittedAfterAPowerCut(t *testing.T) {
 		b.fault = vfs.NewFaultFS(b.mem)
 		b.start()
 		report := logreport.Report{TopicID: id1}
-		if !b.partition().describeLog(&report) || report.End != a.partition().LogEndOffset() || report.HighWatermark < endOfGap {
+		if !b.partition().DescribeLog(&report) || report.End != a.partition().LogEndOffset() || report.HighWatermark < endOfGap {
 			t.Errorf("the replica reports %+v", report.Log)
 		}
 	})

@@ -8,21 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// StoredLosses are ranges of offsets that leaders have given up, as the metadata has them.
-type StoredLosses []logreport.Loss
-
-// reachBeyond reports whether records were given up behind an offset.
-func (s StoredLosses) reachBeyond(offset int64) bool {
-	return slices.ContainsFunc(s, func(l logreport.Loss) bool { return l.To > offset })
-}
-
-func (s StoredLosses) contain(offset int64) bool {
-	return slices.ContainsFunc(s, func(l logreport.Loss) bool { return l.From <= offset && offset < l.To })
-}
-
 // StoredLosses returns what any leader of the partition has given up, unless the log start offset has passed it.
 func (p *Partition) StoredLosses() StoredLosses {
-	all := (*p.opt.salvager.stored.Load())[p.partitionID()]
+	all := (*p.opt.losses.stored.Load())[p.ID()]
 	return slices.DeleteFunc(slices.Clone(all), func(l logreport.Loss) bool { return l.To <= p.LogStartOffset() })
 }
 
@@ -36,4 +24,9 @@ func (p *Partition) Losses() (gaps []logstore.Hole) {
 		gaps = append(gaps, logstore.Hole{To: math.MaxInt64})
 	}
 	return gaps
+}
+
+// LostSinceStartup returns the ranges that the replica has given up in this process, unless the log start offset has passed them.
+func (m *Manager) LostSinceStartup(p *Partition) []logstore.Hole {
+	return m.opt.losses.recentFrom(p.ID(), p.LogStartOffset())
 }

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"testing"
@@ -32,7 +32,7 @@ func TestPowerCutIsRememberedUntilTheControllerAnswers(t *testing.T) {
 	if !remembers() {
 		t.Error("the power cut is forgotten before the answer")
 	}
-	h.partition().stepStateMachine(time.Now(), state.AlterPartitionResponseReceived{Proposal: h.asked[0].ID, LeaderEpoch: 1, PartitionEpoch: 1, ISR: alone})
+	h.partition().Step(time.Now(), state.AlterPartitionResponseReceived{Proposal: h.asked[0].ID, LeaderEpoch: 1, PartitionEpoch: 1, ISR: alone})
 	if remembers() {
 		t.Error("the power cut stays, although a controller has answered that will never store it")
 	}

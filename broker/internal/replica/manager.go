@@ -49,7 +49,7 @@ type Options struct {
 	AssignDirectory func()
 	// ReportLogs is an optional callback. It is called when Manager.LogReports has something new, and must not block.
 	ReportLogs func()
-	// ReportLosses is the same for Manager.UnstoredLosses and Manager.UnstoredRestarts.
+	// ReportLosses is the same for salvage.Salvager.UnstoredLosses and Manager.UnstoredRestarts.
 	ReportLosses func()
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
@@ -67,20 +67,34 @@ type Options struct {
 	// Readers hold back the compaction and retention of records that they have not read. It may be nil.
 	Readers *Readers
 
-	// Scrub configures the periodic scrub. Default: none.
-	Scrub ScrubOptions
-	// AskReplica fetches the records for repairs. If it is nil, Run repairs nothing.
-	AskReplica AskReplica
-	// FetchCopy fetches the records for rebuilds. If it is nil, Run rebuilds nothing.
-	FetchCopy FetchCopy
+	// Package maintenance sets the next four fields.
+
+	// Repair is called when Partition.NeedsRepair may have become true, and Rebuild while Partition.NeedsRebuild is true.
+	// Both may run under the partition's lock, so they must not block or take it.
+	Repair, Rebuild func(*Partition)
+	// Scrub asks for a scrub of a replica whose files a reader could not read. If it returns false, the Manager asks again.
+	Scrub func(*Partition) (isAccepted bool)
+	// Moves is required if there are several directories, and for ReplaceLog.
+	Moves Mover
 
 	caretakers map[*logdir.Dir]*caretaker // Not changed after New.
-	rebuilder  *rebuilder
-	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
-	traffic    *TrafficCounters // The counters of the whole broker.
+	background *sync.WaitGroup            // Tracks the partitions' background goroutines.
+	traffic    *TrafficCounters           // The counters of the whole broker.
 	txnLeaders *txnLeaders
-	salvager   *salvager
+	losses     *lossBook
 	restarts   *restartRequests
+}
+
+// Mover is what a Manager tells package move.
+type Mover interface {
+	// TakeWish returns and forgets the directory that a client has chosen for a replica that does not exist yet, or nil.
+	TakeWish(logstore.PartitionDir) *logdir.Dir
+	// Resume continues a move that the startup has found unfinished.
+	Resume(p *Partition, to *logdir.Dir, earlier logstore.Future)
+	// Replace hands the moves of a replica to the one that a rebuild has put in its place.
+	Replace(old, next *Partition)
+	// Suspend runs at a clean stop, after the replicas have closed and before their directories do.
+	Suspend()
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -95,7 +109,8 @@ type LeadershipChange struct {
 	Gone bool
 }
 
-func (o Options) withDefaults() Options {
+// WithDefaults returns the options that New uses.
+func (o Options) WithDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -108,6 +123,9 @@ func (o Options) withDefaults() Options {
 	if o.Mirror == nil {
 		o.Mirror = func(*Partition) {}
 	}
+	if o.Repair == nil {
+		o.Repair, o.Rebuild, o.Scrub = func(*Partition) {}, func(*Partition) {}, func(*Partition) bool { return true }
+	}
 	if o.IsCordoned == nil {
 		o.IsCordoned = func(*controller.Image, string) bool { return false }
 	}
@@ -115,8 +133,8 @@ func (o Options) withDefaults() Options {
 		o.Throttles = NewThrottles(0)
 	}
 	o.Timing = o.Timing.withDefaults()
-	o.background, o.traffic, o.rebuilder = &sync.WaitGroup{}, new(TrafficCounters), newRebuilder()
-	o.txnLeaders, o.salvager, o.restarts = new(txnLeaders), newSalvager(), new(restartRequests)
+	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)
+	o.txnLeaders, o.losses, o.restarts = new(txnLeaders), newLossBook(), new(restartRequests)
 	return o
 }
 
@@ -133,9 +151,9 @@ type Manager struct {
 	// history holds the traffic samples that TrafficHistory returns. Only Manager.Run changes it.
 	history atomic.Pointer[[]TrafficSample]
 
-	start      startState
-	moves      mover
-	leaderless leaderlessReplicas
+	start        startState
+	isOnlyBroker atomic.Bool
+	leaderless   leaderlessReplicas
 
 	// apply orders the changes of table, and is held during their I/O. It guards its fields except flushed, and comes
 	// before the lock of a partition.
@@ -180,14 +198,14 @@ func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
 
 // New returns a Manager without partitions.
 func New(o Options) *Manager {
-	o = o.withDefaults()
+	o = o.WithDefaults()
 	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
 	m.apply.offset, m.apply.flushedTopics = -1, map[string]struct{}{}
 	m.leaderless.byName = map[logstore.PartitionDir]logreport.Report{}
 	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
 	m.opt.caretakers = map[*logdir.Dir]*caretaker{}
 	for _, d := range o.Dirs.Dirs {
-		m.opt.caretakers[d] = &caretaker{m: m, dir: d, started: time.Now()}
+		m.opt.caretakers[d] = new(caretaker)
 		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
 		if d.Store != nil {
 			d.Store.WaitForReaders(func(topic string, partition int32) (int64, time.Duration) {
@@ -195,7 +213,6 @@ func New(o Options) *Manager {
 			})
 		}
 	}
-	m.moves.news, m.moves.mu.wishes = make(chan struct{}, 1), map[logstore.PartitionDir]*logdir.Dir{}
 	o.Metrics.replicas.manager.Store(m)
 	return m
 }
@@ -219,6 +236,12 @@ func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 // Tiering returns Options.Tiering.
 func (m *Manager) Tiering() *tiering.Service { return m.opt.Tiering }
 
+// Timing returns Options.Timing with its defaults.
+func (m *Manager) Timing() ReplicationTimeouts { return m.opt.Timing }
+
+// IsOnlyBroker reports whether the last image has no other broker.
+func (m *Manager) IsOnlyBroker() bool { return m.isOnlyBroker.Load() }
+
 // Partitions lists the replicas in any order.
 func (m *Manager) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
@@ -234,7 +257,7 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 }
 
 // Close stops serving all partitions and closes the log stores cleanly. It writes brokerEpoch to the
-// files that mark a clean shutdown. Run and RunMoves must have returned.
+// files that mark a clean shutdown. Run and the moves must have returned.
 func (m *Manager) Close(brokerEpoch int64) error {
 	unreported := m.wouldForgetLoss()
 	m.stopAllReplicas()
@@ -249,8 +272,9 @@ func (m *Manager) Close(brokerEpoch int64) error {
 		}
 		return errors.Join(err, m.dirs.CloseWithoutFlush())
 	}
-	m.suspendMoves()
-	if len(m.dirs.Dirs) > 1 { // An operator who merges directories can move only the replicas that have files.
+	if len(m.dirs.Dirs) > 1 {
+		m.opt.Moves.Suspend()
+		// An operator who merges directories can move only the replicas that have files.
 		for _, log := range m.dirs.Logs() {
 			_ = log.CreateFiles() // Without them, the log is just as empty.
 		}

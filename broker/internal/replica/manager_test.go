@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -21,14 +22,14 @@ import (
 
 func TestTopicComesAndGoes(t *testing.T) {
 	h := newSingleBroker(t)
-	var unknown *UnknownPartitionError
+	var unknown *replica.UnknownPartitionError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Fatal(err)
 	}
 	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a", "b")
-	if got := readValues(t, p, 0, Uncommitted); got != "a b" {
+	if got := readValues(t, p, 0, replica.Uncommitted); got != "a b" {
 		t.Errorf("reads %q", got)
 	}
 	if _, err := h.m.Partition("t", 1); !errors.As(err, &unknown) {
@@ -43,8 +44,8 @@ func TestTopicComesAndGoes(t *testing.T) {
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error(err)
 	}
-	var lost *NotLeaderError
-	if _, err := p.Produce(time.Now(), batchOf("x"), ProduceOptions{}); !errors.As(err, &lost) {
+	var lost *replica.NotLeaderError
+	if _, err := p.Produce(time.Now(), batchOf("x"), replica.ProduceOptions{}); !errors.As(err, &lost) {
 		t.Error("produce to a deleted partition:", err)
 	}
 	h.c.commitMetadata(topicRecords("t", id2, []int32{1}, []int32{1})...)
@@ -66,7 +67,7 @@ func TestTopicReplacedUnseen(t *testing.T) {
 	mustProduce(t, h.partition(), "old")
 	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topicRecords("t", id2, []int32{1}, []int32{1})...)
 	h.c.commitMetadata(recs...)
-	if got := readValues(t, h.partition(), 0, Uncommitted); got != "" {
+	if got := readValues(t, h.partition(), 0, replica.Uncommitted); got != "" {
 		t.Errorf("reads %q of the topic before", got)
 	}
 	wantLeadershipChanges(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false gone", "t-0 epoch 0 leads true")
@@ -76,13 +77,13 @@ func TestChangeOfOnePartitionLeavesTheOthersAlone(t *testing.T) {
 	h := newSingleBroker(t)
 	h.c.createTopic()
 	h.c.commitMetadata(partitionRecord(id1, 1, []int32{1}, []int32{1}, 0))
-	before, _ := h.m.table.Load("t")
+	before := h.m.TableOf("t")
 	untouched := h.partition()
-	untouched.assigned = nil // An applier that looks at the replica sets this again.
+	*untouched.Assigned() = nil // An applier that looks at the replica sets this again.
 	change := metadata.NewPartitionChangeRecord(id1, 1)
 	change.Leader = 1
 	h.c.commitMetadata(change)
-	if after, _ := h.m.table.Load("t"); after != before || untouched.assigned != nil {
+	if after := h.m.TableOf("t"); after != before || *untouched.Assigned() != nil {
 		t.Error("the applier has copied the topic's table, or has looked at a partition that has not changed")
 	}
 	if p, err := h.m.Partition("t", 1); err != nil || p.LeaderAndISR().LeaderEpoch != 1 {
@@ -128,7 +129,7 @@ func TestRestartKeepsWhatIsAssigned(t *testing.T) {
 		t.Error("clean shutdown:", epoch, clean)
 	}
 	p := h.partition()
-	if got := readValues(t, p, 0, Uncommitted); got != "a b" {
+	if got := readValues(t, p, 0, replica.Uncommitted); got != "a b" {
 		t.Errorf("reads %q", got)
 	}
 	if _, err := h.m.Partition("gone", 0); err == nil {
@@ -160,7 +161,7 @@ func TestSettingsApplyLive(t *testing.T) {
 	c.commitMetadata(topicRecords("t", id1, []int32{1, 2}, []int32{1})...)
 	h := c.homes[0]
 	p := h.partition()
-	if _, err := p.Produce(time.Now(), batchOf("a"), ProduceOptions{Acks: AcksAll}); err != nil {
+	if _, err := p.Produce(time.Now(), batchOf("a"), replica.ProduceOptions{Acks: replica.AcksAll}); err != nil {
 		t.Fatal(err)
 	}
 	cfg := defaultTopicConfig()
@@ -168,20 +169,20 @@ func TestSettingsApplyLive(t *testing.T) {
 	h.cfg["t"] = cfg
 	value := "2"
 	c.commitMetadata(&metadata.ConfigRecord{ResourceType: 2, ResourceName: "t", Name: config.MinInsyncReplicas, Value: &value})
-	var few *NotEnoughReplicasError
-	if _, err := p.Produce(time.Now(), batchOf("b"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &few) || few.Appended {
+	var few *replica.NotEnoughReplicasError
+	if _, err := p.Produce(time.Now(), batchOf("b"), replica.ProduceOptions{Acks: replica.AcksAll}); !errors.As(err, &few) || few.Appended {
 		t.Error("acks=all below the minimum:", err)
 	}
-	if _, err := p.Produce(time.Now(), batchOf("b"), ProduceOptions{Acks: AcksLeader}); err != nil {
+	if _, err := p.Produce(time.Now(), batchOf("b"), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
 		t.Error("acks=1 below the minimum:", err)
 	}
-	if got := p.log.Config().RetentionBytes; got != 12345 {
+	if got := p.Log().Config().RetentionBytes; got != 12345 {
 		t.Error("retention.bytes:", got)
 	}
 	// A change of the default broker config reloads the config of every topic.
 	delete(h.cfg, "t")
 	c.commitMetadata(&metadata.ConfigRecord{ResourceType: 4, ResourceName: "", Name: config.MinInsyncReplicas, Value: &value})
-	if _, err := p.Produce(time.Now(), batchOf("c"), ProduceOptions{Acks: AcksAll}); err != nil {
+	if _, err := p.Produce(time.Now(), batchOf("c"), replica.ProduceOptions{Acks: replica.AcksAll}); err != nil {
 		t.Error("the minimum is still 2:", err)
 	}
 }
@@ -200,21 +201,21 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpRename, Err: errors.New("broken disk"), Times: 1})
 	h.c.failing = true
 	h.c.createTopic()
-	var off *OfflineError
+	var off *replica.OfflineError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &off) {
 		t.Fatal("not offline:", err)
 	}
 	if !strings.Contains(h.log.String(), "broken disk") || !strings.Contains(h.log.String(), "level=ERROR") {
 		t.Errorf("log: %s", h.log.String())
 	}
-	if got := h.m.countReplicas().offline; got != 1 {
+	if got := h.m.CountOffline(); got != 1 {
 		t.Error("offline:", got)
 	}
 	// Delete the topic and create a new one with the same name. The earlier failure must not affect
 	// the new topic.
 	h.c.failing = false
 	h.c.commitMetadata(&metadata.RemoveTopicRecord{TopicID: id1})
-	var unknown *UnknownPartitionError
+	var unknown *replica.UnknownPartitionError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error("after the topic went:", err)
 	}
@@ -243,29 +244,29 @@ func gaugeValue(t *testing.T, from prometheus.Gatherer, name string) float64 {
 }
 
 func TestConfigOf(t *testing.T) {
-	c := NewTopicConfig(config.LayeredSettings{}.TopicSettingGetter())
+	c := replica.NewTopicConfig(config.LayeredSettings{}.TopicSettingGetter())
 	if c.MinISR != 1 || !c.Log.Delete || c.Log.Compact || c.Log.SegmentBytes != 1<<30 || c.Log.RetentionAge != 7*24*time.Hour ||
-		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.commitRequiresFlush() {
+		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.CommitRequiresFlush() {
 		t.Errorf("defaults: %+v", c)
 	}
 	if err := c.Log.Validate(); err != nil {
 		t.Error(err)
 	}
-	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{
+	c = replica.NewTopicConfig(config.LayeredSettings{Topic: map[string]string{
 		config.CleanupPolicy: "compact,delete", config.CompressionType: "gzip", config.CompressionGzipLevel: "3",
 		config.RetentionMs: "0", config.RetentionBytes: "0", config.FlushMessages: "1", config.FlushMs: "0",
 		config.MessageTimestampType: "LogAppendTime", config.MinInsyncReplicas: "2",
 	}}.TopicSettingGetter())
 	if !c.Log.Compact || !c.Log.Delete || !c.Rules.Compacted || !c.Rules.Recompress || c.Rules.Level != 3 || !c.Rules.LogAppendTime ||
-		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.commitRequiresFlush() || c.MinISR != 2 {
+		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.CommitRequiresFlush() || c.MinISR != 2 {
 		t.Errorf("set: %+v", c)
 	}
-	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicSettingGetter())
+	c = replica.NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicSettingGetter())
 	if c.Rules.MaxBytes != 1 || c.Rules.MaxRecordBytes != 1 { // In the rules, 0 would mean no limit.
 		t.Errorf("limits of 0 bytes: %+v", c.Rules)
 	}
 	for _, name := range []string{"uncompressed", "zstd", "lz4", "snappy", "producer"} {
-		c := NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.CompressionType: name}}.TopicSettingGetter())
+		c := replica.NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.CompressionType: name}}.TopicSettingGetter())
 		if c.Rules.Recompress != (name != "producer") {
 			t.Error(name, c.Rules)
 		}
@@ -274,7 +275,7 @@ func TestConfigOf(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	m := NewMetrics(reg)
+	m := replica.NewMetrics(reg)
 	all, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -283,7 +284,7 @@ func TestMetrics(t *testing.T) {
 		t.Error(err, problems)
 	}
 	h := newSingleBroker(t)
-	m.replicas.manager.Store(h.m)
+	m.Watch(h.m.Manager)
 	h.c.createTopic()
 	if got := gaugeValue(t, reg, "moldau_replica_leaders"); got != 1 {
 		t.Error("leaders:", got)
@@ -315,11 +316,11 @@ func TestMetadataWithoutTopic(t *testing.T) {
 		}
 		return im
 	}
-	var old *StaleMetadataImageError
+	var old *replica.StaleMetadataImageError
 	if err := h.m.ApplyMetadataImage(image(1), h.topicConfig); !errors.As(err, &old) {
 		t.Errorf("an older image: %v", err)
 	}
-	if got := readValues(t, h.partition(), 0, Uncommitted); got != "a" {
+	if got := readValues(t, h.partition(), 0, replica.Uncommitted); got != "a" {
 		t.Errorf("the log holds %q", got)
 	}
 	if err := h.m.ApplyMetadataImage(image(1000), h.topicConfig); err != nil {

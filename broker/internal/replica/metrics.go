@@ -1,13 +1,11 @@
 package replica
 
 import (
-	"strconv"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 )
 
 // Metrics of one broker's partitions.
@@ -30,16 +28,11 @@ var (
 	leaderCount  = prometheus.NewDesc("moldau_replica_leaders", "Partitions that this broker leads.", nil, nil)
 	offlineCount = prometheus.NewDesc("moldau_replica_offline", "Replicas that cannot be used because their disk failed.", nil, nil)
 	damagedCount = prometheus.NewDesc("moldau_replica_corrupt", "Replicas with corrupt records that are not yet repaired or declared lost.", nil, nil)
-	// unreadableOffsets has a series for each range that waits for a salvage, and lostOffsets for each that was given up.
-	unreadableOffsets = prometheus.NewDesc("moldau_replica_unreadable_offsets", "Offsets from first_offset on that no running replica can repair. Readers stop there.",
-		[]string{"topic", "partition", "first_offset"}, nil)
-	lostOffsets = prometheus.NewDesc("moldau_replica_lost_offsets", "Offsets from first_offset on that a salvage has given up since the node started. Readers skip them.",
-		[]string{"topic", "partition", "first_offset"}, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (*replicaCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{leaderCount, offlineCount, damagedCount, unreadableOffsets, lostOffsets} {
+	for _, d := range []*prometheus.Desc{leaderCount, offlineCount, damagedCount} {
 		to <- d
 	}
 }
@@ -53,26 +46,10 @@ func (c *replicaCollector) Collect(to chan<- prometheus.Metric) {
 	to <- prometheus.MustNewConstMetric(leaderCount, prometheus.GaugeValue, float64(n.leaders))
 	to <- prometheus.MustNewConstMetric(offlineCount, prometheus.GaugeValue, float64(n.offline))
 	to <- prometheus.MustNewConstMetric(damagedCount, prometheus.GaugeValue, float64(n.damaged))
-	type series struct {
-		desc   *prometheus.Desc
-		labels [3]string
-	}
-	seen := map[series]bool{}
-	for _, d := range n.ranges {
-		s := series{unreadableOffsets, [3]string{d.Topic, strconv.Itoa(int(d.Partition)), strconv.FormatInt(d.First, 10)}}
-		if d.Lost {
-			s.desc = lostOffsets
-		}
-		if (d.Lost || d.NeedsOperator()) && !seen[s] {
-			seen[s] = true
-			to <- prometheus.MustNewConstMetric(s.desc, prometheus.GaugeValue, float64(d.Last-d.First+1), s.labels[:]...)
-		}
-	}
 }
 
 type replicaCounts struct {
 	leaders, offline, damaged int
-	ranges                    []scrubstate.Damage
 }
 
 // countReplicas takes no lock of a replica, so a disk that hangs does not stop the metrics.
@@ -87,7 +64,6 @@ func (m *Manager) countReplicas() (n replicaCounts) {
 		if p.Condition().IsCorrupt {
 			n.damaged++
 		}
-		n.ranges = append(n.ranges, m.opt.salvager.describe(p)...)
 	}
 	m.table.Range(func(_, h any) bool { n.offline += len(h.(*topicReplicas).broken); return true })
 	return n

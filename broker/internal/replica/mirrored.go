@@ -522,7 +522,7 @@ func (s *mirrorState) abortTxnsLocked(now time.Time) error {
 			return err
 		}
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelInfo, "a transaction of the source was aborted, because the mirror was promoted",
-			p.logAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst))...)
+			p.LogAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst))...)
 	}
 	if len(open) > 0 && p.config.Load().commitRequiresFlush() {
 		p.flushInBackground()

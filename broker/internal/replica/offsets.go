@@ -91,10 +91,10 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	}
 	if isErrorOfType[*logstore.DamagedError](err) {
-		p.reportDamage(time.Now())
+		p.ReportDamage(time.Now())
 	}
 	if err = cmp.Or(err, p.checkNoDamage()); err != nil {
-		return notFound, p.handleLogError(err)
+		return notFound, p.HandleLogError(err)
 	}
 	if !ok || found.Offset >= limit {
 		return notFound, lagging
@@ -143,7 +143,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWaterma
 // syncStartOffset makes the log start offset survive a power failure. The caller must not hold p.owner.
 func (p *Partition) syncStartOffset() error {
 	if err := p.log.Store().SyncStartOffsets(); err != nil {
-		return p.handleLogError(&logstore.StorageError{Op: "store the log start offset", Dir: p.log.Dir(), Err: err})
+		return p.HandleLogError(&logstore.StorageError{Op: "store the log start offset", Dir: p.log.Dir(), Err: err})
 	}
 	return nil
 }

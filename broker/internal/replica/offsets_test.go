@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -18,33 +19,33 @@ func TestListOffset(t *testing.T) {
 	p := c.homes[0].partition()
 	at := func(ms int64) time.Time { return time.UnixMilli(1_700_000_000_000 + ms) }
 	for _, b := range []batch.Batch{batchAtTime(at(10), "a"), batchAtTime(at(30), "b"), batchAtTime(at(20), "c")} {
-		if _, err := p.Append(at(30), b, AppendOptions{Origin: producer.Client}); err != nil {
+		if _, err := p.Append(at(30), b, replica.AppendOptions{Origin: producer.Client}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	replicateOnce(t, c.homes[0], c.homes[1])
 	replicateOnce(t, c.homes[0], c.homes[1])
-	if _, err := p.Append(at(40), batchAtTime(at(40), "not committed"), AppendOptions{Origin: producer.Client}); err != nil {
+	if _, err := p.Append(at(40), batchAtTime(at(40), "not committed"), replica.AppendOptions{Origin: producer.Client}); err != nil {
 		t.Fatal(err)
 	}
-	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
+	client := replica.ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	for name, tc := range map[string]struct {
 		ts   int64
-		o    ListOffsetOptions
-		want ListOffsetResult
+		o    replica.ListOffsetOptions
+		want replica.ListOffsetResult
 	}{
-		"latest":                    {Latest, client, ListOffsetResult{3, -1, 0}},
-		"latest of a replica":       {Latest, ListOffsetOptions{CurrentEpoch: -1}, ListOffsetResult{4, -1, 0}},
-		"earliest":                  {Earliest, client, ListOffsetResult{0, -1, 0}},
-		"earliest local":            {EarliestLocal, client, ListOffsetResult{0, -1, 0}},
-		"tiered":                    {LatestTiered, client, notFound},
-		"pending":                   {EarliestPending, client, notFound},
-		"newest, not committed":     {MaxTimestamp, client, notFound},
-		"newest of a replica":       {MaxTimestamp, ListOffsetOptions{CurrentEpoch: -1}, ListOffsetResult{3, at(40).UnixMilli(), 0}},
-		"first at a time":           {at(10).UnixMilli(), client, ListOffsetResult{0, at(10).UnixMilli(), 0}},
-		"first after a time":        {at(11).UnixMilli(), client, ListOffsetResult{1, at(30).UnixMilli(), 0}},
-		"only beyond the watermark": {at(31).UnixMilli(), client, notFound},
-		"none":                      {at(41).UnixMilli(), client, notFound},
+		"latest":                    {replica.Latest, client, replica.ListOffsetResult{3, -1, 0}},
+		"latest of a replica":       {replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1}, replica.ListOffsetResult{4, -1, 0}},
+		"earliest":                  {replica.Earliest, client, replica.ListOffsetResult{0, -1, 0}},
+		"earliest local":            {replica.EarliestLocal, client, replica.ListOffsetResult{0, -1, 0}},
+		"tiered":                    {replica.LatestTiered, client, replica.NotFound},
+		"pending":                   {replica.EarliestPending, client, replica.NotFound},
+		"newest, not committed":     {replica.MaxTimestamp, client, replica.NotFound},
+		"newest of a replica":       {replica.MaxTimestamp, replica.ListOffsetOptions{CurrentEpoch: -1}, replica.ListOffsetResult{3, at(40).UnixMilli(), 0}},
+		"first at a time":           {at(10).UnixMilli(), client, replica.ListOffsetResult{0, at(10).UnixMilli(), 0}},
+		"first after a time":        {at(11).UnixMilli(), client, replica.ListOffsetResult{1, at(30).UnixMilli(), 0}},
+		"only beyond the watermark": {at(31).UnixMilli(), client, replica.NotFound},
+		"none":                      {at(41).UnixMilli(), client, replica.NotFound},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := p.ListOffset(tc.ts, tc.o)
@@ -65,27 +66,27 @@ func TestListOffsetAfterAnElection(t *testing.T) {
 	replicateOnce(t, a, b) // b gets the record, but does not learn that it is committed.
 	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	p := b.partition()
-	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
-	var not *OffsetNotAvailableError
-	for _, ts := range []int64{Latest, MaxTimestamp, 0, time.Now().Add(time.Hour).UnixMilli()} {
+	client := replica.ListOffsetOptions{CurrentEpoch: -1, Client: true}
+	var not *replica.OffsetNotAvailableError
+	for _, ts := range []int64{replica.Latest, replica.MaxTimestamp, 0, time.Now().Add(time.Hour).UnixMilli()} {
 		if _, err := p.ListOffset(ts, client); !errors.As(err, &not) || not.EpochStart != 1 {
 			t.Error(ts, err)
 		}
 	}
-	if got, err := p.ListOffset(Earliest, client); err != nil || got.Offset != 0 {
+	if got, err := p.ListOffset(replica.Earliest, client); err != nil || got.Offset != 0 {
 		t.Error("earliest:", got, err)
 	}
-	if got, err := p.ListOffset(Latest, ListOffsetOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
+	if got, err := p.ListOffset(replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
 		t.Error("latest of a replica:", got, err)
 	}
 	// The consumer may know from the old leader that this offset is committed, so the read must not
 	// fail.
-	if _, err := p.Read(time.Now(), ReadRequest{Offset: 1, CurrentEpoch: -1, LastFetchedEpoch: -1}); err != nil {
+	if _, err := p.Read(time.Now(), replica.ReadRequest{Offset: 1, CurrentEpoch: -1, LastFetchedEpoch: -1}); err != nil {
 		t.Error("read above the watermark:", err)
 	}
 	replicateOnce(t, b, a)
 	replicateOnce(t, b, a)
-	if got, err := p.ListOffset(Latest, client); err != nil || got.Offset != 1 {
+	if got, err := p.ListOffset(replica.Latest, client); err != nil || got.Offset != 1 {
 		t.Error("when the watermark has come:", got, err)
 	}
 }
@@ -98,7 +99,7 @@ func TestDeleteRecords(t *testing.T) {
 		replicateOnce(t, a, b)
 		replicateOnce(t, a, b)
 		mustProduce(t, p, "not committed")
-		var out *OffsetError
+		var out *replica.OffsetError
 		for _, offset := range []int64{4, -2} {
 			if _, err := p.DeleteRecords(t.Context(), offset); !errors.As(err, &out) {
 				t.Error(offset, err)
@@ -121,14 +122,14 @@ func TestDeleteRecords(t *testing.T) {
 		if got := <-low; got != 3 || b.partition().LogStartOffset() != 3 {
 			t.Errorf("low watermark %d, follower's start %d", got, b.partition().LogStartOffset())
 		}
-		var lost *NotLeaderError
+		var lost *replica.NotLeaderError
 		if _, err := b.partition().DeleteRecords(t.Context(), 0); !errors.As(err, &lost) {
 			t.Error(err)
 		}
 		compacted := defaultTopicConfig()
 		compacted.Log.Compact, compacted.Log.Delete = true, false
-		p.setConfig(time.Now(), &compacted)
-		var policy *PolicyViolationError
+		p.SetConfig(time.Now(), &compacted)
+		var policy *replica.PolicyViolationError
 		if _, err := p.DeleteRecords(t.Context(), 0); !errors.As(err, &policy) {
 			t.Error(err)
 		}
@@ -139,7 +140,7 @@ func TestAcknowledgedDeleteRecordsSurvivesAPowerCut(t *testing.T) {
 	h := newSingleBroker(t)
 	h.c.createTopic()
 	mustProduce(t, h.partition(), "a", "b", "c")
-	if err := h.partition().log.Flush(); err != nil {
+	if err := h.partition().Log().Flush(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := h.partition().DeleteRecords(t.Context(), 2); err != nil {

@@ -179,7 +179,7 @@ func (g *txnGuard) admitLocked(b batch.Batch, o AppendOptions) error {
 func (g *txnGuard) logAbortAtLoss(e producer.SnapshotEntry) {
 	p := g.replica
 	p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction is aborted that was open at lost records; it may have lost its commit marker there",
-		p.logAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst), runbook.RecordsDamaged.Attr())...)
+		p.LogAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst), runbook.RecordsDamaged.Attr())...)
 }
 
 // appendMarkerLocked appends a transaction marker, unless state.MarkerOrder rejects it.

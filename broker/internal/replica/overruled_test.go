@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -41,7 +43,7 @@ func TestEmptyFollowerCopiesWhatTheLeaderHasBelowItsStart(t *testing.T) {
 					replicateOnce(t, a, b)
 				}
 				c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: tc.isr, ELR: tc.elr})
-				if err := errors.Join(b.partition().log.TruncateFully(tc.start), b.m.Close(1)); err != nil {
+				if err := errors.Join(b.partition().Log().TruncateFully(tc.start), b.m.Close(1)); err != nil {
 					t.Fatal(err)
 				}
 				b.start()
@@ -89,7 +91,7 @@ func TestLeaderLooksForAHoleBeforeItJudgesAFollower(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a := c.homes[0]
 		mustProduce(t, a.partition(), "a")
-		position := a.partition().log.Size()
+		position := a.partition().Log().Size()
 		mustProduce(t, a.partition(), "damaged")
 		for range 2 {
 			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
@@ -100,11 +102,11 @@ func TestLeaderLooksForAHoleBeforeItJudgesAFollower(t *testing.T) {
 			_, err = f.WriteAt([]byte("?"), position+70)
 			err = errors.Join(err, f.Close())
 		}
-		if err != nil || a.partition().log.Damage() != nil {
-			t.Fatal(err, a.partition().log.Damage())
+		if err != nil || a.partition().Log().Damage() != nil {
+			t.Fatal(err, a.partition().Log().Damage())
 		}
-		res, err := a.partition().Read(time.Now(), ReadRequest{
-			Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11, HighWatermark: 2},
+		res, err := a.partition().Read(time.Now(), replica.ReadRequest{
+			Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11, HighWatermark: 2},
 		})
 		if res.Span.Release(); !isErrorOfType[*logstore.DamagedError](err) {
 			t.Errorf("the follower gets %v and the divergence %v", err, res.Diverging)
@@ -131,20 +133,20 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfTwoHoles(t *testing.T) {
 				err = errors.Join(err, f.Close())
 			}
 			for offset := int64(0); offset >= 0 && err == nil; {
-				offset, err = p.log.Scrub(offset, logstore.ScrubOptions{})
+				offset, err = p.Log().Scrub(offset, logstore.ScrubOptions{})
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.log.SetConfig(logstore.Config{Delete: true, SegmentBytes: 100}) // The next append rolls.
+			p.Log().SetConfig(logstore.Config{Delete: true, SegmentBytes: 100}) // The next append rolls.
 		}
 		for range 2 {
 			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 		}
-		p.reportDamage(time.Now())
-		res, err := p.Read(time.Now(), ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11}})
-		if res.Span.Release(); len(p.log.Holes()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
-			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.log.Holes(), err, res.Diverging)
+		p.ReportDamage(time.Now())
+		res, err := p.Read(time.Now(), replica.ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11}})
+		if res.Span.Release(); len(p.Log().Holes()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
+			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.Log().Holes(), err, res.Diverging)
 		}
 	})
 }
@@ -153,7 +155,7 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a := c.homes[0]
 		mustProduce(t, a.partition(), "a")
-		position := a.partition().log.Size()
+		position := a.partition().Log().Size()
 		mustProduce(t, a.partition(), "damaged")
 		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 		mustProduce(t, a.partition(), "c")
@@ -162,16 +164,16 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
 			_, err = f.WriteAt([]byte("?"), position+70)
 			err = errors.Join(err, f.Close())
 		}
-		if _, scrubErr := a.partition().Scrub(0, nil); err != nil || scrubErr != nil {
+		if _, scrubErr := scrub.Segment(a.partition(), 0, nil); err != nil || scrubErr != nil {
 			t.Fatal(err, scrubErr)
 		}
 		report := logreport.Report{TopicID: id1, LeaderEpoch: 1}
-		if !a.partition().describeLog(&report) || !slices.Equal(report.Epochs, []logreport.Epoch{{Epoch: 1, Start: 2}, {Epoch: 0, Unseen: 1}}) {
+		if !a.partition().DescribeLog(&report) || !slices.Equal(report.Epochs, []logreport.Epoch{{Epoch: 1, Start: 2}, {Epoch: 0, Unseen: 1}}) {
 			t.Errorf("the report for an election has the epochs %+v", report.Epochs)
 		}
 		for epoch, wantRefusal := range []bool{true, false} {
-			res, err := a.partition().Read(time.Now(), ReadRequest{
-				Offset: int64(2 + epoch), CurrentEpoch: 1, LastFetchedEpoch: int32(epoch), Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11},
+			res, err := a.partition().Read(time.Now(), replica.ReadRequest{
+				Offset: int64(2 + epoch), CurrentEpoch: 1, LastFetchedEpoch: int32(epoch), Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11},
 			})
 			if res.Span.Release(); isErrorOfType[*logstore.DamagedError](err) != wantRefusal {
 				t.Errorf("a follower whose last epoch is %d gets %v", epoch, err)

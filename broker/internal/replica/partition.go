@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -62,8 +63,6 @@ type Partition struct {
 	offlineReplicas []int32
 
 	unreadable atomic.Bool // A read has failed as if files were cut or deleted.
-	repairing  atomic.Bool // A goroutine runs a Repair, and owns nextRepair.
-	nextRepair *time.Time  // The earliest time of the next attempt, or nil.
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 	lastCopyReadMs  atomic.Int64 // When a follower's rebuild last got records from this leader.
@@ -133,6 +132,11 @@ func (p *Partition) Index() int32 { return p.number }
 // TopicID returns the topic's id.
 func (p *Partition) TopicID() [16]byte { return p.id }
 
+// ID returns the topic id and the number.
+func (p *Partition) ID() logreport.PartitionID {
+	return logreport.PartitionID{TopicID: p.id, Partition: p.number}
+}
+
 // LeaderAndISR returns the partition's role, leader and epochs.
 func (p *Partition) LeaderAndISR() *state.LeaderAndISR { return p.view.Load() }
 
@@ -181,7 +185,8 @@ func (p *Partition) Err() error {
 	return nil
 }
 
-func (p *Partition) logAttrs(more ...slog.Attr) []slog.Attr {
+// LogAttrs returns the attributes that name the partition in a log message, followed by more.
+func (p *Partition) LogAttrs(more ...slog.Attr) []slog.Attr {
 	return append([]slog.Attr{slog.String("topic", p.topic), slog.Int("partition", int(p.number))}, more...)
 }
 
@@ -244,7 +249,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		}
 	}
 	if p.Condition().IsCorrupt != wasCorrupt {
-		p.requestRepair()
+		p.RequestRepair()
 	}
 	if eff.AssignEpoch >= 0 {
 		if m := p.mirror.Load(); m != nil {
@@ -267,7 +272,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.AssignDirectory()
 	}
 	if p.needsRebuildLocked() {
-		p.opt.rebuilder.requestLocked(p)
+		p.opt.Rebuild(p)
 	}
 	p.requestISRCheckLocked()
 	p.notifyWatchersLocked(what)
@@ -332,7 +337,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	if t.BelowHW {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were truncated, because the new leader does not have them",
-			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsCutOff.Attr())...)
+			p.LogAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsCutOff.Attr())...)
 	}
 	defer p.tiered.ForgetLedger()
 	truncate, truncateFully := p.log.Truncate, p.log.TruncateFully
@@ -362,10 +367,10 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		}
 		if t.Kind != state.ToBucket { // Only a ToBucket truncation is certain to be requested again.
 			p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not be truncated, and waits for a new leader; check the disk, and restart this broker",
-				p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
+				p.LogAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 			return
 		}
-		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.LogAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
 	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.log.LocalStartOffset(), End: p.LogEndOffset()})
 	if damaged := p.log.Damage() != nil; damaged != p.Condition().IsCorrupt {
@@ -427,9 +432,9 @@ func (p *Partition) flushInBackground() {
 	})
 }
 
-// handleLogError takes the replica offline if its log has failed permanently. It returns the error that
+// HandleLogError takes the replica offline if its log has failed permanently. It returns the error that
 // the caller should put in its response.
-func (p *Partition) handleLogError(err error) error {
+func (p *Partition) HandleLogError(err error) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	return p.handleLogErrorLocked(err)
@@ -444,7 +449,7 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	if p.offline.CompareAndSwap(nil, off) {
 		if dirErr == nil { // The directory has its own message.
 			p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
-				p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())...)
+				p.LogAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())...)
 		}
 		for t := range p.owner.waits {
 			p.completeOffsetWaiterLocked(state.OffsetWaitResult{Ticket: t, Err: off, LowWatermark: -1})
@@ -515,10 +520,10 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 // advanced the log start offset, it tells the replication state machine.
 func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
-		_ = p.handleLogError(err)
+		_ = p.HandleLogError(err)
 	}
-	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
-	p.requestRepair()
+	p.ReportDamage(now) // The cleaner may have found a hole, or retention removed one.
+	p.RequestRepair()
 	if m := p.mirror.Load(); m != nil && (m.hasOpenTxns.Load() || m.startsBelowRestart()) {
 		p.owner.Lock()
 		_ = m.restartLocked(now) // The log reports a failed write.

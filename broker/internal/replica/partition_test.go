@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -25,8 +26,8 @@ func TestProduceToASingleReplica(t *testing.T) {
 	h := newSingleBroker(t)
 	h.c.createTopic()
 	p := h.partition()
-	a, err := p.Produce(time.Now(), batchOf("a", "b"), ProduceOptions{Acks: AcksAll})
-	if diff := cmp.Diff(AppendResult{Base: 0, Last: 1, AppendTimeMs: -1}, a); err != nil || diff != "" {
+	a, err := p.Produce(time.Now(), batchOf("a", "b"), replica.ProduceOptions{Acks: replica.AcksAll})
+	if diff := cmp.Diff(replica.AppendResult{Base: 0, Last: 1, AppendTimeMs: -1}, a); err != nil || diff != "" {
 		t.Fatal(err, diff)
 	}
 	// The batch is committed at once, because there is no other replica.
@@ -35,7 +36,7 @@ func TestProduceToASingleReplica(t *testing.T) {
 	if err := p.WaitUntilCommitted(ctx, a); err != nil {
 		t.Error(err)
 	}
-	if err := p.WaitUntilCommitted(ctx, AppendResult{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
+	if err := p.WaitUntilCommitted(ctx, replica.AppendResult{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
 		t.Error("committed beyond the end:", err)
 	}
 }
@@ -54,17 +55,17 @@ func TestProduceDuplicate(t *testing.T) {
 	first := send()
 	again := append(batch.Batch(nil), first...)
 	mustProduce(t, p, "before")
-	if _, err := p.Produce(time.Now(), first, ProduceOptions{}); err != nil {
+	if _, err := p.Produce(time.Now(), first, replica.ProduceOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	a, err := p.Produce(time.Now(), again, ProduceOptions{})
+	a, err := p.Produce(time.Now(), again, replica.ProduceOptions{})
 	if err != nil || !a.Duplicate || a.Base != 1 || a.AppendTimeMs != first.MaxTimestamp() {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if got := readValues(t, p, 0, Uncommitted); got != "before once" {
+	if got := readValues(t, p, 0, replica.Uncommitted); got != "before once" {
 		t.Errorf("log holds %q", got)
 	}
-	if entries := p.log.ProducerStates(); len(entries) != 1 || entries[0].ProducerID != 7 {
+	if entries := p.Log().ProducerStates(); len(entries) != 1 || entries[0].ProducerID != 7 {
 		t.Errorf("producers %+v", entries)
 	}
 }
@@ -77,14 +78,14 @@ func TestProduceIsAdmitted(t *testing.T) {
 	h.c.createTopic()
 	p := h.partition()
 	now := time.UnixMilli(1_700_000_000_123)
-	a, err := p.Produce(now, batchAtTime(now.Add(-time.Hour), "a"), ProduceOptions{})
+	a, err := p.Produce(now, batchAtTime(now.Add(-time.Hour), "a"), replica.ProduceOptions{})
 	if err != nil || a.AppendTimeMs != now.UnixMilli() {
 		t.Errorf("%+v, %v", a, err)
 	}
 	bad := batchOf("x")
 	bad[len(bad)-1] ^= 1
 	var corrupt *batch.CorruptError
-	if _, err := p.Produce(now, bad, ProduceOptions{}); !errors.As(err, &corrupt) {
+	if _, err := p.Produce(now, bad, replica.ProduceOptions{}); !errors.As(err, &corrupt) {
 		t.Error("damaged batch:", err)
 	}
 }
@@ -95,8 +96,8 @@ func TestNotLeaderComesBeforeABadBatch(t *testing.T) {
 	c := newCluster(t, 2)
 	c.createTopic()
 	p := c.homes[1].partition()
-	var lost *NotLeaderError
-	if _, err := p.Produce(time.Now(), []byte("rubbish"), ProduceOptions{}); !errors.As(err, &lost) || lost.Leader != 1 {
+	var lost *replica.NotLeaderError
+	if _, err := p.Produce(time.Now(), []byte("rubbish"), replica.ProduceOptions{}); !errors.As(err, &lost) || lost.Leader != 1 {
 		t.Error(err)
 	}
 }
@@ -135,7 +136,7 @@ func TestWaitCommitted(t *testing.T) {
 		if err := <-errs; err != nil {
 			t.Error(err)
 		}
-		if n := len(p.owner.waits); n != 0 {
+		if n := p.Waiters(); n != 0 {
 			t.Errorf("%d waits left", n)
 		}
 	})
@@ -149,7 +150,7 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 		go func() { errs <- p.WaitUntilCommitted(t.Context(), a) }()
 		synctest.Wait()
 		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
-		var lost *NotLeaderError
+		var lost *replica.NotLeaderError
 		if err := <-errs; !errors.As(err, &lost) || lost.Leader != 2 || lost.Epoch != 1 {
 			t.Error(err)
 		}
@@ -175,7 +176,7 @@ func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 		if p.HighWatermark() <= a.Last {
 			t.Fatal("the replacement is not committed")
 		}
-		var lost *NotLeaderError
+		var lost *replica.NotLeaderError
 		if err := p.WaitUntilCommitted(t.Context(), a); !errors.As(err, &lost) {
 			t.Errorf("got %v, want a NotLeaderError", err)
 		}
@@ -194,7 +195,7 @@ func TestManyWaiters(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+i%7)*time.Second)
 				defer cancel()
 				time.Sleep(time.Duration(i) * 10 * time.Millisecond)
-				a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll})
+				a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), replica.ProduceOptions{Acks: replica.AcksAll})
 				if err != nil {
 					t.Error(err)
 				}
@@ -223,20 +224,20 @@ func TestFollowerSeesOnlyWhatIsCommitted(t *testing.T) {
 		l, f := c.homes[0], c.homes[1]
 		mustProduce(t, l.partition(), "a")
 		replicateOnce(t, l, f)
-		if got := readValues(t, f.partition(), 0, Uncommitted); got != "" {
+		if got := readValues(t, f.partition(), 0, replica.Uncommitted); got != "" {
 			t.Errorf("follower shows %q", got)
 		}
-		if got := readValues(t, f.partition(), 0, LogEnd); got != "a" {
+		if got := readValues(t, f.partition(), 0, replica.LogEnd); got != "a" {
 			t.Errorf("follower holds %q", got)
 		}
 		replicateOnce(t, l, f)
 		mustProduce(t, l.partition(), "b")
 		replicateOnce(t, l, f)
-		if got := readValues(t, f.partition(), 0, Uncommitted); got != "a" {
+		if got := readValues(t, f.partition(), 0, replica.Uncommitted); got != "a" {
 			t.Errorf("follower shows %q", got)
 		}
-		var lost *NotLeaderError
-		_, err := f.partition().Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1})
+		var lost *replica.NotLeaderError
+		_, err := f.partition().Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1})
 		if !errors.As(err, &lost) {
 			t.Error("an old consumer is served by a follower:", err)
 		}
@@ -258,11 +259,11 @@ func TestOldLeaderCutsWhatNobodyElseHas(t *testing.T) {
 			replicateOnce(t, b, a)
 		}
 		for _, h := range c.homes {
-			if got := readValues(t, h.partition(), 0, LogEnd); got != "both new" {
+			if got := readValues(t, h.partition(), 0, replica.LogEnd); got != "both new" {
 				t.Errorf("broker %d holds %q", h.node, got)
 			}
 		}
-		if got := readValues(t, b.partition(), 0, Uncommitted); got != "both new" {
+		if got := readValues(t, b.partition(), 0, replica.Uncommitted); got != "both new" {
 			t.Errorf("committed: %q", got)
 		}
 	})
@@ -330,18 +331,18 @@ func TestReadErrors(t *testing.T) {
 		t.Fatal("the other broker has deleted nothing")
 	}
 	for name, tc := range map[string]struct {
-		q    ReadRequest
+		q    replica.ReadRequest
 		want string
 	}{
-		"older epoch":        {ReadRequest{Offset: 1, CurrentEpoch: 1, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
-		"newer epoch":        {ReadRequest{Offset: 1, CurrentEpoch: 3, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
-		"below the start":    {ReadRequest{Offset: 0, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
-		"above the end":      {ReadRequest{Offset: 3, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
-		"epoch never heard":  {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: 9}, "*logstore.OffsetOutOfRangeError"},
-		"a stranger":         {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Follower: &FollowerFetchInfo{ID: 5}}, "*state.UnknownReplicaError"},
-		"an old incarnation": {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 3}}, "*state.StaleBrokerEpochError"},
-		"good":               {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1}, "<nil>"},
-		"at the end":         {ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 2}, "<nil>"},
+		"older epoch":        {replica.ReadRequest{Offset: 1, CurrentEpoch: 1, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
+		"newer epoch":        {replica.ReadRequest{Offset: 1, CurrentEpoch: 3, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
+		"below the start":    {replica.ReadRequest{Offset: 0, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
+		"above the end":      {replica.ReadRequest{Offset: 3, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
+		"epoch never heard":  {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: 9}, "*logstore.OffsetOutOfRangeError"},
+		"a stranger":         {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Follower: &replica.FollowerFetchInfo{ID: 5}}, "*state.UnknownReplicaError"},
+		"an old incarnation": {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 3}}, "*state.StaleBrokerEpochError"},
+		"good":               {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1}, "<nil>"},
+		"at the end":         {replica.ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 2}, "<nil>"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, err := p.Read(time.Now(), tc.q)
@@ -360,7 +361,7 @@ func TestReadTellsOfDivergence(t *testing.T) {
 	mustProduce(t, p, "a", "b")
 	h.c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Begins leader epoch 1.
 	mustProduce(t, p, "c")
-	r, err := p.Read(time.Now(), ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
+	r, err := p.Read(time.Now(), replica.ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
 	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEndOffset{Epoch: 0, End: 2}) || r.Span.Len() != 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -398,7 +399,7 @@ func TestReadLimits(t *testing.T) {
 		"at the log end":      {2, 1 << 20, true, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, err := p.Read(time.Now(), ReadRequest{Offset: tc.offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
+			r, err := p.Read(time.Now(), replica.ReadRequest{Offset: tc.offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
 			if err != nil || r.HasReadableRecords != tc.more || r.HighWatermark != 2 || r.End != 2 {
 				t.Fatalf("%+v, %v", r, err)
 			}
@@ -414,25 +415,25 @@ func TestTransactions(t *testing.T) {
 	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "plain")
-	if _, err := p.Produce(time.Now(), txnBatch(5, 0, "undone"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+	if _, err := p.Produce(time.Now(), txnBatch(5, 0, "undone"), replica.ProduceOptions{Guard: producer.Trusted}); err != nil {
 		t.Fatal(err)
 	}
 	mustProduce(t, p, "after")
-	if got := readValues(t, p, 0, Committed); got != "plain" {
+	if got := readValues(t, p, 0, replica.Committed); got != "plain" {
 		t.Errorf("with an open transaction: %q", got)
 	}
 	if p.LastStableOffset() != 1 || p.HighWatermark() != 3 {
 		t.Errorf("stable %d, high watermark %d", p.LastStableOffset(), p.HighWatermark())
 	}
 	endTxn(t, p, 5, false)
-	r, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: Committed})
+	r, err := p.Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
 	if err != nil || len(r.Aborted) != 1 || r.Aborted[0].ProducerID != 5 || r.Aborted[0].First != 1 {
 		t.Errorf("aborted %+v, %v", r.Aborted, err)
 	}
 	if got := joinRecordValues(t, takeRecordBytes(t, r)); got != "plain undone after" {
 		t.Errorf("read %q", got)
 	}
-	r, err = p.Read(time.Now(), ReadRequest{Offset: 4, CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: Committed})
+	r, err = p.Read(time.Now(), replica.ReadRequest{Offset: 4, CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: replica.Committed})
 	if err != nil || r.Aborted == nil || len(r.Aborted) != 0 {
 		t.Errorf("at the end: aborted %#v, %v", r.Aborted, err)
 	}

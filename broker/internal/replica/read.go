@@ -201,7 +201,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		}
 		d, err := p.divergenceInGap(&q, d)
 		if err != nil {
-			return ReadResult{}, p.handleLogError(err)
+			return ReadResult{}, p.HandleLogError(err)
 		}
 		if d != nil {
 			// This fetch must not count as progress: the follower has other records below its offset.
@@ -218,7 +218,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		moved.LogStart, moved.HighWatermark = r.LogStart, r.HighWatermark
 	}
 	if err != nil && !r.FromBucket {
-		return ReadResult{}, p.handleLogError(err)
+		return ReadResult{}, p.HandleLogError(err)
 	}
 	if r.Span = span; isCopy && span.Len() > 0 {
 		r.Epochs, r.Horizon = p.log.EpochsAfter(q.LastFetchedEpoch, q.Offset), p.horizonAfterRead(q.Offset, horizon)
@@ -356,7 +356,7 @@ func (p *Partition) abortedTxns(log logstore.View, from int64, span logstore.Bat
 		found, err = log.AbortedTxnsInSpan(span)
 	}
 	if err != nil {
-		return nil, p.handleLogError(err)
+		return nil, p.HandleLogError(err)
 	}
 	if found == nil {
 		found = []producer.AbortedTxn{}

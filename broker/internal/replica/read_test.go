@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -14,16 +15,16 @@ import (
 // read_committed fetch reads it. That fetch must still get the aborted transaction from its view,
 // and the next one reports that its offset is out of range.
 func TestRetentionDuringCommittedRead(t *testing.T) {
-	for name, read := range map[string]func(*Partition) (foundAborted bool, err error){
-		"a consumer's fetch": func(p *Partition) (bool, error) {
-			r, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: Committed})
+	for name, read := range map[string]func(*replica.Partition) (foundAborted bool, err error){
+		"a consumer's fetch": func(p *replica.Partition) (bool, error) {
+			r, err := p.Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
 			r.Span.Release()
 			return len(r.Aborted) > 0, err
 		},
-		"a share group's fetch": func(p *Partition) (bool, error) {
-			span, batches, err := p.ReadBatches(BatchReadRequest{OffsetCount: 10, MaxBytes: 1 << 20, Isolation: Committed})
+		"a share group's fetch": func(p *replica.Partition) (bool, error) {
+			span, batches, err := p.ReadBatches(replica.BatchReadRequest{OffsetCount: 10, MaxBytes: 1 << 20, Isolation: replica.Committed})
 			span.Release()
-			return slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.Aborted }), err
+			return slices.ContainsFunc(batches, func(b replica.BatchInfo) bool { return b.Aborted }), err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -33,7 +34,7 @@ func TestRetentionDuringCommittedRead(t *testing.T) {
 			h.cfg["t"] = cfg
 			h.c.createTopic()
 			p := h.partition()
-			if _, err := p.Produce(time.Now(), txnBatch(7, 0, "aborted"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+			if _, err := p.Produce(time.Now(), txnBatch(7, 0, "aborted"), replica.ProduceOptions{Guard: producer.Trusted}); err != nil {
 				t.Fatal(err)
 			}
 			endTxn(t, p, 7, false)
@@ -43,7 +44,7 @@ func TestRetentionDuringCommittedRead(t *testing.T) {
 
 			h.fault.SetBeforeCallHook(func(vfs.FileSystemCall) {
 				h.fault.SetBeforeCallHook(nil)
-				if _, err := p.log.ApplyRetention(time.Now().Add(2 * time.Hour)); err != nil {
+				if _, err := p.Log().ApplyRetention(time.Now().Add(2 * time.Hour)); err != nil {
 					t.Error(err)
 				}
 			})
@@ -51,7 +52,7 @@ func TestRetentionDuringCommittedRead(t *testing.T) {
 				t.Errorf("during the removal: found the aborted transaction: %v, error: %v", found, err)
 			}
 			found, err := read(p)
-			if _, ok := errors.AsType[*OffsetError](err); !ok {
+			if _, ok := errors.AsType[*replica.OffsetError](err); !ok {
 				t.Errorf("found the aborted transaction: %v, error: %v, want an *OffsetError", found, err)
 			}
 			if err := p.Err(); err != nil {

@@ -57,7 +57,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	}
 	if err != nil {
 		p.handleDamage(time.Now(), err)
-		return logstore.BatchSpan{}, nil, p.handleLogError(err)
+		return logstore.BatchSpan{}, nil, p.HandleLogError(err)
 	}
 	var batches []BatchInfo
 	size, end, isDense := 0, int64(0), true
@@ -89,7 +89,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 		return p.ReadBatches(q)
 	}
 	if err != nil {
-		batches, err = nil, p.handleLogError(err)
+		batches, err = nil, p.HandleLogError(err)
 	}
 	if len(batches) == 0 {
 		span.Release()

@@ -1,50 +1,13 @@
 package replica
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"log/slog"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// FetchCopy sends a request of a rebuild to the leader, and waits for the response. The leader reads it with
-// ReadRequest.Rebuild.
-type FetchCopy func(ctx context.Context, p *Partition, f state.FetchRequest) CopyResponse
-
-// CopyResponse is the leader's response to a FetchCopy.
-type CopyResponse struct {
-	Event   state.FetchResponseReceived
-	Records []byte
-	Epochs  []logstore.EpochEntry // The leader's ReadResult.Epochs.
-}
-
-const (
-	// rebuildSyncBytes is how much a rebuild writes between two syncs. One long sync would delay the disk's other writers.
-	rebuildSyncBytes = 16 << 20
-	// rebuildProgressInterval is the time between two log lines about the progress of a rebuild.
-	rebuildProgressInterval = 30 * time.Second
-)
-
-// A Rebuild copies the leader's log beside a follower's own, and then replaces the follower's Partition with one that has
-// the copy. state/rebuild.go makes its decisions. Only one goroutine at a time may call its methods.
-type Rebuild struct {
-	m     *Manager
-	p     *Partition
-	fetch FetchCopy
-
-	files *logstore.Rebuild // Nil while there is no copy, and so is copy.
-	copy  *state.Copy
-
-	unsyncedBytes int
-	hasFilledDisk bool // The last copy did not fit.
-	lastReport    time.Time
-}
+// This file has the steps of a rebuild that need the replica's lock. Package rebuild makes the copy.
 
 // NeedsRebuild reports whether the replica must copy its log again. It is false once the copy has replaced the replica.
 func (p *Partition) NeedsRebuild() bool {
@@ -57,198 +20,34 @@ func (p *Partition) needsRebuildLocked() bool {
 	return p.Condition().Rebuild != state.NoRebuild && !p.owner.closed && p.Err() == nil
 }
 
-// NewRebuild returns a rebuild that has not begun. The caller calls Step while p.NeedsRebuild is true, and then Close.
-// Manager.Run does that.
-func (m *Manager) NewRebuild(p *Partition, fetch FetchCopy) *Rebuild {
-	return &Rebuild{m: m, p: p, fetch: fetch}
-}
-
-// Step sends one request to the leader, and handles the response. It holds no lock while it waits. If progress is false,
-// the caller should pause before the next step. An error that wraps logdir.ErrFull means that the disk has no room for
-// a second copy.
-func (r *Rebuild) Step(ctx context.Context) (progress bool, err error) {
-	progress, err = r.step(ctx)
-	if err == nil {
-		return progress, nil
-	}
-	r.hasFilledDisk = r.files != nil && (errors.Is(err, logdir.ErrFull) || vfs.IsNoSpace(err))
-	r.Close()
-	if r.hasFilledDisk || errors.Is(err, logstore.ErrStale) {
-		return false, nil
-	}
-	return false, err
-}
-
-func (r *Rebuild) step(ctx context.Context) (progress bool, err error) {
-	p := r.p
-	isTiered := p.config.Load().Log.Tiered || p.LogStartOffset() < p.log.LocalStartOffset()
-	var noRoom error
-	if r.files == nil && !isTiered {
-		noRoom = r.checkRoom()
-	}
-	p.owner.Lock()
-	request, ok := p.owner.state.NextCopyRequest(r.copy)
-	mayDropOldLog := p.owner.state.MayRebuildInPlace()
-	p.owner.Unlock()
-	if !ok {
-		return false, nil
-	}
-	if noRoom != nil && !mayDropOldLog {
-		return false, noRoom
-	}
-	res := r.fetch(ctx, p, request)
-	if ctx.Err() != nil {
-		return false, nil
-	}
-	res.Event.Records = len(res.Records) > 0
-	p.owner.Lock()
-	action := state.PauseCopy
-	if !p.owner.closed {
-		action = p.stepStateMachineLocked(time.Now(), state.CopyResponseReceived{FetchResponseReceived: res.Event, Copy: r.copy}).Copy
-	}
-	start, reason := p.owner.state.CopyStart(), p.owner.state.RebuildReason()
-	p.owner.Unlock()
-
-	switch action {
-	case state.PauseCopy:
-		return false, nil
-	case state.DiscardCopy:
-		r.log(slog.LevelInfo, "rebuild of a replica begins again, because the leader's log has changed")
-		r.Close()
-		return false, nil
-	case state.BeginCopy:
-		if isTiered || noRoom != nil {
-			if err := r.quarantineSalvaged(); err != nil {
-				return false, err
-			}
-			r.log(slog.LevelWarn, "replica is truncated and copied again, because no second copy can be made beside it",
-				slog.String("reason", reason.String()), slog.Bool("tiered", isTiered), slog.Any("err", noRoom))
-			p.stepStateMachine(time.Now(), state.CopyImpossible{IsTiered: isTiered})
-			return false, nil
-		}
-		err = r.begin(start, reason)
-	case state.AppendToCopy:
-		err = r.append(res)
-	case state.ContinueCopy:
-	}
-	if err != nil {
-		return false, err
-	}
-	log := r.files.Log()
-	r.copy.Start, r.copy.End, r.copy.LastEpoch = log.LocalStartOffset(), log.EndOffset(), log.LastEpoch()
-	return true, r.finishIfComplete()
-}
-
-// checkRoom assumes that the copy will be as large as the old log.
-func (r *Rebuild) checkRoom() error {
-	dir, needed := r.p.Dir(), r.p.log.Size()
-	u := dir.Usage()
-	if !r.hasFilledDisk && !u.Full && (u.UsableBytes < 0 || needed <= u.UsableBytes-u.ReserveBytes) {
-		return nil
-	}
-	return fmt.Errorf("%w: log directory %s has no room for a second copy of at least %d bytes", logdir.ErrFull, dir.Path, needed)
-}
-
-func (r *Rebuild) begin(start int64, reason state.RebuildReason) (err error) {
-	if r.files, err = logstore.NewRebuild(r.p.log, start); err != nil {
-		return err
-	}
-	r.copy, r.lastReport = new(state.Copy), time.Now()
-	r.log(slog.LevelInfo, "rebuild of a replica started; the old log stays until the copy is complete", slog.String("reason", reason.String()))
-	return nil
-}
-
-func (r *Rebuild) append(res CopyResponse) error {
-	log, now := r.files.Log(), time.Now()
-	if err := r.p.Dir().Admit(len(res.Records)); err != nil {
-		return err
-	}
-	if err := log.InheritHorizon(res.Event.Horizon); err != nil {
-		return err
-	}
-	if err := log.AppendAsFollower(now, res.Records, res.Epochs...); err != nil {
-		return err
-	}
-	log.Backdate(now, res.Event.WriteAge)
-	log.SetHighWatermark(res.Event.HighWatermark)
-	r.p.traffic.Add(ReplicationBytesIn, len(res.Records))
-	if now.Sub(r.lastReport) >= rebuildProgressInterval {
-		r.lastReport = now
-		r.log(slog.LevelInfo, "rebuild of a replica continues", slog.Int64("offset", log.EndOffset()), slog.Int64("bytes", log.Size()))
-	}
-	if r.unsyncedBytes += len(res.Records); r.unsyncedBytes < rebuildSyncBytes {
-		return nil
-	}
-	r.unsyncedBytes = 0
-	return log.Flush()
-}
-
-// finishIfComplete replaces the replica if the copy is complete.
-func (r *Rebuild) finishIfComplete() error {
-	m, p, log := r.m, r.p, r.files.Log()
-	p.owner.Lock()
-	isComplete := p.owner.state.IsCopyComplete(r.copy)
-	p.owner.Unlock()
-	if !isComplete {
-		return nil
-	}
-	log.SetHighWatermark(max(log.HighWatermark(), p.HighWatermark()))
-	if err := r.files.Sync(); err != nil { // Before the locks, which the switch then needs only for a moment.
-		return err
-	}
-	if err := r.quarantineSalvaged(); err != nil {
-		return err
-	}
-	m.apply.Lock()
-	defer m.apply.Unlock()
-	next, err := r.switchLogs()
-	if next == nil {
-		return err
-	}
-	m.replaceReplica(p, next)
-	m.opt.Metrics.Rebuilds.Inc()
-	if p.Condition().IsCorrupt {
-		m.opt.caretakers[p.Dir()].repaired.Add(1)
-	}
-	r.log(slog.LevelInfo, "replica rebuilt", slog.Int64("bytes", log.Size()))
-	r.Close()
-	return nil
-}
-
-// quarantineSalvaged must run before the old log goes. That log may have records which a leader has given up: this replica was
-// away, or compaction had left it with other bytes, so that it could not refill the leader.
-func (r *Rebuild) quarantineSalvaged() error {
-	for _, loss := range r.p.StoredLosses() {
-		if err := r.p.log.CopyToQuarantine(loss.From, loss.To); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// switchLogs returns the replica with the new log, or nil if the copy is no longer complete.
-func (r *Rebuild) switchLogs() (*Partition, error) {
-	p, log := r.p, r.files.Log()
+// PlanCopy is state.ReplicaStateMachine.PlanCopy.
+func (p *Partition) PlanCopy(c *state.Copy) state.CopyPlan {
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if p.owner.closed || !p.owner.state.IsCopyComplete(r.copy) {
-		return nil, nil
-	}
-	cfg := p.config.Load()
-	log.SetConfig(cfg.Log)
-	if err := r.files.Switch(); err != nil {
-		return nil, p.handleLogErrorLocked(err)
-	}
-	next := newPartition(p.opt.NodeID, log, cfg, p.traffic.topic, p.opt)
-	next.owner.state.TakeOver(p.owner.state)
-	next.trustedDir, next.keptAtStart = p.trustedDir, p.keptAtStart
-	next.publishConditionLocked()
-	next.leaderHighWatermark.Store(p.leaderHighWatermark.Load())
-	return next, nil
+	return p.owner.state.PlanCopy(c)
 }
 
-// replaceReplica puts a follower in the place of another. The caller holds m.apply.
-func (m *Manager) replaceReplica(old, next *Partition) {
+// OnCopyEvent passes a state.CopyResponseReceived or a state.CopyImpossible to the state machine. It returns what the
+// caller must do with its copy, and the offset at which a new copy begins.
+func (p *Partition) OnCopyEvent(now time.Time, ev state.Event) (action state.CopyAction, start int64) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if p.owner.closed {
+		return state.PauseCopy, 0
+	}
+	action = p.stepStateMachineLocked(now, ev).Copy
+	return action, p.owner.state.CopyStart()
+}
+
+// ReplaceLog puts a replica with the log of a rebuild in the place of a follower, and carries its condition over. It
+// returns false if the copy is no longer complete.
+func (m *Manager) ReplaceLog(old *Partition, files *logstore.Rebuild, c *state.Copy) (bool, error) {
+	m.apply.Lock()
+	defer m.apply.Unlock()
+	next, err := old.withLog(files, c)
+	if next == nil {
+		return false, err
+	}
 	a := &metadataImageApplier{m: m, im: m.apply.image, now: time.Now()}
 	m.stopReplica(a.now, old, false)
 	replicas := m.cloneTopicReplicas(old.topic)
@@ -257,24 +56,28 @@ func (m *Manager) replaceReplica(old, next *Partition) {
 	a.becomeLeaderOrFollower(next, old.assigned)
 	a.updateRestart(next)
 	a.flushLogsInBackground()
-	for _, move := range m.Moves() {
-		if move.Replica == old {
-			m.moves.request(next, move.To, nil)
-		}
-	}
+	m.opt.Moves.Replace(old, next)
+	m.opt.Metrics.Rebuilds.Inc()
+	return true, nil
 }
 
-// Close deletes an unfinished copy.
-func (r *Rebuild) Close() {
-	if r.files == nil {
-		return
+// withLog switches the files, and returns the replica with the new log, or nil if the copy is no longer complete.
+func (p *Partition) withLog(files *logstore.Rebuild, c *state.Copy) (*Partition, error) {
+	log := files.Log()
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if p.owner.closed || !p.owner.state.IsCopyComplete(c) {
+		return nil, nil
 	}
-	if err := r.files.Close(); err != nil && r.p.Dir().Err() == nil {
-		r.log(slog.LevelWarn, "unfinished copy of a replica not deleted; the next startup deletes it", slog.Any("err", err))
+	cfg := p.config.Load()
+	log.SetConfig(cfg.Log)
+	if err := files.Switch(); err != nil {
+		return nil, p.handleLogErrorLocked(err)
 	}
-	r.files, r.copy, r.unsyncedBytes = nil, nil, 0
-}
-
-func (r *Rebuild) log(level slog.Level, message string, attrs ...slog.Attr) {
-	r.m.logger.LogAttrs(context.Background(), level, message, r.p.logAttrs(attrs...)...) //nolint:sloglint // The callers' messages are literals.
+	next := newPartition(p.opt.NodeID, log, cfg, p.traffic.topic, p.opt)
+	next.owner.state.TakeOver(p.owner.state)
+	next.trustedDir, next.keptAtStart = p.trustedDir, p.keptAtStart
+	next.publishConditionLocked()
+	next.leaderHighWatermark.Store(p.leaderHighWatermark.Load())
+	return next, nil
 }

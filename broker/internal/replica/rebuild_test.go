@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/rebuild"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
@@ -26,7 +28,7 @@ func runWithCompactedTopic(t *testing.T, f func(t *testing.T, c *cluster)) {
 		c, compacted := newCluster(t, 2), defaultTopicConfig()
 		compacted.Log.Compact = true
 		for _, h := range c.homes {
-			h.cfg = map[string]TopicConfig{"t": compacted}
+			h.cfg = map[string]replica.TopicConfig{"t": compacted}
 		}
 		c.createTopic()
 		f(t, c)
@@ -34,21 +36,21 @@ func runWithCompactedTopic(t *testing.T, f func(t *testing.T, c *cluster)) {
 }
 
 // copyFrom returns a FetchCopy that gets one batch at a time from a broker.
-func copyFrom(t *testing.T, leader *testBroker) FetchCopy {
-	return func(_ context.Context, _ *Partition, f state.FetchRequest) CopyResponse {
-		r, err := leader.partition().Read(time.Now(), ReadRequest{
+func copyFrom(t *testing.T, leader *testBroker) rebuild.FetchCopy {
+	return func(_ context.Context, _ *replica.Partition, f state.FetchRequest) rebuild.CopyResponse {
+		r, err := leader.partition().Read(time.Now(), replica.ReadRequest{
 			Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch, MaxBytes: 1, MinOne: true, Rebuild: true,
 		})
 		ev := state.FetchResponseReceived{Request: f, Diverging: r.Diverging, HighWatermark: r.HighWatermark, LogStart: r.LogStart, Horizon: r.Horizon}
 		switch {
-		case isErrorOfType[*OffsetError](err):
+		case isErrorOfType[*replica.OffsetError](err):
 			ev.Failure = state.OutOfRange
 		case err != nil:
 			ev.Failure = state.Later
 		default:
-			return CopyResponse{ev, takeRecordBytes(t, r), r.Epochs}
+			return rebuild.CopyResponse{ev, takeRecordBytes(t, r), r.Epochs}
 		}
-		return CopyResponse{Event: ev}
+		return rebuild.CopyResponse{Event: ev}
 	}
 }
 
@@ -56,9 +58,9 @@ func copyFrom(t *testing.T, leader *testBroker) FetchCopy {
 func replicateOrRebuild(t *testing.T, leader, follower *testBroker) {
 	t.Helper()
 	replicateOnce(t, leader, follower)
-	r := follower.m.NewRebuild(follower.partition(), copyFrom(t, leader))
+	r := follower.m.Rebuilder.NewRebuild(follower.partition(), copyFrom(t, leader))
 	defer r.Close()
-	for progress, err := true, error(nil); progress && r.p.NeedsRebuild(); {
+	for progress, err := true, error(nil); progress && follower.partition().NeedsRebuild(); {
 		if progress, err = r.Step(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +77,7 @@ func (h *testBroker) write(records ...string) {
 		} else {
 			b.Append(time.Now().UnixMilli(), []byte(key), nil)
 		}
-		if _, err := h.partition().Produce(time.Now(), b.Build(), ProduceOptions{Acks: AcksLeader}); err != nil {
+		if _, err := h.partition().Produce(time.Now(), b.Build(), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
 			h.c.t.Fatal(err)
 		}
 	}
@@ -93,7 +95,7 @@ func (h *testBroker) compactAway(wait time.Duration) {
 // table returns the keys that a consumer of the whole log ends up with.
 func (h *testBroker) table() map[string]string {
 	table, p := map[string]string{}, h.partition()
-	for b, err := range p.log.Batches(p.LogStartOffset(), p.LogEndOffset()) {
+	for b, err := range p.Log().Batches(p.LogStartOffset(), p.LogEndOffset()) {
 		if err != nil {
 			h.c.t.Fatal(err)
 		}
@@ -118,8 +120,8 @@ func runWithAbsentFollower(t *testing.T, f func(t *testing.T, leader, follower *
 			cfg := h.cfg["t"]
 			cfg.Log.SegmentBytes, cfg.Log.DeleteRetention, cfg.Log.MinCleanableRatio = 300, time.Minute, -1
 			h.cfg["t"] = cfg
-			h.m.opt.Timing.CompactionHold = time.Minute
-			h.partition().setConfig(time.Now(), &cfg)
+			h.m.Options().Timing.CompactionHold = time.Minute
+			h.partition().SetConfig(time.Now(), &cfg)
 		}
 		a.write("deleted=1", "stays=1")
 		replicateOnce(t, a, b)
@@ -149,7 +151,7 @@ func TestRebuildBringsNoDeletedKeyBack(t *testing.T) {
 			restart(t, a, func() error { return a.mem.Remove("/data/" + logstore.JournalFile) })
 		},
 		"the leader has deleted its first records": func(t *testing.T, a *testBroker) {
-			if err := a.partition().log.AdvanceStartOffset(1); err != nil {
+			if err := a.partition().Log().AdvanceStartOffset(1); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -160,7 +162,7 @@ func TestRebuildBringsNoDeletedKeyBack(t *testing.T) {
 				if expectSameTable(t, a, b); !strings.Contains(b.log.String(), "replica rebuilt") {
 					t.Errorf("the follower logs %s", &b.log)
 				}
-				if got, want := b.partition().log.Horizon(), a.partition().log.Horizon(); got.Deletions != want.Deletions {
+				if got, want := b.partition().Log().Horizon(), a.partition().Log().Horizon(); got.Deletions != want.Deletions {
 					t.Errorf("the follower has the horizon %+v, and the leader %+v", got, want)
 				}
 			})
@@ -179,7 +181,7 @@ func restart(t *testing.T, h *testBroker, whileDown func() error) {
 func TestOldLogServesUntilTheSwitch(t *testing.T) {
 	runWithAbsentFollower(t, func(t *testing.T, a, b *testBroker) {
 		replicateOnce(t, a, b)
-		r := b.m.NewRebuild(b.partition(), copyFrom(t, a))
+		r := b.m.Rebuilder.NewRebuild(b.partition(), copyFrom(t, a))
 		defer r.Close()
 		for range 3 {
 			if _, err := r.Step(t.Context()); err != nil {
@@ -203,9 +205,9 @@ func TestRebuildBesideTheLeadersCleaner(t *testing.T) {
 				a.write(fmt.Sprint(key, "=1"))
 			}
 			replicateOnce(t, a, b)
-			r := b.m.NewRebuild(b.partition(), copyFrom(t, a))
+			r := b.m.Rebuilder.NewRebuild(b.partition(), copyFrom(t, a))
 			defer r.Close()
-			for step := 0; r.p.NeedsRebuild(); step++ {
+			for step := 0; b.partition().NeedsRebuild(); step++ {
 				if _, err := r.Step(t.Context()); err != nil || step > 200 {
 					t.Fatalf("seed %d, step %d: %v", seed, step, err)
 				}
@@ -226,9 +228,9 @@ func TestRebuildOnADiskWithoutRoomForTwoCopies(t *testing.T) {
 		runWithAbsentFollower(t, func(t *testing.T, a, b *testBroker) {
 			cfg := b.partition().Config()
 			cfg.MinISR = minISR
-			b.partition().setConfig(time.Now(), &cfg)
+			b.partition().SetConfig(time.Now(), &cfg)
 			replicateOnce(t, a, b)
-			r := b.m.NewRebuild(b.partition(), copyFrom(t, a))
+			r := b.m.Rebuilder.NewRebuild(b.partition(), copyFrom(t, a))
 			defer r.Close()
 			_, err := r.Step(t.Context())
 			b.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "new/t-0/*.log", Err: syscall.ENOSPC})

@@ -2,125 +2,18 @@ package replica
 
 import (
 	"context"
-	"errors"
-	"iter"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
-
-// AskReplica sends a Fetch request for a partition to another of its replicas, and waits for the response.
-type AskReplica func(ctx context.Context, p *Partition, r repair.Request) repair.Response
 
 // NeedsRepair reports whether the log has a corrupt range or a wrong index.
 func (p *Partition) NeedsRepair() bool {
 	return p.Err() == nil && (p.Condition().IsCorrupt || p.log.NeedsRewrite())
-}
-
-// A Repair is one attempt to make a replica's log whole. It refills the corrupt ranges from the other replicas, and
-// builds wrong indexes again. If a range is left, state/damage.go decides between a rebuild, a salvage and waiting.
-type Repair struct {
-	Replica *Partition
-	Ask     AskReplica
-
-	// Run sets the other fields.
-
-	// Repaired counts the ranges that were refilled, and 1 for new indexes.
-	Repaired int
-	// Wasted is the time that it has spent on a refill without any result.
-	Wasted time.Duration
-}
-
-// Run makes the attempt. It holds no lock while it waits for Ask. Attempts for one partition must not run concurrently.
-// Manager.Run makes them while NeedsRepair is true.
-func (r *Repair) Run(ctx context.Context) error {
-	p := r.Replica
-	p.owner.Lock()
-	mayRepair, view := !p.owner.closed && p.owner.state.MayRepair(), p.view.Load()
-	p.owner.Unlock()
-	if !mayRepair {
-		return nil
-	}
-	err := r.refill(ctx, view)
-	if err == nil && ctx.Err() == nil && p.log.NeedsRewrite() {
-		if err = p.log.RebuildIndexes(); err == nil && !p.log.NeedsRewrite() {
-			r.Repaired++
-		}
-	}
-	p.reportDamage(time.Now())
-	if r.Repaired > 0 {
-		p.opt.Logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.logAttrs(slog.Int("corrupt_ranges_left", len(p.log.Holes())))...)
-	}
-	if err == nil || errors.Is(err, logstore.ErrStale) || isErrorOfType[*logstore.DamagedError](err) || isErrorOfType[*logstore.ClosedError](err) {
-		return nil // The next attempt knows more.
-	}
-	return p.handleLogError(err)
-}
-
-func (r *Repair) refill(ctx context.Context, view *state.LeaderAndISR) error {
-	p, began := r.Replica, time.Now()
-	holes := p.log.Holes()
-	if len(holes) == 0 {
-		return nil
-	}
-	result, err := repair.Refill(repair.Job{
-		Gaps:   r.gapsOf(holes, false),
-		Others: slices.DeleteFunc(slices.Clone(view.Replicas), func(id int32) bool { return id == p.opt.NodeID }),
-		Leader: view.Leader,
-		Ask:    func(q repair.Request) repair.Response { return r.Ask(ctx, p, q) },
-	})
-	if result.Filled == 0 {
-		r.Wasted = time.Since(began)
-	}
-	if err != nil || ctx.Err() != nil || !r.report(view, holes, result) {
-		p.opt.salvager.withdraw(p)
-		return err
-	}
-	return p.opt.salvager.offer(p, holes, result)
-}
-
-// report tells the replication state the result, and returns state.Effects.OfferSalvage.
-func (r *Repair) report(view *state.LeaderAndISR, holes []logstore.Hole, result repair.Result) (offerSalvage bool) {
-	p, now := r.Replica, time.Now()
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	if p.owner.closed {
-		return false
-	}
-	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
-	if result.Filled > 0 {
-		p.abortSourceTxnsLocked(now) // One may have come back.
-	}
-	return p.stepStateMachineLocked(now, state.RepairAttempted{
-		LeaderEpoch: view.LeaderEpoch, Replicas: view.Replicas, Hole: state.OffsetRange{From: holes[0].From, To: holes[0].To}, Result: result,
-	}).OfferSalvage
-}
-
-func (r *Repair) gapsOf(holes []logstore.Hole, areChunks bool) (gaps []repair.Gap) {
-	log := r.Replica.log
-	for _, h := range holes {
-		g := repair.Gap{From: h.From, To: h.To}
-		g.Fill = func(records iter.Seq2[[]byte, error]) (bool, error) {
-			switch err := log.Refill(h, records); {
-			case err == nil:
-				r.Repaired++
-				return true, nil
-			case errors.Is(err, logstore.ErrMismatch):
-				return false, nil
-			default:
-				return false, err
-			}
-		}
-		if !areChunks {
-			g.Chunks = func() []repair.Gap { return r.gapsOf(log.Chunks(h), true) }
-		}
-		gaps = append(gaps, g)
-	}
-	return gaps
 }
 
 // readForRepair serves the repair of another replica. It also works in a follower and beside a corrupt range, and reads
@@ -139,8 +32,61 @@ func (p *Partition) readForRepair(q ReadRequest) (ReadResult, error) {
 		}
 	}
 	if err != nil {
-		return ReadResult{}, p.handleLogError(err)
+		return ReadResult{}, p.HandleLogError(err)
 	}
 	r.Span = span
 	return r, nil
+}
+
+// BeginRepair reports whether a repair may begin, and returns the view that FinishRepair needs.
+func (p *Partition) BeginRepair() (view *state.LeaderAndISR, ok bool) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.view.Load(), !p.owner.closed && p.owner.state.MayRepair()
+}
+
+// FinishRepair tells the replication state the result, and returns state.Effects.OfferSalvage.
+func (p *Partition) FinishRepair(view *state.LeaderAndISR, holes []logstore.Hole, result repair.Result) (offerSalvage bool) {
+	now := time.Now()
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if p.owner.closed {
+		return false
+	}
+	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	if result.Filled > 0 {
+		p.abortSourceTxnsLocked(now) // One may have come back.
+	}
+	return p.stepStateMachineLocked(now, state.RepairAttempted{
+		LeaderEpoch: view.LeaderEpoch, Replicas: view.Replicas, Hole: state.OffsetRange{From: holes[0].From, To: holes[0].To}, Result: result,
+	}).OfferSalvage
+}
+
+// InstallSalvage installs a prepared salvage if the replica still leads in the epoch, and returns the ranges that are
+// lost now. The metadata must already have them.
+func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logstore.Hole, error) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if v := p.view.Load(); p.owner.closed || v.Role != state.Leader || v.LeaderEpoch != epoch {
+		return nil, logstore.ErrStale
+	}
+	wasOpen := p.txns.listOpen()
+	lost, err := job.Install()
+	if len(lost) == 0 {
+		return nil, err
+	}
+	for _, h := range lost {
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
+			"records lost: no replica could repair them, and readers now skip them; moldau cluster quarantine has their bytes",
+			p.LogAttrs(slog.Int64("first_offset", h.From), slog.Int64("last_offset", h.To-1), runbook.RecordsDamaged.Attr())...)
+	}
+	p.opt.losses.addRecent(p.ID(), lost)
+	now := time.Now()
+	p.txns.doubtSalvagedLocked(wasOpen, lost[len(lost)-1].To)
+	if p.internal { // Its coordinator never sees the lost records.
+		p.stepStateMachineLocked(now, state.LossNoticed{End: p.LogEndOffset()})
+	}
+	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	p.abortSourceTxnsLocked(now)
+	return lost, err
 }

@@ -61,7 +61,7 @@ func (m *Manager) UnstoredRestarts() (requests []logreport.RestartRequest) {
 		if current, leads := p.AsMirror(); !leads || current != log || p.useMirror().storedRestart().Covers(want) || hasGoneOn {
 			delete(r.mu.all, log)
 		} else {
-			requests = append(requests, logreport.RestartRequest{PartitionID: p.partitionID(), Restart: want})
+			requests = append(requests, logreport.RestartRequest{PartitionID: p.ID(), Restart: want})
 		}
 	}
 	if len(requests) == 0 {
@@ -118,7 +118,7 @@ func (s *mirrorState) isBelowRestart() bool {
 // updateRestart must come before a new role or a new link of the same image. It leaves the work on the disk to the fetchers of
 // mirrors and to the upkeep, because a first copy restarts all its partitions at once.
 func (a *metadataImageApplier) updateRestart(p *Partition) {
-	if r := a.im.Restart(p.partitionID()); r != p.mirror.Load().storedRestart() {
+	if r := a.im.Restart(p.ID()); r != p.mirror.Load().storedRestart() {
 		p.useMirror().restart.Store(new(r))
 	}
 }
@@ -154,7 +154,7 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	}
 	if end > 0 {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "the source has deleted records before they were copied; the mirror begins again after them",
-			p.logAttrs(slog.Int64("from", end), slog.Int64("to", start), runbook.MirrorStopped.Attr())...)
+			p.LogAttrs(slog.Int64("from", end), slog.Int64("to", start), runbook.MirrorStopped.Attr())...)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -28,8 +28,8 @@ func TestLeaderWithAHoleTakesTheRestart(t *testing.T) {
 			_, err = f.WriteAt([]byte("?"), 70)
 			err = errors.Join(err, f.Close())
 		}
-		_, _ = p.log.Scrub(0, logstore.ScrubOptions{})
-		if p.handleBackgroundLogChanges(time.Now()); err != nil || !p.Condition().IsCorrupt {
+		_, _ = p.Log().Scrub(0, logstore.ScrubOptions{})
+		if p.HandleBackgroundLogChanges(time.Now()); err != nil || !p.Condition().IsCorrupt {
 			t.Fatal("the leader knows no damage:", err)
 		}
 		c.storeRestart()
@@ -45,6 +45,9 @@ func TestRestartKeepsTheRecordsOfALaterLeader(t *testing.T) {
 		p := c.homes[0].partition()
 		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 		mustProduce(t, p, "a")
+		if p.HandleBackgroundLogChanges(time.Now()); p.HasMirrorState() {
+			t.Error("an ordinary topic has the state of a mirror")
+		}
 		c.storeRestart()
 		if a := mustProduce(t, p, "b"); a.Base != 1 {
 			t.Errorf("the record has the offset %d", a.Base)
@@ -63,7 +66,7 @@ func TestLeaderWithALongerLogDeletesTheRecordsBelowTheRestart(t *testing.T) {
 			replicateOnce(t, c.homes[0], c.homes[1])
 		}
 		c.storeRestart()
-		if p.handleBackgroundLogChanges(time.Now()); p.LogStartOffset() != 100 || p.HighWatermark() != 102 {
+		if p.HandleBackgroundLogChanges(time.Now()); p.LogStartOffset() != 100 || p.HighWatermark() != 102 {
 			t.Errorf("the leader serves the offsets [%d, %d)", p.LogStartOffset(), p.HighWatermark())
 		}
 	})

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +15,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
@@ -27,13 +30,13 @@ import (
 // repairOnce makes one attempt. The brokers with the given ids are away.
 func repairOnce(t *testing.T, h *testBroker, away ...int32) {
 	t.Helper()
-	r := Repair{Replica: h.partition(), Ask: func(_ context.Context, _ *Partition, q repair.Request) repair.Response {
+	r := h.m.NewRepair(h.partition(), func(_ context.Context, _ *replica.Partition, q repair.Request) repair.Response {
 		for _, id := range away {
 			if id == q.Replica {
 				return repair.Response{}
 			}
 		}
-		res, err := h.c.homes[q.Replica-1].partition().Read(time.Now(), ReadRequest{Offset: q.Offset, MaxBytes: 1 << 20, MinOne: true, Repair: true})
+		res, err := h.c.homes[q.Replica-1].partition().Read(time.Now(), replica.ReadRequest{Offset: q.Offset, MaxBytes: 1 << 20, MinOne: true, Repair: true})
 		switch {
 		case isErrorOfType[*logstore.DamagedError](err):
 			return repair.Response{Status: repair.Corrupt}
@@ -41,7 +44,7 @@ func repairOnce(t *testing.T, h *testBroker, away ...int32) {
 			return repair.Response{Status: repair.OutOfRange}
 		}
 		return repair.Response{Status: repair.Served, Records: takeRecordBytes(t, res)}
-	}}
+	})
 	if err := r.Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +63,7 @@ func (h *testBroker) corruptFourthRecord() {
 	f, err := h.mem.OpenFile("/data/t-0/00000000000000000003.log", os.O_RDWR, 0)
 	if err == nil {
 		_, err = f.WriteAt([]byte("y"), 1000)
-		_, scrubErr := h.partition().Scrub(3, nil)
+		_, scrubErr := scrub.Segment(h.partition(), 3, nil)
 		err = errors.Join(err, f.Sync(), f.Close(), scrubErr)
 	}
 	if err != nil {
@@ -75,7 +78,7 @@ func (h *testBroker) wantRanges(when, wantMetric string, want ...scrubstate.Dama
 		h.c.t.Fatalf("%s: %s", when, diff)
 	}
 	registry, got := prometheus.NewRegistry(), ""
-	NewMetrics(registry).replicas.manager.Store(h.m)
+	registry.MustRegister(h.m.Collector())
 	families, _ := registry.Gather()
 	for _, f := range families {
 		if labels := f.GetMetric()[0].GetLabel(); len(labels) == 3 && fmt.Sprint(labels[0].GetValue(), labels[1].GetValue(), labels[2].GetValue()) == "30t" {
@@ -90,20 +93,20 @@ func (h *testBroker) wantRanges(when, wantMetric string, want ...scrubstate.Dama
 func TestOnlyNodeSalvagesOnceTheLossIsStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newScrubbedBroker(t)
-		h.runFor(time.Minute, ScrubOptions{})
+		h.runFor(time.Minute)
 		h.corruptFourthRecord()
 		for range 2 { // A crash before the controller has stored the loss leaves the records as they are.
 			h.m.StartScrub("t", -1)
-			h.runFor(10*time.Second, ScrubOptions{})
+			h.runFor(10 * time.Second)
 			h.wantRanges("before the loss is stored", "", scrubstate.Damage{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{IsAccepted: true}})
 			h.mem = h.mem.SimulateCrash(nil, vfs.CrashLoseAll)
 			h.fault, _ = vfs.NewFaultFS(h.mem), h.m.CloseUncleanly()
 			h.start()
 		}
 		h.m.StartScrub("t", -1)
-		h.runFor(5*time.Second, ScrubOptions{})
+		h.runFor(5 * time.Second)
 		h.storeLosses()
-		h.runFor(5*time.Second, ScrubOptions{})
+		h.runFor(5 * time.Second)
 		h.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Damage{Topic: "t", First: 3, Last: 3, Lost: true})
 		if tails := h.store.Aside().Tails(); len(tails) != 1 || tails[0].Bytes() < 600_000 || !strings.Contains(h.log.String(), "records lost") {
 			t.Errorf("the quarantine has %+v, and the log:\n%s", tails, &h.log)
@@ -116,7 +119,7 @@ func TestRetryOfALostBatchIsNotAcknowledged(t *testing.T) {
 		h := newSingleBroker(t)
 		h.c.createTopic()
 		send := func() error {
-			_, err := h.partition().Append(time.Now(), txnBatch(7, 0, "v"), AppendOptions{Acks: AcksAll, Guard: producer.Trusted})
+			_, err := h.partition().Append(time.Now(), txnBatch(7, 0, "v"), replica.AppendOptions{Acks: replica.AcksAll, Guard: producer.Trusted})
 			return err
 		}
 		if err := send(); err != nil {
@@ -125,11 +128,11 @@ func TestRetryOfALostBatchIsNotAcknowledged(t *testing.T) {
 		endTxn(t, h.partition(), 8, true)
 		damageHeaderAt(t, h, 0)
 		for range 2 {
-			h.partition().reportDamage(time.Now())
+			h.partition().ReportDamage(time.Now())
 			repairOnce(t, h)
 			h.storeLosses()
 		}
-		h.partition().txns.watch = state.TxnWatch{} // The coordinator has been asked.
+		h.partition().TrustTxns() // The coordinator has been asked.
 		if err := send(); h.partition().NeedsRepair() || !isErrorOfType[*producer.OutOfOrderSequenceError](err) {
 			t.Errorf("the retry gets %v", err)
 		}
@@ -172,7 +175,7 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 			leader.storeLosses()
 		}
 		leader.wantRanges("before it is accepted", "moldau_replica_unreadable_offsets", offer)
-		if produce(); follower.partition().LogEndOffset() != 7 || readValues(t, leader.partition(), 6, Committed) == "" {
+		if produce(); follower.partition().LogEndOffset() != 7 || readValues(t, leader.partition(), 6, replica.Committed) == "" {
 			t.Error("appends or other reads have stopped")
 		}
 
@@ -206,14 +209,19 @@ func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 			leader.storeLosses()
 			repairOnce(t, leader, 2, 3)
 
-			follower.partition().stepStateMachine(time.Now(), state.LogUnverified{})
-			r := follower.m.NewRebuild(follower.partition(), copyFrom(t, leader))
+			follower.partition().Step(time.Now(), state.LogUnverified{})
+			r := follower.m.Rebuilder.NewRebuild(follower.partition(), copyFrom(t, leader))
 			defer r.Close()
-			r.hasFilledDisk = !hasRoom
+			if !hasRoom {
+				follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "new/t-0/*.log", Err: syscall.ENOSPC})
+			}
 			for range 20 {
 				if _, err := r.Step(t.Context()); err != nil {
 					t.Fatal(err)
 				}
+			}
+			if isInPlace := strings.Contains(follower.log.String(), "no second copy"); isInPlace == hasRoom {
+				t.Errorf("with room for a copy %v, the follower logs %s", hasRoom, &follower.log)
 			}
 			tails := follower.store.Aside().Tails()
 			if len(tails) != 1 || tails[0].From != 3 || tails[0].End() != 4 || tails[0].Bytes() < 600_000 || tails[0].MissingOffsets() > 0 {

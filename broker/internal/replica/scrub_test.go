@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -10,15 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // runFor runs the manager's periodic tasks for a while.
-func (h *testBroker) runFor(d time.Duration, scrub ScrubOptions) {
-	h.m.opt.Scrub, h.m.dirs.FS = scrub, h.fault
-	h.m.opt.AskReplica = func(context.Context, *Partition, repair.Request) repair.Response { return repair.Response{} }
+func (h *testBroker) runFor(d time.Duration) {
 	// Run ticks each second. A stop at the same instant would interrupt that tick's work at a random point.
 	ctx, cancel := context.WithTimeout(context.Background(), d+time.Millisecond)
 	defer cancel()
@@ -40,7 +39,9 @@ func newScrubbedBroker(t *testing.T) *testBroker {
 
 func TestPeriodicScrubKeepsItsRateAndItsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, options := newScrubbedBroker(t), ScrubOptions{Period: 2 * time.Hour, BytesPerSecond: 100_000}
+		h := newScrubbedBroker(t)
+		h.scrub = scrub.Options{Period: 2 * time.Hour, BytesPerSecond: 100_000}
+		restart(t, h, func() error { return nil })
 		var mu sync.Mutex
 		reads := 0
 		h.fault.SetBeforeCallHook(func(c vfs.FileSystemCall) {
@@ -56,17 +57,17 @@ func TestPeriodicScrubKeepsItsRateAndItsProgress(t *testing.T) {
 				t.Fatalf("%s: %d segments are read, want %d to %d", when, reads, low, high)
 			}
 		}
-		h.runFor(time.Hour-time.Second, options)
+		h.runFor(time.Hour - time.Second)
 		want("before the first pass", 0, 0)
-		h.runFor(30*time.Second, options)
+		h.runFor(30 * time.Second)
 		want("after 30 s", 4, 5)
 		if err := h.m.Close(1); err != nil {
 			t.Fatal(err)
 		}
 		h.start()
-		h.runFor(time.Hour+50*time.Minute, options)
+		h.runFor(time.Hour + 50*time.Minute)
 		want("after a restart", 10, 11)
-		h.runFor(15*time.Minute, options)
+		h.runFor(15 * time.Minute)
 		want("in the next period", 20, 21)
 	})
 }
@@ -76,7 +77,7 @@ func TestFailedReadLeadsToARepair(t *testing.T) {
 		h := newSingleBroker(t)
 		h.c.createTopic()
 		p := h.partition()
-		if _, err := p.Append(time.Now(), txnBatch(1, 0, "aborted"), AppendOptions{Acks: AcksAll, Guard: producer.Trusted}); err != nil {
+		if _, err := p.Append(time.Now(), txnBatch(1, 0, "aborted"), replica.AppendOptions{Acks: replica.AcksAll, Guard: producer.Trusted}); err != nil {
 			t.Fatal(err)
 		}
 		endTxn(t, p, 1, false)
@@ -84,11 +85,11 @@ func TestFailedReadLeadsToARepair(t *testing.T) {
 		if err == nil {
 			err = errors.Join(f.Truncate(0), f.Close())
 		}
-		q := ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: Committed}
+		q := replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed}
 		if _, refused := p.Read(time.Now(), q); err != nil || refused == nil {
 			t.Fatalf("a reader gets records without their transaction index: %v", err)
 		}
-		h.runFor(2*time.Second, ScrubOptions{})
+		h.runFor(2 * time.Second)
 		r, err := p.Read(time.Now(), q)
 		if r.Span.Release(); err != nil || len(r.Aborted) != 1 {
 			t.Errorf("after the repair: %v, %v", r.Aborted, err)

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -109,7 +110,7 @@ func TestShardLogRefuses(t *testing.T) {
 		t.Error(err)
 	}
 	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
-	var few *NotEnoughReplicasError
+	var few *replica.NotEnoughReplicasError
 	if _, err := l.Append(time.Now(), coordinatorRecords("x")); !errors.As(err, &refused) || !errors.As(err, &few) {
 		t.Error("too few in sync:", err)
 	}

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -160,7 +161,7 @@ func (s *simulation) produce(h *testBroker) {
 	p := h.partition()
 	s.values++
 	v := fmt.Sprintf("v%d", s.values)
-	a, err := p.Produce(time.Now(), batchOf(v), ProduceOptions{Acks: AcksAll})
+	a, err := p.Produce(time.Now(), batchOf(v), replica.ProduceOptions{Acks: replica.AcksAll})
 	if err != nil {
 		return
 	}
@@ -180,7 +181,7 @@ func (s *simulation) acknowledgeCommitted() {
 		for offset, v := range s.waiting {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
-			if p := h.partition(); p.WaitUntilCommitted(ctx, AppendResult{Last: offset, Resignations: p.resignations.Load()}) == nil {
+			if p := h.partition(); p.WaitUntilCommitted(ctx, replica.AppendResult{Last: offset, Resignations: p.Resignations()}) == nil {
 				s.acked[offset] = v
 				delete(s.waiting, offset)
 			}
@@ -207,7 +208,7 @@ func (s *simulation) runRandomStep() error {
 	case n < 92:
 		s.answerISRProposal(h)
 	case n < 94:
-		h.partition().stepStateMachine(time.Now().Add(time.Minute), state.ISRCheckTick{})
+		h.partition().Step(time.Now().Add(time.Minute), state.ISRCheckTick{})
 	case n < 96:
 		if p := s.partitionMetadata(); slices.Contains(p.ISR, other.node) && !s.down[other.node] {
 			s.setLeaderAndISR(other.node, p.ISR)
@@ -259,8 +260,8 @@ func (s *simulation) checkInvariants() error {
 }
 
 // logValues returns the record values in the log of p, indexed by offset.
-func (s *simulation) logValues(p *Partition) (out []string) {
-	for b, err := range p.log.Batches(0, p.LogEndOffset()) {
+func (s *simulation) logValues(p *replica.Partition) (out []string) {
+	for b, err := range p.Log().Batches(0, p.LogEndOffset()) {
 		if err != nil {
 			s.t.Fatal(err)
 		}

@@ -1,10 +1,11 @@
-package replica
+package replica_test
 
 import (
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -13,7 +14,7 @@ func TestOwnReadNeedsNoDiskAfterItsGuard(t *testing.T) {
 		h := newSingleBroker(t)
 		h.c.createTopic()
 		mustProduce(t, h.partition(), "x")
-		r, err := h.partition().readOrGiveUp(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MinOne: true, IsOwn: isOwn})
+		r, err := h.partition().ReadOrGiveUp(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MinOne: true, IsOwn: isOwn})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -68,7 +68,7 @@ func (p tieredReplica) WakeReaders() { p.watches.notifyPartitionChanged(changedB
 
 func (p tieredReplica) OnTaskEnded(now time.Time, err error) { p.handleDamage(now, err) }
 
-func (p tieredReplica) OnDamageDropped(now time.Time) { p.reportDamage(now) }
+func (p tieredReplica) OnDamageDropped(now time.Time) { p.ReportDamage(now) }
 
 func (p tieredReplica) ExpireRecords(now time.Time, epoch int32, start int64) {
 	p.owner.Lock()

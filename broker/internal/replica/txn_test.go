@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -51,8 +52,8 @@ func TestShardLogInTransactions(t *testing.T) {
 	if len(got) != 3 || !got[0].IsTransactional() || got[0].ProducerID() != 7 || got[0].IsControl() || !got[2].IsControl() || got[2].ProducerEpoch() != 2 {
 		t.Errorf("the log holds %d batches: %v", len(got), got)
 	}
-	if p.log.ProducerStates()[0].CoordinatorEpoch != 3 {
-		t.Errorf("producers: %+v", p.log.ProducerStates())
+	if p.Log().ProducerStates()[0].CoordinatorEpoch != 3 {
+		t.Errorf("producers: %+v", p.Log().ProducerStates())
 	}
 }
 
@@ -75,7 +76,7 @@ func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 			t.Fatal(err)
 		}
 		marker := batch.NewEndTxnMarker(batch.HeaderFields{ProducerID: 7, ProducerEpoch: 1}, false, 0, now.UnixMilli())
-		if _, err := p.Append(now, marker, AppendOptions{Acks: AcksAll, Origin: producer.Coordinator}); err != nil {
+		if _, err := p.Append(now, marker, replica.AppendOptions{Acks: replica.AcksAll, Origin: producer.Coordinator}); err != nil {
 			t.Fatal(err)
 		}
 		seen := 0
@@ -105,7 +106,7 @@ func TestMarkerWaitsForTheRepair(t *testing.T) {
 		c.createTopic()
 		h := c.homes[0]
 		p, first := h.partition(), txnBatch(7, 0, "aborted")
-		if _, err := p.Append(time.Now(), first, AppendOptions{Acks: AcksLeader, Guard: producer.Trusted}); err != nil {
+		if _, err := p.Append(time.Now(), first, replica.AppendOptions{Acks: replica.AcksLeader, Guard: producer.Trusted}); err != nil {
 			t.Fatal(err)
 		}
 		mustProduce(t, p, "damaged")
@@ -118,7 +119,7 @@ func TestMarkerWaitsForTheRepair(t *testing.T) {
 		meta.ProducerID, meta.ProducerEpoch, meta.Transactional = 7, 0, true
 		for _, commit := range []bool{true, false} {
 			marker := batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli())
-			if _, err := p.Append(time.Now(), marker, AppendOptions{Acks: AcksLeader, Origin: producer.Coordinator}); !errors.Is(err, ErrEarlierTxnOpen) {
+			if _, err := p.Append(time.Now(), marker, replica.AppendOptions{Acks: replica.AcksLeader, Origin: producer.Coordinator}); !errors.Is(err, replica.ErrEarlierTxnOpen) {
 				t.Errorf("commit %v: the marker gets %v, want ErrEarlierTxnOpen", commit, err)
 			}
 		}
@@ -137,7 +138,7 @@ func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
 		h := c.homes[0]
 		p, first := h.partition(), txnBatch(7+batch.MirrorProducerStep, 0, "open")
 		produce := func(b batch.Batch) error {
-			_, err := p.Append(time.Now(), b, AppendOptions{Acks: AcksLeader, Guard: producer.Trusted})
+			_, err := p.Append(time.Now(), b, replica.AppendOptions{Acks: replica.AcksLeader, Guard: producer.Trusted})
 			return err
 		}
 		if err := produce(first); err != nil {
@@ -148,8 +149,8 @@ func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
 		replicateOnce(t, h, c.homes[1])
 		replicateOnce(t, h, c.homes[1])
 		damageHeaderAt(t, h, len(first))
-		p.useMirror().hasOpenTxns.Store(true)
-		if own, other := produce(txnBatch(7, 0, "own")), produce(txnBatch(8, 0, "other")); !errors.Is(own, ErrEarlierTxnOpen) || other != nil {
+		p.ExpectSourceTxns()
+		if own, other := produce(txnBatch(7, 0, "own")), produce(txnBatch(8, 0, "other")); !errors.Is(own, replica.ErrEarlierTxnOpen) || other != nil {
 			t.Errorf("the namesake gets %v, and another producer %v", own, other)
 		}
 	})
@@ -162,28 +163,28 @@ func TestLateAbortWaitsForItsLocalNamesake(t *testing.T) {
 	p := h.partition()
 	produce := func(id int64, sequence int32) {
 		t.Helper()
-		if _, err := p.Append(time.Now(), txnBatch(id, sequence, "v"), AppendOptions{Acks: AcksLeader, Guard: producer.Trusted}); err != nil {
+		if _, err := p.Append(time.Now(), txnBatch(id, sequence, "v"), replica.AppendOptions{Acks: replica.AcksLeader, Guard: producer.Trusted}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	produce(7+batch.MirrorProducerStep, 0)
 	produce(7, 0)
-	if err := p.log.AdvanceStartOffset(1); err != nil {
+	if err := p.Log().AdvanceStartOffset(1); err != nil {
 		t.Fatal(err)
 	}
-	p.useMirror().hasOpenTxns.Store(true)
+	p.ExpectSourceTxns()
 	if produce(7, 1); p.LogEndOffset() != 3 {
 		t.Error("the abort has come within the local transaction")
 	}
 	endTxn(t, p, 7, true)
-	if mustProduce(t, p, "next"); len(p.log.OpenTransactions()) > 0 {
+	if mustProduce(t, p, "next"); len(p.Log().OpenTransactions()) > 0 {
 		t.Error("the transaction of the source stays open")
 	}
 }
 
 func damageHeaderAt(t *testing.T, h *testBroker, position int) {
 	t.Helper()
-	log := h.partition().log
+	log := h.partition().Log()
 	f, err := h.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
 	if err == nil {
 		_, err = f.WriteAt(make([]byte, batch.HeaderLen), int64(position))

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ func TestLeaderWithoutLog(t *testing.T) {
 			c.createTopic()
 			h := c.homes[0]
 			mustProduce(t, h.partition(), "a")
-			segment := h.partition().log.Dir() + "/00000000000000000000.log"
+			segment := h.partition().Log().Dir() + "/00000000000000000000.log"
 			if err := h.m.Close(7); err != nil {
 				t.Fatal(err)
 			}

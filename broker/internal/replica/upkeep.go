@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -18,25 +19,21 @@ const refreshEvery = 5 * time.Second
 // Run performs the Manager's periodic tasks until ctx ends. It runs log store maintenance every
 // second, and checks for lagging followers at intervals of replica.lag.time.max.ms / 2. Each directory has
 // its own goroutine, so a disk that hangs delays no other.
-func (m *Manager) Run(ctx context.Context) {
+// That goroutine also calls onTick each second while its directory works.
+func (m *Manager) Run(ctx context.Context, onTick func(time.Time, *logdir.Dir)) {
 	var others sync.WaitGroup
 	for _, d := range m.dirs.All[1:] {
-		others.Go(func() { m.keepUp(ctx, d) })
+		others.Go(func() { m.keepUp(ctx, d, onTick) })
 	}
-	if m.opt.FetchCopy != nil {
-		others.Go(func() { m.opt.rebuilder.run(ctx, m) })
-	}
-	m.keepUp(ctx, m.dirs.Metadata)
+	m.keepUp(ctx, m.dirs.Metadata, onTick)
 	others.Wait()
 }
 
-func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
+func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir, onTick func(time.Time, *logdir.Dir)) {
 	every := time.NewTicker(time.Second)
 	defer every.Stop()
 	var refreshed, ticked, cutOff time.Time
 	failing := false
-	var care sync.WaitGroup
-	defer care.Wait()
 	for {
 		select {
 		case <-ctx.Done():
@@ -51,8 +48,8 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 			}
 			m.holdRetention(d, now.Sub(cutOff) < catchUpTime && !d.Usage().Full)
 			failing = d.RunMaintenance(now, failing)
-			if c := m.opt.caretakers[d]; c != nil && d.Err() == nil {
-				c.startWork(ctx, now, &care)
+			if m.opt.caretakers[d] != nil && d.Err() == nil {
+				onTick(now, d)
 			}
 			if now.Sub(refreshed) >= refreshEvery {
 				refreshed = now
@@ -80,7 +77,8 @@ func (m *Manager) holdRetention(d *logdir.Dir, hold bool) {
 	}
 }
 
-func (m *Manager) partitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
+// PartitionsIn lists the replicas of a directory in any order.
+func (m *Manager) PartitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
 		for p := range m.Partitions() {
 			if p.Dir() == d && !yield(p) {
@@ -101,18 +99,19 @@ func (m *Manager) Refresh(now time.Time, d *logdir.Dir) {
 	if full { // A shorter retention must not wait for log.retention.check.interval.ms.
 		_ = d.Store.ApplyRetention(now) // The regular run reports errors.
 	}
-	if c := m.opt.caretakers[d]; c != nil {
-		for _, p := range c.takeReplicasToRefresh() {
-			c.refresh(now, p, full)
+	if m.opt.caretakers[d] != nil {
+		for _, p := range m.takeReplicasToRefresh(d) {
+			m.refresh(now, p, d, full)
 		}
 	}
 	m.forgetPowerCutIfSettled(d)
 }
 
-func (c *caretaker) takeReplicasToRefresh() (turn []*Partition) {
+func (m *Manager) takeReplicasToRefresh(d *logdir.Dir) (turn []*Partition) {
+	c := m.opt.caretakers[d]
 	isUrgent := c.needsRefresh.Swap(false)
 	if isUrgent || len(c.unrefreshed) == 0 {
-		c.unrefreshed = slices.AppendSeq(make([]*Partition, 0, c.dir.Store.LogCount()), c.m.partitionsIn(c.dir))
+		c.unrefreshed = slices.AppendSeq(make([]*Partition, 0, d.Store.LogCount()), m.PartitionsIn(d))
 	}
 	if isUrgent || len(c.unrefreshed) <= maxRefreshes {
 		turn, c.unrefreshed = c.unrefreshed, nil
@@ -122,12 +121,17 @@ func (c *caretaker) takeReplicasToRefresh() (turn []*Partition) {
 	return turn
 }
 
-func (c *caretaker) refresh(now time.Time, p *Partition, full bool) {
-	if current, _ := c.m.Partition(p.topic, p.number); current != p || p.Dir() != c.dir { // The round may have begun long ago.
+func (m *Manager) refresh(now time.Time, p *Partition, d *logdir.Dir, full bool) {
+	if current, _ := m.Partition(p.topic, p.number); current != p || p.Dir() != d { // The round may have begun long ago.
 		return
 	}
 	p.handleBackgroundLogChanges(now)
-	c.scrubIfUnreadable(p)
+	if p.log.TakeUnreadable() {
+		p.unreadable.Store(true)
+	}
+	if p.unreadable.Swap(false) && !m.opt.Scrub(p) {
+		p.unreadable.Store(true)
+	}
 	if !full && p.Condition().IsDiskFull {
 		p.owner.Lock()
 		p.setFullLocked(now, false)
@@ -142,3 +146,13 @@ func (c *caretaker) refresh(now time.Time, p *Partition, full bool) {
 }
 
 func (p *Partition) requestRefresh() { p.opt.caretakers[p.Dir()].needsRefresh.Store(true) }
+
+// caretaker has what the periodic tasks of one directory keep between their runs.
+type caretaker struct {
+	wasSettled   atomic.Bool // See Manager.forgetPowerCutIfSettled.
+	needsRefresh atomic.Bool // A replica must not wait for its turn; see Manager.Refresh.
+
+	isrChecks isrCheckList
+	// unrefreshed has the replicas whose turn has not come in this round. Only Manager.Refresh uses it.
+	unrefreshed []*Partition
+}

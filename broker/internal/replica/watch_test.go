@@ -1,17 +1,18 @@
-package replica
+package replica_test
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // drainWaiter reports whether w was woken, and returns the tags of its changed partitions. It resets both.
-func drainWaiter(w *FetchWaiter) (woken bool, tags []any) {
+func drainWaiter(w *replica.FetchWaiter) (woken bool, tags []any) {
 	select {
 	case <-w.WakeupChan():
 		woken = true
@@ -28,13 +29,13 @@ func TestWhatWakesWhom(t *testing.T) {
 	c.createTopic()
 	a, b := c.homes[0], c.homes[1]
 	p := a.partition()
-	uncommitted, committed, logEnd := NewFetchWaiter(), NewFetchWaiter(), NewFetchWaiter()
-	p.Watch(uncommitted, Uncommitted, "u")
-	p.Watch(committed, Committed, "c")
-	p.Watch(logEnd, LogEnd, "l")
+	uncommitted, committed, logEnd := replica.NewFetchWaiter(), replica.NewFetchWaiter(), replica.NewFetchWaiter()
+	p.Watch(uncommitted, replica.Uncommitted, "u")
+	p.Watch(committed, replica.Committed, "c")
+	p.Watch(logEnd, replica.LogEnd, "l")
 	check := func(what string, want ...string) {
 		t.Helper()
-		for i, w := range []*FetchWaiter{uncommitted, committed, logEnd} {
+		for i, w := range []*replica.FetchWaiter{uncommitted, committed, logEnd} {
 			woken, tags := drainWaiter(w)
 			got := "quiet"
 			if woken {
@@ -48,7 +49,7 @@ func TestWhatWakesWhom(t *testing.T) {
 		}
 	}
 	check("nothing", "quiet", "quiet", "quiet")
-	if _, err := p.Produce(time.Now(), txnBatch(5, 0, "x"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+	if _, err := p.Produce(time.Now(), txnBatch(5, 0, "x"), replica.ProduceOptions{Guard: producer.Trusted}); err != nil {
 		t.Fatal(err)
 	}
 	check("append", "quiet", "quiet", "woken")
@@ -68,8 +69,8 @@ func TestWhatWakesWhom(t *testing.T) {
 	check("leadership", "woken", "woken", "woken")
 	c.commitMetadata(&metadata.RemoveTopicRecord{TopicID: id1})
 	check("deleted", "woken", "woken", "woken")
-	late := NewFetchWaiter()
-	p.Watch(late, Uncommitted, "late").Stop()
+	late := replica.NewFetchWaiter()
+	p.Watch(late, replica.Uncommitted, "late").Stop()
 	if woken, _ := drainWaiter(late); !woken {
 		t.Error("who comes to a partition that has gone waits for ever")
 	}
@@ -80,16 +81,16 @@ func TestRetentionIsNoticed(t *testing.T) {
 	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a")
-	w := NewFetchWaiter()
-	p.Watch(w, Uncommitted, "u")
-	if err := p.log.AdvanceStartOffset(1); err != nil { // Retention moves the log start in this way.
+	w := replica.NewFetchWaiter()
+	p.Watch(w, replica.Uncommitted, "u")
+	if err := p.Log().AdvanceStartOffset(1); err != nil { // Retention moves the log start in this way.
 		t.Fatal(err)
 	}
-	h.m.Refresh(time.Now(), h.m.dirs.Metadata)
+	h.m.Refresh(time.Now(), h.m.Dirs()[0])
 	if _, tags := drainWaiter(w); len(tags) != 1 {
 		t.Error("the log start moved unnoticed")
 	}
-	h.m.Refresh(time.Now(), h.m.dirs.Metadata)
+	h.m.Refresh(time.Now(), h.m.Dirs()[0])
 	if _, tags := drainWaiter(w); len(tags) != 0 {
 		t.Error("nothing moved, and it was noticed")
 	}
@@ -105,9 +106,9 @@ func TestCompactionWaitsForTheController(t *testing.T) {
 			mustProduce(t, h.partition(), "a")
 		}
 		for _, isCutOff := range []bool{true, false} {
-			h.m.opt.IsCutOff = func() bool { return isCutOff }
-			h.runFor(time.Minute, ScrubOptions{})
-			log := h.partition().log
+			h.m.Options().IsCutOff = func() bool { return isCutOff }
+			h.runFor(time.Minute)
+			log := h.partition().Log()
 			before := log.Size()
 			if log.Store().CompactNow(t.Context(), logstore.CleanerConfig{MapBytes: 1 << 14}); (log.Size() == before) != isCutOff {
 				t.Errorf("cut off %v: the cleaner has left %d of %d bytes", isCutOff, log.Size(), before)
@@ -124,8 +125,8 @@ func TestRetentionWaitsForTheController(t *testing.T) {
 		h.c.createTopic()
 		mustProduce(t, h.partition(), "a")
 		for want, isCutOff := range []bool{true, false} {
-			h.m.opt.IsCutOff = func() bool { return isCutOff }
-			if h.runFor(11*time.Minute, ScrubOptions{}); h.partition().LogStartOffset() != int64(want) {
+			h.m.Options().IsCutOff = func() bool { return isCutOff }
+			if h.runFor(11 * time.Minute); h.partition().LogStartOffset() != int64(want) {
 				t.Errorf("cut off %v: the log starts at %d", isCutOff, h.partition().LogStartOffset())
 			}
 		}
@@ -137,9 +138,9 @@ func TestRetentionWaitsForTheController(t *testing.T) {
 func TestOneWaiterManyPartitions(t *testing.T) {
 	h := newSingleBroker(t)
 	h.c.commitMetadata(&metadata.TopicRecord{Name: "t", TopicID: id1})
-	var parts []*Partition
-	var watches []*PartitionWatch
-	w := NewFetchWaiter()
+	var parts []*replica.Partition
+	var watches []*replica.PartitionWatch
+	w := replica.NewFetchWaiter()
 	for n := range int32(10) {
 		h.c.commitMetadata(partitionRecord(id1, n, []int32{1}, []int32{1}, 0))
 		p, err := h.m.Partition("t", n)
@@ -147,7 +148,7 @@ func TestOneWaiterManyPartitions(t *testing.T) {
 			t.Fatal(err)
 		}
 		parts = append(parts, p)
-		watches = append(watches, p.Watch(w, Uncommitted, n))
+		watches = append(watches, p.Watch(w, replica.Uncommitted, n))
 	}
 	mustProduce(t, parts[3], "a")
 	mustProduce(t, parts[7], "b")
@@ -173,11 +174,11 @@ func TestWatchAndRead(t *testing.T) {
 		const total = 200
 		done := make(chan int64)
 		go func() {
-			w := NewFetchWaiter()
-			defer p.Watch(w, Uncommitted, nil).Stop()
+			w := replica.NewFetchWaiter()
+			defer p.Watch(w, replica.Uncommitted, nil).Stop()
 			var next int64
 			for next < total {
-				r, err := p.Read(time.Now(), ReadRequest{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+				r, err := p.Read(time.Now(), replica.ReadRequest{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
 				if err != nil {
 					t.Error(err)
 					break
@@ -206,11 +207,11 @@ func BenchmarkMarkHundredConsumers(b *testing.B) {
 	h.c.createTopic()
 	p := h.partition()
 	for range 100 {
-		p.Watch(NewFetchWaiter(), Uncommitted, nil)
+		p.Watch(replica.NewFetchWaiter(), replica.Uncommitted, nil)
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		p.watches.notifyPartitionChanged(changedWatermark)
+		p.NotifyWatermark()
 	}
 }
 
@@ -221,7 +222,7 @@ func TestWatchesAreMarkedBeforeTheProducerIsAnswered(t *testing.T) {
 		a, answer, waiting := mustProduce(t, p, "a"), make(chan error), 0
 		go func() { answer <- p.WaitUntilCommitted(t.Context(), a) }()
 		synctest.Wait()
-		p.onCommit.Store(new(func() { waiting = len(p.owner.waits) })) // It runs with the marking, under the lock.
+		p.OnCommit(func() { waiting = p.Waiters() }) // It runs with the marking, under the lock.
 		replicateOnce(t, c.homes[0], c.homes[1])
 		replicateOnce(t, c.homes[0], c.homes[1])
 		if err := <-answer; err != nil || waiting != 1 {
@@ -233,19 +234,17 @@ func TestWatchesAreMarkedBeforeTheProducerIsAnswered(t *testing.T) {
 func TestReplicasTakeTurnsAtRefreshes(t *testing.T) {
 	h := newSingleBroker(t)
 	h.c.createTopic()
-	c := h.m.opt.caretakers[h.m.dirs.Metadata]
-	c.unrefreshed = make([]*Partition, maxRefreshes+2)
-	for _, want := range []int{maxRefreshes, 2, 1} { // The third turn begins a round with the one real replica.
-		if got := len(c.takeReplicasToRefresh()); got != want {
+	d := h.m.Dirs()[0]
+	h.m.SetUnrefreshed(d, replica.MaxRefreshes+2)
+	for _, want := range []int{replica.MaxRefreshes, 2, 1} { // The third turn begins a round with the one real replica.
+		if got := len(h.m.TakeReplicasToRefresh(d)); got != want {
 			t.Errorf("a turn has %d replicas, want %d", got, want)
 		}
 	}
-	c.unrefreshed = make([]*Partition, 2*maxRefreshes)
+	h.m.SetUnrefreshed(d, 2*replica.MaxRefreshes)
 	p := h.partition()
-	p.owner.Lock()
-	p.setFullLocked(time.Now(), true)
-	p.owner.Unlock()
-	if h.m.Refresh(time.Now(), h.m.dirs.Metadata); p.Condition().IsDiskFull {
+	p.SetFull()
+	if h.m.Refresh(time.Now(), h.m.Dirs()[0]); p.Condition().IsDiskFull {
 		t.Error("a replica that refuses records has waited for its turn, although the disk has room")
 	}
 }

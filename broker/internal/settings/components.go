@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/aside"
@@ -48,7 +49,7 @@ type Log struct {
 	Store          logstore.Options // For each directory.
 	CleanerEnabled bool
 	CleanerThreads int
-	Scrub          replica.ScrubOptions
+	Scrub          scrub.Options
 }
 
 // Metadata holds the settings of the metadata log.
@@ -111,7 +112,7 @@ func (s parser) parseComponents() {
 	s.Security.ClientQuotas, s.Security.ControllerQuotas = parseWindow(v, "quota.window."), parseWindow(v, "controller.quota.window.")
 	s.Log = Log{
 		CleanerEnabled: v.Bool("log.cleaner.enable"), CleanerThreads: int(v.Int("log.cleaner.threads")),
-		Scrub: replica.ScrubOptions{Period: v.DurationFromMillis(config.ScrubInterval), BytesPerSecond: v.Int(config.ScrubRate)},
+		Scrub: scrub.Options{Period: v.DurationFromMillis(config.ScrubInterval), BytesPerSecond: v.Int(config.ScrubRate)},
 		Dirs: logdir.Options{
 			Paths: s.LogDirs, MetadataPath: s.Dir, ReserveBytes: v.Int(config.DirReserveBytes), HangTimeout: v.DurationFromMillis(config.DirHangTimeout),
 		},

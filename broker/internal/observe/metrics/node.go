@@ -28,8 +28,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/observe/lag"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
-	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
 	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
@@ -101,7 +101,7 @@ func (n *Exporter) runUnlessClosed(ctx context.Context, readLogs func(context.Co
 // BrokerComponents holds the sources of metrics that exist only on a node with the broker role.
 type BrokerComponents struct {
 	State                func() int // Returns the value of Kafka's BrokerState metric.
-	Replicas             *replica.Manager
+	Replicas             *maintenance.Replicas
 	Fetchers             *replication.FetcherManager
 	FetchSessions        func() fetchsession.CacheStats
 	Groups, Transactions *coordinator.Runtime

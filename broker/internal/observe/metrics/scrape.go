@@ -137,7 +137,7 @@ func (s *scrapeState) listPartitions() []scrapedPartition {
 		for _, state := range t.Partitions {
 			p := scrapedPartition{Partition: state, topic: t.Name, reported: state.Leader == s.ID || state.Leader < 0 && s.reportsCluster}
 			if slices.Contains(state.Replicas, s.ID) {
-				p.replica = lag.FindLocalReplica(s.Broker.Replicas, t, state.ID)
+				p.replica = lag.FindLocalReplica(s.Broker.Replicas.Manager, t, state.ID)
 			}
 			if p.reported || p.replica != nil {
 				all = append(all, p)

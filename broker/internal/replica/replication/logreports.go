@@ -36,7 +36,7 @@ func (r *LogReporter) Notify() {
 	}
 }
 
-// LogNews is the part of replica.Manager that a LogReporter asks.
+// LogNews is the part of maintenance.Replicas that a LogReporter asks.
 type LogNews interface {
 	LogReports() (reports []logreport.Report, isNeeded bool)
 	UnstoredLosses() []logreport.PartitionLoss

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/rebuild"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -19,7 +20,7 @@ import (
 const copyFetchBytes = 1 << 20
 
 // NewCopyFetcher returns the function with which followers fetch the records of a rebuild from their leaders.
-func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logger *slog.Logger) replica.FetchCopy {
+func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logger *slog.Logger) rebuild.FetchCopy {
 	var warned atomic.Int64 // When, in Unix seconds.
 	warn := func(p *replica.Partition, leader int32, err error) {
 		if now := time.Now().Unix(); now-warned.Load() >= 60 {
@@ -28,7 +29,7 @@ func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logge
 				slog.Int("leader", int(leader)), slog.String("topic", p.Topic()), slog.Int("partition", int(p.Index())), slog.Any("err", err))
 		}
 	}
-	return func(ctx context.Context, p *replica.Partition, f state.FetchRequest) replica.CopyResponse {
+	return func(ctx context.Context, p *replica.Partition, f state.FetchRequest) rebuild.CopyResponse {
 		part := kmsg.NewFetchRequestTopicPartition()
 		part.Partition, part.FetchOffset, part.PartitionMaxBytes = p.Index(), f.Offset, copyFetchBytes
 		part.CurrentLeaderEpoch, part.LastFetchedEpoch = f.CurrentEpoch, f.LastEpoch
@@ -36,7 +37,7 @@ func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logge
 		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = replica.RepairReplicaID, replica.RepairReplicaID, copyFetchBytes
 		req.Version = peer.ReplicaFetcherAPIVersion(image().MetadataVersion(), kmsg.Fetch)
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{part}}}
-		later := replica.CopyResponse{Event: state.FetchResponseReceived{Request: f, Failure: state.Later}}
+		later := rebuild.CopyResponse{Event: state.FetchResponseReceived{Request: f, Failure: state.Later}}
 		resp, err := brokers.Do(ctx, f.Leader, req)
 		if err != nil {
 			return later // The fetchers of the other partitions report a leader that is down.
@@ -50,6 +51,6 @@ func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logge
 		if ev.Failure == state.Later {
 			warn(p, f.Leader, kerr.ErrorForCode(got.ErrorCode))
 		}
-		return replica.CopyResponse{Event: ev, Records: got.RecordBatches, Epochs: leaderEpochs(got)}
+		return rebuild.CopyResponse{Event: ev, Records: got.RecordBatches, Epochs: leaderEpochs(got)}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -19,7 +20,7 @@ import (
 const repairFetchBytes = 1 << 20
 
 // NewRepairFetcher returns the function with which replicas ask each other for the records of their corrupt ranges.
-func NewRepairFetcher(brokers *peer.Brokers, image func() *controller.Image, logger *slog.Logger) replica.AskReplica {
+func NewRepairFetcher(brokers *peer.Brokers, image func() *controller.Image, logger *slog.Logger) maintenance.AskReplica {
 	var warned atomic.Int64 // When, in Unix seconds.
 	warn := func(p *replica.Partition, id int32, err error) repair.Response {
 		if now := time.Now().Unix(); now-warned.Load() >= 60 {

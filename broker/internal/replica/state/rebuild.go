@@ -210,6 +210,20 @@ func (s *ReplicaStateMachine) IsCopyComplete(c *Copy) bool {
 	return ok && s.fetch.isPrefix && c.End >= max(s.end, c.horizon) && !s.mayBeOverruled(c)
 }
 
+// CopyPlan says how a rebuild goes on.
+type CopyPlan struct {
+	Request    FetchRequest // See NextCopyRequest.
+	HasRequest bool
+	IsComplete bool // See IsCopyComplete.
+	MayDropLog bool // See MayRebuildInPlace.
+}
+
+// PlanCopy returns the plan for a copy, which may be nil.
+func (s *ReplicaStateMachine) PlanCopy(c *Copy) CopyPlan {
+	request, ok := s.NextCopyRequest(c)
+	return CopyPlan{Request: request, HasRequest: ok, IsComplete: c != nil && s.IsCopyComplete(c), MayDropLog: s.MayRebuildInPlace()}
+}
+
 // MayRebuildInPlace reports whether enough other replicas are in sync that this one can do without its old log.
 func (s *ReplicaStateMachine) MayRebuildInPlace() bool {
 	return !slices.Contains(s.known.ISR, s.node) && len(s.known.ISR) >= max(int(s.cfg.MinISR), 1)

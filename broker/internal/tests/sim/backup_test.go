@@ -161,7 +161,7 @@ func (p *process) startBackup() {
 		NodeID: p.id, Store: p.w.backup.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: backupRetention,
 		DailyRetention: time.Duration(p.w.seed%2) * dailyRetention, Day: backupDay, WallClock: p.wallClock,
 		Limits: catalog.Limits{PackBytes: 4000, SmallExtents: 6}, Parallel: 1, Logger: slog.New(slog.DiscardHandler), Metrics: backupcore.NewMetrics(nil),
-		Random: func() uint64 { return p.w.backup.packs.Add(2) }, Replicas: p.replicas, Transactions: b, Cluster: b,
+		Random: func() uint64 { return p.w.backup.packs.Add(2) }, Replicas: p.replicas.Manager, Transactions: b, Cluster: b,
 	}
 	b.agent = backupcore.NewAgent(cfg)
 	p.backupNode = b

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/moldau-broker/moldau/broker/internal/tests/planted"
@@ -106,11 +107,11 @@ var rareFaults = []struct {
 	},
 	{
 		"a rebuild destroys the records that the leader has given up", "TestRebuildQuarantinesWhatTheLeaderHasGivenUp",
-		sourceEdit{replicaDir + "rebuild.go", "range r.p.StoredLosses() {", "CODE if FAULT { break };"},
+		sourceEdit{replicaDir + "rebuild/rebuild.go", "range r.p.StoredLosses() {", "CODE if FAULT { break };"},
 	},
 	{
 		"a salvage begins before its loss is stored", "TestOnlyNodeSalvagesOnceTheLossIsStored",
-		sourceEdit{replicaDir + "salvage.go", "len(s.unstored(p, o)) == 0", "FAULT || CODE"},
+		sourceEdit{replicaDir + "salvage/salvage.go", "len(s.unstored(p, o)) == 0", "FAULT || CODE"},
 	},
 }
 
@@ -172,7 +173,11 @@ func TestPlantedRareFaults(t *testing.T) {
 			if !*plant || t.Failed() {
 				return
 			}
-			program := sources.BuildTestBinary(path.Dir(f.file))
+			dir := path.Dir(f.file)
+			if strings.HasPrefix(f.file, replicaDir) { // Package replica also has the tests of the packages above it.
+				dir = path.Clean(replicaDir)
+			}
+			program := sources.BuildTestBinary(dir)
 			if out, _ := program.Run(t.Context(), f.name, "-test.run=^"+f.test+"$"); !bytes.Contains(out, []byte("--- FAIL: "+f.test)) {
 				t.Errorf("%s does not find it:\n%s", f.test, out)
 			}

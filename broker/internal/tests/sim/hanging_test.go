@@ -16,7 +16,7 @@ import (
 func (p *process) endHangingTxns() {
 	order := p.w.nextSerial()
 	h := &shards.HangingTxns{
-		Replicas: p.replicas, Logger: slog.New(slog.DiscardHandler),
+		Replicas: p.replicas.Manager, Logger: slog.New(slog.DiscardHandler),
 		Ask: func(_ context.Context, in txn.Inquiry) []txn.ShardAnswer {
 			verdicts := awaitEventLoop(p, order, func(done func([]txn.Verdict)) {
 				callNode(p, p.leaderOf(txnPart), requestTraffic, func(at *process, reply func([]txn.Verdict)) {

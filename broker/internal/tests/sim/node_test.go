@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
@@ -164,7 +165,7 @@ type process struct {
 	unapplied     []*controller.Image  // Images that the replicas have not seen yet.
 	noImagesUntil time.Duration        // The next image has all changes up to this time.
 
-	replicas        *replica.Manager // Nil until the logs are loaded.
+	replicas        *maintenance.Replicas // Nil until the logs are loaded.
 	fetching        [partCount]*state.FetchRequest
 	repairing       [partCount]bool
 	hasFailedRepair [partCount]bool
@@ -291,7 +292,7 @@ func (p *process) publishImage(im *controller.Image) {
 
 func (p *process) loadReplicas() {
 	p.w.tracef("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
-	p.replicas = replica.New(replica.Options{
+	p.replicas = maintenance.New(replica.Options{
 		Dirs: p.dirs, Logger: p.logger(), NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause, CompactionHold: p.w.compactionHold()},
 		Fetch: func(r *replica.Partition) {
 			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.sendFollowerFetch(partitionIndexOf(r)) })
@@ -304,7 +305,7 @@ func (p *process) loadReplicas() {
 		Leadership:      p.onLeadershipChange,
 		Throttles:       replica.NewThrottles(time.Second),
 		Tiering:         p.newTiering(),
-	})
+	}, maintenance.Options{})
 	if p.isCorrupted() {
 		p.validAtStart = p.validBatches()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/rebuild"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -19,12 +20,12 @@ func (p *process) startRebuilds() {
 	for k := range partCount {
 		if r := p.replica(k); r != nil && !p.rebuilding[k] && r.NeedsRebuild() {
 			p.rebuilding[k] = true
-			p.stepRebuild(k, r, p.replicas.NewRebuild(r, p.fetchCopy))
+			p.stepRebuild(k, r, p.replicas.Rebuilder.NewRebuild(r, p.fetchCopy))
 		}
 	}
 }
 
-func (p *process) stepRebuild(k partitionIndex, old *replica.Partition, rebuild *replica.Rebuild) {
+func (p *process) stepRebuild(k partitionIndex, old *replica.Partition, rebuild *rebuild.Rebuild) {
 	if !old.NeedsRebuild() {
 		rebuild.Close()
 		p.rebuilding[k] = false
@@ -65,7 +66,7 @@ func (p *process) onRebuilt(k partitionIndex, old, now *replica.Partition) {
 }
 
 // fetchCopy blocks until the simulated network has brought the response.
-func (p *process) fetchCopy(ctx context.Context, r *replica.Partition, f state.FetchRequest) replica.CopyResponse {
+func (p *process) fetchCopy(ctx context.Context, r *replica.Partition, f state.FetchRequest) rebuild.CopyResponse {
 	k, response := partitionIndexOf(r), make(chan *readResult, 1)
 	p.postToEventLoop(int(k), func() {
 		callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
@@ -82,11 +83,11 @@ func (p *process) fetchCopy(ctx context.Context, r *replica.Partition, f state.F
 	select {
 	case res := <-response:
 		if res != nil {
-			return replica.CopyResponse{Event: res.toEvent(f), Records: res.records, Epochs: res.Epochs}
+			return rebuild.CopyResponse{Event: res.toEvent(f), Records: res.records, Epochs: res.Epochs}
 		}
 	case <-ctx.Done():
 	}
-	return replica.CopyResponse{Event: state.FetchResponseReceived{Request: f, Failure: state.Later}}
+	return rebuild.CopyResponse{Event: state.FetchResponseReceived{Request: f, Failure: state.Later}}
 }
 
 // noteIncompleteLeaders runs before a process applies an image. A replica that ends below its compaction horizon lacks

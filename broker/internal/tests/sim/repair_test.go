@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -16,7 +17,7 @@ func (p *process) scrub(k partitionIndex) {
 	r := p.replica(k)
 	for offset := int64(0); r != nil && r.Err() == nil && offset >= 0; {
 		var err error
-		offset, err = r.Scrub(offset, nil)
+		offset, err = scrub.Segment(r, offset, nil)
 		p.mustUnlessOffline(err)
 	}
 }
@@ -62,12 +63,12 @@ func (p *process) startRepairs() {
 		p.repairing[k] = true
 		p.runBlocking(func() {
 			hasAsked := false
-			attempt := replica.Repair{Replica: r, Ask: func(ctx context.Context, r *replica.Partition, req repair.Request) repair.Response {
+			attempt := p.replicas.NewRepair(r, func(ctx context.Context, r *replica.Partition, req repair.Request) repair.Response {
 				if hasAsked = true; mustHandOver {
 					failInvariant("repair", "node %d repairs %s before it has handed it over", p.id, parts[k])
 				}
 				return p.askReplica(ctx, r, req)
-			}}
+			})
 			if err := attempt.Run(p.ctx); !errors.Is(err, syscall.ENOSPC) && !p.dead && r == p.replica(k) {
 				p.mustUnlessOffline(err)
 			}

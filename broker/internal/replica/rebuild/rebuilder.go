@@ -1,4 +1,4 @@
-package replica
+package rebuild
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
@@ -16,24 +17,39 @@ import (
 // parallelRebuilds is how many throttled rebuilds copy at a time, and how many others. Each needs disk space for a log.
 const parallelRebuilds = 4
 
-// rebuilder runs the rebuilds of a broker. They do not wait for the next upkeep, because the ISR waits for them.
-type rebuilder struct {
+// retryFailed is the pause after an error, because the attempt may have copied gigabytes in vain.
+const retryFailed = 20 * time.Second
+
+// Options configure a Rebuilder. All are required, but only Run needs Fetch.
+type Options struct {
+	Replicas *replica.Manager
+	Logger   *slog.Logger
+	Fetch    FetchCopy
+	// OnRepaired is called for a corrupt replica that a rebuild has replaced.
+	OnRepaired func(old *replica.Partition)
+}
+
+// Rebuilder runs the rebuilds of a broker. They do not wait for the next upkeep, because the ISR waits for them.
+type Rebuilder struct {
+	Options
+
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
 
-		due map[*Partition]bool // False while a goroutine works on the replica.
+		due map[*replica.Partition]bool // False while a goroutine works on the replica.
 	}
 }
 
-func newRebuilder() *rebuilder {
-	b := &rebuilder{wake: make(chan struct{}, 1)}
-	b.mu.due = map[*Partition]bool{}
+// New returns a Rebuilder without work.
+func New(o Options) *Rebuilder {
+	b := &Rebuilder{Options: o, wake: make(chan struct{}, 1)}
+	b.mu.due = map[*replica.Partition]bool{}
 	return b
 }
 
-// requestLocked makes run rebuild a replica. The caller holds p.owner.
-func (b *rebuilder) requestLocked(p *Partition) {
+// Request makes Run rebuild a replica. It does not block.
+func (b *Rebuilder) Request(p *replica.Partition) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, known := b.mu.due[p]; !known {
@@ -45,15 +61,16 @@ func (b *rebuilder) requestLocked(p *Partition) {
 	}
 }
 
-func (b *rebuilder) run(ctx context.Context, m *Manager) {
+// Run does the requested rebuilds until ctx ends.
+func (b *Rebuilder) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	slotsByThrottle := map[bool]chan struct{}{
 		false: make(chan struct{}, parallelRebuilds),
 		true:  make(chan struct{}, parallelRebuilds),
 	}
-	rebuild := func(p *Partition) {
-		r := m.NewRebuild(p, fetchWithinThrottle)
+	rebuild := func(p *replica.Partition) {
+		r := b.NewRebuild(p, b.fetchWithinThrottle)
 		defer r.Close()
 		for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil && ctx.Err() == nil && !b.release(p); {
 			pause = copyInSlot(ctx, r, slotsByThrottle[isThrottled(p)])
@@ -79,15 +96,16 @@ func (b *rebuilder) run(ctx context.Context, m *Manager) {
 }
 
 // release forgets a replica and returns true, unless it still needs a rebuild.
-func (b *rebuilder) release(p *Partition) bool {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	if p.needsRebuildLocked() {
+func (b *Rebuilder) release(p *replica.Partition) bool {
+	if p.NeedsRebuild() {
 		return false
 	}
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	delete(b.mu.due, p)
+	b.mu.Unlock()
+	if p.NeedsRebuild() { // Request has ignored a call that came just before the deletion.
+		b.Request(p)
+	}
 	return true
 }
 
@@ -104,31 +122,31 @@ func copyInSlot(ctx context.Context, r *Rebuild, slots chan struct{}) time.Durat
 		case errors.Is(err, logdir.ErrFull):
 			r.log(slog.LevelError, "replica cannot be rebuilt and stays out of the ISR; free disk space, or bring the partition's other replicas back",
 				slog.Any("err", err), runbook.DiskFull.Attr())
-			return retryFailedRepair
+			return retryFailed
 		case err != nil:
 			r.log(slog.LevelWarn, "rebuild of a replica failed and will be retried; the replica stays out of the ISR", slog.Any("err", err))
-			return retryFailedRepair
+			return retryFailed
 		case !progress:
-			return r.p.opt.Timing.Backoff
+			return r.b.Replicas.Timing().Backoff
 		}
 	}
 }
 
-// fetchWithinThrottle is Options.FetchCopy at the rate of a reassignment.
-func fetchWithinThrottle(ctx context.Context, p *Partition, f state.FetchRequest) CopyResponse {
-	limiter := p.opt.Throttles.Follower
+// fetchWithinThrottle is Options.Fetch at the rate of a reassignment.
+func (b *Rebuilder) fetchWithinThrottle(ctx context.Context, p *replica.Partition, f state.FetchRequest) CopyResponse {
+	limiter := b.Replicas.Throttles().Follower
 	for isThrottled(p) && ctx.Err() == nil {
 		bytes, wait := limiter.Allowance(time.Now())
 		if bytes > 0 {
-			res := p.opt.FetchCopy(ctx, p, f)
+			res := b.Fetch(ctx, p, f)
 			limiter.Charge(time.Now(), len(res.Records))
 			return res
 		}
 		_ = retry.Sleep(ctx, wait)
 	}
-	return p.opt.FetchCopy(ctx, p, f)
+	return b.Fetch(ctx, p, f)
 }
 
-func isThrottled(p *Partition) bool {
+func isThrottled(p *replica.Partition) bool {
 	return p.Throttle().AppliesToFollower() && p.LeaderAndISR().Role == state.Follower
 }

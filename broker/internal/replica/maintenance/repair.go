@@ -1,0 +1,145 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// AskReplica sends a Fetch request for a partition to another of its replicas, and waits for the response.
+type AskReplica func(ctx context.Context, p *replica.Partition, r repair.Request) repair.Response
+
+// A Repair is one attempt to make a replica's log whole. It refills the corrupt ranges from the other replicas, and
+// builds wrong indexes again. If a range is left, state/damage.go decides between a rebuild, a salvage and waiting.
+type Repair struct {
+	replicas *Replicas
+	p        *replica.Partition
+	ask      AskReplica
+
+	// Run sets the other fields.
+
+	// Repaired counts the ranges that were refilled, and 1 for new indexes.
+	Repaired int
+	// Wasted is the time that it has spent on a refill without any result.
+	Wasted time.Duration
+}
+
+// NewRepair returns an attempt that has not begun.
+func (m *Replicas) NewRepair(p *replica.Partition, ask AskReplica) *Repair {
+	return &Repair{replicas: m, p: p, ask: ask}
+}
+
+// Run makes the attempt. It holds no lock while it waits for another replica. Attempts for one partition must not run concurrently.
+// Replicas.Run makes them while NeedsRepair is true.
+func (r *Repair) Run(ctx context.Context) error {
+	p := r.p
+	view, mayRepair := p.BeginRepair()
+	if !mayRepair {
+		return nil
+	}
+	err := r.refill(ctx, view)
+	if err == nil && ctx.Err() == nil && p.Log().NeedsRewrite() {
+		if err = p.Log().RebuildIndexes(); err == nil && !p.Log().NeedsRewrite() {
+			r.Repaired++
+		}
+	}
+	p.ReportDamage(time.Now())
+	if r.Repaired > 0 {
+		r.replicas.logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.LogAttrs(slog.Int("corrupt_ranges_left", len(p.Log().Holes())))...)
+	}
+	_, isCorrupt := errors.AsType[*logstore.DamagedError](err)
+	_, isClosed := errors.AsType[*logstore.ClosedError](err)
+	if err == nil || errors.Is(err, logstore.ErrStale) || isCorrupt || isClosed {
+		return nil // The next attempt knows more.
+	}
+	return p.HandleLogError(err)
+}
+
+func (r *Repair) refill(ctx context.Context, view *state.LeaderAndISR) error {
+	p, began := r.p, time.Now()
+	holes := p.Log().Holes()
+	if len(holes) == 0 {
+		return nil
+	}
+	result, err := repair.Refill(repair.Job{
+		Gaps:   r.gapsOf(holes, false),
+		Others: slices.DeleteFunc(slices.Clone(view.Replicas), func(id int32) bool { return id == r.replicas.node }),
+		Leader: view.Leader,
+		Ask:    func(q repair.Request) repair.Response { return r.ask(ctx, p, q) },
+	})
+	if result.Filled == 0 {
+		r.Wasted = time.Since(began)
+	}
+	if err != nil || ctx.Err() != nil || !p.FinishRepair(view, holes, result) {
+		r.replicas.Withdraw(p)
+		return err
+	}
+	return r.replicas.Offer(p, holes, result)
+}
+
+func (r *Repair) gapsOf(holes []logstore.Hole, areChunks bool) (gaps []repair.Gap) {
+	log := r.p.Log()
+	for _, h := range holes {
+		g := repair.Gap{From: h.From, To: h.To}
+		g.Fill = func(records iter.Seq2[[]byte, error]) (bool, error) {
+			switch err := log.Refill(h, records); {
+			case err == nil:
+				r.Repaired++
+				return true, nil
+			case errors.Is(err, logstore.ErrMismatch):
+				return false, nil
+			default:
+				return false, err
+			}
+		}
+		if !areChunks {
+			g.Chunks = func() []repair.Gap { return r.gapsOf(log.Chunks(h), true) }
+		}
+		gaps = append(gaps, g)
+	}
+	return gaps
+}
+
+const (
+	// retryFailedRepair is the pause after an error, because the attempt may have copied gigabytes in vain.
+	retryFailedRepair = 20 * time.Second
+	// pausePerWastedTime limits the share of the time that a range costs which no replica can refill.
+	pausePerWastedTime = 10
+)
+
+// repairAll makes one attempt for each replica of a directory that needs it.
+func (m *Replicas) repairAll(ctx context.Context, d *logdir.Dir) {
+	for p, next := range m.pausedRepairs.Range {
+		if at := next.(time.Time); !at.IsZero() && !time.Now().Before(at) {
+			m.pausedRepairs.CompareAndDelete(p, next)
+		}
+	}
+	for p := range m.PartitionsIn(d) {
+		if ctx.Err() != nil || !p.NeedsRepair() {
+			continue
+		}
+		// After a move, the goroutines of two directories may meet here.
+		if _, isPaused := m.pausedRepairs.LoadOrStore(p, time.Time{}); !isPaused {
+			r := m.NewRepair(p, m.opt.AskReplica)
+			err := r.Run(ctx)
+			m.dirs[d].repaired.Add(int64(r.Repaired))
+			m.metrics.Repairs.Add(float64(r.Repaired))
+			pause := min(pausePerWastedTime*r.Wasted, retryFailedRepair)
+			if err != nil {
+				pause = retryFailedRepair
+				m.logger.LogAttrs(ctx, slog.LevelWarn, "repair of a log failed, it is tried again", p.LogAttrs(slog.Any("err", err))...)
+			}
+			m.pausedRepairs.Store(p, time.Now().Add(pause))
+		}
+		p.RequestRepair()
+	}
+}

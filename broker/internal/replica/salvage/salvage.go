@@ -1,0 +1,227 @@
+// Package salvage gives up the corrupt ranges that no replica can repair. A salvage takes these steps:
+//
+//  1. A repair has failed, and the leader offers a salvage. The status shows the offer.
+//  2. An operator accepts it. In a cluster of one node, the broker does.
+//  3. The controller stores the ranges in the metadata, so that tables, exports and mirrors can tell them from compaction.
+//  4. The leader rewrites its segments. Its followers then find other bytes there, and rebuild.
+//
+// Offers are only in memory. After a crash or a change of the leader, the steps begin again.
+package salvage
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// Salvager has the offers of all leaders of a broker. Any goroutine may call its methods.
+type Salvager struct {
+	replicas *replica.Manager
+	logger   *slog.Logger
+	report   func() // May be nil.
+
+	mu struct {
+		sync.Mutex
+
+		offers map[*replica.Partition]offer
+	}
+}
+
+// New returns a Salvager without offers. It calls report, unless that is nil, when UnstoredLosses has something new.
+func New(replicas *replica.Manager, logger *slog.Logger, report func()) *Salvager {
+	s := &Salvager{replicas: replicas, logger: logger, report: report}
+	s.mu.offers = map[*replica.Partition]offer{}
+	return s
+}
+
+// offer is about all corrupt ranges of one leader.
+type offer struct {
+	ranges       []logstore.Hole
+	leaderEpoch  int32
+	logStart     int64
+	replicas     repair.Result
+	deleteBefore int64 // If it is above 0, no salvage is possible; see logstore.UnknownOutcomeError.
+	isAccepted   bool
+}
+
+// offerOf returns the offer of a replica, unless it is outdated.
+func (s *Salvager) offerOf(p *replica.Partition) (offer, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.offerOfLocked(p)
+}
+
+func (s *Salvager) offerOfLocked(p *replica.Partition) (offer, bool) {
+	o, ok := s.mu.offers[p]
+	if !ok || o.leaderEpoch != p.LeaderAndISR().LeaderEpoch || !slices.Equal(o.ranges, p.Log().Holes()) ||
+		o.deleteBefore > 0 && o.logStart != p.LogStartOffset() {
+		return offer{}, false
+	}
+	return o, true
+}
+
+// Withdraw drops the offer of a replica.
+func (s *Salvager) Withdraw(p *replica.Partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.offers, p)
+}
+
+// Offer takes the next step for a leader whose repair has just failed for the given ranges.
+func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.Hole, replicas repair.Result) error {
+	if p.Tiered().AwaitsLedger() { // The bucket may have the records.
+		return nil
+	}
+	if err := p.Log().DropUploadedDamage(time.Now()); err != nil {
+		return err
+	}
+	isAutomatic := s.replicas.IsOnlyBroker() && len(p.LeaderAndISR().Replicas) == 1
+	o, isKnown := s.offerOf(p)
+	if !isKnown {
+		o = offer{ranges: ranges, leaderEpoch: p.LeaderAndISR().LeaderEpoch, logStart: p.LogStartOffset()}
+		_, err := p.Log().PlanSalvage()
+		if unknown, ok := errors.AsType[*logstore.UnknownOutcomeError](err); ok {
+			o.deleteBefore = unknown.DeleteBefore
+		} else if err != nil {
+			return err
+		}
+		if !slices.Equal(ranges, p.Log().Holes()) {
+			return logstore.ErrStale
+		}
+		if err != nil || !isAutomatic {
+			s.logger.LogAttrs(context.Background(), slog.LevelError,
+				"no running replica can repair corrupt records, so consumers stop there; start all replicas, or run: moldau cluster salvage",
+				p.LogAttrs(slog.Int64("first_offset", ranges[0].From), slog.Int64("last_offset", ranges[len(ranges)-1].To-1), runbook.ReadersStop.Attr())...)
+		}
+	}
+	s.mu.Lock()
+	if current, ok := s.offerOfLocked(p); ok {
+		o.isAccepted = current.isAccepted
+	}
+	o.replicas, o.isAccepted = replicas, o.deleteBefore == 0 && (o.isAccepted || isAutomatic)
+	maps.DeleteFunc(s.mu.offers, func(p *replica.Partition, o offer) bool { return o.leaderEpoch != p.LeaderAndISR().LeaderEpoch })
+	s.mu.offers[p] = o
+	s.mu.Unlock()
+	switch {
+	case !o.isAccepted:
+		return nil
+	case len(s.unstored(p, o)) == 0:
+		return s.rewrite(p, o)
+	case s.report != nil:
+		s.report()
+	}
+	return nil
+}
+
+// AcceptLosses lets the leaders give up the given ranges of DescribeRanges. It ignores a partition that has other corrupt
+// ranges by now.
+func (s *Salvager) AcceptLosses(accepted []scrubstate.Damage) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p, o := range s.mu.offers {
+		isLeftOut := func(h logstore.Hole) bool {
+			return !slices.ContainsFunc(accepted, func(d scrubstate.Damage) bool {
+				return d.Topic == p.Topic() && d.Partition == p.Index() && d.First <= h.From && h.To-1 <= d.Last
+			})
+		}
+		if o.deleteBefore == 0 && !slices.ContainsFunc(o.ranges, isLeftOut) {
+			o.isAccepted = true
+			s.mu.offers[p] = o
+		}
+	}
+}
+
+// UnstoredLosses returns the accepted losses that the metadata does not show yet. The caller repeats them to the
+// controller until there are none.
+func (s *Salvager) UnstoredLosses() (losses []logreport.PartitionLoss) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p := range s.mu.offers {
+		if o, ok := s.offerOfLocked(p); ok && o.isAccepted {
+			losses = append(losses, s.unstored(p, o)...)
+		}
+	}
+	slices.SortStableFunc(losses, func(a, b logreport.PartitionLoss) int { return a.Compare(b.PartitionID) })
+	return losses
+}
+
+func (s *Salvager) unstored(p *replica.Partition, o offer) (losses []logreport.PartitionLoss) {
+	for _, h := range o.ranges {
+		if l := (logreport.Loss{From: h.From, To: h.To, MirrorSinceMs: p.Config().Mirror.SinceMs}); !l.IsCoveredBy(p.StoredLosses()) {
+			losses = append(losses, logreport.PartitionLoss{PartitionID: p.ID(), Loss: l})
+		}
+	}
+	return losses
+}
+
+// rewrite salvages one segment after the other, for as long as the log has no other ranges than those of the offer.
+func (s *Salvager) rewrite(p *replica.Partition, o offer) error {
+	for {
+		job, err := p.Log().PlanSalvage()
+		if job == nil {
+			return err
+		}
+		if slices.ContainsFunc(job.Ranges, func(h logstore.Hole) bool { return !slices.Contains(o.ranges, h) }) {
+			return logstore.ErrStale
+		}
+		active := p.Log().ActiveBaseOffset()
+		if err = job.Prepare(); err == nil {
+			err = s.install(p, o, job)
+		}
+		job.Close()
+		if hasRolled := errors.Is(err, logstore.ErrStale) && p.Log().ActiveBaseOffset() > active; err != nil && !hasRolled {
+			return err
+		}
+	}
+}
+
+func (s *Salvager) install(p *replica.Partition, o offer, job *logstore.Salvage) error {
+	lost, err := p.InstallSalvage(o.leaderEpoch, job)
+	if len(lost) == 0 {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if o.ranges = job.Ranges[:len(job.Ranges)-len(lost)]; len(o.ranges) > 0 {
+		s.mu.offers[p] = o
+	} else {
+		delete(s.mu.offers, p)
+	}
+	return err
+}
+
+// maxListedRanges bounds the corrupt ranges that the status lists for one replica. The last one stands for the rest.
+const maxListedRanges = 10
+
+// DescribeRanges returns the corrupt and the lost ranges of a replica.
+func (s *Salvager) DescribeRanges(p *replica.Partition) (list []scrubstate.Damage) {
+	holes := p.Log().Holes()
+	if len(holes) > maxListedRanges {
+		holes[maxListedRanges-1].To = holes[len(holes)-1].To
+		holes = holes[:maxListedRanges]
+	}
+	for _, h := range holes {
+		d := scrubstate.Damage{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1}
+		if o, ok := s.offerOf(p); ok {
+			d.Salvage = &scrubstate.Salvage{
+				Unanswered: o.replicas.Silent, Different: o.replicas.Different, DeleteBefore: o.deleteBefore, IsAccepted: o.isAccepted,
+			}
+		}
+		list = append(list, d)
+	}
+	for _, h := range s.replicas.LostSinceStartup(p) {
+		list = append(list, scrubstate.Damage{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1, Lost: true})
+	}
+	return list
+}
