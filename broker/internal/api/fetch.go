@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged"
@@ -119,7 +120,7 @@ type partitionFetchState struct {
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchPartitionResult
 	span      logstore.BatchSpan
-	backlog   replica.Backlog
+	backlog   reads.Backlog
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
 	readLater bool // The session must read the partition again within a few seconds.
 	slowed    bool // The leader throttle has limited the read.
@@ -158,7 +159,7 @@ func (f *fetchOperation) isFromFollower() bool { return f.replicaID >= 0 }
 
 // isRepair reports whether another broker is fetching records to repair or rebuild its own replica.
 func (f *fetchOperation) isRepair() bool {
-	return f.replicaID == replica.RepairReplicaID && f.env.hasClusterActionPermission(f.call.Conn)
+	return f.replicaID == reads.RepairReplicaID && f.env.hasClusterActionPermission(f.call.Conn)
 }
 
 func (f *fetchOperation) initFromRequest() {
@@ -389,7 +390,7 @@ func (f *fetchOperation) roomForCopies() int { return max(maxCopiedBytes-f.copie
 // in the response. If minOne is true, it reads the first batch even if that batch is larger. missing is how many bytes
 // the fetch still waits for.
 func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, missing int, minOne, again bool) {
-	q := replica.ReadRequest{
+	q := reads.Request{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
 		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne, MinBytes: missing, Check: f.mustCheck,
 		Isolation:  f.isolation,
@@ -400,7 +401,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 	}
 	q.FindFillers = !f.isFromFollower() && f.req.Version <= lastVersionWithoutFillers
 	if f.isFromFollower() {
-		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, HighWatermark: r.ask.HighWatermark, Again: again}
+		q.Follower = &reads.Follower{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, HighWatermark: r.ask.HighWatermark, Again: again}
 		if r.slowed = r.partition.SlowsFollower(time.Now(), f.replicaID, q.Offset); r.slowed {
 			f.throttle.limit(f.env.Replicas.Throttles().Leader, &q)
 		}
@@ -413,13 +414,13 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 	if redirected { // The read only checks the leader epoch and gets the offsets.
 		q.MaxBytes, q.MinOne, q.Isolation = 0, false, replica.Uncommitted
 	}
-	res, err := r.partition.Read(time.Now(), q)
+	res, err := reads.Fetch(r.partition, time.Now(), q)
 	if errors.Is(err, syscall.EMFILE) && !minOne {
 		// The process has too many open files. Each partition that returns records keeps a file open
 		// until the response is sent. So return no records for this partition. The client gets them
 		// with its next request.
 		q.MaxBytes = 0
-		res, err = r.partition.Read(time.Now(), q)
+		res, err = reads.Fetch(r.partition, time.Now(), q)
 	}
 	var copied []byte
 	if err == nil && (res.HasFillers || mustCopy && res.Span.Len() > 0) {
@@ -446,7 +447,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 		r.out.horizon = new(res.Horizon)
 	}
 	if f.mustCheck {
-		r.out.losses = r.partition.Losses()
+		r.out.losses = reads.Losses(r.partition)
 		if end := r.partition.Log().CompactedOffset(); end > 0 {
 			r.out.compacted = []logstore.Hole{{To: end}}
 		}

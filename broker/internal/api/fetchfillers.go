@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -16,10 +17,10 @@ const lastVersionWithoutFillers = 10
 
 // readWithoutFillers reads into memory, and leaves out the batches of batch.Batch.IsMirrorFiller. It returns the last of them only if no
 // other batch follows, because the consumer could else not reach the end. The result has no span.
-func readWithoutFillers(p *replica.Partition, q replica.ReadRequest) (_ replica.ReadResult, records []byte, _ error) {
+func readWithoutFillers(p *replica.Partition, q reads.Request) (_ reads.Result, records []byte, _ error) {
 	q.FindFillers = false
 	for filler := batch.Batch(nil); ; q.Offset = filler.NextOffset() {
-		res, err := p.Read(time.Now(), q)
+		res, err := reads.Fetch(p, time.Now(), q)
 		if err != nil || res.Span.Len() == 0 {
 			if err != nil || q.Offset < res.End {
 				return res, nil, err

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 )
 
@@ -17,7 +17,7 @@ type leaderThrottle struct {
 
 // limit reduces a read to what the limiter allows. A read of 0 bytes still counts as a fetch, and gives the
 // follower the high watermark.
-func (t *leaderThrottle) limit(l *throttle.Limiter, q *replica.ReadRequest) {
+func (t *leaderThrottle) limit(l *throttle.Limiter, q *reads.Request) {
 	if !t.asked {
 		t.asked = true
 		t.left, t.wait = l.Allowance(time.Now())

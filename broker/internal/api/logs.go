@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/lag"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -98,7 +99,7 @@ func (v partitionLookup) awaitOffsetsFromBucket(ctx context.Context, req *kmsg.L
 			p, waits := loading[topicPartition{t.Topic, rp.Partition}]
 			if r, err := v.localReplicaByTopicName(t.Topic, rp.Partition); waits && err == nil {
 				all.Go(func() {
-					err := r.AwaitBucket(ctx, func() error { return v.listOffsetInto(rp, req, t.Topic, p) })
+					err := reads.AwaitBucket(ctx, r, func() error { return v.listOffsetInto(rp, req, t.Topic, p) })
 					rp.ErrorCode = listOffsetsErrorCode(err, req.Version)
 				})
 			}
@@ -125,18 +126,18 @@ func newListOffsetsErrorResult(partition int32, errorCode int16) kmsg.ListOffset
 	return rp
 }
 
-func (v partitionLookup) listOffset(req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition) (replica.ListOffsetResult, error) {
+func (v partitionLookup) listOffset(req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition) (reads.ListOffsetResult, error) {
 	r, err := v.localReplicaByTopicName(topic, p.Partition)
 	if err != nil {
-		return replica.ListOffsetResult{}, err
+		return reads.ListOffsetResult{}, err
 	}
-	o := replica.ListOffsetOptions{
+	o := reads.ListOffsetOptions{
 		CurrentEpoch: p.CurrentLeaderEpoch, Client: req.ReplicaID == -1, AnyReplica: req.ReplicaID == debugReplica,
 	}
 	if req.IsolationLevel == 1 {
 		o.Isolation = replica.Committed
 	}
-	return r.ListOffset(p.Timestamp, o)
+	return reads.ListOffset(r, p.Timestamp, o)
 }
 
 // listOffsetsErrorCode converts err to a Kafka error code. Versions older than 5 do not support
@@ -154,16 +155,16 @@ func listOffsetsErrorCode(err error, version int16) int16 {
 // version.
 func isListOffsetsTimestampSupported(ms int64, version int16) bool {
 	switch ms {
-	case replica.MaxTimestamp:
+	case reads.MaxTimestamp:
 		return version >= 7
-	case replica.EarliestLocal:
+	case reads.EarliestLocal:
 		return version >= 8
-	case replica.LatestTiered:
+	case reads.LatestTiered:
 		return version >= 9
-	case replica.EarliestPending:
+	case reads.EarliestPending:
 		return version >= 11
 	}
-	return ms >= replica.Earliest
+	return ms >= reads.Earliest
 }
 
 type topicPartition struct {
@@ -204,7 +205,7 @@ func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *rpc.Req
 				rp.ErrorCode = kerr.TopicAuthorizationFailed.Code
 			} else if r, err := view.localReplicaByTopicName(t.Topic, p.Partition); err != nil {
 				rp.ErrorCode = errorCodeOf(err)
-			} else if end, err := r.EndOffsetForEpoch(p.CurrentLeaderEpoch, p.LeaderEpoch, false); err != nil {
+			} else if end, err := reads.EndOffsetForEpoch(r, p.CurrentLeaderEpoch, p.LeaderEpoch, false); err != nil {
 				rp.ErrorCode = errorCodeOf(err)
 			} else {
 				rp.LeaderEpoch, rp.EndOffset = end.Epoch, end.End

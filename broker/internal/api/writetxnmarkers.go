@@ -71,7 +71,7 @@ func WriteTxnMarkers(ctx context.Context, replicas ReplicaFinder, groups GroupCo
 // parallelAbortSyncs limits the threads that one request blocks. A file system can combine concurrent syncs.
 const parallelAbortSyncs = 16
 
-// syncAborts syncs the committed markers that need it; see replica.Partition.SyncsAborts. Other appends do not wait for that.
+// syncAborts syncs the committed markers that need it; see state.LeaderAndISR.SyncsAborts. Other appends do not wait for that.
 func (w *txnMarkerWriter) syncAborts() {
 	var syncs sync.WaitGroup
 	slots := make(chan struct{}, parallelAbortSyncs)
@@ -79,7 +79,7 @@ func (w *txnMarkerWriter) syncAborts() {
 		if *a.code == 0 && a.replica.LeaderAndISR().SyncsAborts() {
 			slots <- struct{}{}
 			syncs.Go(func() {
-				*a.code = errorCodeOf(a.replica.SyncAbort())
+				*a.code = errorCodeOf(a.replica.Flush(time.Now()))
 				<-slots
 			})
 		}

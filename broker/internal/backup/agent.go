@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -285,7 +286,7 @@ func (a *Agent) noteEnds(s step) {
 	for _, n := range a.round.notes {
 		if stepOf(n.replica.Topic()) == s {
 			stable := n.replica.LastStableOffset() // Read it first, so that it cannot exceed the high watermark.
-			if end, err := n.replica.CommittedEnd(n.LeaderEpoch); err == nil {
+			if end, err := reads.CommittedEnd(n.replica, n.LeaderEpoch); err == nil {
 				n.Stable, n.End = stable, end
 			}
 		}

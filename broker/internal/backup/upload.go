@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -79,8 +80,8 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 		open = catalog.Extent{Base: open.End, End: open.End}
 	}
 	// Keep the cleaner from removing tombstones, because that would restart an upload that spans several jobs.
-	kept := replica.KeepDeletionsUntil(p.until.Add(keepDeletionsFor + 2*p.cfg.Interval))
-	ok, err := replica.ForEachCommittedBatch(job.LeaderEpoch, job.From, job.To, func(b batch.Batch) bool {
+	kept := replica.Deletions().KeepUntil(p.until.Add(keepDeletionsFor + 2*p.cfg.Interval))
+	ok, err := reads.ForEachCommittedBatch(replica, job.LeaderEpoch, job.From, job.To, func(b batch.Batch) bool {
 		if b.NextOffset() > job.To {
 			r.Failure, stopped = fmt.Sprintf("its high watermark %d is inside a batch", job.To), true
 			return false
@@ -98,7 +99,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 	})
 	if err == nil && !stopped {
 		r.HasGaps, open.End = r.HasGaps || open.End < job.To, job.To // Compaction may have removed the last batches.
-		replica.KeepDeletionsUntil(kept)
+		replica.Deletions().KeepUntil(kept)
 	}
 	closeExtent()
 	if err != nil {

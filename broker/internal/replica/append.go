@@ -3,90 +3,15 @@ package replica
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
-
-// Acks is the number of replicas that must have a batch before it is acknowledged.
-type Acks int16
-
-const (
-	// AcksNone sends no acknowledgement.
-	AcksNone Acks = 0
-	// AcksLeader waits for the leader only.
-	AcksLeader Acks = 1
-	// AcksAll waits for all in-sync replicas. The ISR must have at least min.insync.replicas members.
-	AcksAll Acks = -1
-)
-
-// ProduceOptions describe a client's produce request.
-type ProduceOptions struct {
-	Acks Acks
-	// AllowZstd is set if the request's version supports zstd (7 and later).
-	AllowZstd bool
-	// AllowSkipping is set if the client may leave offsets without a record; see batch.Batch.SkipsOffsets.
-	AllowSkipping bool
-	// Guard is the token from Partition.StartTxnVerification. The first batch of a transaction needs
-	// it to show that the transaction was verified with the coordinator (KIP-890).
-	Guard producer.VerificationGuard
-	// Connection is canceled when the client disconnects, which aborts the validation of schema ids. It may be
-	// nil.
-	Connection context.Context
-}
-
-// AppendOptions describe how to append a batch.
-type AppendOptions struct {
-	Acks Acks
-	// Origin says who wrote the batch, such as a client or a coordinator. It decides which producer
-	// state checks apply.
-	Origin producer.AppendOrigin
-	// Guard is the token from Partition.StartTxnVerification. The first batch of a transaction needs
-	// it to show that the transaction was verified with the coordinator (KIP-890).
-	Guard producer.VerificationGuard
-	// TxnVersion is the transaction version from the WriteTxnMarkers request. It applies only
-	// to transaction markers.
-	TxnVersion int16
-	// Attempt also applies only to transaction markers. If the attempt is outdated, the append fails with
-	// ErrLateMarker.
-	Attempt coordinator.MarkerAttempt
-
-	// If conditional is set, the append fails with *AppendConditionError unless the log ends at onlyAt.
-	conditional bool
-	onlyAt      int64
-	endsTxnAt   *int64 // See coordinator.TxnMarker.
-}
-
-// AppendConditionError means that a conditional batch (see batch.Batch.SetAppendCondition) expected the log to
-// end at Want, but the log ends at End. Nothing was appended.
-type AppendConditionError struct{ Want, End int64 }
-
-func (e *AppendConditionError) Error() string {
-	return fmt.Sprintf("the batch is for offset %d, but the log ends at %d", e.Want, e.End)
-}
-
-// AppendResult describes an appended batch.
-type AppendResult struct {
-	// Base and Last are the offsets of the batch's first and last record.
-	Base, Last int64
-	// AppendTimeMs is the time of the append if the topic uses LogAppendTime or the batch is a
-	// duplicate; otherwise -1.
-	AppendTimeMs int64
-	// LogStart is the first offset of the log.
-	LogStart int64
-	// Duplicate is set if the log already contained the batch, at offset Base.
-	Duplicate bool
-	// Resignations is how many times the replica had lost leadership before the append.
-	// WaitUntilCommitted uses it to detect a later leader change.
-	Resignations uint32
-}
 
 // Produce validates a client's batch and appends it to the log. This broker must lead the partition,
 // and enough replicas must be in sync. Produce modifies the input slice.
@@ -99,7 +24,7 @@ type AppendResult struct {
 // logstore.Log.Append.
 func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ AppendResult, err error) {
 	p.traffic.Add(Produces, 1)
-	defer func() { p.traffic.countFailure(FailedProduces, err) }()
+	defer func() { p.traffic.CountFailure(FailedProduces, err) }()
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
@@ -171,7 +96,7 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 		return AppendResult{}, err
 	}
 	if a.FlushDue {
-		if err := p.flush(now); err != nil {
+		if err := p.Flush(now); err != nil {
 			return AppendResult{}, err
 		}
 	}
@@ -241,26 +166,6 @@ func newLostRetryError(b batch.Batch) error {
 	}
 }
 
-// finishLeaderAppendLocked runs after each write to the leader's log, with the error of that write. It reports
-// the new log end offset to the state machine, handles a full or failed disk, and returns the error for the
-// caller.
-func (p *Partition) finishLeaderAppendLocked(now time.Time, err error) error {
-	// Report the new end offset even on error, because the log may have failed after writing
-	// the batch.
-	if end := p.LogEndOffset(); end > p.owner.state.LogEndOffset() {
-		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
-	}
-	switch {
-	case err == nil:
-		return nil
-	case vfs.IsNoSpace(err): // A full disk can recover, so the directory stays online.
-		p.setFullLocked(now, true)
-	case isDiskFailure(err):
-		p.reportLeaderWriteFailure(err)
-	}
-	return p.handleLogErrorLocked(err)
-}
-
 // WaitUntilCommitted waits until a batch produced with AcksAll is committed. It returns
 // *NotLeaderError or *OfflineError if this replica can no longer learn the outcome. It returns
 // *NotEnoughReplicasError if the records are committed but too few replicas are in sync now.
@@ -294,13 +199,7 @@ func (p *Partition) WaitUntilCommitted(ctx context.Context, b AppendResult) erro
 // builds the event from a new WaiterID, which links the result to this call. The caller must hold the
 // p.owner lock, and this method releases it.
 func (p *Partition) waitForStateMachineResult(ctx context.Context, ev func(state.WaiterID) state.Event) (state.OffsetWaitResult, error) {
-	p.owner.tickets++
-	t := p.owner.tickets
-	ch := make(chan state.OffsetWaitResult, 1)
-	if p.owner.waits == nil {
-		p.owner.waits = map[state.WaiterID]chan state.OffsetWaitResult{}
-	}
-	p.owner.waits[t] = ch
+	t, ch := p.owner.waits.add()
 	p.stepStateMachineLocked(time.Now(), ev(t))
 	p.owner.Unlock()
 
@@ -317,6 +216,20 @@ func (p *Partition) waitForStateMachineResult(ctx context.Context, ev func(state
 	default:
 	}
 	p.stepStateMachineLocked(time.Now(), state.OffsetWaitCanceled{Ticket: t})
-	delete(p.owner.waits, t)
+	delete(p.owner.waits.results, t)
 	return state.OffsetWaitResult{}, ctx.Err()
+}
+
+// admitLocked returns an error that wraps logdir.ErrFull if the disk has no room for n bytes of records.
+func (p *Partition) admitLocked(now time.Time, n int) error {
+	// These topics may use the reserve, because room comes only if consumers commit, transactions end, and mirrors and tables go on.
+	// The topic of the schemas may not: clients can write to it.
+	if p.internal || config.IsJournalTopic(p.topic) {
+		return nil
+	}
+	err := p.Dir().Admit(n)
+	if err != nil {
+		p.setFullLocked(now, true)
+	}
+	return err
 }

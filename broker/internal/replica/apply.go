@@ -66,32 +66,6 @@ func hasOneBroker(im *controller.Image) bool {
 	return brokers == 1
 }
 
-// metadataImageApplier holds the temporary state for applying one cluster metadata update to this broker's
-// replicas.
-type metadataImageApplier struct {
-	m   *Manager
-	im  *controller.Image
-	cfg func(topic string) TopicConfig
-	now time.Time
-	// configs caches the configurations by topic.
-	configs map[string]*TopicConfig
-	// unflushed lists the partitions that need a log sync after becoming leader or follower. Their
-	// newest records cannot be committed before that sync.
-	unflushed []*Partition
-	errs      []error
-	losses    lossReport
-	// hasNewReports is true if a partition has lost its leader.
-	hasNewReports bool
-	// unseen is true while the applier removes topics whose deletion this broker did not see: the
-	// topics are simply missing from the metadata. Their log directories are not deleted, but renamed
-	// with the suffix "-stray".
-	unseen bool
-}
-
-// maxFlushes limits how many logs of one directory are synced concurrently after a change
-// of role (leader or follower).
-const maxFlushes = 16
-
 // flushLogsInBackground starts syncing the logs of partitions that have just become leader or
 // follower. Their unsynced records cannot be committed until the sync ends.
 func (a *metadataImageApplier) flushLogsInBackground() {
@@ -111,7 +85,7 @@ func (a *metadataImageApplier) flushLogsInBackground() {
 			for _, p := range byDir[d] {
 				m.apply.flushes[d] <- struct{}{}
 				all.Go(func() {
-					_ = p.flush(time.Now()) // flush handles its own errors.
+					_ = p.Flush(time.Now()) // Flush handles its own errors.
 					<-m.apply.flushes[d]
 				})
 			}
@@ -246,20 +220,6 @@ func (a *metadataImageApplier) applyBrokerRegistrations() {
 	}
 }
 
-// leads reports whether the metadata of a partition, which may be nil, names this broker as the leader.
-func (a *metadataImageApplier) leads(p *controller.Partition) bool {
-	return p != nil && p.Leader == a.m.opt.NodeID
-}
-
-// localPartitionsOfTopic returns this broker's partitions of a topic, ordered by number.
-func (a *metadataImageApplier) localPartitionsOfTopic(topic string) []*Partition {
-	h, ok := a.m.table.Load(topic)
-	if !ok {
-		return nil
-	}
-	return slices.Collect(h.(*topicReplicas).partitions.all)
-}
-
 // removeDeletedTopic removes the local replicas that have the given topic name but not the given
 // topic id. Such replicas belong to a deleted topic.
 func (a *metadataImageApplier) removeDeletedTopic(topic string, id [16]byte) {
@@ -356,7 +316,7 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	}
 	// The other replicas were all that kept its abort markers through a power cut; see state.LeaderAndISR.SyncsAborts.
 	isLeftAlone := p.assigned != nil && len(p.assigned.Replicas) > 1 && len(want.Replicas) == 1
-	p.changeCondition(a.now, state.AssignmentChanged{Was: p.assigned, Next: want})
+	p.stepStateMachine(a.now, state.AssignmentChanged{Was: p.assigned, Next: want})
 	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
 		var named *logdir.Dir
@@ -405,7 +365,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	found := a.found(logstore.PartitionDir{Topic: t.Name, Partition: n})
 	p.keptAtStart = log.Store().HasKeptAllWrites()
-	p.changeCondition(a.now, state.LogOpened{
+	p.stepStateMachine(a.now, state.LogOpened{
 		MayBeShort: a.m.apply.offset < 0 && mayHaveLostAtStart(p, found), IsOnlyUnverified: found.unverified && !found.lost,
 		HasAllSynced: !found.lost && !log.LostEnd(),
 	})
@@ -472,21 +432,15 @@ func (a *metadataImageApplier) recordOfflineError(message string, off *OfflineEr
 		slog.Any("err", off.Err), runbook.DiskFailed.Attr())
 }
 
-// cloneTopicReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it
-// with setTopicReplicas.
-func (m *Manager) cloneTopicReplicas(topic string) *topicReplicas {
-	h, ok := m.table.Load(topic)
-	if !ok {
-		return &topicReplicas{broken: map[int32]*OfflineError{}, traffic: new(TrafficCounters)}
-	}
-	old := h.(*topicReplicas)
-	return &topicReplicas{partitions: slices.Clone(old.partitions), broken: maps.Clone(old.broken), traffic: old.traffic}
+// hasSubstitute reports whether another in-sync replica of p could take over from this broker.
+func (a *metadataImageApplier) hasSubstitute(p *controller.Partition) bool {
+	return p.Leader == a.m.opt.NodeID && slices.ContainsFunc(p.ISR, func(id int32) bool { return id != p.Leader && a.im.IsReplicaDirOnline(p, id) })
 }
 
-func (m *Manager) setTopicReplicas(topic string, h *topicReplicas) {
-	if h.partitions.isEmpty() && len(h.broken) == 0 {
-		m.table.Delete(topic)
-		return
+// checkEnd cuts off the corrupt end of a log before it becomes a replica. The leader has those records, or they were never committed.
+func checkEnd(log *logstore.Log, p *controller.Partition) error {
+	if len(p.Replicas) == 1 {
+		return nil // Only a salvage may give its records up.
 	}
-	m.table.Store(topic, h)
+	return log.CheckEnd()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -95,7 +96,7 @@ func BenchmarkRead(b *testing.B) {
 			b.ReportAllocs()
 			next := int64(0)
 			for b.Loop() {
-				r, err := p.Read(time.Now(), replica.ReadRequest{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: size, MinOne: true})
+				r, err := reads.Fetch(p, time.Now(), reads.Request{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: size, MinOne: true})
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -117,7 +118,7 @@ func BenchmarkReadNothing(b *testing.B) {
 	b.ReportAllocs()
 	now := time.Now()
 	for b.Loop() {
-		if _, err := p.Read(now, replica.ReadRequest{Offset: a.Last + 1, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}); err != nil {
+		if _, err := reads.Fetch(p, now, reads.Request{Offset: a.Last + 1, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
@@ -28,7 +30,7 @@ type TopicConfig struct {
 	// ThrottledLeaders and ThrottledFollowers are this broker's part of leader.replication.throttled.replicas
 	// and follower.replication.throttled.replicas.
 	ThrottledLeaders, ThrottledFollowers throttle.Replicas
-	// Mirror is moldau.useMirror().
+	// Mirror is moldau.mirror.
 	Mirror config.MirrorLink
 }
 
@@ -190,4 +192,36 @@ func (c *TopicConfig) replication(t ReplicationTimeouts) state.Config {
 		MinISR: int32(c.MinISR), LagTime: t.LagTime, Backoff: t.Backoff,
 		FlushedOnly: c.commitRequiresFlush(),
 	}
+}
+
+// isInternalTopic reports whether a coordinator keeps its state in the topic.
+func isInternalTopic(topic string) bool { return slices.Contains(internalTopics[:], topic) }
+
+var internalTopics = [...]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
+
+func isJournal(topic, schemasTopic string) bool {
+	return topic == schemasTopic || config.IsJournalTopic(topic)
+}
+
+// SchemaIDConfig says whether the keys and the values of a topic must name a registered schema, and under which subject.
+type SchemaIDConfig struct {
+	Key, Value                 bool
+	KeyStrategy, ValueStrategy schemaid.Strategy
+}
+
+func newSchemaIDConfig(v config.SettingValueGetter) SchemaIDConfig {
+	return SchemaIDConfig{
+		Key: v.Bool(config.KeySchemaValidation), KeyStrategy: schemaid.ParseStrategy(v(config.KeySubjectStrategy)),
+		Value: v.Bool(config.ValueSchemaValidation), ValueStrategy: schemaid.ParseStrategy(v(config.ValueSubjectStrategy)),
+	}
+}
+
+// checkClientsMayWrite returns a *PolicyViolationError if the topic is read-only for clients.
+func (c *TopicConfig) checkClientsMayWrite(topic string) error {
+	if link := &c.Mirror; link.IsSet() {
+		return &PolicyViolationError{fmt.Sprintf(
+			"the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s",
+			topic, link.Source)}
+	}
+	return nil
 }

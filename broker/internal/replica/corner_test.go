@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -47,9 +48,9 @@ func TestFetchReadAgainDoesNotCount(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		read := func(again bool) time.Time {
-			_, err := p.Read(time.Now(), replica.ReadRequest{
+			_, err := reads.Fetch(p, time.Now(), reads.Request{
 				CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: replica.LogEnd,
-				Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11, Again: again},
+				Follower: &reads.Follower{ID: 2, BrokerEpoch: 11, Again: again},
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,24 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // This file places replicas in log directories, and keeps the metadata true about that (KIP-858).
-
-// Dirs returns the directories of log.dirs.
-func (m *Manager) Dirs() []*logdir.Dir { return m.dirs.Dirs }
-
-// Dir returns the directory that has the replica's log.
-func (p *Partition) Dir() *logdir.Dir { return p.dir.Load() }
-
-// namedDirID returns the directory that the metadata names for this broker's replica of p.
-func (m *Manager) namedDirID(im *controller.Image, p *controller.Partition) [16]byte {
-	if !im.MetadataVersion().SupportsReplicaLogDirs() {
-		return [16]byte{}
-	}
-	return p.Directories[slices.Index(p.Replicas, m.opt.NodeID)]
-}
 
 // errHeld is the reason why a replica is offline although no disk has said so.
 var errHeld = errors.New("its records may be in an offline log directory")
@@ -94,11 +78,6 @@ func (a *metadataImageApplier) chooseDir(key logstore.PartitionDir, p *controlle
 	return set.Place(func(path string) bool { return a.m.opt.IsCordoned(a.im, path) })
 }
 
-// found returns what the start has decided about a replica. It is zero after the first image.
-func (a *metadataImageApplier) found(key logstore.PartitionDir) foundReplica {
-	return a.m.start.replicas[key]
-}
-
 // directoryOf tells the replication state whether the metadata places the replica on this broker's disks. To
 // correct which of them it names is the task of directoryToAssign.
 func (a *metadataImageApplier) directoryOf(p *Partition, want *controller.Partition) state.Directory {
@@ -121,29 +100,6 @@ func (a *metadataImageApplier) offlineFollowers(p *controller.Partition) (ids []
 		}
 	}
 	return ids
-}
-
-// directoryToAssign returns the directory id that the metadata must name, and whether it names another.
-func (p *Partition) directoryToAssign() (id [16]byte, send bool) {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	return p.directoryToAssignLocked()
-}
-
-func (p *Partition) directoryToAssignLocked() (id [16]byte, send bool) {
-	d, send := p.owner.state.DirectoryToAssign()
-	if d == state.DirLost {
-		return controller.LostDirID(), send && !p.owner.closed
-	}
-	dir := cmp.Or(p.owner.announced, p.Dir())
-	return dir.ID, (send || p.owner.named != nil && p.owner.named != dir) && !p.owner.closed
-}
-
-// setNamedDir records which directory of this broker the metadata names, or nil for none.
-func (p *Partition) setNamedDir(d *logdir.Dir) {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	p.owner.named = d
 }
 
 // assignment is one replica of an AssignReplicasToDirs request.
@@ -234,63 +190,4 @@ func (m *Manager) TakeReplicasOffline(d *logdir.Dir) {
 	if m.opt.AssignDirectory != nil {
 		m.opt.AssignDirectory() // The controller may not know yet that some of them are there.
 	}
-}
-
-// isInternalTopic reports whether a coordinator keeps its state in the topic.
-func isInternalTopic(topic string) bool { return slices.Contains(internalTopics[:], topic) }
-
-var internalTopics = [...]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
-
-// admitLocked returns an error that wraps logdir.ErrFull if the disk has no room for n bytes of records.
-func (p *Partition) admitLocked(now time.Time, n int) error {
-	// These topics may use the reserve, because room comes only if consumers commit, transactions end, and mirrors and tables go on.
-	// The topic of the schemas may not: clients can write to it.
-	if p.internal || config.IsJournalTopic(p.topic) {
-		return nil
-	}
-	err := p.Dir().Admit(n)
-	if err != nil {
-		p.setFullLocked(now, true)
-	}
-	return err
-}
-
-// setFullLocked tells the replication state whether the replica refuses records for lack of space.
-func (p *Partition) setFullLocked(now time.Time, full bool) {
-	if p.Condition().IsDiskFull != full && !p.owner.closed {
-		p.stepStateMachineLocked(now, state.RoomChanged{Full: full})
-		if full {
-			p.requestRefresh()
-		}
-	}
-}
-
-// AnnounceDir asks that the metadata name the directory "to", or with nil the one that has the log. It reports
-// whether the metadata names "to", or cannot name directories.
-func (p *Partition) AnnounceDir(to *logdir.Dir) bool {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	p.owner.announced = to
-	p.requestISRCheckLocked() // The replica may just have changed its directory.
-	id, send := p.directoryToAssignLocked()
-	if send && p.opt.AssignDirectory != nil {
-		p.opt.AssignDirectory()
-	}
-	return to != nil && id == to.ID && !send
-}
-
-// EndMove makes the replica use the directory that has its log after a move is done, canceled or has failed.
-func (p *Partition) EndMove() {
-	p.dir.Store(p.opt.Dirs.Of(p.log))
-	p.AnnounceDir(nil)
-	if p.log.Err() != nil {
-		_ = p.HandleLogError(p.log.Err())
-	}
-}
-
-// NamedDir returns the directory of this broker that the metadata names for the replica, or nil.
-func (p *Partition) NamedDir() (_ *logdir.Dir, isClosed bool) {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	return p.owner.named, p.owner.closed
 }

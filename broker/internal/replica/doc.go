@@ -4,8 +4,8 @@
 // A Manager follows the metadata image: it creates, opens, leads and deletes the partitions
 // that are assigned to this broker, and looks them up by name. A Partition consists of a log
 // (package logstore), a state machine that makes the replication decisions (package state),
-// and the waiting callers. Start reading at manager.go, then partition.go (which carries out
-// the decisions), append.go and read.go.
+// and the waiting callers. Start reading at partition.go, then step.go (which carries out
+// the decisions), append.go and apply.go. Package reads serves fetches.
 //
 // Locking: the mutex Partition.owner serializes changes to a partition's log and replication
 // state. It is held during writes to the log, but never during a sync or while a caller waits.
@@ -15,7 +15,7 @@
 // Partition.owner is held.
 //
 // The jobs that take long are packages above this one, and package maintenance joins them: scrub, salvage,
-// rebuild and move. They call down into repair.go, rebuild.go and directories.go.
+// rebuild and move. They call down into jobs.go and placement.go.
 //
 // Other packages handle request formats and authorization (api), fetch sessions (fetchsession),
 // tiered storage (tiering) and leader elections (coordinator/controller).

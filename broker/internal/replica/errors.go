@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
@@ -93,7 +95,7 @@ func (e *StaleMetadataImageError) Error() string {
 }
 
 // ErrLoading means that the answer needs the bucket, and that the partition has asked for it. Watches are woken when
-// there is news; see Partition.AwaitBucket.
+// there is news; see reads.AwaitBucket.
 var ErrLoading = remote.ErrLoading
 
 // MovedToBucketError means that a follower fetches records that the leader has only in the bucket. It maps to
@@ -102,4 +104,15 @@ type MovedToBucketError struct{ Offset, LogStart, HighWatermark int64 }
 
 func (e *MovedToBucketError) Error() string {
 	return fmt.Sprintf("offset %d is only in tiered storage", e.Offset)
+}
+
+func isErrorOfType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+// isDiskFailure reports whether err means that a write failed because of the disk. It returns false
+// for "too many open files", because clients can cause that error by opening many connections.
+func isDiskFailure(err error) bool {
+	return isErrorOfType[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }

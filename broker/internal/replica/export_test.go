@@ -13,16 +13,15 @@ import (
 
 const MaxRefreshes, RefreshEvery = maxRefreshes, refreshEvery
 
-var DropBatchesAfterEpoch, NotFound = dropBatchesAfterEpoch, notFound
+var DropBatchesAfterEpoch = dropBatchesAfterEpoch
 
 func (c *TopicConfig) CommitRequiresFlush() bool { return c.commitRequiresFlush() }
 func (m *Metrics) Watch(replicas *Manager)       { m.replicas.manager.Store(replicas) }
 
-func (p *Partition) Flush(now time.Time) error                 { return p.flush(now) }
 func (p *Partition) SetConfig(now time.Time, cfg *TopicConfig) { p.setConfig(now, cfg) }
 func (p *Partition) Step(now time.Time, ev state.Event)        { p.stepStateMachine(now, ev) }
 func (p *Partition) HandleBackgroundLogChanges(now time.Time)  { p.handleBackgroundLogChanges(now) }
-func (p *Partition) Waiters() int                              { return len(p.owner.waits) }
+func (p *Partition) Waiters() int                              { return len(p.owner.waits.results) }
 func (p *Partition) Resignations() uint32                      { return p.resignations.Load() }
 func (p *Partition) ExpectSourceTxns()                         { p.useMirror().hasOpenTxns.Store(true) }
 func (p *Partition) HasMirrorState() bool                      { return p.mirror.Load() != nil }
@@ -31,10 +30,6 @@ func (p *Partition) OnCommit(f func())                         { p.onCommit.Stor
 func (p *Partition) DescribeLog(r *logreport.Report) bool      { return p.describeLog(r) }
 func (p *Partition) NotifyWatermark()                          { p.watches.notifyPartitionChanged(changedWatermark) }
 func (p *Partition) Assigned() **controller.Partition          { return &p.assigned }
-
-func (p *Partition) ReadOrGiveUp(now time.Time, q ReadRequest) (ReadResult, error) {
-	return p.readOrGiveUp(now, q)
-}
 
 func (m *Manager) TableOf(topic string) any {
 	h, _ := m.table.Load(topic)

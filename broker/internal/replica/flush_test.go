@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -121,7 +122,7 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	if _, err := p.Produce(time.Now(), batchOf("y"), replica.ProduceOptions{}); !errors.As(err, &off) {
 		t.Error(err)
 	}
-	if _, err := p.Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
+	if _, err := reads.Fetch(p, time.Now(), reads.Request{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
 	if err := p.WaitUntilCommitted(t.Context(), replica.AppendResult{Last: 1}); !errors.As(err, &off) {

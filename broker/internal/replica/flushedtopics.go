@@ -98,11 +98,3 @@ func (a *metadataImageApplier) updateInternalTopicConfigs() {
 		}
 	}
 }
-
-// IsJournal reports whether a service of the broker keeps its state in the topic. Such a topic has flush.messages=1, although
-// no user has asked for that.
-func (p *Partition) IsJournal() bool { return isJournal(p.topic, p.opt.SchemasTopic) }
-
-func isJournal(topic, schemasTopic string) bool {
-	return topic == schemasTopic || config.IsJournalTopic(topic)
-}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -31,7 +32,7 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 
 // OnFetchResponse handles the leader's response to a fetch, and appends its records. It returns true
 // if the fetch offset was out of range. The caller must then ask the leader for its earliest and
-// latest offsets, and pass them to OnLeaderOffsetsReceived. epochs is the leader's ReadResult.Epochs.
+// latest offsets, and pass them to OnLeaderOffsetsReceived. epochs is the leader's reads.Result.Epochs.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte, epochs ...logstore.EpochEntry) (askBounds bool) {
 	if f.Failure == state.MovedToBucket {
 		defer p.tiered.NoteMovedToBucket(f.Request)
@@ -67,7 +68,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 		_ = p.syncStartOffset() // It handles its own errors.
 	}
 	if flush && p.config.Load().commitRequiresFlush() {
-		_ = p.flush(now) // flush handles its own errors.
+		_ = p.Flush(now) // Flush handles its own errors.
 	} else if flush {
 		p.flushInBackground() // The first sync of a new copy can take long, and the fetcher serves other partitions.
 	}
@@ -78,7 +79,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 // after its fetch fails with OFFSET_OUT_OF_RANGE.
 func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsetsReceived) {
 	if p.stepStateMachine(now, b) {
-		_ = p.flush(now)
+		_ = p.Flush(now)
 	}
 }
 
@@ -127,4 +128,22 @@ func (p *Partition) OnAlterPartitionResponse(now time.Time, a state.AlterPartiti
 	if p.stepStateMachine(now, a) {
 		p.flushInBackground()
 	}
+}
+
+// LeaderHighWatermark returns the high watermark of the last response that this replica got as a follower.
+func (p *Partition) LeaderHighWatermark() int64 { return p.leaderHighWatermark.Load() }
+
+// fetchedRecords holds copies of fetch responses, because a fetcher reuses its memory for the next one.
+var fetchedRecords = sync.Pool{New: func() any { return new([]byte) }}
+
+// handleFetchResponseOrGiveUp does not wait for a disk that hangs, because a fetcher serves all directories.
+func (p *Partition) handleFetchResponseOrGiveUp(now time.Time, f state.FetchResponseReceived, records []byte, epochs []logstore.EpochEntry) bool {
+	own := fetchedRecords.Get().(*[]byte)
+	*own = append((*own)[:0], records...)
+	var askBounds bool
+	if p.Dir().Await(func() { askBounds = p.handleFetchResponse(now, f, *own, epochs) }, func() {}) != nil {
+		return false
+	}
+	fetchedRecords.Put(own)
+	return askBounds
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -246,7 +247,7 @@ func mustProduce(t testing.TB, p *replica.Partition, vs ...string) replica.Appen
 // values are separated by spaces.
 func readValues(t testing.TB, p *replica.Partition, from int64, iso replica.IsolationLevel) string {
 	t.Helper()
-	r, err := p.Read(time.Now(), replica.ReadRequest{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
+	r, err := reads.Fetch(p, time.Now(), reads.Request{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +255,7 @@ func readValues(t testing.TB, p *replica.Partition, from int64, iso replica.Isol
 }
 
 // takeRecordBytes returns a copy of the record bytes in r, and releases r.Span.
-func takeRecordBytes(t testing.TB, r replica.ReadResult) []byte {
+func takeRecordBytes(t testing.TB, r reads.Result) []byte {
 	t.Helper()
 	buf := make([]byte, r.Span.Len())
 	if err := r.Span.CopyTo(buf); err != nil {
@@ -307,10 +308,10 @@ func replicateOnce(t testing.TB, l, f *testBroker) {
 	if !ok {
 		return
 	}
-	r, err := l.partition().Read(now, replica.ReadRequest{
+	r, err := reads.Fetch(l.partition(), now, reads.Request{
 		Offset: ask.Offset, CurrentEpoch: ask.CurrentEpoch, LastFetchedEpoch: ask.LastEpoch,
 		MaxBytes: 1 << 20, MinOne: true, Isolation: replica.LogEnd,
-		Follower: &replica.FollowerFetchInfo{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart, HighWatermark: ask.HighWatermark},
+		Follower: &reads.Follower{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart, HighWatermark: ask.HighWatermark},
 	})
 	got := state.FetchResponseReceived{Request: ask}
 	if err != nil {

@@ -2,10 +2,7 @@ package replica
 
 import (
 	"sync"
-	"time"
-
-	"github.com/moldau-broker/moldau/broker/internal/logdir"
-	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"sync/atomic"
 )
 
 // isrCheckList has the leaders of a directory that wait for the next check of their followers. Idle leaders are not in
@@ -31,33 +28,12 @@ func (l *isrCheckList) take() (waiting []*Partition) {
 	return waiting
 }
 
-// requestISRCheckLocked runs after each step of the replication state, and after a move.
-func (p *Partition) requestISRCheckLocked() {
-	if d := p.Dir(); p.owner.checkedIn != d && p.owner.state.NeedsISRCheck() { // After a move, the old directory may fail.
-		p.owner.checkedIn = d
-		p.opt.caretakers[d].isrChecks.add(p)
-	}
-}
+// caretaker has what the periodic tasks of one directory keep between their runs.
+type caretaker struct {
+	wasSettled   atomic.Bool // See Manager.forgetPowerCutIfSettled.
+	needsRefresh atomic.Bool // A replica must not wait for its turn; see Manager.Refresh.
 
-// ShrinkISRsIfLagging asks the controller to remove followers from the ISR if they have lagged
-// for too long. Manager.Run does this periodically.
-func (m *Manager) ShrinkISRsIfLagging(now time.Time) {
-	for _, d := range m.dirs.Dirs {
-		m.checkISRs(now, d)
-	}
-}
-
-func (m *Manager) checkISRs(now time.Time, d *logdir.Dir) {
-	c := m.opt.caretakers[d]
-	if c == nil { // The directory has only the metadata log.
-		return
-	}
-	for _, p := range c.isrChecks.take() {
-		p.owner.Lock()
-		if p.owner.checkedIn == d && !p.owner.closed {
-			p.owner.checkedIn = nil
-			p.stepStateMachineLocked(now, state.ISRCheckTick{})
-		}
-		p.owner.Unlock()
-	}
+	isrChecks isrCheckList
+	// unrefreshed has the replicas whose turn has not come in this round. Only Manager.Refresh uses it.
+	unrefreshed []*Partition
 }

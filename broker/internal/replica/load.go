@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -16,29 +15,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
-
-// startState is what LoadLogs has found out about the directories.
-type startState struct {
-	registration controller.Registration // Of this process.
-	// replicas has the replicas of the first image that need more than an open log or an empty one.
-	replicas map[logstore.PartitionDir]foundReplica
-	// isOver is true when the replicas of the first image exist.
-	isOver atomic.Bool
-}
-
-// foundReplica is what the start has decided about one replica.
-type foundReplica struct {
-	held       bool // Its records may be on an offline disk.
-	lost       bool // Its log may lack records.
-	empty      bool // No directory has a log or a part of one.
-	trusted    bool // The directory in the metadata is gone, but the log was moved out of it by hand.
-	moveTo     *logdir.Dir
-	earlier    logstore.Future // Of the unfinished move to moveTo.
-	unverified bool            // It is copied again if a leader exists, although nothing shows a loss. See loader.markIfUnverified.
-	// isLossProven is like lost, but false if the metadata has never named a directory, and only a change of the disks raises a doubt.
-	isLossProven bool
-	shortLog     bool // The log is missing or ends before its checkpoint, or its directory is an older copy.
-}
 
 // LoadLogs opens the logs on disk that the metadata image assigns to this broker. It renames the
 // directories of all other logs with the suffix "-stray". cfg returns a topic's configuration, and must be

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
@@ -13,14 +12,6 @@ import (
 )
 
 // This file describes the logs of partitions without a leader, so that the controller can elect the best one.
-
-// leaderlessReplicas lists this broker's replicas of the partitions that have no leader. An only replica is listed only if its records are gone.
-type leaderlessReplicas struct {
-	sync.Mutex
-
-	// byName has reports that name only the partition and its leader epoch.
-	byName map[logstore.PartitionDir]logreport.Report
-}
 
 // noteLeader keeps Manager.leaderless up to date. Call it after the replica has adopted the metadata of p.
 func (a *metadataImageApplier) noteLeader(t *controller.Topic, p *controller.Partition) {

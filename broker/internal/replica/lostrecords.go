@@ -47,13 +47,6 @@ func (m *Manager) wouldForgetLoss() bool {
 	})
 }
 
-// lossReport lists the partitions that one metadata image makes worth a line in the broker's log.
-type lossReport struct {
-	short   []string // The only replica has lost records, and goes on.
-	gone    []string // The only replica has lost all records, and waits.
-	offline []string // The partition has no leader.
-}
-
 // noteLostRecords adds p to the report if the operator must know that it has lost records.
 func (a *metadataImageApplier) noteLostRecords(p *Partition, want *controller.Partition) {
 	switch {
@@ -86,4 +79,11 @@ func (a *metadataImageApplier) logLostRecords() {
 			"If they stay offline, run: moldau cluster recover",
 			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]))
 	}
+}
+
+// mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
+func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
+	// The present setting counts too, because Apache Kafka does not update the stored one.
+	mayBeUnsynced := p.Dir().MayHaveLostCommits(p.topic) || p.Dir().HadPowerCut() && !p.config.Load().commitRequiresFlush()
+	return found.lost || p.log.LostEnd() || mayBeUnsynced
 }

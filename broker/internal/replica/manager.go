@@ -1,142 +1,20 @@
 package replica
 
 import (
-	"context"
-	"errors"
 	"iter"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 )
-
-// Options configure a Manager. Dirs and NodeID are required.
-type Options struct {
-	Dirs   *logdir.Set
-	NodeID int32
-	Logger *slog.Logger // Default: none.
-	Timing ReplicationTimeouts
-	// Metrics holds the metrics that the Manager updates. If it is nil, the Manager creates metrics
-	// that are not exported to Prometheus.
-	Metrics *Metrics
-	// Throttles limits the replicas that TopicConfig names. Default: no limits.
-	Throttles Throttles
-
-	// Tiering is nil unless the broker has a store for tiered topics.
-	Tiering *tiering.Service
-
-	// Propose is a callback that sends an ISR change to the controller. The response must be passed
-	// to Partition.OnAlterPartitionResponse. Propose runs under the partition's lock, so it must not
-	// block or call the partition's methods. If it is nil, no ISR changes are sent.
-	Propose func(*Partition, state.ISRProposal)
-	// Fetch is called when a follower replica may have a new fetch request to send. It runs under the
-	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR
-	// and Throttle. If it is nil, followers do not fetch.
-	Fetch func(*Partition)
-	// Mirror is an optional callback. It is called when the result of Partition.AsMirror may have changed. It runs under
-	// the partition's lock, and must not block.
-	Mirror func(*Partition)
-	// AssignDirectory is an optional callback. It is called when Manager.DirectoryAssignments may have a
-	// request to send. It runs under a partition's lock and must not block.
-	AssignDirectory func()
-	// ReportLogs is an optional callback. It is called when Manager.LogReports has something new, and must not block.
-	ReportLogs func()
-	// ReportLosses is the same for salvage.Salvager.UnstoredLosses and Manager.UnstoredRestarts.
-	ReportLosses func()
-	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
-	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
-	// happen. The callback is optional and must not block.
-	Leadership func(LeadershipChange)
-	// IsCutOff reports whether the broker has lost its contact with the controller. It may be nil.
-	IsCutOff func() bool
-	// IsCordoned reports whether a directory gets no new replicas (KIP-1066). Default: none is cordoned.
-	IsCordoned func(im *controller.Image, path string) bool
-	// CheckSchemaID asks the schema registry about a key or a value. It runs without a lock and may block. If
-	// it is nil, topics that check schema ids take only null.
-	CheckSchemaID func(context.Context, schemaid.Use) (allowed bool, err error)
-	// SchemasTopic is the topic of the schema registry.
-	SchemasTopic string
-	// Readers hold back the compaction and retention of records that they have not read. It may be nil.
-	Readers *Readers
-
-	// Package maintenance sets the next four fields.
-
-	// Repair is called when Partition.NeedsRepair may have become true, and Rebuild while Partition.NeedsRebuild is true.
-	// Both may run under the partition's lock, so they must not block or take it.
-	Repair, Rebuild func(*Partition)
-	// Scrub asks for a scrub of a replica whose files a reader could not read. If it returns false, the Manager asks again.
-	Scrub func(*Partition) (isAccepted bool)
-	// Moves is required if there are several directories, and for ReplaceLog.
-	Moves Mover
-
-	caretakers map[*logdir.Dir]*caretaker // Not changed after New.
-	background *sync.WaitGroup            // Tracks the partitions' background goroutines.
-	traffic    *TrafficCounters           // The counters of the whole broker.
-	txnLeaders *txnLeaders
-	losses     *lossBook
-	restarts   *restartRequests
-}
-
-// Mover is what a Manager tells package move.
-type Mover interface {
-	// TakeWish returns and forgets the directory that a client has chosen for a replica that does not exist yet, or nil.
-	TakeWish(logstore.PartitionDir) *logdir.Dir
-	// Resume continues a move that the startup has found unfinished.
-	Resume(p *Partition, to *logdir.Dir, earlier logstore.Future)
-	// Replace hands the moves of a replica to the one that a rebuild has put in its place.
-	Replace(old, next *Partition)
-	// Suspend runs at a clean stop, after the replicas have closed and before their directories do.
-	Suspend()
-}
-
-// LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
-// or has stopped being its leader.
-type LeadershipChange struct {
-	Partition *Partition
-	Epoch     int32
-	Leads     bool
-	// Gone is true if the replica was removed from this broker, because the topic was deleted or the
-	// partition was reassigned. Removal is reported for both leaders and followers. If a deleted
-	// topic is created again, its leader epochs restart at 0.
-	Gone bool
-}
-
-// WithDefaults returns the options that New uses.
-func (o Options) WithDefaults() Options {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Metrics == nil {
-		o.Metrics = NewMetrics(nil)
-	}
-	if o.Leadership == nil {
-		o.Leadership = func(LeadershipChange) {}
-	}
-	if o.Mirror == nil {
-		o.Mirror = func(*Partition) {}
-	}
-	if o.Repair == nil {
-		o.Repair, o.Rebuild, o.Scrub = func(*Partition) {}, func(*Partition) {}, func(*Partition) bool { return true }
-	}
-	if o.IsCordoned == nil {
-		o.IsCordoned = func(*controller.Image, string) bool { return false }
-	}
-	if o.Throttles == (Throttles{}) {
-		o.Throttles = NewThrottles(0)
-	}
-	o.Timing = o.Timing.withDefaults()
-	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)
-	o.txnLeaders, o.losses, o.restarts = new(txnLeaders), newLossBook(), new(restartRequests)
-	return o
-}
 
 // Manager holds one broker's replicas. Call LoadLogs first, then ApplyMetadataImage with
 // each metadata image. ApplyMetadataImage, LoadLogs and Close must not run concurrently; all other methods are
@@ -196,27 +74,6 @@ func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
 	return false
 }
 
-// New returns a Manager without partitions.
-func New(o Options) *Manager {
-	o = o.WithDefaults()
-	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
-	m.apply.offset, m.apply.flushedTopics = -1, map[string]struct{}{}
-	m.leaderless.byName = map[logstore.PartitionDir]logreport.Report{}
-	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
-	m.opt.caretakers = map[*logdir.Dir]*caretaker{}
-	for _, d := range o.Dirs.Dirs {
-		m.opt.caretakers[d] = new(caretaker)
-		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
-		if d.Store != nil {
-			d.Store.WaitForReaders(func(topic string, partition int32) (int64, time.Duration) {
-				return m.opt.readerHold(d, topic, partition)
-			})
-		}
-	}
-	o.Metrics.replicas.manager.Store(m)
-	return m
-}
-
 // Partition returns this broker's replica of partition n of a topic. It returns
 // *UnknownPartitionError if there is no such replica, and *OfflineError if the log could not be
 // opened.
@@ -256,56 +113,82 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 	}
 }
 
-// Close stops serving all partitions and closes the log stores cleanly. It writes brokerEpoch to the
-// files that mark a clean shutdown. Run and the moves must have returned.
-func (m *Manager) Close(brokerEpoch int64) error {
-	unreported := m.wouldForgetLoss()
-	m.stopAllReplicas()
-	if unreported {
-		// New checkpoints would hide the loss from the next start. The records must still survive a
-		// machine that is switched off now.
-		var err error
-		for _, log := range m.dirs.Logs() {
-			if log.Err() == nil {
-				err = errors.Join(err, log.Flush())
+// LostSinceStartup returns the ranges that the replica has given up in this process, unless the log start offset has passed them.
+func (m *Manager) LostSinceStartup(p *Partition) []logstore.Hole {
+	return m.opt.losses.recentFrom(p.ID(), p.LogStartOffset())
+}
+
+// Throttles returns the rates of this broker.
+func (m *Manager) Throttles() Throttles { return m.opt.Throttles }
+
+// PartitionsIn lists the replicas of a directory in any order.
+func (m *Manager) PartitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
+	return func(yield func(*Partition) bool) {
+		for p := range m.Partitions() {
+			if p.Dir() == d && !yield(p) {
+				return
 			}
 		}
-		return errors.Join(err, m.dirs.CloseWithoutFlush())
 	}
-	if len(m.dirs.Dirs) > 1 {
-		m.opt.Moves.Suspend()
-		// An operator who merges directories can move only the replicas that have files.
-		for _, log := range m.dirs.Logs() {
-			_ = log.CreateFiles() // Without them, the log is just as empty.
-		}
-	}
-	return m.dirs.Close(func(*logdir.Dir) int64 { return brokerEpoch })
 }
 
-// CloseUncleanly stops all partitions and closes the store without writing the clean-shutdown file.
-// The next start treats this as a crash.
-func (m *Manager) CloseUncleanly() error {
-	m.stopAllReplicas()
-	return m.dirs.CloseWithoutFlush()
+// Dirs returns the directories of log.dirs.
+func (m *Manager) Dirs() []*logdir.Dir { return m.dirs.Dirs }
+
+// namedDirID returns the directory that the metadata names for this broker's replica of p.
+func (m *Manager) namedDirID(im *controller.Image, p *controller.Partition) [16]byte {
+	if !im.MetadataVersion().SupportsReplicaLogDirs() {
+		return [16]byte{}
+	}
+	return p.Directories[slices.Index(p.Replicas, m.opt.NodeID)]
 }
 
-func (m *Manager) stopAllReplicas() {
-	now := time.Now()
-	for p := range m.Partitions() {
-		m.stopReplica(now, p, false)
+// cloneTopicReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it
+// with setTopicReplicas.
+func (m *Manager) cloneTopicReplicas(topic string) *topicReplicas {
+	h, ok := m.table.Load(topic)
+	if !ok {
+		return &topicReplicas{broken: map[int32]*OfflineError{}, traffic: new(TrafficCounters)}
 	}
-	m.table.Clear()
-	m.opt.background.Wait()
+	old := h.(*topicReplicas)
+	return &topicReplicas{partitions: slices.Clone(old.partitions), broken: maps.Clone(old.broken), traffic: old.traffic}
 }
 
-// stopReplica stops serving a partition. The parameter "gone" is true if the replica is being
-// removed from this broker. If the replica is removed or was the leader, stopReplica notifies the
-// Options.Leadership callback.
-func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
-	v := p.LeaderAndISR()
-	p.close(now)
-	p.tiered.Close()
-	if gone || v.Role == state.Leader {
-		m.opt.Leadership(LeadershipChange{Partition: p, Epoch: v.LeaderEpoch, Gone: gone})
+func (m *Manager) setTopicReplicas(topic string, h *topicReplicas) {
+	if h.partitions.isEmpty() && len(h.broken) == 0 {
+		m.table.Delete(topic)
+		return
 	}
+	m.table.Store(topic, h)
+}
+
+// startState is what LoadLogs has found out about the directories.
+type startState struct {
+	registration controller.Registration // Of this process.
+	// replicas has the replicas of the first image that need more than an open log or an empty one.
+	replicas map[logstore.PartitionDir]foundReplica
+	// isOver is true when the replicas of the first image exist.
+	isOver atomic.Bool
+}
+
+// foundReplica is what the start has decided about one replica.
+type foundReplica struct {
+	held       bool // Its records may be on an offline disk.
+	lost       bool // Its log may lack records.
+	empty      bool // No directory has a log or a part of one.
+	trusted    bool // The directory in the metadata is gone, but the log was moved out of it by hand.
+	moveTo     *logdir.Dir
+	earlier    logstore.Future // Of the unfinished move to moveTo.
+	unverified bool            // It is copied again if a leader exists, although nothing shows a loss. See loader.markIfUnverified.
+	// isLossProven is like lost, but false if the metadata has never named a directory, and only a change of the disks raises a doubt.
+	isLossProven bool
+	shortLog     bool // The log is missing or ends before its checkpoint, or its directory is an older copy.
+}
+
+// leaderlessReplicas lists this broker's replicas of the partitions that have no leader. An only replica is listed only if its records are gone.
+type leaderlessReplicas struct {
+	sync.Mutex
+
+	// byName has reports that name only the partition and its leader epoch.
+	byName map[logstore.PartitionDir]logreport.Report
 }

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
@@ -64,7 +63,7 @@ func (p *Partition) abortSourceTxnsLocked(now time.Time) {
 	}
 }
 
-// MirrorLog is a mirror partition in one leader epoch, and with one value of the setting moldau.useMirror(). Its methods
+// MirrorLog is a mirror partition in one leader epoch, and with one value of the setting moldau.mirror. Its methods
 // change nothing after either has changed. It can be compared with ==.
 type MirrorLog struct {
 	Partition *Partition
@@ -257,7 +256,7 @@ func (m MirrorLog) CompactedEnd() int64 {
 }
 
 // HasHole reports whether damage has taken records that no replica has brought back so far.
-func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }
+func (m MirrorLog) HasHole() bool { return m.Partition.CheckNotCorrupt() != nil }
 
 // LostEnd returns the offset after the last record that was given up as damaged under this link, or 0. A comparison
 // decides about earlier losses, because the source may lack the same records.
@@ -268,31 +267,6 @@ func (m MirrorLog) LostEnd() (end int64) {
 		}
 	}
 	return end
-}
-
-// LastBatch returns a copy of the last batch of the log, or nil if there is none. The error may be ErrLoading.
-func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
-	p := m.Partition
-	end := p.LogEndOffset()
-	if end == p.LogStartOffset() {
-		return nil, nil
-	}
-	if p.Dir().IsStalled() {
-		return nil, logdir.ErrStalled
-	}
-	span, found, err := p.ReadBatches(BatchReadRequest{Offset: end - 1, OffsetCount: 1, MaxBytes: math.MaxInt32, MinOne: true, Isolation: LogEnd})
-	if len(found) == 0 {
-		return nil, err
-	}
-	defer span.Release()
-	stored := make([]byte, span.Len())
-	if _, err := span.ReadAt(stored, 0); err != nil {
-		return nil, err
-	}
-	if last, _, err = batch.ParseStored(stored); err != nil {
-		return nil, err
-	}
-	return last, last.CheckCRC()
 }
 
 // FlushMirrors syncs the replicas of mirrors and of the coordinators' topics, with their log starts. After a promotion,
@@ -310,7 +284,7 @@ func (m *Manager) FlushMirrors() error {
 			hangs = fmt.Errorf("%s-%d: the disk of %s hangs", p.topic, p.Index(), p.Dir().Path)
 		}
 	}
-	err := inParallel(replicas, func(p *Partition) error { return p.flush(time.Now()) })
+	err := inParallel(replicas, func(p *Partition) error { return p.Flush(time.Now()) })
 	for store := range stores {
 		err = cmp.Or(err, store.SyncStartOffsets())
 	}
@@ -410,16 +384,6 @@ func (s *mirrorState) cleanEnd() int64 {
 		return limit.Below
 	}
 	return 0
-}
-
-// checkClientsMayWrite returns a *PolicyViolationError if the topic is read-only for clients.
-func (c *TopicConfig) checkClientsMayWrite(topic string) error {
-	if link := &c.Mirror; link.IsSet() {
-		return &PolicyViolationError{fmt.Sprintf(
-			"the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s",
-			topic, link.Source)}
-	}
-	return nil
 }
 
 // admitLocked runs before each append of a producer or a coordinator. The append must end with this result if there is

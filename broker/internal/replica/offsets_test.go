@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -28,27 +29,27 @@ func TestListOffset(t *testing.T) {
 	if _, err := p.Append(at(40), batchAtTime(at(40), "not committed"), replica.AppendOptions{Origin: producer.Client}); err != nil {
 		t.Fatal(err)
 	}
-	client := replica.ListOffsetOptions{CurrentEpoch: -1, Client: true}
+	client := reads.ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	for name, tc := range map[string]struct {
 		ts   int64
-		o    replica.ListOffsetOptions
-		want replica.ListOffsetResult
+		o    reads.ListOffsetOptions
+		want reads.ListOffsetResult
 	}{
-		"latest":                    {replica.Latest, client, replica.ListOffsetResult{3, -1, 0}},
-		"latest of a replica":       {replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1}, replica.ListOffsetResult{4, -1, 0}},
-		"earliest":                  {replica.Earliest, client, replica.ListOffsetResult{0, -1, 0}},
-		"earliest local":            {replica.EarliestLocal, client, replica.ListOffsetResult{0, -1, 0}},
-		"tiered":                    {replica.LatestTiered, client, replica.NotFound},
-		"pending":                   {replica.EarliestPending, client, replica.NotFound},
-		"newest, not committed":     {replica.MaxTimestamp, client, replica.NotFound},
-		"newest of a replica":       {replica.MaxTimestamp, replica.ListOffsetOptions{CurrentEpoch: -1}, replica.ListOffsetResult{3, at(40).UnixMilli(), 0}},
-		"first at a time":           {at(10).UnixMilli(), client, replica.ListOffsetResult{0, at(10).UnixMilli(), 0}},
-		"first after a time":        {at(11).UnixMilli(), client, replica.ListOffsetResult{1, at(30).UnixMilli(), 0}},
-		"only beyond the watermark": {at(31).UnixMilli(), client, replica.NotFound},
-		"none":                      {at(41).UnixMilli(), client, replica.NotFound},
+		"latest":                    {reads.Latest, client, reads.ListOffsetResult{3, -1, 0}},
+		"latest of a replica":       {reads.Latest, reads.ListOffsetOptions{CurrentEpoch: -1}, reads.ListOffsetResult{4, -1, 0}},
+		"earliest":                  {reads.Earliest, client, reads.ListOffsetResult{0, -1, 0}},
+		"earliest local":            {reads.EarliestLocal, client, reads.ListOffsetResult{0, -1, 0}},
+		"tiered":                    {reads.LatestTiered, client, notFound},
+		"pending":                   {reads.EarliestPending, client, notFound},
+		"newest, not committed":     {reads.MaxTimestamp, client, notFound},
+		"newest of a replica":       {reads.MaxTimestamp, reads.ListOffsetOptions{CurrentEpoch: -1}, reads.ListOffsetResult{3, at(40).UnixMilli(), 0}},
+		"first at a time":           {at(10).UnixMilli(), client, reads.ListOffsetResult{0, at(10).UnixMilli(), 0}},
+		"first after a time":        {at(11).UnixMilli(), client, reads.ListOffsetResult{1, at(30).UnixMilli(), 0}},
+		"only beyond the watermark": {at(31).UnixMilli(), client, notFound},
+		"none":                      {at(41).UnixMilli(), client, notFound},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := p.ListOffset(tc.ts, tc.o)
+			got, err := reads.ListOffset(p, tc.ts, tc.o)
 			if err != nil || got != tc.want {
 				t.Errorf("%+v, %v", got, err)
 			}
@@ -66,27 +67,27 @@ func TestListOffsetAfterAnElection(t *testing.T) {
 	replicateOnce(t, a, b) // b gets the record, but does not learn that it is committed.
 	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	p := b.partition()
-	client := replica.ListOffsetOptions{CurrentEpoch: -1, Client: true}
+	client := reads.ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	var not *replica.OffsetNotAvailableError
-	for _, ts := range []int64{replica.Latest, replica.MaxTimestamp, 0, time.Now().Add(time.Hour).UnixMilli()} {
-		if _, err := p.ListOffset(ts, client); !errors.As(err, &not) || not.EpochStart != 1 {
+	for _, ts := range []int64{reads.Latest, reads.MaxTimestamp, 0, time.Now().Add(time.Hour).UnixMilli()} {
+		if _, err := reads.ListOffset(p, ts, client); !errors.As(err, &not) || not.EpochStart != 1 {
 			t.Error(ts, err)
 		}
 	}
-	if got, err := p.ListOffset(replica.Earliest, client); err != nil || got.Offset != 0 {
+	if got, err := reads.ListOffset(p, reads.Earliest, client); err != nil || got.Offset != 0 {
 		t.Error("earliest:", got, err)
 	}
-	if got, err := p.ListOffset(replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
+	if got, err := reads.ListOffset(p, reads.Latest, reads.ListOffsetOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
 		t.Error("latest of a replica:", got, err)
 	}
 	// The consumer may know from the old leader that this offset is committed, so the read must not
 	// fail.
-	if _, err := p.Read(time.Now(), replica.ReadRequest{Offset: 1, CurrentEpoch: -1, LastFetchedEpoch: -1}); err != nil {
+	if _, err := reads.Fetch(p, time.Now(), reads.Request{Offset: 1, CurrentEpoch: -1, LastFetchedEpoch: -1}); err != nil {
 		t.Error("read above the watermark:", err)
 	}
 	replicateOnce(t, b, a)
 	replicateOnce(t, b, a)
-	if got, err := p.ListOffset(replica.Latest, client); err != nil || got.Offset != 1 {
+	if got, err := reads.ListOffset(p, reads.Latest, client); err != nil || got.Offset != 1 {
 		t.Error("when the watermark has come:", got, err)
 	}
 }
@@ -153,3 +154,5 @@ func TestAcknowledgedDeleteRecordsSurvivesAPowerCut(t *testing.T) {
 		t.Errorf("the log starts at %d", h.partition().LogStartOffset())
 	}
 }
+
+var notFound = reads.ListOffsetResult{Offset: -1, TimestampMs: -1, Epoch: -1}

@@ -134,9 +134,6 @@ func (g *txnGuard) inheritLocked(afterLoss bool) {
 	}
 }
 
-// SyncAbort makes the abort markers durable that were appended so far.
-func (p *Partition) SyncAbort() error { return p.flush(time.Now()) }
-
 // doubtSalvagedLocked makes the coordinators decide about the transactions that may have had records below lostEnd.
 // wasOpen is listOpen from before the salvage, which may have changed their first offsets.
 func (g *txnGuard) doubtSalvagedLocked(wasOpen []state.OpenTxn, lostEnd int64) {
@@ -242,7 +239,7 @@ func (t OpenTxn) BeginsEpoch() (bool, error) {
 	}
 	for b, err := range t.Partition.log.Batches(t.First, t.First+1) {
 		if isErrorOfType[*logstore.StorageError](err) {
-			t.Partition.handleDamage(time.Now(), err)
+			t.Partition.HandleReadError(time.Now(), err)
 			return false, err
 		}
 		return err == nil && b.BaseOffset() == t.First && b.BaseSequence() == 0, nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
@@ -105,8 +106,8 @@ func TestLeaderLooksForAHoleBeforeItJudgesAFollower(t *testing.T) {
 		if err != nil || a.partition().Log().Damage() != nil {
 			t.Fatal(err, a.partition().Log().Damage())
 		}
-		res, err := a.partition().Read(time.Now(), replica.ReadRequest{
-			Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11, HighWatermark: 2},
+		res, err := reads.Fetch(a.partition(), time.Now(), reads.Request{
+			Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11, HighWatermark: 2},
 		})
 		if res.Span.Release(); !isErrorOfType[*logstore.DamagedError](err) {
 			t.Errorf("the follower gets %v and the divergence %v", err, res.Diverging)
@@ -144,7 +145,7 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfTwoHoles(t *testing.T) {
 			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 		}
 		p.ReportDamage(time.Now())
-		res, err := p.Read(time.Now(), replica.ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11}})
+		res, err := reads.Fetch(p, time.Now(), reads.Request{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11}})
 		if res.Span.Release(); len(p.Log().Holes()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
 			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.Log().Holes(), err, res.Diverging)
 		}
@@ -172,8 +173,8 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
 			t.Errorf("the report for an election has the epochs %+v", report.Epochs)
 		}
 		for epoch, wantRefusal := range []bool{true, false} {
-			res, err := a.partition().Read(time.Now(), replica.ReadRequest{
-				Offset: int64(2 + epoch), CurrentEpoch: 1, LastFetchedEpoch: int32(epoch), Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 11},
+			res, err := reads.Fetch(a.partition(), time.Now(), reads.Request{
+				Offset: int64(2 + epoch), CurrentEpoch: 1, LastFetchedEpoch: int32(epoch), Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11},
 			})
 			if res.Span.Release(); isErrorOfType[*logstore.DamagedError](err) != wantRefusal {
 				t.Errorf("a follower whose last epoch is %d gets %v", epoch, err)

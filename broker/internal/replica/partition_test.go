@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -237,7 +238,7 @@ func TestFollowerSeesOnlyWhatIsCommitted(t *testing.T) {
 			t.Errorf("follower shows %q", got)
 		}
 		var lost *replica.NotLeaderError
-		_, err := f.partition().Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1})
+		_, err := reads.Fetch(f.partition(), time.Now(), reads.Request{CurrentEpoch: -1, LastFetchedEpoch: -1})
 		if !errors.As(err, &lost) {
 			t.Error("an old consumer is served by a follower:", err)
 		}
@@ -331,21 +332,21 @@ func TestReadErrors(t *testing.T) {
 		t.Fatal("the other broker has deleted nothing")
 	}
 	for name, tc := range map[string]struct {
-		q    replica.ReadRequest
+		q    reads.Request
 		want string
 	}{
-		"older epoch":        {replica.ReadRequest{Offset: 1, CurrentEpoch: 1, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
-		"newer epoch":        {replica.ReadRequest{Offset: 1, CurrentEpoch: 3, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
-		"below the start":    {replica.ReadRequest{Offset: 0, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
-		"above the end":      {replica.ReadRequest{Offset: 3, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
-		"epoch never heard":  {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: 9}, "*logstore.OffsetOutOfRangeError"},
-		"a stranger":         {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Follower: &replica.FollowerFetchInfo{ID: 5}}, "*state.UnknownReplicaError"},
-		"an old incarnation": {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Isolation: replica.LogEnd, Follower: &replica.FollowerFetchInfo{ID: 2, BrokerEpoch: 3}}, "*state.StaleBrokerEpochError"},
-		"good":               {replica.ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1}, "<nil>"},
-		"at the end":         {replica.ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 2}, "<nil>"},
+		"older epoch":        {reads.Request{Offset: 1, CurrentEpoch: 1, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
+		"newer epoch":        {reads.Request{Offset: 1, CurrentEpoch: 3, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
+		"below the start":    {reads.Request{Offset: 0, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
+		"above the end":      {reads.Request{Offset: 3, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
+		"epoch never heard":  {reads.Request{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: 9}, "*logstore.OffsetOutOfRangeError"},
+		"a stranger":         {reads.Request{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Follower: &reads.Follower{ID: 5}}, "*state.UnknownReplicaError"},
+		"an old incarnation": {reads.Request{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 3}}, "*state.StaleBrokerEpochError"},
+		"good":               {reads.Request{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1}, "<nil>"},
+		"at the end":         {reads.Request{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 2}, "<nil>"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, err := p.Read(time.Now(), tc.q)
+			r, err := reads.Fetch(p, time.Now(), tc.q)
 			if got := fmt.Sprintf("%T", err); got != tc.want {
 				t.Errorf("%s: %v", got, err)
 			}
@@ -361,17 +362,17 @@ func TestReadTellsOfDivergence(t *testing.T) {
 	mustProduce(t, p, "a", "b")
 	h.c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Begins leader epoch 1.
 	mustProduce(t, p, "c")
-	r, err := p.Read(time.Now(), replica.ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
+	r, err := reads.Fetch(p, time.Now(), reads.Request{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
 	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEndOffset{Epoch: 0, End: 2}) || r.Span.Len() != 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
-	if got, err := p.EndOffsetForEpoch(-1, 0, false); err != nil || got != (state.EpochEndOffset{Epoch: 0, End: 2}) {
+	if got, err := reads.EndOffsetForEpoch(p, -1, 0, false); err != nil || got != (state.EpochEndOffset{Epoch: 0, End: 2}) {
 		t.Error(got, err)
 	}
-	if got, err := p.EndOffsetForEpoch(-1, 5, false); err != nil || got != (state.EpochEndOffset{Epoch: -1, End: -1}) {
+	if got, err := reads.EndOffsetForEpoch(p, -1, 5, false); err != nil || got != (state.EpochEndOffset{Epoch: -1, End: -1}) {
 		t.Error(got, err)
 	}
-	if _, err := p.EndOffsetForEpoch(0, 0, false); err == nil {
+	if _, err := reads.EndOffsetForEpoch(p, 0, 0, false); err == nil {
 		t.Error("asked in an old epoch")
 	}
 }
@@ -399,7 +400,7 @@ func TestReadLimits(t *testing.T) {
 		"at the log end":      {2, 1 << 20, true, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, err := p.Read(time.Now(), replica.ReadRequest{Offset: tc.offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
+			r, err := reads.Fetch(p, time.Now(), reads.Request{Offset: tc.offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
 			if err != nil || r.HasReadableRecords != tc.more || r.HighWatermark != 2 || r.End != 2 {
 				t.Fatalf("%+v, %v", r, err)
 			}
@@ -426,14 +427,14 @@ func TestTransactions(t *testing.T) {
 		t.Errorf("stable %d, high watermark %d", p.LastStableOffset(), p.HighWatermark())
 	}
 	endTxn(t, p, 5, false)
-	r, err := p.Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
+	r, err := reads.Fetch(p, time.Now(), reads.Request{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
 	if err != nil || len(r.Aborted) != 1 || r.Aborted[0].ProducerID != 5 || r.Aborted[0].First != 1 {
 		t.Errorf("aborted %+v, %v", r.Aborted, err)
 	}
 	if got := joinRecordValues(t, takeRecordBytes(t, r)); got != "plain undone after" {
 		t.Errorf("read %q", got)
 	}
-	r, err = p.Read(time.Now(), replica.ReadRequest{Offset: 4, CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: replica.Committed})
+	r, err = reads.Fetch(p, time.Now(), reads.Request{Offset: 4, CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: replica.Committed})
 	if err != nil || r.Aborted == nil || len(r.Aborted) != 0 {
 		t.Errorf("at the end: aborted %#v, %v", r.Aborted, err)
 	}

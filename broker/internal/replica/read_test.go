@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -17,14 +18,14 @@ import (
 func TestRetentionDuringCommittedRead(t *testing.T) {
 	for name, read := range map[string]func(*replica.Partition) (foundAborted bool, err error){
 		"a consumer's fetch": func(p *replica.Partition) (bool, error) {
-			r, err := p.Read(time.Now(), replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
+			r, err := reads.Fetch(p, time.Now(), reads.Request{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
 			r.Span.Release()
 			return len(r.Aborted) > 0, err
 		},
 		"a share group's fetch": func(p *replica.Partition) (bool, error) {
-			span, batches, err := p.ReadBatches(replica.BatchReadRequest{OffsetCount: 10, MaxBytes: 1 << 20, Isolation: replica.Committed})
+			span, batches, err := reads.Batches(p, reads.BatchRequest{OffsetCount: 10, MaxBytes: 1 << 20, Isolation: replica.Committed})
 			span.Release()
-			return slices.ContainsFunc(batches, func(b replica.BatchInfo) bool { return b.Aborted }), err
+			return slices.ContainsFunc(batches, func(b reads.BatchInfo) bool { return b.Aborted }), err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

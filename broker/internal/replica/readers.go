@@ -3,9 +3,8 @@ package replica
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/moldau-broker/moldau/broker/internal/logdir"
 )
 
 // A ReaderPosition returns the first offset of a partition that a reader has yet to read, or math.MaxInt64 if the reader
@@ -42,18 +41,17 @@ func (r *Readers) firstUnread(topic string, partition int32) int64 {
 	return first
 }
 
-// readerWaitOnFullDisk limits the wait for readers while producers are rejected. It is not 0, because a reader that keeps
-// up must not lose records when another program fills the disk for a moment.
-const readerWaitOnFullDisk = time.Hour
-
-// readerHold returns the first offset that the readers lack of a partition in a directory, and how long it waits for them.
-func (o *Options) readerHold(d *logdir.Dir, topic string, partition int32) (unread int64, wait time.Duration) {
-	if o.Readers == nil {
-		return math.MaxInt64, 0
-	}
-	wait = o.Timing.CompactionHold
-	if d.Usage().Full {
-		wait = min(wait, readerWaitOnFullDisk)
-	}
-	return o.Readers.firstUnread(topic, partition), wait
+// DeletionHold has the times for which others need the tombstones and markers of a log. Any goroutine may use it.
+type DeletionHold struct {
+	untilMs        atomic.Int64
+	lastCopyReadMs atomic.Int64
 }
+
+// KeepUntil makes the cleaner keep them as for an absent replica, and returns the previous time. The backup calls it
+// while it catches up.
+func (h *DeletionHold) KeepUntil(t time.Time) (previous time.Time) {
+	return time.UnixMilli(h.untilMs.Swap(t.UnixMilli()))
+}
+
+// KeepForRebuild says that the rebuild of a follower has just got records from this leader.
+func (h *DeletionHold) KeepForRebuild(now time.Time) { h.lastCopyReadMs.Store(now.UnixMilli()) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/rebuild"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
@@ -38,7 +39,7 @@ func runWithCompactedTopic(t *testing.T, f func(t *testing.T, c *cluster)) {
 // copyFrom returns a FetchCopy that gets one batch at a time from a broker.
 func copyFrom(t *testing.T, leader *testBroker) rebuild.FetchCopy {
 	return func(_ context.Context, _ *replica.Partition, f state.FetchRequest) rebuild.CopyResponse {
-		r, err := leader.partition().Read(time.Now(), replica.ReadRequest{
+		r, err := reads.Fetch(leader.partition(), time.Now(), reads.Request{
 			Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch, MaxBytes: 1, MinOne: true, Rebuild: true,
 		})
 		ev := state.FetchResponseReceived{Request: f, Diverging: r.Diverging, HighWatermark: r.HighWatermark, LogStart: r.LogStart, Horizon: r.Horizon}

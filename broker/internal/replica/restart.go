@@ -31,7 +31,7 @@ type restartRequests struct {
 func (m MirrorLog) RequestRestart(now time.Time, end, start int64) error {
 	p := m.Partition
 	return m.change(func() error {
-		if err := cmp.Or(m.checkMayAppendLocked(now, end, 0), p.checkNoDamage()); err != nil {
+		if err := cmp.Or(m.checkMayAppendLocked(now, end, 0), p.CheckNotCorrupt()); err != nil {
 			return err
 		}
 		r := p.opt.restarts

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -36,7 +37,7 @@ func repairOnce(t *testing.T, h *testBroker, away ...int32) {
 				return repair.Response{}
 			}
 		}
-		res, err := h.c.homes[q.Replica-1].partition().Read(time.Now(), replica.ReadRequest{Offset: q.Offset, MaxBytes: 1 << 20, MinOne: true, Repair: true})
+		res, err := reads.Fetch(h.c.homes[q.Replica-1].partition(), time.Now(), reads.Request{Offset: q.Offset, MaxBytes: 1 << 20, MinOne: true, Repair: true})
 		switch {
 		case isErrorOfType[*logstore.DamagedError](err):
 			return repair.Response{Status: repair.Corrupt}

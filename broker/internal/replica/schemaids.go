@@ -7,21 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
-
-// SchemaIDConfig says whether the keys and the values of a topic must name a registered schema, and under which subject.
-type SchemaIDConfig struct {
-	Key, Value                 bool
-	KeyStrategy, ValueStrategy schemaid.Strategy
-}
-
-func newSchemaIDConfig(v config.SettingValueGetter) SchemaIDConfig {
-	return SchemaIDConfig{
-		Key: v.Bool(config.KeySchemaValidation), KeyStrategy: schemaid.ParseStrategy(v(config.KeySubjectStrategy)),
-		Value: v.Bool(config.ValueSchemaValidation), ValueStrategy: schemaid.ParseStrategy(v(config.ValueSubjectStrategy)),
-	}
-}
 
 // SchemasUnavailableError means that the schema id of a record could not be checked now. Nothing was appended.
 type SchemasUnavailableError struct{ Err error }

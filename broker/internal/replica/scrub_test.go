@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -85,12 +86,12 @@ func TestFailedReadLeadsToARepair(t *testing.T) {
 		if err == nil {
 			err = errors.Join(f.Truncate(0), f.Close())
 		}
-		q := replica.ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed}
-		if _, refused := p.Read(time.Now(), q); err != nil || refused == nil {
+		q := reads.Request{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed}
+		if _, refused := reads.Fetch(p, time.Now(), q); err != nil || refused == nil {
 			t.Fatalf("a reader gets records without their transaction index: %v", err)
 		}
 		h.runFor(2 * time.Second)
-		r, err := p.Read(time.Now(), q)
+		r, err := reads.Fetch(p, time.Now(), q)
 		if r.Span.Release(); err != nil || len(r.Aborted) != 1 {
 			t.Errorf("after the repair: %v, %v", r.Aborted, err)
 		}

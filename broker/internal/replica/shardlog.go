@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -105,11 +104,6 @@ func toCoordinatorError(err error) error {
 	return &coordinator.AppendRejectedError{Err: err}
 }
 
-func isErrorOfType[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
-}
-
 // Err implements coordinator.Log.
 func (l *coordinatorLog) Err() error {
 	if err := l.p.Err(); err != nil {
@@ -156,7 +150,7 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 		if next, err = l.replayFrom(ctx, next, end, f); !isErrorOfType[*logstore.DamagedError](err) {
 			return err
 		}
-		l.p.handleDamage(time.Now(), err)
+		l.p.HandleReadError(time.Now(), err)
 		if err := retry.Sleep(ctx, damageRetry); err != nil {
 			return err
 		}
@@ -178,15 +172,4 @@ func (l *coordinatorLog) replayFrom(ctx context.Context, from, end int64, f func
 		from = b.NextOffset()
 	}
 	return from, nil
-}
-
-// FlushAndDeleteRecords syncs the log to disk and then deletes the records below end. Use it to
-// delete old records that newer records have replaced. Without the sync, a power failure could lose
-// both the old and the new records.
-func (p *Partition) FlushAndDeleteRecords(ctx context.Context, end int64) error {
-	if err := p.flush(time.Now()); err != nil {
-		return err
-	}
-	_, err := p.DeleteRecords(ctx, end)
-	return err
 }

@@ -25,22 +25,6 @@ func NewThrottles(window time.Duration) Throttles {
 	return Throttles{throttle.NewLimiter(window), throttle.NewLimiter(window)}
 }
 
-// Throttles returns the rates of this broker.
-func (m *Manager) Throttles() Throttles { return m.opt.Throttles }
-
-// SlowsFollower reports whether this leader must keep to Throttles.Leader when it serves a follower
-// that fetches at the offset.
-func (p *Partition) SlowsFollower(now time.Time, id int32, offset int64) bool {
-	if !p.throttle.asLeader.Load() || !p.lockOwnerOrGiveUp() {
-		return false
-	}
-	defer p.owner.Unlock()
-	return p.owner.state.MaySlowFollower(now, id, offset)
-}
-
-// Throttle returns the replica's part in the throttles.
-func (p *Partition) Throttle() *Throttle { return &p.throttle }
-
 // Throttle is the part of one replica in the Throttles of its broker. Any goroutine may call the exported methods.
 type Throttle struct {
 	rates  *Throttles

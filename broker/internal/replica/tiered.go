@@ -2,19 +2,14 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
 // This file connects a replica with package tiering.
-
-// Tiered returns the part of the replica that tiered storage needs. It is never nil.
-func (p *Partition) Tiered() *tiering.Partition { return &p.tiered }
 
 // RunTiering runs tiering.Service.Run for all replicas, until ctx ends. Call it only if Options.Tiering is set.
 func (m *Manager) RunTiering(ctx context.Context, ask tiering.AskLeader) {
@@ -25,29 +20,6 @@ func (m *Manager) RunTiering(ctx context.Context, ask tiering.AskLeader) {
 			}
 		}
 	})
-}
-
-// bucketRetry is how often AwaitBucket asks without news, because that starts a failed load again.
-const bucketRetry = time.Second
-
-// AwaitBucket calls ask until its result is not ErrLoading, or until ctx ends.
-func (p *Partition) AwaitBucket(ctx context.Context, ask func() error) error {
-	err := ask()
-	if !errors.Is(err, ErrLoading) {
-		return err
-	}
-	w := NewFetchWaiter()
-	defer p.Watch(w, onlyBucket, nil).Stop()
-	for err = ask(); errors.Is(err, ErrLoading); err = ask() {
-		select {
-		case <-w.WakeupChan():
-			w.DrainChangedPartitions(nil)
-		case <-time.After(bucketRetry):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return err
 }
 
 // tieredReplica is a Partition as a tiering.Replica.
@@ -66,7 +38,7 @@ func (p tieredReplica) HoldsRetention() bool {
 
 func (p tieredReplica) WakeReaders() { p.watches.notifyPartitionChanged(changedBucket) }
 
-func (p tieredReplica) OnTaskEnded(now time.Time, err error) { p.handleDamage(now, err) }
+func (p tieredReplica) OnTaskEnded(now time.Time, err error) { p.HandleReadError(now, err) }
 
 func (p tieredReplica) OnDamageDropped(now time.Time) { p.ReportDamage(now) }
 
@@ -76,12 +48,7 @@ func (p tieredReplica) ExpireRecords(now time.Time, epoch int32, start int64) {
 	if p.owner.closed || !p.tiered.LeadsIn(epoch) {
 		return
 	}
-	if err := p.log.AdvanceStartOffset(min(start, p.HighWatermark())); err != nil {
-		_ = p.handleLogErrorLocked(err)
-		return
-	}
-	p.started.Store(p.LogStartOffset())
-	p.stepStateMachineLocked(now, state.LogStartAdvanced{Start: p.LogStartOffset()})
+	_ = p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) // It handles its own errors.
 }
 
 func (p tieredReplica) BeginAt(now time.Time, start *tiering.Start) {

@@ -1,11 +1,8 @@
 package replica
 
 import (
-	"iter"
 	"sync/atomic"
-	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/tagged/traffic"
 )
 
@@ -48,9 +45,9 @@ func (t Traffic) countAppend(bytes, records int) {
 	t.Add(RecordsIn, records)
 }
 
-// countFailure increments the counter if err is not nil. Like Kafka, it ignores errors that only
+// CountFailure increments the counter if err is not nil. Like Kafka, it ignores errors that only
 // mean that the client's view of the partition is outdated.
-func (t Traffic) countFailure(counter TrafficCounterKind, err error) {
+func (t Traffic) CountFailure(counter TrafficCounterKind, err error) {
 	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
 		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) && !isErrorOfType[*FollowerBehindError](err) {
 		t.Add(counter, 1)
@@ -58,7 +55,7 @@ func (t Traffic) countFailure(counter TrafficCounterKind, err error) {
 }
 
 // CountFetch adds one fetch and its bytes. The caller calls it once for each partition of a fetch response.
-// Partition.Read cannot do the counting, because a waiting fetch reads the same records several times.
+// reads.Fetch cannot do the counting, because a waiting fetch reads the same records several times.
 func (t Traffic) CountFetch(bytes int, byFollower bool) {
 	t.Add(Fetches, 1)
 	if byFollower {
@@ -68,47 +65,5 @@ func (t Traffic) CountFetch(bytes int, byFollower bool) {
 	}
 }
 
-// Traffic returns the counters of the replica's topic.
-func (p *Partition) Traffic() Traffic { return p.traffic }
-
-// FollowerLag returns how many committed records this follower lacked after its last fetch. It is 0
-// for a leader.
-func (p *Partition) FollowerLag() int64 {
-	if p.LeaderAndISR().Role != state.Follower {
-		return 0
-	}
-	return max(p.leaderHighWatermark.Load()-p.LogEndOffset(), 0)
-}
-
-// BrokerTraffic returns the counters of the whole broker.
-func (m *Manager) BrokerTraffic() *TrafficCounters { return m.opt.traffic }
-
-// TrafficByTopic lists the counters of the topics that have a replica here, in any order.
-func (m *Manager) TrafficByTopic() iter.Seq2[string, *TrafficCounters] {
-	return func(yield func(string, *TrafficCounters) bool) {
-		m.table.Range(func(topic, h any) bool { return yield(topic.(string), h.(*topicReplicas).traffic) })
-	}
-}
-
 // TrafficSample is a snapshot of the broker's total byte and record counters.
 type TrafficSample = traffic.Sample
-
-const maxTrafficSamples = int(10 * time.Minute / refreshEvery)
-
-// TrafficHistory returns the samples of the last ten minutes, oldest first. The caller must not
-// change them.
-func (m *Manager) TrafficHistory() []TrafficSample {
-	if samples := m.history.Load(); samples != nil {
-		return *samples
-	}
-	return nil
-}
-
-// sampleTraffic appends the current traffic counters to the samples that TrafficHistory returns. It
-// never overwrites existing samples, so readers need no lock.
-func (m *Manager) sampleTraffic(now time.Time) {
-	t := m.opt.traffic
-	samples := append(m.TrafficHistory(), TrafficSample{At: now, BytesIn: t[BytesIn].Load(), RecordsIn: t[RecordsIn].Load(), BytesOut: t[BytesOut].Load()})
-	samples = samples[max(len(samples)-maxTrafficSamples, 0):]
-	m.history.Store(&samples)
-}

@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
 // refreshEvery is how often Run checks whether retention has advanced a log start offset. The check
@@ -18,8 +18,8 @@ const refreshEvery = 5 * time.Second
 
 // Run performs the Manager's periodic tasks until ctx ends. It runs log store maintenance every
 // second, and checks for lagging followers at intervals of replica.lag.time.max.ms / 2. Each directory has
-// its own goroutine, so a disk that hangs delays no other.
-// That goroutine also calls onTick each second while its directory works.
+// its own goroutine, so a disk that hangs delays no other. That goroutine also calls onTick each second
+// while its directory works.
 func (m *Manager) Run(ctx context.Context, onTick func(time.Time, *logdir.Dir)) {
 	var others sync.WaitGroup
 	for _, d := range m.dirs.All[1:] {
@@ -74,17 +74,6 @@ const catchUpTime = 10 * time.Second
 func (m *Manager) holdRetention(d *logdir.Dir, hold bool) {
 	if d.Err() == nil && !d.Store.HoldRetention(hold) && hold {
 		m.logger.Warn("retention and compaction are paused until the controller responds again or the disk is full", slog.String("dir", d.Path))
-	}
-}
-
-// PartitionsIn lists the replicas of a directory in any order.
-func (m *Manager) PartitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
-	return func(yield func(*Partition) bool) {
-		for p := range m.Partitions() {
-			if p.Dir() == d && !yield(p) {
-				return
-			}
-		}
 	}
 }
 
@@ -145,14 +134,92 @@ func (m *Manager) refresh(now time.Time, p *Partition, d *logdir.Dir, full bool)
 	}
 }
 
-func (p *Partition) requestRefresh() { p.opt.caretakers[p.Dir()].needsRefresh.Store(true) }
+// handleBackgroundLogChanges checks for two changes that happen to the log in the background. If the
+// log has failed, for example in a background sync, it takes the replica offline. If retention has
+// advanced the log start offset, it tells the replication state machine.
+func (p *Partition) handleBackgroundLogChanges(now time.Time) {
+	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
+		_ = p.HandleLogError(err)
+	}
+	p.ReportDamage(now) // The cleaner may have found a hole, or retention removed one.
+	p.RequestRepair()
+	if m := p.mirror.Load(); m != nil && (m.hasOpenTxns.Load() || m.startsBelowRestart()) {
+		p.owner.Lock()
+		_ = m.restartLocked(now) // The log reports a failed write.
+		_ = m.abortTxnsLocked(now)
+		p.owner.Unlock()
+	}
+	if start := p.log.StartOffset(); start != p.started.Load() {
+		p.started.Store(start)
+		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})
+	}
+}
 
-// caretaker has what the periodic tasks of one directory keep between their runs.
-type caretaker struct {
-	wasSettled   atomic.Bool // See Manager.forgetPowerCutIfSettled.
-	needsRefresh atomic.Bool // A replica must not wait for its turn; see Manager.Refresh.
+// ShrinkISRsIfLagging asks the controller to remove followers from the ISR if they have lagged
+// for too long. Manager.Run does this periodically.
+func (m *Manager) ShrinkISRsIfLagging(now time.Time) {
+	for _, d := range m.dirs.Dirs {
+		m.checkISRs(now, d)
+	}
+}
 
-	isrChecks isrCheckList
-	// unrefreshed has the replicas whose turn has not come in this round. Only Manager.Refresh uses it.
-	unrefreshed []*Partition
+func (m *Manager) checkISRs(now time.Time, d *logdir.Dir) {
+	c := m.opt.caretakers[d]
+	if c == nil { // The directory has only the metadata log.
+		return
+	}
+	for _, p := range c.isrChecks.take() {
+		p.owner.Lock()
+		if p.owner.checkedIn == d && !p.owner.closed {
+			p.owner.checkedIn = nil
+			p.stepStateMachineLocked(now, state.ISRCheckTick{})
+		}
+		p.owner.Unlock()
+	}
+}
+
+// forgetPowerCutIfSettled runs periodically. It forgets the power cut of a directory at the second run in which all replicas
+// have dealt with it. Between the two runs, the coordinators store what they have done about it.
+func (m *Manager) forgetPowerCutIfSettled(d *logdir.Dir) {
+	if !d.HadPowerCut() || !m.start.isOver.Load() {
+		return
+	}
+	for p := range m.Partitions() { // A replica may have moved to another directory.
+		if p.Condition().MustRememberPowerCut(p.txns.listOpen) {
+			return
+		}
+	}
+	if m.opt.caretakers[d].wasSettled.Swap(true) {
+		d.ForgetPowerCut()
+	}
+}
+
+// BrokerTraffic returns the counters of the whole broker.
+func (m *Manager) BrokerTraffic() *TrafficCounters { return m.opt.traffic }
+
+// TrafficByTopic lists the counters of the topics that have a replica here, in any order.
+func (m *Manager) TrafficByTopic() iter.Seq2[string, *TrafficCounters] {
+	return func(yield func(string, *TrafficCounters) bool) {
+		m.table.Range(func(topic, h any) bool { return yield(topic.(string), h.(*topicReplicas).traffic) })
+	}
+}
+
+const maxTrafficSamples = int(10 * time.Minute / refreshEvery)
+
+// TrafficHistory returns the samples of the last ten minutes, oldest first. The caller must not
+// change them.
+func (m *Manager) TrafficHistory() []TrafficSample {
+	if samples := m.history.Load(); samples != nil {
+		return *samples
+	}
+	return nil
+}
+
+// sampleTraffic appends the current traffic counters to the samples that TrafficHistory returns. It
+// never overwrites existing samples, so readers need no lock.
+func (m *Manager) sampleTraffic(now time.Time) {
+	t := m.opt.traffic
+	samples := append(m.TrafficHistory(), TrafficSample{At: now, BytesIn: t[BytesIn].Load(), RecordsIn: t[RecordsIn].Load(), BytesOut: t[BytesOut].Load()})
+	samples = samples[max(len(samples)-maxTrafficSamples, 0):]
+	m.history.Store(&samples)
 }

@@ -3,6 +3,8 @@ package replica
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/logstore"
 )
 
 // IsolationLevel limits what a reader sees.
@@ -19,8 +21,8 @@ const (
 	// LogEndAndWatermark is only for Partition.Watch. It is LogEnd for a follower that serves consumers,
 	// and so also waits for a new high watermark.
 	LogEndAndWatermark
-	// onlyBucket is for Partition.AwaitBucket.
-	onlyBucket
+	// OnlyBucket is only for Partition.Watch. It waits for what a reader has asked of the bucket.
+	OnlyBucket
 )
 
 // FetchWaiter lets one fetch session wait for changes in any number of partitions. Partition.Watch
@@ -112,22 +114,6 @@ type partitionWatchList struct {
 	ended       bool // This broker no longer has the partition.
 }
 
-// Watch reports changes of the partition to w until the returned PartitionWatch is stopped. Call it
-// before reading the partition, so that no change is missed.
-func (p *Partition) Watch(w *FetchWaiter, isolation IsolationLevel, tag any) *PartitionWatch {
-	c := &PartitionWatch{Tag: tag, waiter: w, isolation: isolation}
-	ws := &p.watches
-	ws.Lock()
-	defer ws.Unlock()
-	if ws.ended {
-		w.markPartitionChanged(c, true)
-		return c
-	}
-	c.in, c.prev = ws, ws.last
-	*ws.linkAfter(ws.last), ws.last = c, c
-	return c
-}
-
 // Stop ends the watch. It may be called repeatedly.
 func (c *PartitionWatch) Stop() {
 	if c.in == nil {
@@ -176,7 +162,7 @@ var wakingChanges = [...]partitionChangeFlags{
 	LogEnd:      changedEnd | changedRole,
 
 	LogEndAndWatermark: changedEnd | changedWatermark | changedRole,
-	onlyBucket:         changedBucket | changedRole,
+	OnlyBucket:         changedBucket | changedRole,
 }
 
 // rereadChanges lists the changes after which a fetch session must read the partition again. A new
@@ -200,4 +186,26 @@ func (ws *partitionWatchList) notifyPartitionRemoved() {
 	ws.Lock()
 	ws.ended = true
 	ws.Unlock()
+}
+
+// watchedOffsets holds the offsets of a log as its watches know them.
+type watchedOffsets struct{ start, end, watermark, stable int64 }
+
+// update adopts the present offsets, and returns which have changed.
+func (w *watchedOffsets) update(log *logstore.Log) (what partitionChangeFlags) {
+	m, was := watchedOffsets{log.StartOffset(), log.EndOffset(), log.HighWatermark(), log.LastStableOffset()}, *w
+	*w = m
+	if m.end != was.end {
+		what |= changedEnd
+	}
+	if m.watermark != was.watermark {
+		what |= changedWatermark
+	}
+	if m.stable != was.stable {
+		what |= changedStable
+	}
+	if m.start != was.start {
+		what |= changedStart
+	}
+	return what
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -178,7 +179,7 @@ func TestWatchAndRead(t *testing.T) {
 			defer p.Watch(w, replica.Uncommitted, nil).Stop()
 			var next int64
 			for next < total {
-				r, err := p.Read(time.Now(), replica.ReadRequest{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+				r, err := reads.Fetch(p, time.Now(), reads.Request{Offset: next, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
 				if err != nil {
 					t.Error(err)
 					break

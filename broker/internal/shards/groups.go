@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
@@ -76,7 +76,7 @@ func (g *Groups) handleMessageFromShard(partition, _ int32, message any) {
 
 func (g *Groups) findLogStarts(request group.LogStartsRequest) group.LogStartsResult {
 	im := g.images.Newest()
-	starts := g.offsets.list(g.ctx, im, request.Partitions, replica.Earliest)
+	starts := g.offsets.list(g.ctx, im, request.Partitions, reads.Earliest)
 	for _, p := range request.Partitions {
 		// The image is newer than the offsets, because it has made this broker their coordinator or has admitted them.
 		if _, exists := im.Partition(p.Topic, p.Partition); !exists {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
@@ -57,7 +58,7 @@ func (l offsetLister) askLocalLeader(tp group.TopicPartition, timestamp int64) (
 	if err != nil {
 		return 0, err
 	}
-	found, err := p.ListOffset(timestamp, replica.ListOffsetOptions{CurrentEpoch: -1, Client: true})
+	found, err := reads.ListOffset(p, timestamp, reads.ListOffsetOptions{CurrentEpoch: -1, Client: true})
 	return found.Offset, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
@@ -43,7 +44,7 @@ func newShares(o Options, groups *Groups) *Shares {
 		NodeID: s.nodeID, Logger: o.Logger, Shares: s, Groups: groups, ErrorCode: api.CoordinatorErrorCode,
 		Image: o.Images.Newest, Send: s.peers.Do,
 		HighWatermarks: func(ctx context.Context, im *controller.Image, partitions []group.TopicPartition) map[group.TopicPartition]int64 {
-			return offsetLister{s.nodeID, s.replicas, s.peers}.list(ctx, im, partitions, replica.Latest)
+			return offsetLister{s.nodeID, s.replicas, s.peers}.list(ctx, im, partitions, reads.Latest)
 		},
 		SendToShard: s.peers.DoForShard, ShardForKey: s.partitionForKey,
 	})
@@ -59,7 +60,11 @@ func (s *Shares) pruneLog(partition int32, end int64, timeout time.Duration) {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	if err := p.FlushAndDeleteRecords(ctx, end); err != nil && ctx.Err() == nil {
+	// Without the sync, a power failure could lose both the old states and those that have replaced them.
+	if err = p.Flush(time.Now()); err == nil {
+		_, err = p.DeleteRecords(ctx, end)
+	}
+	if err != nil && ctx.Err() == nil {
 		s.log.Warn("old share group states were not deleted", slog.Int("partition", int(partition)), slog.Any("err", err))
 	}
 }

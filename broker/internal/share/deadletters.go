@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -251,9 +252,9 @@ func (f *logRecordReader) loadBatch(offset int64) error {
 	// Read up to the log end, because the high watermark of a new leader may still be below a record
 	// that was already delivered.
 	var span logstore.BatchSpan
-	var headers []replica.BatchInfo
-	err := f.replica.AwaitBucket(f.lifetime, func() (err error) {
-		span, headers, err = f.replica.ReadBatches(replica.BatchReadRequest{Offset: offset, OffsetCount: 1, MinOne: true, Isolation: replica.LogEnd})
+	var headers []reads.BatchInfo
+	err := reads.AwaitBucket(f.lifetime, f.replica, func() (err error) {
+		span, headers, err = reads.Batches(f.replica, reads.BatchRequest{Offset: offset, OffsetCount: 1, MinOne: true, Isolation: replica.LogEnd})
 		return err
 	})
 	if _, deleted := errors.AsType[*replica.OffsetError](err); deleted {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/logstore"
 )
@@ -205,7 +206,7 @@ func (f *activeFetch) tryAcquireRecords(ignoreMinBytes bool) (complete bool) {
 		if !src.hasRecords {
 			continue
 		}
-		read := replica.BatchReadRequest{MaxBytes: min(bytesLeft, partitionBytes), MinOne: bytesLeft == f.MaxBytes}
+		read := reads.BatchRequest{MaxBytes: min(bytesLeft, partitionBytes), MinOne: bytesLeft == f.MaxBytes}
 		// The client may have lost its permission while it waited.
 		if src.Err = f.Client.CheckPartitionAccess(src.PartitionID); src.Err == nil {
 			src.Deliveries, src.Records, src.Err = src.partition.acquireRecords(f, demand, read)
@@ -251,7 +252,7 @@ func (f *activeFetch) hasMinBytes() bool {
 	for i := 0; i < len(f.sources) && missing > 0; i++ {
 		if src := &f.sources[i]; src.hasRecords {
 			if next := src.partition.offsetsToRead(settings, 1); next.Len() > 0 {
-				missing -= src.partition.replica.EstimateReadableBytes(next.First, settings.isolation)
+				missing -= reads.EstimateReadableBytes(src.partition.replica, next.First, settings.isolation)
 			}
 		}
 	}

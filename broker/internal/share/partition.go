@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/logstore"
 )
@@ -198,7 +199,7 @@ func (p *sharePartition) offsetsToRead(s *groupSettings, maxRecords int64) infli
 }
 
 // acquireRecords locks records for a fetch, and returns them with the batches that contain them.
-func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireRequest, read replica.BatchReadRequest) ([]inflight.AcquiredRange, logstore.BatchSpan, error) {
+func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireRequest, read reads.BatchRequest) ([]inflight.AcquiredRange, logstore.BatchSpan, error) {
 	p.reading.Lock()
 	defer p.reading.Unlock()
 	settings := p.group.settings()
@@ -207,7 +208,7 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 		return nil, logstore.BatchSpan{}, nil
 	}
 	read.Offset, read.OffsetCount, read.Isolation = wanted.First, wanted.Len(), settings.isolation
-	span, headers, err := p.replica.ReadBatches(read)
+	span, headers, err := reads.Batches(p.replica, read)
 	if errors.Is(err, replica.ErrLoading) {
 		err = nil // The load wakes the fetch.
 	}
@@ -216,7 +217,7 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	}
 	// librdkafka does not acknowledge an answer without records, so each offset of a filler would become a dead letter.
 	gap := inflight.OffsetRange{First: wanted.First, End: headers[len(headers)-1].End}
-	if headers = slices.DeleteFunc(headers, func(h replica.BatchInfo) bool { return h.IsFiller }); len(headers) > 0 {
+	if headers = slices.DeleteFunc(headers, func(h reads.BatchInfo) bool { return h.IsFiller }); len(headers) > 0 {
 		gap.End = headers[0].Base
 	}
 	batches := make([]inflight.LogBatch, len(headers))

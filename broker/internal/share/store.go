@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	sharestate "github.com/moldau-broker/moldau/coordinator/share"
@@ -242,7 +242,7 @@ func (g *shareGroup) rewindStatesAfterLoss(req *kmsg.ReadShareGroupStateRequest,
 		for _, asked := range topic.Partitions {
 			r := partitions[0].replica
 			partitions = partitions[1:]
-			if loss := r.KnownLoss(); loss != nil {
+			if loss := reads.KnownLoss(r); loss != nil {
 				key := sharestate.PartitionKey{Group: g.id, TopicID: topic.TopicID, Partition: asked.Partition}
 				err := g.manager.cfg.Store.RewindState(g.manager.lifetime, key, asked.LeaderEpoch, sharestate.LogLoss(*loss), r.Log().EndOffsetForEpoch)
 				if err != nil {
@@ -289,8 +289,8 @@ func (p *sharePartition) chooseStartOffset(reset string) (int64, error) {
 	if reset == "earliest" {
 		return p.replica.LogStartOffset(), nil
 	}
-	options := replica.ListOffsetOptions{CurrentEpoch: -1, Client: true}
-	latest, err := p.replica.ListOffset(replica.Latest, options)
+	options := reads.ListOffsetOptions{CurrentEpoch: -1, Client: true}
+	latest, err := reads.ListOffset(p.replica, reads.Latest, options)
 	if err != nil || reset == "latest" {
 		return latest.Offset, err
 	}
@@ -298,10 +298,10 @@ func (p *sharePartition) chooseStartOffset(reset string) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("share.auto.offset.reset is %q: %w", reset, err)
 	}
-	var found replica.ListOffsetResult
+	var found reads.ListOffsetResult
 	since := max(0, time.Now().Add(-age).UnixMilli())
-	err = p.replica.AwaitBucket(p.group.manager.lifetime, func() (err error) {
-		found, err = p.replica.ListOffset(since, options)
+	err = reads.AwaitBucket(p.group.manager.lifetime, p.replica, func() (err error) {
+		found, err = reads.ListOffset(p.replica, since, options)
 		return err
 	})
 	if found.Offset < 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
@@ -126,7 +127,7 @@ func ReadHighWatermark(r *replica.Partition) (offset int64, ok bool) {
 	if r == nil {
 		return 0, false
 	}
-	latest, err := r.ListOffset(replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1, Client: true})
+	latest, err := reads.ListOffset(r, reads.Latest, reads.ListOffsetOptions{CurrentEpoch: -1, Client: true})
 	return latest.Offset, err == nil
 }
 
@@ -139,13 +140,13 @@ func FindLocalReplica(replicas ReplicaFinder, t *controller.Topic, partition int
 }
 
 // readNextRecordTimestamp returns the timestamp of the record that a consumer at the given offset
-// reads next. This may need a disk read. It returns replica.UnknownRecordTime if r is nil or ctx is
+// reads next. This may need a disk read. It returns reads.UnknownRecordTime if r is nil or ctx is
 // done.
 func readNextRecordTimestamp(ctx context.Context, r *replica.Partition, offset int64) int64 {
 	if r == nil || ctx.Err() != nil {
-		return replica.UnknownRecordTime
+		return reads.UnknownRecordTime
 	}
-	return r.BatchTimestampAtOffset(offset)
+	return reads.BatchTimestampAtOffset(r, offset)
 }
 
 // firstUnconsumedOffset returns the first offset that the group has not consumed. The stored start
@@ -157,7 +158,7 @@ func (p *GroupPartitionLag) setLag(now time.Time, highWatermark, nextRecordMs in
 	p.IsAhead = p.Offset > highWatermark
 	p.Records = float64(max(highWatermark-p.firstUnconsumedOffset(), 0))
 	switch {
-	case p.Records == 0 || nextRecordMs == replica.NoNextRecord:
+	case p.Records == 0 || nextRecordMs == reads.NoNextRecord:
 		p.Seconds = 0
 	case nextRecordMs >= 0:
 		p.Seconds = float64(max(now.UnixMilli()-nextRecordMs, 0)) / 1000

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged"
 )
@@ -65,7 +66,7 @@ func newListOffsetsRequest(positions []*GroupPartitionLag) *kmsg.ListOffsetsRequ
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: key.topic})
 		}
 		t := &req.Topics[topicIndex[key.topic]]
-		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: replica.Latest})
+		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: reads.Latest})
 	}
 	req.UnknownTags.Set(recordTimestampsTag, queries)
 	return req
@@ -82,7 +83,7 @@ func setLagFromListOffsets(now time.Time, resp *kmsg.ListOffsetsResponse, positi
 	}
 	answers := findRecordTimestampsTag(&resp.UnknownTags)
 	for i, p := range positions {
-		nextRecordMs := replica.UnknownRecordTime
+		nextRecordMs := reads.UnknownRecordTime
 		if len(answers) == answerBytes*len(positions) {
 			nextRecordMs = int64(binary.BigEndian.Uint64(answers[answerBytes*i:]))
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/lag"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -68,7 +69,7 @@ func highWatermark(p scrapedPartition) float64 {
 func maxFollowerLag(s *scrapeState) (records int64) {
 	for _, p := range s.partitions() {
 		if hasLocalReplica(p) {
-			records = max(records, p.replica.FollowerLag())
+			records = max(records, reads.FollowerLag(p.replica))
 		}
 	}
 	return records

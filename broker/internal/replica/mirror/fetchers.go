@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -116,7 +117,7 @@ func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
 			p.recheckAtRest()
 		}
 		if reports[i] = p.report(hints[p.key()]); ask.Timestamps {
-			if last, _ := p.log.LastBatch(); last != nil { // After an error, the timestamp stays 0.
+			if last, _ := reads.LastBatch(p.log.Partition); last != nil { // After an error, the timestamp stays 0.
 				reports[i].LastTimestampMs = max(last.MaxTimestamp(), 0)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore"
@@ -255,7 +256,7 @@ func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now 
 	wantedStart := p.mu.wantedStart
 	log.IsBlocked, p.mu.wantedStart = p.mu.isBlocked, 0
 	if at.isAnchor && err == nil {
-		log.Last, err = p.log.LastBatch()
+		log.Last, err = reads.LastBatch(p.log.Partition)
 	}
 	if _, p.mu.lacksBucket = errors.AsType[*remote.UnavailableError](err); err == nil {
 		if p.awaitsOwnTxnCheckLocked(ctx) {
@@ -364,7 +365,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	if p.log.Partition.Condition().LastLoss != nil {
 		r.MayBeShort = r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
 	}
-	if loss := p.log.Partition.KnownLoss(); loss != nil {
+	if loss := reads.KnownLoss(p.log.Partition); loss != nil {
 		r.LossEpoch = loss.Epoch + 1
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {

@@ -18,14 +18,14 @@ import (
 )
 
 // FetchCopy sends a request of a rebuild to the leader, and waits for the response. The leader reads it with
-// replica.ReadRequest.Rebuild.
+// reads.Request.Rebuild.
 type FetchCopy func(ctx context.Context, p *replica.Partition, f state.FetchRequest) CopyResponse
 
 // CopyResponse is the leader's response to a FetchCopy.
 type CopyResponse struct {
 	Event   state.FetchResponseReceived
 	Records []byte
-	Epochs  []logstore.EpochEntry // The leader's ReadResult.Epochs.
+	Epochs  []logstore.EpochEntry // The leader's reads.Result.Epochs.
 }
 
 const (

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
@@ -18,8 +19,8 @@ func (f *fetcher) listLeaderStartAndEndOffsets(ctx context.Context, parts []*rep
 	for _, p := range parts {
 		bounds[p] = &state.LeaderOffsetsReceived{CurrentEpoch: p.LeaderAndISR().LeaderEpoch}
 	}
-	f.listOffsets(ctx, parts, replica.Latest, bounds, func(b *state.LeaderOffsetsReceived, offset int64) { b.End = offset })
-	f.listOffsets(ctx, parts, replica.Earliest, bounds, func(b *state.LeaderOffsetsReceived, offset int64) { b.Start = offset })
+	f.listOffsets(ctx, parts, reads.Latest, bounds, func(b *state.LeaderOffsetsReceived, offset int64) { b.End = offset })
+	f.listOffsets(ctx, parts, reads.Earliest, bounds, func(b *state.LeaderOffsetsReceived, offset int64) { b.Start = offset })
 	now := time.Now()
 	for _, p := range parts {
 		p.OnLeaderOffsetsReceived(now, *bounds[p])

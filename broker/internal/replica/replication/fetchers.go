@@ -24,7 +24,7 @@ type FetcherOptions struct {
 	Level  func() metadata.VersionLevel
 	Peers  peer.Options
 	Logger *slog.Logger
-	// Throttle limits the fetches of the partitions that are slowed (replica.Partition.IsSlowed).
+	// Throttle limits the fetches of the partitions that are slowed (replica.Throttle.IsSlowed).
 	Throttle *throttle.Limiter
 
 	// MaxWait is how long a leader waits for new records. Kafka's

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/rebuild"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -34,7 +35,7 @@ func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logge
 		part.Partition, part.FetchOffset, part.PartitionMaxBytes = p.Index(), f.Offset, copyFetchBytes
 		part.CurrentLeaderEpoch, part.LastFetchedEpoch = f.CurrentEpoch, f.LastEpoch
 		req := kmsg.NewPtrFetchRequest()
-		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = replica.RepairReplicaID, replica.RepairReplicaID, copyFetchBytes
+		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = reads.RepairReplicaID, reads.RepairReplicaID, copyFetchBytes
 		req.Version = peer.ReplicaFetcherAPIVersion(image().MetadataVersion(), kmsg.Fetch)
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 		later := rebuild.CopyResponse{Event: state.FetchResponseReceived{Request: f, Failure: state.Later}}

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/maintenance"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -37,7 +38,7 @@ func NewRepairFetcher(brokers *peer.Brokers, image func() *controller.Image, log
 		part := kmsg.NewFetchRequestTopicPartition()
 		part.Partition, part.FetchOffset, part.PartitionMaxBytes = p.Index(), r.Offset, repairFetchBytes
 		req := kmsg.NewPtrFetchRequest()
-		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = replica.RepairReplicaID, replica.RepairReplicaID, repairFetchBytes
+		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = reads.RepairReplicaID, reads.RepairReplicaID, repairFetchBytes
 		req.Version = peer.ReplicaFetcherAPIVersion(image().MetadataVersion(), kmsg.Fetch)
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 		resp, err := brokers.Do(ctx, r.Replica, req)

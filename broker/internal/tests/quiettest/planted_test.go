@@ -37,7 +37,7 @@ var faults = []struct {
 	},
 	{
 		name: "compaction does not wait for a table",
-		file: "broker/internal/replica/readers.go", code: "o.Readers == nil", replacement: "FAULT || CODE",
+		file: "broker/internal/replica/options.go", code: "o.Readers == nil", replacement: "FAULT || CODE",
 		events:  "kill,kill",
 		finding: `the table lacks rows|MoldauTableGap`,
 	},

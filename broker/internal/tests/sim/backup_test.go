@@ -406,7 +406,7 @@ var backupFaults = []injectedBug{
 		{backupDir + "catalog/catalog.go", "p.End() != p.HighWatermark", "CODE && !FAULT"},
 	}},
 	{"a restore point may lack the note of a partition", []sourceEdit{{backupDir + "catalog/catalog.go", "switch n := notes[e.ID]; {", "CODE\ncase FAULT:"}}},
-	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "backup.go", "hw < start", "!FAULT && CODE"}}},
+	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "reads/batches.go", "hw < start", "!FAULT && CODE"}}},
 	{"a restore point builds on one whose upload has failed", []sourceEdit{
 		{backupDir + "leader.go", "if err := l.cfg.put(ctx, point.Name.Key(), point.Encode(parent)); err != nil {", "CODE\nif FAULT { t.last = point }"},
 	}},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -299,7 +300,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if log.FlushedOffset() > log.EndOffset() {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndOffset())
 	}
-	if r := p.replica(k); w.losesNothing && r != nil && r.KnownLoss() != nil {
+	if r := p.replica(k); w.losesNothing && r != nil && reads.KnownLoss(r) != nil {
 		failInvariant("no needless doubt", "node %d assumes a loss in %s, although no fault can lose a byte", p.id, parts[k])
 	}
 	if l := &w.history.parts[k]; w.scope != withinModel && p.leads(k) && (p.hasLostJournal() || p.wasUnverified[k]) {
@@ -569,7 +570,7 @@ func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 		offset = min(w.bucket.deleted[k], r.LogStartOffset()) // A deletion may have been refused.
 	}
 	for offset < history.end {
-		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
+		res := readReplica(r, reads.Request{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
 		if isErrorType[*remote.UnavailableError](res.err) {
 			return false // The last load was during a fault. This read has started the next.
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -237,7 +238,7 @@ type consumer struct {
 }
 
 func (c *consumer) poll() {
-	req := replica.ReadRequest{Offset: c.position, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096, MinOne: true, Isolation: c.isolation, AnyReplica: true}
+	req := reads.Request{Offset: c.position, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096, MinOne: true, Isolation: c.isolation, AnyReplica: true}
 	// Each node is a rack. The consumer changes its rack often, and rack 0 has no node.
 	node, rack := c.follower, c.w.rand.Int32N(nodeCount+1)
 	if node == 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -334,7 +335,7 @@ func (p *process) readLocalRecords(k partitionIndex) {
 		return
 	}
 	for offset, last := r.Log().LocalStartOffset(), int64(-1); offset > last; {
-		res := readReplica(r, replica.ReadRequest{
+		res := readReplica(r, reads.Request{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 12, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
 		})
 		if hole, ok := errors.AsType[*logstore.DamagedError](res.err); ok {

@@ -78,7 +78,7 @@ var faults = []injectedBug{
 		{stateDir + "isr.go", "p.End < s.epochStart", "!FAULT && CODE"},
 	}},
 	{"a diverging fetch counts as progress", []sourceEdit{
-		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.recordFollowerFetch(now, q, r.End) }; CODE"},
+		{replicaDir + "reads/fetch.go", "r.Diverging = d", "if FAULT { _ = recordFollowerFetch(p, now, q, r.End) }; CODE"},
 	}},
 	{"broker epochs of ISR members are not compared", []sourceEdit{
 		{stateDir + "isr.go", "p.BrokerEpoch == b.Epoch", "(FAULT || CODE)"},
@@ -204,10 +204,10 @@ var faults = []injectedBug{
 		{"coordinator/txn/end.go", "s.prepareCommitOrAbort(e, false, version)", "s.prepareCommitOrAbort(e, FAULT, version)"},
 	}},
 	{"read_committed reads up to the high watermark", []sourceEdit{
-		{replicaDir + "read.go", "return p.tiered.Read(log, read)", "if FAULT && read.UpTo == logstore.ToLastStable { read.UpTo = logstore.ToHighWatermark }; CODE"},
+		{replicaDir + "reads/fetch.go", "return p.Tiered().Read(log, read)", "if FAULT && read.UpTo == logstore.ToLastStable { read.UpTo = logstore.ToHighWatermark }; CODE"},
 	}},
 	{"consumers read up to the end of the log", []sourceEdit{
-		{replicaDir + "read.go", "return p.tiered.Read(log, read)", "if FAULT { read.UpTo = logstore.ToEnd }; CODE"},
+		{replicaDir + "reads/fetch.go", "return p.Tiered().Read(log, read)", "if FAULT { read.UpTo = logstore.ToEnd }; CODE"},
 	}},
 	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
@@ -244,7 +244,7 @@ var faults = []injectedBug{
 		{replicaDir + "repair/refill.go", "	for _, id := range job.Others {", "if FAULT { job.Others = nil }; CODE"},
 	}},
 	{"a damaged replica serves no repair", []sourceEdit{
-		{replicaDir + "read.go", "if q.Repair {", "CODE if err := p.checkNoDamage(); FAULT && err != nil { return ReadResult{}, err }"},
+		{replicaDir + "reads/fetch.go", "if q.Repair {", "CODE if err := p.CheckNotCorrupt(); FAULT && err != nil { return Result{}, err }"},
 	}},
 	{"a refill is not synced", []sourceEdit{
 		{"logstore/internal/segment/refill.go", "if err := f.Sync(); err != nil {", "if FAULT { s.ReplaceHole(h, nil); return nil }; CODE"},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/rebuild"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -74,7 +75,7 @@ func (p *process) fetchCopy(ctx context.Context, r *replica.Partition, f state.F
 				reply(nil)
 				return
 			}
-			at.serveFetch(k, replica.ReadRequest{
+			at.serveFetch(k, reads.Request{
 				Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch,
 				MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Rebuild: true,
 			}, reply)

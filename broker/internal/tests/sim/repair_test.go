@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/logstore"
@@ -90,7 +91,7 @@ func (p *process) askReplica(ctx context.Context, r *replica.Partition, req repa
 				reply(repair.Response{})
 				return
 			}
-			res := readReplica(source, replica.ReadRequest{
+			res := readReplica(source, reads.Request{
 				Offset: req.Offset, LastFetchedEpoch: -1, MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Repair: true,
 			})
 			switch {

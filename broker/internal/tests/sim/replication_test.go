@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
@@ -22,7 +23,7 @@ import (
 
 // readResult is the response to a fetch.
 type readResult struct {
-	replica.ReadResult
+	reads.Result
 
 	preferred int32 // The follower from which the consumer should read; 0 if there is none.
 	records   []byte
@@ -32,7 +33,7 @@ type readResult struct {
 // waitingFetch is a follower's fetch that waits for records at the leader.
 type waitingFetch struct {
 	replica *replica.Partition
-	request replica.ReadRequest
+	request reads.Request
 	end     int64 // Of the log, when the fetch began to wait.
 	expiry  *event
 	reply   func(*readResult)
@@ -54,10 +55,10 @@ func (p *process) sendFollowerFetch(k partitionIndex) {
 		return
 	}
 	p.fetching[k] = &f
-	req := replica.ReadRequest{
+	req := reads.Request{
 		Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch,
 		MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Isolation: replica.LogEnd,
-		Follower: &replica.FollowerFetchInfo{ID: p.id, BrokerEpoch: p.life.BrokerEpoch(), LogStart: f.LogStart},
+		Follower: &reads.Follower{ID: p.id, BrokerEpoch: p.life.BrokerEpoch(), LogStart: f.LogStart},
 	}
 	callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
 		if leader := at.replica(k); leader != nil && leader.TopicID() != r.TopicID() {
@@ -129,7 +130,7 @@ func isErrorType[E error](err error) bool {
 	return ok
 }
 
-func (p *process) serveFetch(k partitionIndex, req replica.ReadRequest, reply func(*readResult)) {
+func (p *process) serveFetch(k partitionIndex, req reads.Request, reply func(*readResult)) {
 	r := p.replica(k)
 	if r == nil {
 		reply(nil)
@@ -169,14 +170,14 @@ func (p *process) answerWaitingFetches() {
 	})
 }
 
-func readReplica(r *replica.Partition, req replica.ReadRequest) *readResult {
-	res, err := r.Read(time.Now(), req)
+func readReplica(r *replica.Partition, req reads.Request) *readResult {
+	res, err := reads.Fetch(r, time.Now(), req)
 	defer res.Span.Release()
 	records := make([]byte, res.Span.Len())
 	if len(records) > 0 {
 		must(res.Span.CopyTo(records))
 	}
-	return &readResult{ReadResult: res, records: records, err: err}
+	return &readResult{Result: res, records: records, err: err}
 }
 
 // splitBatches returns the complete batches at the start of records. It ignores a partial batch at the end.

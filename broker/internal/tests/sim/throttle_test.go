@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -79,7 +80,7 @@ func (p *process) followerMustWait(k partitionIndex) bool {
 }
 
 // readForFollower reads what the leader throttle allows. wait is the time after which it may allow more.
-func (p *process) readForFollower(r *replica.Partition, req replica.ReadRequest) (res *readResult, wait time.Duration) {
+func (p *process) readForFollower(r *replica.Partition, req reads.Request) (res *readResult, wait time.Duration) {
 	slowed, wait := r.SlowsFollower(time.Now(), req.Follower.ID, req.Offset), fetchWait
 	if slowed {
 		at := p.w.history.assigned[partitionIndexOf(r)]

@@ -12,6 +12,7 @@ import (
 
 	backupcore "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
@@ -158,13 +159,13 @@ func (p *process) runBucketTasks(k partitionIndex, r *replica.Partition) {
 
 // askOffset is a follower's ListOffsets request. done is called only with an answer.
 func (p *process) askOffset(k partitionIndex, leader, epoch int32, which int64, done func(int64)) {
-	callNode(p, leader, replicaTraffic, func(at *process, reply func(*replica.ListOffsetResult)) {
+	callNode(p, leader, replicaTraffic, func(at *process, reply func(*reads.ListOffsetResult)) {
 		if r := at.replica(k); r != nil {
-			if found, err := r.ListOffset(which, replica.ListOffsetOptions{CurrentEpoch: epoch}); err == nil {
+			if found, err := reads.ListOffset(r, which, reads.ListOffsetOptions{CurrentEpoch: epoch}); err == nil {
 				reply(&found)
 			}
 		}
-	}, func(found *replica.ListOffsetResult) {
+	}, func(found *reads.ListOffsetResult) {
 		if found != nil {
 			done(found.Offset)
 		}
@@ -300,7 +301,7 @@ func (w *simulation) readOldRecords(k partitionIndex, dice *rand.Rand, offset in
 	}
 	if p := w.nodes[(offset+int64(k))%nodeCount].running; p.replica(k) != nil && p.pausedUntil <= w.now() && history.batches[offset] != nil {
 		r := p.replica(k)
-		res := readReplica(r, replica.ReadRequest{
+		res := readReplica(r, reads.Request{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 500, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
 		})
 		if isErrorType[*replica.OffsetError](res.err) && offset >= w.bucket.deleted[k] && offset < r.LogEndOffset() && !w.history.hasLoss {

@@ -1,10 +1,15 @@
-package replica
+// Package reads serves the records and offsets of a replica to consumers, followers and jobs. Begin with Fetch.
+//
+// A read takes no lock of the replica. It uses the log and the published state.LeaderAndISR, which has the role and the
+// condition. Only the fetch of a follower calls methods that lock, because it acknowledges records.
+package reads
 
 import (
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
@@ -12,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// ReadRequest asks for the records of one partition.
-type ReadRequest struct {
+// Request asks for the records of one partition.
+type Request struct {
 	Offset int64
 	// CurrentEpoch is the leader epoch that the reader knows. LastFetchedEpoch is the leader epoch of
 	// the reader's last record. Each is -1 if the request does not include it.
@@ -22,19 +27,19 @@ type ReadRequest struct {
 	// returned whole even if it exceeds the limit.
 	MaxBytes int
 	MinOne   bool
-	// MinBytes is how many bytes the reader still waits for. If the result has fewer, ReadResult.Backlog is set.
+	// MinBytes is how many bytes the reader still waits for. If the result has fewer, Result.Backlog is set.
 	MinBytes int
 	// Check makes the log verify the batches before returning them (see logstore.ReadRequest.Check). It is for
 	// consumers that store the records permanently.
 	Check bool
-	// FindFillers requests ReadResult.HasFillers, which costs a read of each batch header in a compacted log.
+	// FindFillers requests Result.HasFillers, which costs a read of each batch header in a compacted log.
 	FindFillers bool
 
-	Isolation IsolationLevel
+	Isolation replica.IsolationLevel
 	// AnyReplica lets a follower serve the read (Fetch version 11 and later).
 	AnyReplica bool
 	// Follower is set if another replica fetches.
-	Follower *FollowerFetchInfo
+	Follower *Follower
 	// Repair is set if another replica fetches records to replace a corrupt range. Isolation is then ignored.
 	Repair bool
 	// Rebuild is set if a follower is copying the whole log again. Only the leader serves such a read, and
@@ -50,8 +55,8 @@ type ReadRequest struct {
 // directories, so its leaders and followers both serve such a request up to the log end offset.
 const RepairReplicaID = -3
 
-// FollowerFetchInfo describes the follower that fetches.
-type FollowerFetchInfo struct {
+// Follower describes the follower that fetches.
+type Follower struct {
 	ID          int32
 	BrokerEpoch int64 // -1 if the request has none.
 	LogStart    int64
@@ -63,9 +68,9 @@ type FollowerFetchInfo struct {
 	Again bool
 }
 
-// ReadResult is the result of reading a partition. Span is the byte range of the records in the log
+// Result is the result of reading a partition. Span is the byte range of the records in the log
 // file. The caller must release the Span.
-type ReadResult struct {
+type Result struct {
 	Span logstore.BatchSpan
 	// The partition's offsets, captured just before the read.
 	HighWatermark, Stable, LogStart, End int64
@@ -89,7 +94,7 @@ type ReadResult struct {
 	// HasReadableRecords is set if the log has readable records at the fetch offset, even if the size limit kept
 	// them out of the result.
 	HasReadableRecords bool
-	// Backlog describes the remaining local records. It is set if Span has fewer than ReadRequest.MinBytes.
+	// Backlog describes the remaining local records. It is set if Span has fewer than Request.MinBytes.
 	Backlog Backlog
 	// FromBucket is set if the offset is only in tiered storage. Loading is set if those records are still
 	// being downloaded, so the result is empty.
@@ -110,7 +115,7 @@ type Backlog struct {
 	Bytes int64
 }
 
-// Read returns records for a consumer or a follower. It never waits for new records or for tiered storage.
+// Fetch returns records for a consumer or a follower. It never waits for new records or for tiered storage.
 //
 // A follower's fetch offset also acknowledges all earlier records, so a read by a follower can advance the
 // high watermark and expand the ISR.
@@ -122,86 +127,86 @@ type Backlog struct {
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.
 // The reason is that a new leader's high watermark can be out of date. OFFSET_OUT_OF_RANGE would then
 // make the consumer reset a correct position.
-func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
+func Fetch(p *replica.Partition, now time.Time, q Request) (Result, error) {
 	if p.Dir().MayStall() {
-		return p.readOrGiveUp(now, q)
+		return readOrGiveUp(p, now, q)
 	}
-	return p.read(now, q)
+	return read(p, now, q)
 }
 
 // read retries the read if the log changed underneath it, or if the read found corruption that has since been
 // handled.
-func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
+func read(p *replica.Partition, now time.Time, q Request) (Result, error) {
 	for {
-		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrStale) {
-			p.handleDamage(now, err)
-			p.traffic.countFailure(FailedFetches, err)
+		if r, err := readWithoutRetry(p, now, q); !errors.Is(err, logstore.ErrStale) {
+			p.HandleReadError(now, err)
+			p.Traffic().CountFailure(replica.FailedFetches, err)
 			return r, err
 		}
 	}
 }
 
-func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, error) {
+func readWithoutRetry(p *replica.Partition, now time.Time, q Request) (Result, error) {
 	if q.Repair {
-		return p.readForRepair(q)
+		return readForRepair(p, q)
 	}
 	if q.Rebuild {
-		q.Isolation, q.AnyReplica, q.FindFillers = LogEnd, false, false
+		q.Isolation, q.AnyReplica, q.FindFillers = replica.LogEnd, false, false
 	}
-	if err := p.checkReadable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
-		return ReadResult{}, err
+	if err := checkReadable(p, q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
+		return Result{}, err
 	}
 	if q.Follower != nil {
-		if err := p.view.Load().CheckFollowerMayFetch(q.Follower.ID, q.CurrentEpoch >= 0); err != nil {
-			return ReadResult{}, err
+		if err := p.LeaderAndISR().CheckFollowerMayFetch(q.Follower.ID, q.CurrentEpoch >= 0); err != nil {
+			return Result{}, err
 		}
 	}
-	if v := p.view.Load(); v.Condition.IsUnverified {
-		return ReadResult{}, v.CheckIsLeader()
+	if v := p.LeaderAndISR(); v.Condition.IsUnverified {
+		return Result{}, v.CheckIsLeader()
 	} else if v.Role != state.Leader {
-		if err := p.checkNoDamage(); err != nil {
-			return ReadResult{}, err
+		if err := p.CheckNotCorrupt(); err != nil {
+			return Result{}, err
 		}
 	}
 	isCopy := q.Follower != nil || q.Rebuild
 	var horizon compact.Horizon
 	if isCopy {
-		horizon = p.log.Horizon()
+		horizon = p.Log().Horizon()
 	}
 	// Capture the offsets before the read, so that records appended during the read do not
 	// make a follower appear to lag.
-	log := p.log.View()
+	log := p.Log().View()
 	defer log.Release()
-	r := ReadResult{
+	r := Result{
 		HighWatermark: log.Offset(logstore.ToHighWatermark), Stable: log.Offset(logstore.ToLastStable),
 		LogStart: p.LogStartOffset(), End: log.Offset(logstore.ToEnd),
 	}
-	if v := p.view.Load(); v.Role == state.Follower && q.Offset > r.End && (!v.InSync || q.Offset <= p.leaderHighWatermark.Load()) {
+	if v := p.LeaderAndISR(); v.Role == state.Follower && q.Offset > r.End && (!v.InSync || q.Offset <= p.LeaderHighWatermark()) {
 		// The offset may be valid on the leader. Do not return OFFSET_OUT_OF_RANGE, because some clients would
 		// reset their position and then skip or repeat records.
-		return ReadResult{}, &FollowerBehindError{Offset: q.Offset, End: r.End}
+		return Result{}, &replica.FollowerBehindError{Offset: q.Offset, End: r.End}
 	}
-	if r.Diverging = p.divergenceOfEmptyFollower(&q, r.LogStart); r.Diverging != nil {
+	if r.Diverging = divergenceOfEmptyFollower(p, &q, r.LogStart); r.Diverging != nil {
 		return r, nil
 	}
 	if q.LastFetchedEpoch >= 0 {
 		if !isCopy {
-			if err := p.tiered.RequireEpoch(q.LastFetchedEpoch); err != nil {
-				return ReadResult{}, err
+			if err := p.Tiered().RequireEpoch(q.LastFetchedEpoch); err != nil {
+				return Result{}, err
 			}
 		}
-		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
+		d, ok := state.CheckLogDivergence(p.Log(), q.LastFetchedEpoch, q.Offset, r.LogStart)
 		if q.Follower != nil {
-			if err := p.checkEpochsAreKnown(q.LastFetchedEpoch, q.Offset, d); err != nil {
-				return ReadResult{}, err
+			if err := checkEpochsAreKnown(p, q.LastFetchedEpoch, q.Offset, d); err != nil {
+				return Result{}, err
 			}
 		}
 		if !ok {
-			return ReadResult{}, &OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
+			return Result{}, &replica.OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
 		}
-		d, err := p.divergenceInGap(&q, d)
+		d, err := divergenceInGap(p, &q, d)
 		if err != nil {
-			return ReadResult{}, p.HandleLogError(err)
+			return Result{}, p.HandleLogError(err)
 		}
 		if d != nil {
 			// This fetch must not count as progress: the follower has other records below its offset.
@@ -209,29 +214,29 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			return r, nil
 		}
 	}
-	upTo := q.Isolation.limit()
-	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
-	span, aborted, err := p.readLogFor(log, &q, r.OutOfSync)
-	r.Loading = errors.Is(err, ErrLoading)
+	upTo := limitOf(q.Isolation)
+	r.OutOfSync = q.Follower != nil && !slices.Contains(p.LeaderAndISR().ISR, q.Follower.ID)
+	span, aborted, err := readLogFor(p, log, &q, r.OutOfSync)
+	r.Loading = errors.Is(err, replica.ErrLoading)
 	r.FromBucket = aborted != nil || r.Loading
-	if moved, ok := errors.AsType[*MovedToBucketError](err); ok {
+	if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
 		moved.LogStart, moved.HighWatermark = r.LogStart, r.HighWatermark
 	}
 	if err != nil && !r.FromBucket {
-		return ReadResult{}, p.HandleLogError(err)
+		return Result{}, p.HandleLogError(err)
 	}
 	if r.Span = span; isCopy && span.Len() > 0 {
-		r.Epochs, r.Horizon = p.log.EpochsAfter(q.LastFetchedEpoch, q.Offset), p.horizonAfterRead(q.Offset, horizon)
+		r.Epochs, r.Horizon = p.Log().EpochsAfter(q.LastFetchedEpoch, q.Offset), horizonAfterRead(p, q.Offset, horizon)
 		if !r.FromBucket && (r.OutOfSync || q.Rebuild) {
 			r.WriteAge = log.WriteAge(q.Offset, now)
 		}
 		if q.Rebuild {
-			p.lastCopyReadMs.Store(now.UnixMilli())
+			p.Deletions().KeepForRebuild(now)
 		}
 	}
 	r.HasReadableRecords = q.Offset < log.Offset(upTo)
 	if r.FromBucket {
-		if q.Isolation == Committed {
+		if q.Isolation == replica.Committed {
 			r.Aborted = aborted
 		}
 		return r, nil
@@ -243,22 +248,22 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			r.Backlog = Backlog{SpansSegments: n < 0, Bytes: max(n, 0)}
 		}
 	}
-	r.HasFillers = q.FindFillers && p.log.MayBeCompacted() && hasFillers(log, span)
+	r.HasFillers = q.FindFillers && p.Log().MayBeCompacted() && hasFillers(log, span)
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
-	if q.Isolation == Committed && !tooLong {
-		if r.Aborted, err = p.abortedTxns(log, q.Offset, span, upTo); err != nil {
+	if q.Isolation == replica.Committed && !tooLong {
+		if r.Aborted, err = abortedTxns(p, log, q.Offset, span, upTo); err != nil {
 			span.Release()
-			return ReadResult{}, err
+			return Result{}, err
 		}
 	}
 	// Record the follower's progress last, because a failed fetch must not bring the follower into the ISR.
 	if q.Follower != nil && !q.Follower.Again {
-		if err := p.recordFollowerFetch(now, q, r.End); err != nil {
+		if err := recordFollowerFetch(p, now, q, r.End); err != nil {
 			span.Release()
-			return ReadResult{}, err
+			return Result{}, err
 		}
 	}
-	r.IsRecorded = r.OutOfSync && p.hasRecordedFetch(&q)
+	r.IsRecorded = r.OutOfSync && p.HasRecordedFetch(q.Follower.ID, q.Follower.BrokerEpoch, q.Offset)
 	return r, nil
 }
 
@@ -272,72 +277,53 @@ func hasFillers(log logstore.View, span logstore.BatchSpan) (found bool) {
 	return found || err != nil
 }
 
-func (p *Partition) hasRecordedFetch(q *ReadRequest) bool {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	return p.owner.state.HasRecordedFetch(q.Follower.ID, q.Follower.BrokerEpoch, q.Offset)
-}
-
 // divergenceOfEmptyFollower returns the offset at which a follower with an empty log must restart, or nil if
 // the follower may continue. An empty log has no leader epoch, so the usual divergence check does not apply.
-// See state.ReplicaStateMachine.EmptyFollowerDiverges.
-func (p *Partition) divergenceOfEmptyFollower(q *ReadRequest, logStart int64) *state.EpochEndOffset {
+func divergenceOfEmptyFollower(p *replica.Partition, q *Request, logStart int64) *state.EpochEndOffset {
 	f := q.Follower
 	if f == nil || f.Again || q.LastFetchedEpoch >= 0 || f.LogStart != q.Offset || q.Offset <= logStart {
 		return nil
 	}
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	var epochStart int64
-	for _, e := range p.log.Epochs() {
-		if e.Start < q.Offset {
-			epochStart = e.Start
-		}
-	}
-	end, diverges := p.owner.state.EmptyFollowerDiverges(f.ID, f.BrokerEpoch, q.Offset, epochStart)
+	d, diverges := p.EmptyFollowerDiverges(f.ID, f.BrokerEpoch, q.Offset)
 	if !diverges {
 		return nil
 	}
-	return &state.EpochEndOffset{Epoch: p.view.Load().LeaderEpoch, End: max(end, logStart)}
+	return &state.EpochEndOffset{Epoch: d.Epoch, End: max(d.End, logStart)}
+}
+
+// recordFollowerFetch reports a follower's fetch offset to the replication state.
+func recordFollowerFetch(p *replica.Partition, now time.Time, q Request, leaderEnd int64) error {
+	return p.OnFollowerFetch(now, q.CurrentEpoch, state.FollowerFetchServed{
+		Replica: q.Follower.ID, BrokerEpoch: q.Follower.BrokerEpoch,
+		Offset: q.Offset, LogStart: q.Follower.LogStart, LeaderEnd: leaderEnd,
+		HasEpoch: q.CurrentEpoch >= 0,
+	})
 }
 
 // readLogFor reads the records. A consumer's read can be served from tiered storage, but a follower gets only
 // records from the local disk.
-func (p *Partition) readLogFor(log logstore.View, q *ReadRequest, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
-	read := logstore.ReadRequest{From: q.Offset, UpTo: q.Isolation.limit(), MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: q.Check}
+func readLogFor(p *replica.Partition, log logstore.View, q *Request, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
+	read := logstore.ReadRequest{From: q.Offset, UpTo: limitOf(q.Isolation), MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: q.Check}
 	if q.Follower == nil && !q.Rebuild {
-		return p.tiered.Read(log, read)
+		return p.Tiered().Read(log, read)
 	}
 	// Verify older records here, because a follower that is catching up has no way to report that they are
 	// corrupt.
 	read.Check = outOfSync || q.Rebuild
 	span, err := log.Read(read)
-	if _, inBucket := p.tiered.BucketEndFor(err); inBucket {
-		err = &MovedToBucketError{Offset: q.Offset}
+	if _, inBucket := p.Tiered().BucketEndFor(err); inBucket {
+		err = &replica.MovedToBucketError{Offset: q.Offset}
 	}
 	return span, nil, err
 }
 
-// PreferredReadReplica returns a follower that is closer to the consumer than the leader is (KIP-392). ok is
-// false if the consumer should stay with this replica. isNear runs under the partition's lock, and must not
-// block.
-func (p *Partition) PreferredReadReplica(offset int64, isNear func(id int32) bool) (id int32, ok bool) {
-	// Most consumers need no redirect. Check that first without the lock, so that they do not contend with
-	// producers.
-	if v := p.view.Load(); v.Role != state.Leader || isNear(v.Leader) || !slices.ContainsFunc(v.ISR, isNear) || !p.lockOwnerOrGiveUp() {
-		return -1, false
-	}
-	defer p.owner.Unlock()
-	return p.owner.state.PreferredReadReplica(offset, isNear)
-}
-
 // checkReadable returns an error if this replica may not serve a read in the given leader
 // epoch.
-func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
+func checkReadable(p *replica.Partition, epoch int32, anyReplica bool) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
-	v := p.view.Load()
+	v := p.LeaderAndISR()
 	if err := v.CheckLeaderEpoch(epoch); err != nil {
 		return err
 	}
@@ -349,7 +335,7 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 
 // abortedTxns returns the aborted transactions that a read_committed consumer must skip in the
 // fetched records. span may be empty, which happens if no batch fitted within the fetch size limit.
-func (p *Partition) abortedTxns(log logstore.View, from int64, span logstore.BatchSpan, upTo logstore.ReadLimit) (found []producer.AbortedTxn, err error) {
+func abortedTxns(p *replica.Partition, log logstore.View, from int64, span logstore.BatchSpan, upTo logstore.ReadLimit) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < log.Offset(upTo) {
 		found, err = log.AbortedTxnsForOversizedBatch(from, upTo)
 	} else {
@@ -364,16 +350,24 @@ func (p *Partition) abortedTxns(log logstore.View, from int64, span logstore.Bat
 	return found, nil
 }
 
-// recordFollowerFetch reports a follower's fetch offset to the replication state.
-func (p *Partition) recordFollowerFetch(now time.Time, q ReadRequest, leaderEnd int64) error {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	if err := p.view.Load().CheckLeaderEpoch(q.CurrentEpoch); err != nil {
-		return err // The leader epoch changed during the read.
+// readOrGiveUp does not wait for a disk that hangs, because a fetch request covers all directories.
+func readOrGiveUp(p *replica.Partition, now time.Time, q Request) (Result, error) {
+	if q.Follower != nil {
+		q.Follower = new(*q.Follower)
 	}
-	return p.stepStateMachineLocked(now, state.FollowerFetchServed{
-		Replica: q.Follower.ID, BrokerEpoch: q.Follower.BrokerEpoch,
-		Offset: q.Offset, LogStart: q.Follower.LogStart, LeaderEnd: leaderEnd,
-		HasEpoch: q.CurrentEpoch >= 0,
-	}).Err
+	var r Result
+	var err error
+	fetch := func() {
+		// A follower gets all disks' records over one connection, which would hang with a read by the kernel.
+		if r, err = read(p, now, q); err == nil && (q.Follower != nil || q.IsOwn) {
+			if err = r.Span.Load(); err != nil {
+				r.Span.Release()
+				r = Result{}
+			}
+		}
+	}
+	if stalled := p.Dir().Await(fetch, func() { r.Span.Release() }); stalled != nil {
+		return Result{}, stalled
+	}
+	return r, err
 }

@@ -1,10 +1,11 @@
-package replica
+package reads
 
 import (
 	"fmt"
 	"math"
 	"slices"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -25,14 +26,14 @@ const maxSkippedBatches = 32
 //
 // It skips transaction markers, because the committed offset of a consumer that has read all records
 // often points to a marker.
-func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
-	log := p.log.View()
+func BatchTimestampAtOffset(p *replica.Partition, offset int64) int64 {
+	log := p.Log().View()
 	defer log.Release()
 	if offset = max(offset, p.LogStartOffset()); offset >= log.Offset(logstore.ToHighWatermark) {
 		return NoNextRecord
 	}
 	for range maxSkippedBatches {
-		switch header, err := p.headerAt(log, offset); {
+		switch header, err := headerAt(p, log, offset); {
 		case err != nil: // If the batch is being loaded from the bucket, the next call has it.
 			return UnknownRecordTime
 		case header == nil:
@@ -49,8 +50,8 @@ func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
 }
 
 // headerAt returns the header of the batch that a consumer at offset gets first. It is nil if there is none.
-func (p *Partition) headerAt(log logstore.View, offset int64) (header batch.Batch, err error) {
-	span, _, err := p.tiered.Read(log, logstore.ReadRequest{From: offset, UpTo: logstore.ToHighWatermark, MinOne: true})
+func headerAt(p *replica.Partition, log logstore.View, offset int64) (header batch.Batch, err error) {
+	span, _, err := p.Tiered().Read(log, logstore.ReadRequest{From: offset, UpTo: logstore.ToHighWatermark, MinOne: true})
 	if err != nil || span.Len() == 0 {
 		return nil, err
 	}
