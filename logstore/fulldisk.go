@@ -30,7 +30,7 @@ func (l *Log) finishLocked(steps ...func() error) error {
 	}
 	for i, step := range steps {
 		switch err := step(); {
-		case l.isDiskFull(err):
+		case l.IsDiskFull(err):
 			l.postponed.Store(&postponedSteps{steps[i:], err})
 			l.requestFlushCheck()
 			return nil
@@ -70,12 +70,12 @@ func (l *Log) checkNothingPostponed() error {
 	return nil
 }
 
-// isDiskFull reports whether err is a lack of space that has not failed the log.
-func (l *Log) isDiskFull(err error) bool { return vfs.IsNoSpace(err) && l.Err() == nil }
+// IsDiskFull reports whether err is a lack of space that has not failed the log.
+func (l *Log) IsDiskFull(err error) bool { return vfs.IsNoSpace(err) && l.Err() == nil }
 
 // failUnlessDiskFull handles the error of a step that prepares an operation, and has left the log unchanged.
 func (l *Log) failUnlessDiskFull(op string, err error) error {
-	if l.isDiskFull(err) {
+	if l.IsDiskFull(err) {
 		return l.wrapIOError(op, err)
 	}
 	return l.markFailed(err)

@@ -84,3 +84,16 @@ func (l *Log) forgetLostEnd() {
 		l.Store().journal.Apply(&b)
 	}
 }
+
+// EndOfSeenBatches returns where the corrupt ranges begin that end the offsets [from, to), or "to". It reads nothing, because the disk may hang.
+func (l *Log) EndOfSeenBatches(from, to int64, holes []Hole) int64 {
+	hasGaps := l.MayBeCompacted()
+	for from < to {
+		i := slices.IndexFunc(holes, func(h Hole) bool { return h.From < to && (to <= h.To || hasGaps && from < h.To) })
+		if i < 0 {
+			return to
+		}
+		to = holes[i].From
+	}
+	return from
+}

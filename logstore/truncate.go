@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"log/slog"
 	"time"
 
@@ -298,4 +299,23 @@ func (l *Log) advanceStartOffset(offset int64) {
 	l.publishLocked(func(s *logState) { s.start = max(s.start, offset) })
 	l.recordStartLocked()
 	l.requestFlushCheck()
+}
+
+// StartOfBatch returns the base offset of the batch that contains offset, or offset itself if there is no such
+// batch. A leader whose log has diverged can name an offset in the middle of a local batch. Truncation removes
+// the whole batch, so the follower must fetch again from the batch's base offset.
+func (l *Log) StartOfBatch(offset int64) (int64, error) {
+	start := l.LocalStartOffset()
+	if offset <= start || offset >= l.EndOffset() {
+		return offset, nil
+	}
+	for b, err := range l.Batches(offset, offset+1) { // It checks the base offset of a batch that begins elsewhere.
+		if err == nil {
+			return max(min(b.BaseOffset(), offset), start), nil
+		}
+		if _, isIO := errors.AsType[*StorageError](err); isIO { // A corrupt range stays, and its repair brings the first offsets.
+			return 0, err
+		}
+	}
+	return offset, nil
 }

@@ -477,11 +477,11 @@ func TestFetchOfFollowers(t *testing.T) {
 			t.Errorf("version %d, past the high watermark: %s", v, diff)
 		}
 	}
-	if hw := n.partition("t", 0).HighWatermark(); hw != 0 {
+	if hw := n.partition("t", 0).Log().HighWatermark(); hw != 0 {
 		t.Errorf("high watermark %d before the follower has anything", hw)
 	}
 	follower(17, 2)
-	if hw := n.partition("t", 0).HighWatermark(); hw != 2 {
+	if hw := n.partition("t", 0).Log().HighWatermark(); hw != 2 {
 		t.Errorf("high watermark %d", hw)
 	}
 	n.Authorizer = authorizeFunc(denyOperation(kmsg.ACLOperationClusterAction))

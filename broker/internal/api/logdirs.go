@@ -84,7 +84,7 @@ func describeLogDirTopics(dir *logdir.Dir, replicas []*replica.Partition, moves 
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		switch m := moves[p]; dir {
 		case p.Dir():
-			rp.Size, rp.OffsetLag = p.Log().Size(), max(0, p.HighWatermark()-p.LogEndOffset())
+			rp.Size, rp.OffsetLag = p.Log().Size(), max(0, p.Log().HighWatermark()-p.Log().EndOffset())
 		case m.To:
 			rp.Size, rp.OffsetLag, rp.IsFuture = m.SizeBytes, m.OffsetLag, true
 		default:

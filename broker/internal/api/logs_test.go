@@ -212,7 +212,7 @@ func TestDeleteRecordsTwice(t *testing.T) {
 	if diff := cmp.Diff(want, got, cmpopts.EquateEmpty(), cmpopts.IgnoreTypes(kmsg.Tags{})); diff != "" {
 		t.Error(diff)
 	}
-	if start := n.partition("t", 0).LogStartOffset(); start != 2 {
+	if start := n.partition("t", 0).Log().StartOffset(); start != 2 {
 		t.Errorf("the log starts at %d, want what was said last, 2", start)
 	}
 }

@@ -38,7 +38,7 @@ func (v partitionLookup) localReplica(t *controller.Topic, n int32) (*replica.Pa
 		return nil, kerr.NotLeaderForPartition
 	case err != nil:
 		return nil, err
-	case p.TopicID() != t.ID:
+	case p.ID().TopicID != t.ID:
 		return nil, errRecreated
 	}
 	return p, nil

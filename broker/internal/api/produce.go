@@ -344,7 +344,7 @@ func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResul
 	res := newProduceErrorResult(errorCodeOf(err))
 	switch res.code {
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
-		res.logStart = r.LogStartOffset()
+		res.logStart = r.Log().StartOffset()
 	}
 	if isErrorOfType[*replica.SchemasUnavailableError](err) || errors.Is(err, logdir.ErrFull) || errors.Is(err, replica.ErrEarlierTxnOpen) ||
 		isErrorOfType[*replica.PolicyViolationError](err) || isErrorOfType[*batch.CompressionError](err) { // For these errors, the code alone does not explain the cause.
@@ -354,7 +354,7 @@ func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResul
 	if !ok {
 		return res
 	}
-	res.logStart = r.LogStartOffset()
+	res.logStart = r.Log().StartOffset()
 	if len(e.Records) > 0 {
 		res.message, res.recordErrors = &e.Message, e.Records
 	}

@@ -192,7 +192,7 @@ func TestIdempotentProduce(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
 		}
 	}
-	if end := n.partition("t", 0).LogEndOffset(); end != 7 {
+	if end := n.partition("t", 0).Log().EndOffset(); end != 7 {
 		t.Errorf("log ends at %d", end)
 	}
 	if got := send(3, 0); got != (produceOutcome{0, 7}) {
@@ -261,7 +261,7 @@ func TestProduceNeedsTheRight(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	if end := n.partition("t", 0).LogEndOffset(); end != 0 {
+	if end := n.partition("t", 0).Log().EndOffset(); end != 0 {
 		t.Errorf("%d records were written", end)
 	}
 }
@@ -275,7 +275,7 @@ func TestProduceWithoutAcks(t *testing.T) {
 	if err != nil || !answer.None || answer.Close || len(answer.Parts) != 0 {
 		t.Errorf("%+v, %v", answer, err)
 	}
-	if end := n.partition("t", 0).LogEndOffset(); end != 1 {
+	if end := n.partition("t", 0).Log().EndOffset(); end != 1 {
 		t.Errorf("log ends at %d", end)
 	}
 	answer, err = n.Serve(t.Context(), rawRequestOf(produceOf(9, 0, "nope", id, batchOf("a"))))
@@ -299,7 +299,7 @@ func TestProduceWaitsForReplicas(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" || time.Since(began) != time.Second {
 			t.Errorf("acks=all after %v: %s", time.Since(began), diff)
 		}
-		if end := n.partition("t", 0).LogEndOffset(); end != 2 {
+		if end := n.partition("t", 0).Log().EndOffset(); end != 2 {
 			t.Errorf("log ends at %d", end)
 		}
 	})
@@ -316,7 +316,7 @@ func TestProduceRefusesMalformedRequests(t *testing.T) {
 			t.Fatalf("%d of %d bytes: %v", i, len(call.Body), err)
 		}
 	}
-	if end := n.partition("t", 0).LogEndOffset(); end != 0 {
+	if end := n.partition("t", 0).Log().EndOffset(); end != 0 {
 		t.Errorf("%d records of malformed requests were written", end)
 	}
 }
@@ -393,7 +393,7 @@ func TestProduceWhileItArrives(t *testing.T) {
 	id := n.createTopic("t", 1, 3)
 	ends := func() (ends [3]int64) {
 		for i := range ends {
-			ends[i] = n.partition("t", int32(i)).LogEndOffset()
+			ends[i] = n.partition("t", int32(i)).Log().EndOffset()
 		}
 		return ends
 	}

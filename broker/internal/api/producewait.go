@@ -19,7 +19,7 @@ type uncommittedBatch struct {
 
 // allBatchesCommitted reports whether every appended batch is below the high watermark of its partition.
 func (p *produceOperation) allBatchesCommitted() bool {
-	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
+	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.Log().HighWatermark() <= w.batch.Last })
 }
 
 // canSkipResultMemoryReservation reports whether the per-partition results of a Produce request are too

@@ -139,7 +139,7 @@ func nodeWithTxn(t *testing.T) (n *testNode, logs func() int64) {
 	})
 	return n, func() (sum int64) {
 		for p := range n.manager.Partitions() {
-			sum += p.LogEndOffset()
+			sum += p.Log().EndOffset()
 		}
 		return sum
 	}

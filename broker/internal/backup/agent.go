@@ -243,7 +243,7 @@ func (a *Agent) begin(ctx context.Context) error {
 // group offsets, because a client may delete records as soon as it has committed them.
 func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	log := p.Log()
-	n := &catalog.Note{ID: catalog.ID{Topic: p.TopicID(), Index: p.Index()}, LeaderEpoch: epoch, End: -1}
+	n := &catalog.Note{ID: catalog.ID{Topic: p.ID().TopicID, Index: p.Index()}, LeaderEpoch: epoch, End: -1}
 	for _, e := range log.LocalEpochs() { // Read the epochs first, so that they cover the start offset below.
 		n.Epochs = append(n.Epochs, catalog.EpochStart{Epoch: e.Epoch, Start: e.Start})
 	}
@@ -285,7 +285,7 @@ func (a *Agent) hold(ctx context.Context) error {
 func (a *Agent) noteEnds(s step) {
 	for _, n := range a.round.notes {
 		if stepOf(n.replica.Topic()) == s {
-			stable := n.replica.LastStableOffset() // Read it first, so that it cannot exceed the high watermark.
+			stable := reads.LastStableOffset(n.replica) // Read it first, so that it cannot exceed the high watermark.
 			if end, err := reads.CommittedEnd(n.replica, n.LeaderEpoch); err == nil {
 				n.Stable, n.End = stable, end
 			}

@@ -64,7 +64,7 @@ func (p *packer) shouldStop() bool {
 func (p *packer) run(job catalog.Job) catalog.Result {
 	r := catalog.Result{Job: job}
 	replica, err := p.cfg.Replicas.Partition(job.Topic, job.ID.Index)
-	if err != nil || replica.TopicID() != job.ID.Topic {
+	if err != nil || replica.ID().TopicID != job.ID.Topic {
 		r.Failure = "its replica is gone"
 		return r
 	}

@@ -100,7 +100,7 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 			return AppendResult{}, err
 		}
 	}
-	out := AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.LogStartOffset(), Duplicate: a.Duplicate, Resignations: resignations}
+	out := AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.log.StartOffset(), Duplicate: a.Duplicate, Resignations: resignations}
 	if a.Duplicate || b.UsesLogAppendTime() {
 		out.AppendTimeMs = a.TimestampMs
 	}
@@ -125,8 +125,8 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 			return skipped, err
 		}
 	}
-	if o.conditional && o.onlyAt != p.LogEndOffset() {
-		return a, &AppendConditionError{o.onlyAt, p.LogEndOffset()}
+	if o.conditional && o.onlyAt != p.log.EndOffset() {
+		return a, &AppendConditionError{o.onlyAt, p.log.EndOffset()}
 	}
 	if o.Origin == producer.Client {
 		if err := p.admitLocked(now, len(b)); err != nil {

@@ -137,7 +137,7 @@ func TestAfterTheEnd(t *testing.T) {
 		cfg := defaultTopicConfig()
 		f.SetConfig(time.Now(), &cfg)
 		f.HandleBackgroundLogChanges(time.Now())
-		if f.OnFetchResponse(time.Now(), okFetchResponse(ask, 0), batchOf("x")) || f.LogEndOffset() != 0 {
+		if f.OnFetchResponse(time.Now(), okFetchResponse(ask, 0), batchOf("x")) || f.Log().EndOffset() != 0 {
 			t.Error("takes records")
 		}
 		if f.LeaderAndISR() != before {
@@ -158,16 +158,16 @@ func TestDamagedResponse(t *testing.T) {
 		bad.SetLeaderEpoch(0)
 		bad[len(bad)-1] ^= 1
 		f.OnFetchResponse(time.Now(), okFetchResponse(ask, 1), bad)
-		if _, _, ok := f.NextFetchRequest(time.Now()); ok || f.LogEndOffset() != 0 {
-			t.Errorf("fetches at once, log ends at %d", f.LogEndOffset())
+		if _, _, ok := f.NextFetchRequest(time.Now()); ok || f.Log().EndOffset() != 0 {
+			t.Errorf("fetches at once, log ends at %d", f.Log().EndOffset())
 		}
 		if !strings.Contains(b.log.String(), "could not be appended") {
 			t.Errorf("log: %s", b.log.String())
 		}
 		time.Sleep(time.Second)
 		replicateOnce(t, a, b)
-		if f.LogEndOffset() != 1 || f.Err() != nil {
-			t.Errorf("log ends at %d, %v", f.LogEndOffset(), f.Err())
+		if f.Log().EndOffset() != 1 || f.Err() != nil {
+			t.Errorf("log ends at %d, %v", f.Log().EndOffset(), f.Err())
 		}
 	})
 }

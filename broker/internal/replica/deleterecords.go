@@ -46,12 +46,12 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if cfg := p.config.Load(); cfg.Log.Compact && !cfg.Log.Delete {
 		return &PolicyViolationError{"records of " + p.topic + " cannot be deleted: its cleanup.policy is compact"}
 	}
-	hw := p.HighWatermark()
+	hw := p.log.HighWatermark()
 	if *offset == -1 {
 		*offset = hw
 	}
 	if *offset < 0 || *offset > hw {
-		return &OffsetError{Want: *offset, Start: p.LogStartOffset(), End: hw}
+		return &OffsetError{Want: *offset, Start: p.log.StartOffset(), End: hw}
 	}
 	return p.advanceLeaderStartLocked(time.Now(), *offset)
 }

@@ -79,7 +79,7 @@ func (a *metadataImageApplier) chooseDir(key logstore.PartitionDir, p *controlle
 }
 
 // directoryOf tells the replication state whether the metadata places the replica on this broker's disks. To
-// correct which of them it names is the task of directoryToAssign.
+// correct which of them it names is the task of placement.go.
 func (a *metadataImageApplier) directoryOf(p *Partition, want *controller.Partition) state.Directory {
 	switch id := a.m.namedDirID(a.im, want); {
 	case !a.im.MetadataVersion().SupportsReplicaLogDirs() || p.Dir().ID == [16]byte{}:
@@ -118,7 +118,10 @@ func (m *Manager) assignments(all bool) (list []assignment) {
 			if !all && p.Dir().IsStalled() && p.Dir().Err() == nil {
 				continue
 			}
-			if id, send := p.directoryToAssign(); send {
+			p.owner.Lock()
+			id, send := p.directoryToAssignLocked()
+			p.owner.Unlock()
+			if send {
 				list = append(list, assignment{id, p.id, p.topic, p.number, id == controller.LostDirID() && !p.Condition().LacksRecords()})
 			}
 		}

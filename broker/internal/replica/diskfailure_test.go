@@ -26,7 +26,7 @@ func TestFollowerFetchesAgainAfterFullDisk(t *testing.T) {
 		}
 		time.Sleep(time.Until(retry))
 		replicateOnce(t, leader, follower)
-		if end := follower.partition().LogEndOffset(); end != 1 || follower.cannotLead != nil {
+		if end := follower.partition().Log().EndOffset(); end != 1 || follower.cannotLead != nil {
 			t.Errorf("the log ends at %d and the broker would stop for %v; want 1 and no call", end, follower.cannotLead)
 		}
 	})

@@ -66,7 +66,7 @@ func TestOverruledCopyTakesOlderValuesBack(t *testing.T) {
 func storedValues(t *testing.T, p *replica.Partition) string {
 	t.Helper()
 	var values []string
-	for stored, err := range p.Log().Batches(0, p.LogEndOffset()) {
+	for stored, err := range p.Log().Batches(0, p.Log().EndOffset()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -153,14 +153,14 @@ func TestFollowerCopiesABatchThatBeginsBelowTheLeadersStart(t *testing.T) {
 		mustProduce(t, b.partition(), "a", "b", "c")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // It waits for the follower.
 		defer cancel()
-		if _, err := b.partition().DeleteRecords(ctx, 2); b.partition().LogStartOffset() != 2 {
+		if _, err := b.partition().DeleteRecords(ctx, 2); b.partition().Log().StartOffset() != 2 {
 			t.Fatal(err)
 		}
 		for range 4 {
 			replicateOnce(t, b, a)
 		}
-		if got := a.partition(); got.LogStartOffset() != 2 || got.LogEndOffset() != 3 {
-			t.Errorf("the follower holds [%d, %d): %s", got.LogStartOffset(), got.LogEndOffset(), &a.log)
+		if got := a.partition(); got.Log().StartOffset() != 2 || got.Log().EndOffset() != 3 {
+			t.Errorf("the follower holds [%d, %d): %s", got.Log().StartOffset(), got.Log().EndOffset(), &a.log)
 		}
 	})
 }

@@ -15,7 +15,7 @@ func (p *Partition) Flush(now time.Time) error {
 	if err := p.log.Flush(); err != nil {
 		p.owner.Lock()
 		defer p.owner.Unlock()
-		if p.isDiskFull(err) {
+		if p.log.IsDiskFull(err) {
 			p.flushDue.Store(true)
 			p.setFullLocked(now, true)
 			p.requestRefresh()
@@ -33,10 +33,10 @@ func (p *Partition) flushInBackground() {
 	}
 	p.opt.background.Go(func() {
 		for again := true; again; {
-			end := p.LogEndOffset()
+			end := p.log.EndOffset()
 			err := p.Flush(time.Now())
 			p.flushing.Store(false)
-			again = err == nil && p.LogEndOffset() != end && !p.flushing.Swap(true)
+			again = err == nil && p.log.EndOffset() != end && !p.flushing.Swap(true)
 		}
 	})
 }

@@ -37,13 +37,13 @@ func TestFlushBeforeCommit(t *testing.T) {
 	var seen []int64
 	h.fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".log") {
-			seen = append(seen, p.HighWatermark())
+			seen = append(seen, p.Log().HighWatermark())
 		}
 	})
 	for i := range 3 {
 		a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), replica.ProduceOptions{Acks: replica.AcksAll})
-		if err != nil || p.HighWatermark() != a.Last+1 {
-			t.Fatalf("high watermark %d after %+v, %v", p.HighWatermark(), a, err)
+		if err != nil || p.Log().HighWatermark() != a.Last+1 {
+			t.Fatalf("high watermark %d after %+v, %v", p.Log().HighWatermark(), a, err)
 		}
 	}
 	if want := []int64{0, 1, 2}; !cmp.Equal(want, seen) {
@@ -95,16 +95,16 @@ func TestFlushIsShared(t *testing.T) {
 	for i := range 20 {
 		produce(i + 1)
 	}
-	for p.LogEndOffset() < 22 { // The running sync must not block any append.
+	for p.Log().EndOffset() < 22 { // The running sync must not block any append.
 		runtime.Gosched()
 	}
-	if got := p.HighWatermark(); got != 1 {
+	if got := p.Log().HighWatermark(); got != 1 {
 		t.Errorf("high watermark %d during the sync", got)
 	}
 	close(release)
 	all.Wait()
-	if got := syncs.Load(); got > 3 || p.HighWatermark() != 22 {
-		t.Errorf("%d syncs for 21 producers, high watermark %d", got, p.HighWatermark())
+	if got := syncs.Load(); got > 3 || p.Log().HighWatermark() != 22 {
+		t.Errorf("%d syncs for 21 producers, high watermark %d", got, p.Log().HighWatermark())
 	}
 }
 
@@ -170,12 +170,12 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 	})
 	h.openLogs()
 	p = h.partition()
-	if v := p.LeaderAndISR(); v.Role != state.Leader || p.HighWatermark() != 0 {
-		t.Errorf("before the sync: role %v, high watermark %d", v.Role, p.HighWatermark())
+	if v := p.LeaderAndISR(); v.Role != state.Leader || p.Log().HighWatermark() != 0 {
+		t.Errorf("before the sync: role %v, high watermark %d", v.Role, p.Log().HighWatermark())
 	}
 	close(release)
-	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil || p.HighWatermark() != 1 {
-		t.Errorf("after the sync: high watermark %d, %v", p.HighWatermark(), err)
+	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil || p.Log().HighWatermark() != 1 {
+		t.Errorf("after the sync: high watermark %d, %v", p.Log().HighWatermark(), err)
 	}
 }
 

@@ -56,7 +56,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 	}
 	f.NoRoom = f.Records && p.admitLocked(now, len(records)) != nil
 	p.throttle.chargeFollower(now, len(records))
-	start := p.LogStartOffset()
+	start := p.log.StartOffset()
 	eff := p.stepStateMachineLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
@@ -64,7 +64,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 		flush = p.appendAsFollowerLocked(now, records, epochs, &f)
 	}
 	p.owner.Unlock()
-	if p.LogStartOffset() > start && p.config.Load().commitRequiresFlush() { // The next fetch acknowledges the deletion.
+	if p.log.StartOffset() > start && p.config.Load().commitRequiresFlush() { // The next fetch acknowledges the deletion.
 		_ = p.syncStartOffset() // It handles its own errors.
 	}
 	if flush && p.config.Load().commitRequiresFlush() {
@@ -89,7 +89,7 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs
 	if err == nil {
 		err = p.log.AppendAsFollower(now, records, epochs...)
 	}
-	end := p.LogEndOffset()
+	end := p.log.EndOffset()
 	if err == nil {
 		p.log.Backdate(now, f.WriteAge)
 		return p.stepStateMachineLocked(now, state.FollowerLogAppended{End: end}).Flush

@@ -38,8 +38,8 @@ func TestFollowerSurvivesEachFailedWrite(t *testing.T) {
 				if p.Err() != nil && follower.log.Len() == 0 {
 					t.Errorf("call %d: the replica is offline without a word: %v", skip, p.Err())
 				}
-				if p.Err() == nil && readValues(t, p, p.LogStartOffset(), replica.Uncommitted) != readValues(t, leader.partition(), p.LogStartOffset(), replica.Uncommitted) {
-					t.Errorf("call %d: the follower has not caught up, it ends at %d", skip, p.LogEndOffset())
+				if p.Err() == nil && readValues(t, p, p.Log().StartOffset(), replica.Uncommitted) != readValues(t, leader.partition(), p.Log().StartOffset(), replica.Uncommitted) {
+					t.Errorf("call %d: the follower has not caught up, it ends at %d", skip, p.Log().EndOffset())
 				}
 			})
 		}
@@ -72,9 +72,9 @@ func TestFollowerGoesOnAfterAFullDisk(t *testing.T) {
 					synctest.Wait()
 					replicateOnce(t, leader, follower)
 				}
-				if end := leader.partition().LogEndOffset(); p.Err() != nil || p.LogEndOffset() != end || p.LogStartOffset() == 0 {
+				if end := leader.partition().Log().EndOffset(); p.Err() != nil || p.Log().EndOffset() != end || p.Log().StartOffset() == 0 {
 					t.Fatalf("write %d, flush.messages=%d: the follower has the offsets %d to %d, want the end %d; error: %v",
-						skip, flushMessages, p.LogStartOffset(), p.LogEndOffset(), end, p.Err())
+						skip, flushMessages, p.Log().StartOffset(), p.Log().EndOffset(), end, p.Err())
 				}
 			})
 		}

@@ -321,7 +321,7 @@ func replicateOnce(t testing.TB, l, f *testBroker) {
 		}
 		if follower.OnFetchResponse(now, got, nil) {
 			follower.OnLeaderOffsetsReceived(now, state.LeaderOffsetsReceived{
-				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().LogStartOffset(), End: l.partition().LogEndOffset(),
+				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().Log().StartOffset(), End: l.partition().Log().EndOffset(),
 			})
 		}
 		return

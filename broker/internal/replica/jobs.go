@@ -59,7 +59,7 @@ func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logsto
 	now := time.Now()
 	p.txns.doubtSalvagedLocked(wasOpen, lost[len(lost)-1].To)
 	if p.internal { // Its coordinator never sees the lost records.
-		p.stepStateMachineLocked(now, state.LossNoticed{End: p.LogEndOffset()})
+		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset()})
 	}
 	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 	p.abortSourceTxnsLocked(now)

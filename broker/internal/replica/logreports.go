@@ -69,14 +69,14 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	c := p.Condition()
 	r.Dir, r.Kept, r.Whole = p.Dir().ID, p.keptAtStart, c.IsWhole()
 	// Compaction sees only committed records, and its horizon is synced before the log has a gap. The high watermark is stored later.
-	compacted := min(p.log.Horizon().Values, p.LogEndOffset())
-	isUnverified := c.IsUnverifiedAt(p.LogEndOffset())
+	compacted := min(p.log.Horizon().Values, p.log.EndOffset())
+	isUnverified := c.IsUnverifiedAt(p.log.EndOffset())
 	r.Log = logreport.Log{
-		End: p.LogEndOffset(), HighWatermark: max(p.HighWatermark(), compacted),
+		End: p.log.EndOffset(), HighWatermark: max(p.log.HighWatermark(), compacted),
 		Damaged: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
-		Lacking: c.LacksRecords(), Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
+		Lacking: c.LacksRecords(), Purged: p.log.StartOffset() == p.log.EndOffset() && p.log.Size() > 0,
 	}
-	holes := append(p.log.Holes(), p.opt.losses.recentFrom(p.ID(), p.LogStartOffset())...)
+	holes := append(p.log.Holes(), p.opt.losses.recentFrom(p.ID(), p.log.StartOffset())...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
 	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
 		epoch := p.log.EpochForOffset(end - 1)
@@ -85,21 +85,8 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		}
 		_, start := p.log.EndOffsetForEpoch(epoch - 1)
 		start = max(min(start, end-1), 0)
-		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: start, Unseen: end - p.endOfSeenBatches(start, end, holes)})
+		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: start, Unseen: end - p.log.EndOfSeenBatches(start, end, holes)})
 		end = start
 	}
 	return true
-}
-
-// endOfSeenBatches returns where the holes begin that end the offsets [from, to), or "to". It reads nothing, because the disk may hang.
-func (p *Partition) endOfSeenBatches(from, to int64, holes []logstore.Hole) int64 {
-	hasGaps := p.log.MayBeCompacted()
-	for from < to {
-		i := slices.IndexFunc(holes, func(h logstore.Hole) bool { return h.From < to && (to <= h.To || hasGaps && from < h.To) })
-		if i < 0 {
-			return to
-		}
-		to = holes[i].From
-	}
-	return from
 }

@@ -25,7 +25,7 @@ func TestReportCountsCompactedOffsetsAsCommittedAfterAPowerCut(t *testing.T) {
 		a.write("key=1", "key=2", "key=3")
 		const endOfGap = 2
 		a.compactAway(time.Minute)
-		for range a.partition().LogEndOffset() {
+		for range a.partition().Log().EndOffset() {
 			replicateOnce(t, a, b)
 			synctest.Wait() // For the sync.
 		}
@@ -35,7 +35,7 @@ func TestReportCountsCompactedOffsetsAsCommittedAfterAPowerCut(t *testing.T) {
 		b.fault = vfs.NewFaultFS(b.mem)
 		b.start()
 		report := logreport.Report{TopicID: id1}
-		if !b.partition().DescribeLog(&report) || report.End != a.partition().LogEndOffset() || report.HighWatermark < endOfGap {
+		if !b.partition().DescribeLog(&report) || report.End != a.partition().Log().EndOffset() || report.HighWatermark < endOfGap {
 			t.Errorf("the replica reports %+v", report.Log)
 		}
 	})

@@ -115,7 +115,7 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 
 // LostSinceStartup returns the ranges that the replica has given up in this process, unless the log start offset has passed them.
 func (m *Manager) LostSinceStartup(p *Partition) []logstore.Hole {
-	return m.opt.losses.recentFrom(p.ID(), p.LogStartOffset())
+	return m.opt.losses.recentFrom(p.ID(), p.log.StartOffset())
 }
 
 // Throttles returns the rates of this broker.

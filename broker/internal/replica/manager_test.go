@@ -49,7 +49,7 @@ func TestTopicComesAndGoes(t *testing.T) {
 		t.Error("produce to a deleted partition:", err)
 	}
 	h.c.commitMetadata(topicRecords("t", id2, []int32{1}, []int32{1})...)
-	if fresh := h.partition(); fresh.LogEndOffset() != 0 || fresh.TopicID() != id2 {
+	if fresh := h.partition(); fresh.Log().EndOffset() != 0 || fresh.ID().TopicID != id2 {
 		t.Error("the new topic has the old one's records")
 	}
 	want := []string{

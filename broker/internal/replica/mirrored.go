@@ -79,7 +79,7 @@ func (p *Partition) AsMirror() (MirrorLog, bool) {
 
 // CheckWritable returns the reason why Append would fail now, or nil.
 func (m MirrorLog) CheckWritable(now time.Time) error {
-	return m.change(func() error { return m.checkMayAppendLocked(now, m.Partition.LogEndOffset(), 1) })
+	return m.change(func() error { return m.checkMayAppendLocked(now, m.Partition.log.EndOffset(), 1) })
 }
 
 // change calls do under the partition's lock, unless m is out of date.
@@ -112,7 +112,7 @@ func (m MirrorLog) checkMayAppendLocked(now time.Time, end int64, sizeBytes int)
 	if err := p.useMirror().restartLocked(now); err != nil {
 		return err
 	}
-	if end != p.LogEndOffset() {
+	if end != p.log.EndOffset() {
 		return errMirrorChanged
 	}
 	if err := p.owner.state.CheckAppendAllowed(true); err != nil {
@@ -199,7 +199,7 @@ func (m MirrorLog) checkMarkersLocked(batches []byte) error {
 // AdvanceStart deletes the committed records below an offset.
 func (m MirrorLog) AdvanceStart(now time.Time, start int64) error {
 	p := m.Partition
-	return m.change(func() error { return p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) })
+	return m.change(func() error { return p.advanceLeaderStartLocked(now, min(start, p.log.HighWatermark())) })
 }
 
 // ReplicaStarts returns the lowest log start of the replicas that may be elected, and the highest one of any follower. 0 is unknown.
@@ -209,7 +209,7 @@ func (m MirrorLog) ReplicaStarts() (lowest, highest int64) {
 		return 0, 0
 	}
 	defer p.owner.Unlock()
-	lowest = p.LogStartOffset()
+	lowest = p.log.StartOffset()
 	for _, f := range p.owner.state.FollowerProgress() {
 		if highest = max(highest, f.LogStart); slices.Contains(p.view.Load().ISR, f.ID) || p.owner.state.IsEligible(f.ID) {
 			lowest = min(lowest, max(f.LogStart, 0))
@@ -221,7 +221,7 @@ func (m MirrorLog) ReplicaStarts() (lowest, highest int64) {
 // CheckNoOwnTxn returns an error while a producer of this cluster has an open transaction from before the mirror.
 func (m MirrorLog) CheckNoOwnTxn() error {
 	// The stable offset does not show a transaction whose records are deleted, but its marker still comes.
-	if p := m.Partition; p.log.FirstUnstableOffset() < p.LogEndOffset() && len(p.txns.listOpen()) > 0 {
+	if p := m.Partition; p.log.FirstUnstableOffset() < p.log.EndOffset() && len(p.txns.listOpen()) > 0 {
 		return errOwnTxnOpen
 	}
 	return nil
@@ -230,7 +230,7 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 // MayHaveForgottenOwnTxn reports whether CheckNoForgottenOwnTxn is needed. Other leaders must not wait for the bucket.
 func (m MirrorLog) MayHaveForgottenOwnTxn() bool {
 	start, local := m.Partition.log.StartOffsets()
-	return start < local && (local == m.Partition.LogEndOffset() || m.Partition.Condition().LastLoss != nil)
+	return start < local && (local == m.Partition.log.EndOffset() || m.Partition.Condition().LastLoss != nil)
 }
 
 // CheckNoForgottenOwnTxn returns ErrTxnAtDamage if the log has lost the end of a transaction from before the mirror.
@@ -436,7 +436,7 @@ func (s *mirrorState) answerRetry(in []byte, refusal error) (AppendResult, error
 	if !found {
 		return AppendResult{}, refusal
 	}
-	return AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: a.TimestampMs, LogStart: p.LogStartOffset(), Duplicate: true, Resignations: p.resignations.Load()}, nil
+	return AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: a.TimestampMs, LogStart: p.log.StartOffset(), Duplicate: true, Resignations: p.resignations.Load()}, nil
 }
 
 // updateMirrorLink applies one setting ahead of the others and of the replica's role. One image may have both a new
@@ -499,7 +499,7 @@ func (s *mirrorState) abortTxnsLocked(now time.Time) error {
 func (s *mirrorState) awaitsOwnTxn(mirrored producer.SnapshotEntry) bool {
 	p := s.replica
 	_, isOpen := p.log.OpenTransaction(mirrored.ProducerID - batch.MirrorProducerStep)
-	return isOpen && mirrored.LastOffset < p.LogStartOffset()
+	return isOpen && mirrored.LastOffset < p.log.StartOffset()
 }
 
 func newAbortMarker(e producer.SnapshotEntry, now time.Time) batch.Batch {
@@ -517,6 +517,6 @@ func (s *mirrorState) skipsMarkerLocked(b batch.Batch) (logstore.AppendResult, b
 	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || len(p.StoredLosses()) > 0) {
 		isOpen = true
 	}
-	last := p.LogEndOffset() - 1 // The caller waits for the commit of an earlier try.
+	last := p.log.EndOffset() - 1 // The caller waits for the commit of an earlier try.
 	return logstore.AppendResult{Base: last, Last: last, Duplicate: true}, !isOpen
 }

@@ -7,13 +7,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // This file takes a replica offline when its log or its disk fails.
-
-// isDiskFull reports whether err is a lack of disk space, after which the log still works.
-func (p *Partition) isDiskFull(err error) bool { return vfs.IsNoSpace(err) && p.log.Err() == nil }
 
 // HandleLogError takes the replica offline if its log has failed permanently. It returns the error that
 // the caller should put in its response.
@@ -32,7 +28,7 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	if p.offline.CompareAndSwap(nil, off) {
 		if dirErr == nil { // The directory has its own message.
 			p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
-				p.LogAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())...)
+				p.LogAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.log.EndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())...)
 		}
 		p.owner.waits.failAll(off)
 		p.watches.notifyPartitionChanged(changedRole)

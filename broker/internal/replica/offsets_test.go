@@ -115,13 +115,13 @@ func TestDeleteRecords(t *testing.T) {
 			low <- n
 		}()
 		synctest.Wait()
-		if p.LogStartOffset() != 3 || len(low) != 0 {
-			t.Fatalf("log start %d, answered %d", p.LogStartOffset(), len(low))
+		if p.Log().StartOffset() != 3 || len(low) != 0 {
+			t.Fatalf("log start %d, answered %d", p.Log().StartOffset(), len(low))
 		}
 		replicateOnce(t, a, b)
 		replicateOnce(t, a, b)
-		if got := <-low; got != 3 || b.partition().LogStartOffset() != 3 {
-			t.Errorf("low watermark %d, follower's start %d", got, b.partition().LogStartOffset())
+		if got := <-low; got != 3 || b.partition().Log().StartOffset() != 3 {
+			t.Errorf("low watermark %d, follower's start %d", got, b.partition().Log().StartOffset())
 		}
 		var lost *replica.NotLeaderError
 		if _, err := b.partition().DeleteRecords(t.Context(), 0); !errors.As(err, &lost) {
@@ -150,8 +150,8 @@ func TestAcknowledgedDeleteRecordsSurvivesAPowerCut(t *testing.T) {
 	h.mem = h.mem.SimulateCrash(nil, vfs.CrashLoseAll)
 	_ = h.m.CloseUncleanly()
 	h.fault = vfs.NewFaultFS(h.mem)
-	if h.start(); h.partition().LogStartOffset() != 2 {
-		t.Errorf("the log starts at %d", h.partition().LogStartOffset())
+	if h.start(); h.partition().Log().StartOffset() != 2 {
+		t.Errorf("the log starts at %d", h.partition().Log().StartOffset())
 	}
 }
 

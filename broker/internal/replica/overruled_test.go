@@ -51,8 +51,8 @@ func TestEmptyFollowerCopiesWhatTheLeaderHasBelowItsStart(t *testing.T) {
 				for range 4 {
 					replicateOnce(t, a, b)
 				}
-				if got := b.partition(); got.LogStartOffset() != tc.want || got.LogEndOffset() != 3 {
-					t.Errorf("the follower holds [%d, %d)", got.LogStartOffset(), got.LogEndOffset())
+				if got := b.partition(); got.Log().StartOffset() != tc.want || got.Log().EndOffset() != 3 {
+					t.Errorf("the follower holds [%d, %d)", got.Log().StartOffset(), got.Log().EndOffset())
 				}
 				if log := b.log.String(); strings.Contains(log, "records were truncated") || strings.Contains(log, "cut off") {
 					t.Errorf("the follower had no records, but logs: %s", &b.log)

@@ -89,9 +89,6 @@ func (p *Partition) Topic() string { return p.topic }
 // Index returns the partition's number.
 func (p *Partition) Index() int32 { return p.number }
 
-// TopicID returns the topic's id.
-func (p *Partition) TopicID() [16]byte { return p.id }
-
 // ID returns the topic id and the number.
 func (p *Partition) ID() logreport.PartitionID {
 	return logreport.PartitionID{TopicID: p.id, Partition: p.number}
@@ -105,26 +102,6 @@ func (p *Partition) Condition() state.Condition { return p.view.Load().Condition
 
 // Config returns the topic's configuration.
 func (p *Partition) Config() TopicConfig { return *p.config.Load() }
-
-// LogStartOffset returns the first readable offset, on disk or in the bucket.
-func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
-
-// LogEndOffset returns the offset of the next record.
-func (p *Partition) LogEndOffset() int64 { return p.log.EndOffset() }
-
-// HighWatermark returns the first offset that is not committed.
-func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark() }
-
-// LastStableOffset returns the last stable offset. No record below it belongs to an open transaction.
-func (p *Partition) LastStableOffset() int64 {
-	stable := p.log.LastStableOffset()
-	// The log never reports a last stable offset below its local start offset. However, an unclean election
-	// can reopen a transaction that began in tiered storage.
-	if start := p.LogStartOffset(); start < stable && stable <= p.log.LocalStartOffset() {
-		return min(stable, max(start, p.log.FirstUnstableOffset()))
-	}
-	return stable
-}
 
 // Err returns why the replica is offline, or nil.
 func (p *Partition) Err() error {
@@ -167,7 +144,7 @@ func (p *Partition) IsJournal() bool { return isJournal(p.topic, p.opt.SchemasTo
 // StoredLosses returns what any leader of the partition has given up, unless the log start offset has passed it.
 func (p *Partition) StoredLosses() StoredLosses {
 	all := (*p.opt.losses.stored.Load())[p.ID()]
-	return slices.DeleteFunc(slices.Clone(all), func(l logreport.Loss) bool { return l.To <= p.LogStartOffset() })
+	return slices.DeleteFunc(slices.Clone(all), func(l logreport.Loss) bool { return l.To <= p.log.StartOffset() })
 }
 
 func (p *Partition) requestRefresh() { p.opt.caretakers[p.Dir()].needsRefresh.Store(true) }

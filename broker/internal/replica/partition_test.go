@@ -174,7 +174,7 @@ func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 			replicateOnce(t, c.homes[1], c.homes[0])
 		}
 		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
-		if p.HighWatermark() <= a.Last {
+		if p.Log().HighWatermark() <= a.Last {
 			t.Fatal("the replacement is not committed")
 		}
 		var lost *replica.NotLeaderError
@@ -283,8 +283,8 @@ func TestFollowerBeginsAtTheLeadersStart(t *testing.T) {
 			replicateOnce(t, a, b)
 			time.Sleep(2 * time.Second)
 		}
-		if got := b.partition(); got.LogStartOffset() != 2 || got.LogEndOffset() != 3 {
-			t.Errorf("follower holds [%d, %d)", got.LogStartOffset(), got.LogEndOffset())
+		if got := b.partition(); got.Log().StartOffset() != 2 || got.Log().EndOffset() != 3 {
+			t.Errorf("follower holds [%d, %d)", got.Log().StartOffset(), got.Log().EndOffset())
 		}
 	})
 }
@@ -307,7 +307,7 @@ func TestISRIsProposed(t *testing.T) {
 			t.Fatal(diff)
 		}
 		p.OnAlterPartitionResponse(time.Now(), state.AlterPartitionResponseReceived{Proposal: 1, PartitionEpoch: 1, ISR: []int32{1}})
-		if got := p.HighWatermark(); got != 1 {
+		if got := p.Log().HighWatermark(); got != 1 {
 			t.Error("high watermark after the shrinking:", got)
 		}
 		replicateOnce(t, a, b)
@@ -423,8 +423,8 @@ func TestTransactions(t *testing.T) {
 	if got := readValues(t, p, 0, replica.Committed); got != "plain" {
 		t.Errorf("with an open transaction: %q", got)
 	}
-	if p.LastStableOffset() != 1 || p.HighWatermark() != 3 {
-		t.Errorf("stable %d, high watermark %d", p.LastStableOffset(), p.HighWatermark())
+	if reads.LastStableOffset(p) != 1 || p.Log().HighWatermark() != 3 {
+		t.Errorf("stable %d, high watermark %d", reads.LastStableOffset(p), p.Log().HighWatermark())
 	}
 	endTxn(t, p, 5, false)
 	r, err := reads.Fetch(p, time.Now(), reads.Request{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: replica.Committed})
@@ -450,8 +450,8 @@ func TestFollowerCopiesABatchThatATruncationHasSplit(t *testing.T) {
 		p := follower.partition()
 		ask, _, _ := p.NextFetchRequest(time.Now())
 		p.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: ask, Diverging: &state.EpochEndOffset{End: 2}}, nil)
-		if ask.Offset != 3 || p.LogEndOffset() == 3 {
-			t.Fatalf("the log has ended at %d, and ends at %d", ask.Offset, p.LogEndOffset())
+		if ask.Offset != 3 || p.Log().EndOffset() == 3 {
+			t.Fatalf("the log has ended at %d, and ends at %d", ask.Offset, p.Log().EndOffset())
 		}
 		replicateOnce(t, leader, follower)
 		if got, want := storedValues(t, p), storedValues(t, leader.partition()); got != want {
@@ -471,8 +471,8 @@ func TestReadErrorDoesNotSplitABatch(t *testing.T) {
 		ask, _, _ := p.NextFetchRequest(time.Now())
 		follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpRead, Path: "*.log", Err: syscall.ENOMEM, Times: 1})
 		p.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: ask, Diverging: &state.EpochEndOffset{End: 2}}, nil)
-		if p.LogEndOffset() != 3 {
-			t.Errorf("the log ends at %d", p.LogEndOffset())
+		if p.Log().EndOffset() != 3 {
+			t.Errorf("the log ends at %d", p.Log().EndOffset())
 		}
 	})
 }

@@ -10,13 +10,7 @@ import (
 
 // This file has the directory that the metadata must name for one replica. Package move calls the exported methods.
 
-// directoryToAssign returns the directory id that the metadata must name, and whether it names another.
-func (p *Partition) directoryToAssign() (id [16]byte, send bool) {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	return p.directoryToAssignLocked()
-}
-
+// directoryToAssignLocked returns the directory id that the metadata must name, and whether it names another.
 func (p *Partition) directoryToAssignLocked() (id [16]byte, send bool) {
 	d, send := p.owner.state.DirectoryToAssign()
 	if d == state.DirLost {

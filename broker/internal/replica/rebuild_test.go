@@ -96,7 +96,7 @@ func (h *testBroker) compactAway(wait time.Duration) {
 // table returns the keys that a consumer of the whole log ends up with.
 func (h *testBroker) table() map[string]string {
 	table, p := map[string]string{}, h.partition()
-	for b, err := range p.Log().Batches(p.LogStartOffset(), p.LogEndOffset()) {
+	for b, err := range p.Log().Batches(p.Log().StartOffset(), p.Log().EndOffset()) {
 		if err != nil {
 			h.c.t.Fatal(err)
 		}
@@ -139,7 +139,7 @@ func expectSameTable(t *testing.T, leader, follower *testBroker) {
 		replicateOrRebuild(t, leader, follower)
 		time.Sleep(time.Second)
 	}
-	if got, want := follower.table(), leader.table(); !maps.Equal(got, want) || follower.partition().LogEndOffset() != leader.partition().LogEndOffset() {
+	if got, want := follower.table(), leader.table(); !maps.Equal(got, want) || follower.partition().Log().EndOffset() != leader.partition().Log().EndOffset() {
 		t.Errorf("the follower has %.9v, want %.9v\n%s", got, want, &follower.log)
 	}
 }
@@ -238,7 +238,7 @@ func TestRebuildOnADiskWithoutRoomForTwoCopies(t *testing.T) {
 			for step := 0; step < 2 && err == nil; step++ {
 				_, err = r.Step(t.Context())
 			}
-			if isKept := b.partition().LogEndOffset() > 0; isKept != (minISR == 2) || errors.Is(err, logdir.ErrFull) != isKept {
+			if isKept := b.partition().Log().EndOffset() > 0; isKept != (minISR == 2) || errors.Is(err, logdir.ErrFull) != isKept {
 				t.Errorf("with min.insync.replicas=%d, the old log is kept: %t: %v", minISR, isKept, err)
 			}
 			b.fault.ClearRules()

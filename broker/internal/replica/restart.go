@@ -56,8 +56,8 @@ func (m *Manager) UnstoredRestarts() (requests []logreport.RestartRequest) {
 	for log, want := range r.mu.all {
 		p := log.Partition
 		// An empty log may have taken an earlier request. One with new records has found that the source still has them.
-		end := p.LogEndOffset()
-		hasGoneOn := end >= want.To || end != want.From && end > p.LogStartOffset()
+		end := p.log.EndOffset()
+		hasGoneOn := end >= want.To || end != want.From && end > p.log.StartOffset()
 		if current, leads := p.AsMirror(); !leads || current != log || p.useMirror().storedRestart().Covers(want) || hasGoneOn {
 			delete(r.mu.all, log)
 		} else {
@@ -86,7 +86,7 @@ func (m MirrorLog) Missed() (from, to int64) {
 	r, isRequested := requests.mu.all[m]
 	requests.mu.Unlock()
 	if !isRequested {
-		if r = p.useMirror().storedRestart(); !p.useMirror().startsBelowRestart() && p.LogStartOffset() < r.To {
+		if r = p.useMirror().storedRestart(); !p.useMirror().startsBelowRestart() && p.log.StartOffset() < r.To {
 			return 0, 0 // Later records have these offsets.
 		}
 	}
@@ -107,12 +107,12 @@ func (s *mirrorState) storedRestart() (r logreport.Restart) {
 func (s *mirrorState) startsBelowRestart() bool {
 	p, r := s.replica, s.storedRestart()
 	// The cluster may have gone back to Apache Kafka for a while, and have lost the log there. Its new records must stay.
-	return p.LogStartOffset() < r.To && p.log.EpochForOffset(min(p.LogEndOffset(), r.To)-1) <= r.LeaderEpoch
+	return p.log.StartOffset() < r.To && p.log.EpochForOffset(min(p.log.EndOffset(), r.To)-1) <= r.LeaderEpoch
 }
 
 // isBelowRestart reports whether the whole log lies below a restart that it must take.
 func (s *mirrorState) isBelowRestart() bool {
-	return s.replica.LogEndOffset() < s.storedRestart().To && s.startsBelowRestart()
+	return s.replica.log.EndOffset() < s.storedRestart().To && s.startsBelowRestart()
 }
 
 // updateRestart must come before a new role or a new link of the same image. It leaves the work on the disk to the fetchers of
@@ -129,12 +129,12 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	if p.view.Load().Role != state.Leader || p.owner.closed {
 		return nil
 	}
-	end, start := p.LogEndOffset(), s.storedRestart().To
+	end, start := p.log.EndOffset(), s.storedRestart().To
 	switch {
 	case !s.startsBelowRestart():
 		return nil
 	case start <= end: // It has copied more than the leader that asked, or a crash has come before the checkpoint of its start.
-		return p.advanceLeaderStartLocked(now, min(start, p.HighWatermark()))
+		return p.advanceLeaderStartLocked(now, min(start, p.log.HighWatermark()))
 	}
 	if hole := p.log.DamageFrom(end - 1); hole != nil { // It may have taken later records, and an empty log would not show that.
 		return hole

@@ -66,8 +66,8 @@ func TestLeaderWithALongerLogDeletesTheRecordsBelowTheRestart(t *testing.T) {
 			replicateOnce(t, c.homes[0], c.homes[1])
 		}
 		c.storeRestart()
-		if p.HandleBackgroundLogChanges(time.Now()); p.LogStartOffset() != 100 || p.HighWatermark() != 102 {
-			t.Errorf("the leader serves the offsets [%d, %d)", p.LogStartOffset(), p.HighWatermark())
+		if p.HandleBackgroundLogChanges(time.Now()); p.Log().StartOffset() != 100 || p.Log().HighWatermark() != 102 {
+			t.Errorf("the leader serves the offsets [%d, %d)", p.Log().StartOffset(), p.Log().HighWatermark())
 		}
 	})
 }

@@ -176,7 +176,7 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 			leader.storeLosses()
 		}
 		leader.wantRanges("before it is accepted", "moldau_replica_unreadable_offsets", offer)
-		if produce(); follower.partition().LogEndOffset() != 7 || readValues(t, leader.partition(), 6, replica.Committed) == "" {
+		if produce(); follower.partition().Log().EndOffset() != 7 || readValues(t, leader.partition(), 6, replica.Committed) == "" {
 			t.Error("appends or other reads have stopped")
 		}
 

@@ -71,7 +71,7 @@ func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.R
 // are in sync.
 func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
-	if l.p.Condition().EndsAtLoss(l.p.LogEndOffset()) {
+	if l.p.Condition().EndsAtLoss(l.p.log.EndOffset()) {
 		// The metadata may lack the loss. The first record after it must be in the log before another replica can lead.
 		o.Acks = AcksLeader
 	}
@@ -89,7 +89,7 @@ func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (
 
 // MayLackCommits implements coordinator.LossReporter.
 func (l *coordinatorLog) MayLackCommits() bool {
-	c, end := l.p.Condition(), l.p.LogEndOffset()
+	c, end := l.p.Condition(), l.p.log.EndOffset()
 	return c.EndsAtLoss(end) || c.IsBeforeLoss(end-1, l.p.log.EpochForOffset)
 }
 
@@ -113,12 +113,12 @@ func (l *coordinatorLog) Err() error {
 }
 
 // LogEndOffset implements coordinator.Log.
-func (l *coordinatorLog) LogEndOffset() int64 { return l.p.LogEndOffset() }
+func (l *coordinatorLog) LogEndOffset() int64 { return l.p.log.EndOffset() }
 
 // CommittedOffset implements coordinator.Log. The offset stops advancing when the leader epoch ends,
 // because another leader may then overwrite the uncommitted records that this coordinator wrote.
 func (l *coordinatorLog) CommittedOffset() int64 {
-	hw := l.p.HighWatermark() // Read before the epoch check, as the epoch may change in between.
+	hw := l.p.log.HighWatermark() // Read before the epoch check, as the epoch may change in between.
 	if l.p.LeaderAndISR().LeaderEpoch == l.epoch {
 		l.committed.Store(hw)
 	}
@@ -144,7 +144,7 @@ const damageRetry = time.Second
 // Replay implements coordinator.Log. At a hole it waits for a repair or a salvage, or until the coordinator
 // resigns because another replica leads.
 func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
-	next, end := l.p.LogStartOffset(), l.p.LogEndOffset()
+	next, end := l.p.log.StartOffset(), l.p.log.EndOffset()
 	for {
 		var err error
 		if next, err = l.replayFrom(ctx, next, end, f); !isErrorOfType[*logstore.DamagedError](err) {

@@ -241,7 +241,7 @@ func (s *simulation) checkInvariants() error {
 			return err
 		}
 		held := s.logValues(p)
-		for offset := range p.HighWatermark() {
+		for offset := range p.Log().HighWatermark() {
 			if was, ok := s.exposed[offset]; ok && was != held[offset] {
 				return fmt.Errorf("broker %d has %q at %d, %q was committed there", h.node, held[offset], offset, was)
 			}
@@ -261,7 +261,7 @@ func (s *simulation) checkInvariants() error {
 
 // logValues returns the record values in the log of p, indexed by offset.
 func (s *simulation) logValues(p *replica.Partition) (out []string) {
-	for b, err := range p.Log().Batches(0, p.LogEndOffset()) {
+	for b, err := range p.Log().Batches(0, p.Log().EndOffset()) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -301,8 +301,8 @@ func (s *simulation) recoverAndCheck() error {
 	p := s.partitionMetadata()
 	want := s.logValues(s.homes[p.Leader-1].partition())
 	for _, h := range s.homes {
-		if got := s.logValues(h.partition()); !slices.Equal(got, want) || h.partition().HighWatermark() != int64(len(want)) {
-			return fmt.Errorf("broker %d holds %q up to %d, the leader %q", h.node, got, h.partition().HighWatermark(), want)
+		if got := s.logValues(h.partition()); !slices.Equal(got, want) || h.partition().Log().HighWatermark() != int64(len(want)) {
+			return fmt.Errorf("broker %d holds %q up to %d, the leader %q", h.node, got, h.partition().Log().HighWatermark(), want)
 		}
 	}
 	if len(p.ISR) != 3 {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -150,14 +149,14 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	case state.ToBucket:
 		err = p.owner.bucketStart.ResetLog()
 	default:
-		if t.Offset, err = p.startOfBatch(t.Offset); err == nil {
+		if t.Offset, err = p.log.StartOfBatch(t.Offset); err == nil {
 			err = truncate(t.Offset)
 		}
 	}
 	// After a failure, the next fetch triggers the same truncation again. The exception is a log without
 	// leader epochs, because the leader cannot detect that such a log has diverged.
 	isRepeated := t.Kind != state.To || p.log.LastEpoch() >= 0
-	if p.isDiskFull(err) && isRepeated {
+	if p.log.IsDiskFull(err) && isRepeated {
 		defer p.setFullLocked(now, true)
 	} else if err != nil {
 		_ = p.handleLogErrorLocked(err)
@@ -171,36 +170,17 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		}
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.LogAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
-	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.log.LocalStartOffset(), End: p.LogEndOffset()})
+	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.log.StartOffset(), LocalStart: p.log.LocalStartOffset(), End: p.log.EndOffset()})
 	if damaged := p.log.Damage() != nil; damaged != p.Condition().IsCorrupt {
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: damaged})
 	}
-}
-
-// startOfBatch returns the base offset of the batch that contains offset, or offset itself if there is no such
-// batch. A leader whose log has diverged can name an offset in the middle of a local batch. Truncation removes
-// the whole batch, so the follower must fetch again from the batch's base offset.
-func (p *Partition) startOfBatch(offset int64) (int64, error) {
-	start := p.log.LocalStartOffset()
-	if offset <= start || offset >= p.LogEndOffset() {
-		return offset, nil
-	}
-	for b, err := range p.log.Batches(offset, offset+1) { // It checks the base offset of a batch that begins elsewhere.
-		if err == nil {
-			return max(min(b.BaseOffset(), offset), start), nil
-		}
-		if isErrorOfType[*logstore.StorageError](err) { // A hole stays, and its repair brings the first offsets.
-			return 0, err
-		}
-	}
-	return offset, nil
 }
 
 // beginLeaderEpochLocked runs before the first append of a leader epoch.
 func (p *Partition) beginLeaderEpochLocked(now time.Time) {
 	afterLoss := p.Condition().LeadsAfterLoss
 	if afterLoss {
-		p.stepStateMachineLocked(now, state.LossNoticed{End: p.LogEndOffset(), AtEpochStart: true})
+		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset(), AtEpochStart: true})
 	}
 	p.txns.inheritLocked(afterLoss)
 	if len(p.log.OpenTransactions()) == 0 { // Otherwise the next startup must doubt them again. An idle log may never append.
@@ -213,7 +193,7 @@ func (p *Partition) limitHorizonLocked() {
 	if p.owner.state.IsIncomplete() {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"replica was elected without all records that compaction had seen, so keys whose newest value is lost may lack their older value too",
-			p.LogAttrs(slog.Int64("log_end", p.LogEndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsCutOff.Attr())...)
+			p.LogAttrs(slog.Int64("log_end", p.log.EndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsCutOff.Attr())...)
 	}
 	if err := p.log.LimitHorizon(); err != nil {
 		_ = p.handleLogErrorLocked(err)
@@ -234,8 +214,8 @@ func (p *Partition) advanceLeaderStartLocked(now time.Time, offset int64) error 
 	if err := p.log.AdvanceStartOffset(offset); err != nil {
 		return p.handleLogErrorLocked(err)
 	}
-	p.started.Store(p.LogStartOffset())
-	p.stepStateMachineLocked(now, state.LogStartAdvanced{Start: p.LogStartOffset()})
+	p.started.Store(p.log.StartOffset())
+	p.stepStateMachineLocked(now, state.LogStartAdvanced{Start: p.log.StartOffset()})
 	return nil
 }
 
@@ -245,7 +225,7 @@ func (p *Partition) advanceLeaderStartLocked(now time.Time, offset int64) error 
 func (p *Partition) finishLeaderAppendLocked(now time.Time, err error) error {
 	// Report the new end offset even on error, because the log may have failed after writing
 	// the batch.
-	if end := p.LogEndOffset(); end > p.owner.state.LogEndOffset() {
+	if end := p.log.EndOffset(); end > p.owner.state.LogEndOffset() {
 		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
 	}
 	switch {

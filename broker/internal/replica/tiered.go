@@ -48,7 +48,7 @@ func (p tieredReplica) ExpireRecords(now time.Time, epoch int32, start int64) {
 	if p.owner.closed || !p.tiered.LeadsIn(epoch) {
 		return
 	}
-	_ = p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) // It handles its own errors.
+	_ = p.advanceLeaderStartLocked(now, min(start, p.log.HighWatermark())) // It handles its own errors.
 }
 
 func (p tieredReplica) BeginAt(now time.Time, start *tiering.Start) {

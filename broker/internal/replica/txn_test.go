@@ -173,7 +173,7 @@ func TestLateAbortWaitsForItsLocalNamesake(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.ExpectSourceTxns()
-	if produce(7, 1); p.LogEndOffset() != 3 {
+	if produce(7, 1); p.Log().EndOffset() != 3 {
 		t.Error("the abort has come within the local transaction")
 	}
 	endTxn(t, p, 7, true)

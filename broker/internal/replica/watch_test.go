@@ -127,8 +127,8 @@ func TestRetentionWaitsForTheController(t *testing.T) {
 		mustProduce(t, h.partition(), "a")
 		for want, isCutOff := range []bool{true, false} {
 			h.m.Options().IsCutOff = func() bool { return isCutOff }
-			if h.runFor(11 * time.Minute); h.partition().LogStartOffset() != int64(want) {
-				t.Errorf("cut off %v: the log starts at %d", isCutOff, h.partition().LogStartOffset())
+			if h.runFor(11 * time.Minute); h.partition().Log().StartOffset() != int64(want) {
+				t.Errorf("cut off %v: the log starts at %d", isCutOff, h.partition().Log().StartOffset())
 			}
 		}
 	})
@@ -184,7 +184,7 @@ func TestWatchAndRead(t *testing.T) {
 					t.Error(err)
 					break
 				}
-				if next += int64(len(parseBatches(t, takeRecordBytes(t, r)))); next < total && next == p.HighWatermark() {
+				if next += int64(len(parseBatches(t, takeRecordBytes(t, r)))); next < total && next == p.Log().HighWatermark() {
 					<-w.WakeupChan()
 					w.DrainChangedPartitions(nil)
 				}

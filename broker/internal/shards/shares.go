@@ -55,7 +55,7 @@ func newShares(o Options, groups *Groups) *Shares {
 // that fails, the share coordinator tries again later.
 func (s *Shares) pruneLog(partition int32, end int64, timeout time.Duration) {
 	p, err := s.replicas.Partition(settings.ShareStateTopic, partition)
-	if err != nil || end <= p.LogStartOffset() {
+	if err != nil || end <= p.Log().StartOffset() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)

@@ -154,12 +154,12 @@ func (p *sharePartition) checkCapacityAndRecordsLocked(s *groupSettings) (hasRoo
 	if p.window == nil {
 		return false, false
 	}
-	p.window.ArchiveDeletedOffsets(p.replica.LogStartOffset())
+	p.window.ArchiveDeletedOffsets(p.replica.Log().StartOffset())
 	next, ok := p.window.NextAcquirableOffset(s.DeliveryPolicy)
 	if s.isolation == replica.Committed {
-		return ok, ok && next < p.replica.LastStableOffset()
+		return ok, ok && next < reads.LastStableOffset(p.replica)
 	}
-	return ok, ok && next < p.replica.HighWatermark()
+	return ok, ok && next < p.replica.Log().HighWatermark()
 }
 
 // wakeNextFetchLocked wakes the fetch that has waited longest, if the partition has records. That

@@ -287,7 +287,7 @@ func (p *sharePartition) restoreInFlightWindow(state kmsg.ReadShareGroupStateRes
 // are older than the duration.
 func (p *sharePartition) chooseStartOffset(reset string) (int64, error) {
 	if reset == "earliest" {
-		return p.replica.LogStartOffset(), nil
+		return p.replica.Log().StartOffset(), nil
 	}
 	options := reads.ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	latest, err := reads.ListOffset(p.replica, reads.Latest, options)

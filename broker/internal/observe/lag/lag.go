@@ -133,7 +133,7 @@ func ReadHighWatermark(r *replica.Partition) (offset int64, ok bool) {
 
 // FindLocalReplica returns this broker's replica of a partition, or nil.
 func FindLocalReplica(replicas ReplicaFinder, t *controller.Topic, partition int32) *replica.Partition {
-	if r, err := replicas.Partition(t.Name, partition); err == nil && r.TopicID() == t.ID {
+	if r, err := replicas.Partition(t.Name, partition); err == nil && r.ID().TopicID == t.ID {
 		return r
 	}
 	return nil

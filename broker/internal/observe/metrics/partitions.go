@@ -57,7 +57,7 @@ func effectiveMinISR(p scrapedPartition) int {
 func oneIfUnderMinISR(p scrapedPartition) int { return boolToInt(len(p.ISR) < effectiveMinISR(p)) }
 func oneIfAtMinISR(p scrapedPartition) int    { return boolToInt(len(p.ISR) == effectiveMinISR(p)) }
 func logSizeBytes(p scrapedPartition) int64   { return p.replica.Log().Size() }
-func logStartOffset(p scrapedPartition) int64 { return p.replica.LogStartOffset() }
+func logStartOffset(p scrapedPartition) int64 { return p.replica.Log().StartOffset() }
 
 func highWatermark(p scrapedPartition) float64 {
 	if offset, ok := lag.ReadHighWatermark(p.replica); ok {

@@ -117,7 +117,7 @@ func partitionMetrics() []*metricDefinition {
 		{jmx: "kafka_log_log_logstartoffset", help: "Log start offset of this replica.", from: perPartitionMetric(hasLocalReplica, logStartOffset)},
 		{
 			jmx: "kafka_log_log_logendoffset", help: "Log end offset of this replica.",
-			from: perPartitionMetric(hasLocalReplica, func(p scrapedPartition) int64 { return p.replica.LogEndOffset() }),
+			from: perPartitionMetric(hasLocalReplica, func(p scrapedPartition) int64 { return p.replica.Log().EndOffset() }),
 		},
 	}
 }

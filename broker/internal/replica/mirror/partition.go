@@ -110,8 +110,8 @@ func (p *partition) retire() {
 func (p *partition) localLog() follow.Log {
 	r := p.log.Partition
 	for {
-		end := r.LogEndOffset() // Retry if the end moves, because another goroutine may restart the log.
-		if log := (follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset()}); log.End == end {
+		end := r.Log().EndOffset() // Retry if the end moves, because another goroutine may restart the log.
+		if log := (follow.Log{HighWatermark: r.Log().HighWatermark(), Start: r.Log().StartOffset(), End: r.Log().EndOffset()}); log.End == end {
 			return log
 		}
 	}
@@ -298,7 +298,7 @@ func (p *partition) advanceStartLocked(now time.Time, allowed int64) {
 		return
 	}
 	log := p.localLog()
-	if start := p.mu.state.LimitStart(now, log, p.log.Partition.LastStableOffset(), allowed); start > log.Start {
+	if start := p.mu.state.LimitStart(now, log, reads.LastStableOffset(p.log.Partition), allowed); start > log.Start {
 		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint, and a failed log reports its own error.
 	}
 }
@@ -351,7 +351,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	log = p.localLog()
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: log.Start, End: log.End,
-		Committed: log.HighWatermark, Stable: min(p.log.Partition.LastStableOffset(), log.HighWatermark), HasCorruptRange: p.log.HasHole(), LostEnd: p.log.LostEnd(),
+		Committed: log.HighWatermark, Stable: min(reads.LastStableOffset(p.log.Partition), log.HighWatermark), HasCorruptRange: p.log.HasHole(), LostEnd: p.log.LostEnd(),
 		CompactedEnd: p.log.CompactedEnd(),
 	}
 	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()

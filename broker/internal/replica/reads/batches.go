@@ -137,8 +137,8 @@ func limitOf(i replica.IsolationLevel) logstore.ReadLimit {
 
 // LastBatch returns a copy of the last batch of the log, or nil if there is none. The error may be ErrLoading.
 func LastBatch(p *replica.Partition) (last batch.Batch, err error) {
-	end := p.LogEndOffset()
-	if end == p.LogStartOffset() {
+	end := p.Log().EndOffset()
+	if end == p.Log().StartOffset() {
 		return nil, nil
 	}
 	if p.Dir().IsStalled() {
@@ -162,7 +162,7 @@ func LastBatch(p *replica.Partition) (last batch.Batch, err error) {
 // CommittedEnd returns the high watermark if this replica is the leader in the given epoch. It fails until the high
 // watermark has reached the start of that epoch, because the previous leader may have committed more.
 func CommittedEnd(p *replica.Partition, epoch int32) (int64, error) {
-	hw := p.HighWatermark() // Fetch it first, so that the check below detects a leader change in between.
+	hw := p.Log().HighWatermark() // Fetch it first, so that the check below detects a leader change in between.
 	if err := checkReadable(p, epoch, false); err != nil {
 		return 0, err
 	}

@@ -77,7 +77,7 @@ func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, by
 		if offset <= h.From {
 			break
 		}
-		if repair.MayHideEndOfEpoch(p.Log(), holes[i:], p.LogEndOffset(), lastEpoch) {
+		if repair.MayHideEndOfEpoch(p.Log(), holes[i:], p.Log().EndOffset(), lastEpoch) {
 			return &logstore.DamagedError{Dir: p.Log().Dir(), From: h.From, To: h.To}
 		}
 	}
@@ -104,7 +104,7 @@ func readForRepair(p *replica.Partition, q Request) (Result, error) {
 	}
 	log := p.Log().View()
 	defer log.Release()
-	r := Result{HighWatermark: p.HighWatermark(), Stable: p.LastStableOffset(), LogStart: p.LogStartOffset(), End: p.LogEndOffset()}
+	r := Result{HighWatermark: p.Log().HighWatermark(), Stable: LastStableOffset(p), LogStart: p.Log().StartOffset(), End: p.Log().EndOffset()}
 	span, err := log.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: true})
 	if err == nil {
 		if err = span.Load(); err != nil {

@@ -179,7 +179,7 @@ func readWithoutRetry(p *replica.Partition, now time.Time, q Request) (Result, e
 	defer log.Release()
 	r := Result{
 		HighWatermark: log.Offset(logstore.ToHighWatermark), Stable: log.Offset(logstore.ToLastStable),
-		LogStart: p.LogStartOffset(), End: log.Offset(logstore.ToEnd),
+		LogStart: p.Log().StartOffset(), End: log.Offset(logstore.ToEnd),
 	}
 	if v := p.LeaderAndISR(); v.Role == state.Follower && q.Offset > r.End && (!v.InSync || q.Offset <= p.LeaderHighWatermark()) {
 		// The offset may be valid on the leader. Do not return OFFSET_OUT_OF_RANGE, because some clients would

@@ -53,15 +53,15 @@ func ListOffset(p *replica.Partition, timestampMs int64, o ListOffsetOptions) (L
 		return notFound, err
 	}
 	v := p.LeaderAndISR()
-	limit := p.LogEndOffset()
+	limit := p.Log().EndOffset()
 	var lagging error
 	if o.Client {
-		limit = p.HighWatermark()
+		limit = p.Log().HighWatermark()
 		if v.EpochStart > limit {
 			lagging = &replica.OffsetNotAvailableError{HighWatermark: limit, EpochStart: v.EpochStart}
 		}
 		if o.Isolation == replica.Committed {
-			limit = p.LastStableOffset()
+			limit = LastStableOffset(p)
 		}
 	}
 	var found ListOffsetResult
@@ -74,7 +74,7 @@ func ListOffset(p *replica.Partition, timestampMs int64, o ListOffsetOptions) (L
 		}
 		return ListOffsetResult{limit, -1, v.LeaderEpoch}, nil
 	case Earliest, EarliestLocal:
-		start := p.LogStartOffset()
+		start := p.Log().StartOffset()
 		if timestampMs == EarliestLocal {
 			start = p.Log().LocalStartOffset()
 		}
@@ -148,5 +148,16 @@ func FollowerLag(p *replica.Partition) int64 {
 	if p.LeaderAndISR().Role != state.Follower {
 		return 0
 	}
-	return max(p.LeaderHighWatermark()-p.LogEndOffset(), 0)
+	return max(p.LeaderHighWatermark()-p.Log().EndOffset(), 0)
+}
+
+// LastStableOffset returns the last stable offset. No record below it belongs to an open transaction.
+func LastStableOffset(p *replica.Partition) int64 {
+	stable := p.Log().LastStableOffset()
+	// The log never reports a last stable offset below its local start offset. However, an unclean election
+	// can reopen a transaction that began in tiered storage.
+	if start := p.Log().StartOffset(); start < stable && stable <= p.Log().LocalStartOffset() {
+		return min(stable, max(start, p.Log().FirstUnstableOffset()))
+	}
+	return stable
 }

@@ -29,7 +29,7 @@ const maxSkippedBatches = 32
 func BatchTimestampAtOffset(p *replica.Partition, offset int64) int64 {
 	log := p.Log().View()
 	defer log.Release()
-	if offset = max(offset, p.LogStartOffset()); offset >= log.Offset(logstore.ToHighWatermark) {
+	if offset = max(offset, p.Log().StartOffset()); offset >= log.Offset(logstore.ToHighWatermark) {
 		return NoNextRecord
 	}
 	for range maxSkippedBatches {

@@ -73,7 +73,7 @@ func (r *Rebuild) Step(ctx context.Context) (progress bool, err error) {
 
 func (r *Rebuild) step(ctx context.Context) (progress bool, err error) {
 	p := r.p
-	isTiered := p.Config().Log.Tiered || p.LogStartOffset() < p.Log().LocalStartOffset()
+	isTiered := p.Config().Log.Tiered || p.Log().StartOffset() < p.Log().LocalStartOffset()
 	var noRoom error
 	if r.files == nil && !isTiered {
 		noRoom = r.checkRoom()
@@ -173,7 +173,7 @@ func (r *Rebuild) finishIfComplete() error {
 	if !p.PlanCopy(r.copy).IsComplete {
 		return nil
 	}
-	log.SetHighWatermark(max(log.HighWatermark(), p.HighWatermark()))
+	log.SetHighWatermark(max(log.HighWatermark(), p.Log().HighWatermark()))
 	if err := r.files.Sync(); err != nil { // Before the locks, which the switch then needs only for a moment.
 		return err
 	}

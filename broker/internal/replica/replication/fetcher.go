@@ -244,7 +244,7 @@ func (f *fetcher) pause(p *replica.Partition, until time.Time) {
 // updateSessionPartition adds the partition to the fetch session or updates its fetch parameters. If the
 // partition should not be fetched from this leader now, it removes the partition from the session.
 func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
-	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
+	key := fetchsession.PartitionKey{TopicID: p.ID().TopicID, Partition: p.Index()}
 	want, retry, ok := p.NextFetchRequest(now)
 	if !ok || want.Leader != f.leader || f.newLogs.isWaiting(p) {
 		f.removeFromSession(p)
@@ -267,7 +267,7 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 }
 
 func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.PartitionKey {
-	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
+	key := fetchsession.PartitionKey{TopicID: p.ID().TopicID, Partition: p.Index()}
 	if id := (partitionID{key.TopicID, key.Partition}); f.parts[id] != nil && f.parts[id].replica == p {
 		delete(f.parts, id)
 		f.session.RemovePartition(key)

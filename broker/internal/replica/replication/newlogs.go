@@ -44,7 +44,7 @@ func (q *newLogQueue) mayAppend(p *replica.Partition, left *int) bool {
 	if q.waits == nil {
 		q.waits, q.byTopic = map[*replica.Partition]bool{}, map[[16]byte][]*replica.Partition{}
 	}
-	topic := p.TopicID()
+	topic := p.ID().TopicID
 	if len(q.byTopic[topic]) == 0 {
 		q.turns = append(q.turns, topic)
 	}

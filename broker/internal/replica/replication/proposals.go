@@ -17,7 +17,7 @@ import (
 
 // LeaderReplica is the leader replica of a partition. *replica.Partition implements it.
 type LeaderReplica interface {
-	TopicID() [16]byte
+	ID() logreport.PartitionID
 	Index() int32
 	OnAlterPartitionResponse(now time.Time, a state.AlterPartitionResponseReceived)
 }
@@ -116,12 +116,12 @@ func (p *ISRChangeSender) sendBatch(ctx context.Context, batch []partitionISRCha
 	}
 	now := time.Now()
 	for _, b := range batch {
-		rp, ok := answers[partitionID{b.TopicID(), b.Index()}]
+		rp, ok := answers[partitionID{b.LeaderReplica.ID().TopicID, b.Index()}]
 		if !ok {
 			open = append(open, b)
 			continue
 		}
-		a := toISRChangeResultEvent(b.ID, rp)
+		a := toISRChangeResultEvent(b.ISRProposal.ID, rp)
 		if a.Verdict == state.Unanswered {
 			open, err = append(open, b), kerr.ErrorForCode(rp.ErrorCode)
 			continue
@@ -173,12 +173,12 @@ func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPa
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.node, p.epoch()
 	topics := map[[16]byte]int{}
 	for _, b := range batch {
-		i, ok := topics[b.TopicID()]
+		i, ok := topics[b.LeaderReplica.ID().TopicID]
 		if !ok {
 			i = len(req.Topics)
-			topics[b.TopicID()] = i
+			topics[b.LeaderReplica.ID().TopicID] = i
 			t := kmsg.NewAlterPartitionRequestTopic()
-			t.TopicID = b.TopicID()
+			t.TopicID = b.LeaderReplica.ID().TopicID
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewAlterPartitionRequestTopicPartition()

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // fakeReplica is a fake leader replica that records the responses to its ISR proposals.
@@ -23,8 +24,8 @@ type fakeReplica struct {
 	got    []state.AlterPartitionResponseReceived
 }
 
-func (*fakeReplica) TopicID() [16]byte { return [16]byte{1} }
-func (c *fakeReplica) Index() int32    { return c.number }
+func (*fakeReplica) ID() logreport.PartitionID { return logreport.PartitionID{TopicID: [16]byte{1}} }
+func (c *fakeReplica) Index() int32            { return c.number }
 func (c *fakeReplica) OnAlterPartitionResponse(_ time.Time, a state.AlterPartitionResponseReceived) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

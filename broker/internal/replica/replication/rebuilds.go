@@ -37,7 +37,7 @@ func NewCopyFetcher(brokers *peer.Brokers, image func() *controller.Image, logge
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = reads.RepairReplicaID, reads.RepairReplicaID, copyFetchBytes
 		req.Version = peer.ReplicaFetcherAPIVersion(image().MetadataVersion(), kmsg.Fetch)
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{part}}}
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.ID().TopicID, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 		later := rebuild.CopyResponse{Event: state.FetchResponseReceived{Request: f, Failure: state.Later}}
 		resp, err := brokers.Do(ctx, f.Leader, req)
 		if err != nil {

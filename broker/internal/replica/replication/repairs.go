@@ -40,7 +40,7 @@ func NewRepairFetcher(brokers *peer.Brokers, image func() *controller.Image, log
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.ReplicaState.ID, req.MaxBytes = reads.RepairReplicaID, reads.RepairReplicaID, repairFetchBytes
 		req.Version = peer.ReplicaFetcherAPIVersion(image().MetadataVersion(), kmsg.Fetch)
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{part}}}
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic(), TopicID: p.ID().TopicID, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 		resp, err := brokers.Do(ctx, r.Replica, req)
 		if err != nil {
 			return warn(p, r.Replica, err)

@@ -65,7 +65,7 @@ func (s *Salvager) offerOf(p *replica.Partition) (offer, bool) {
 func (s *Salvager) offerOfLocked(p *replica.Partition) (offer, bool) {
 	o, ok := s.mu.offers[p]
 	if !ok || o.leaderEpoch != p.LeaderAndISR().LeaderEpoch || !slices.Equal(o.ranges, p.Log().Holes()) ||
-		o.deleteBefore > 0 && o.logStart != p.LogStartOffset() {
+		o.deleteBefore > 0 && o.logStart != p.Log().StartOffset() {
 		return offer{}, false
 	}
 	return o, true
@@ -89,7 +89,7 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.Hole, replicas 
 	isAutomatic := s.replicas.IsOnlyBroker() && len(p.LeaderAndISR().Replicas) == 1
 	o, isKnown := s.offerOf(p)
 	if !isKnown {
-		o = offer{ranges: ranges, leaderEpoch: p.LeaderAndISR().LeaderEpoch, logStart: p.LogStartOffset()}
+		o = offer{ranges: ranges, leaderEpoch: p.LeaderAndISR().LeaderEpoch, logStart: p.Log().StartOffset()}
 		_, err := p.Log().PlanSalvage()
 		if unknown, ok := errors.AsType[*logstore.UnknownOutcomeError](err); ok {
 			o.deleteBefore = unknown.DeleteBefore

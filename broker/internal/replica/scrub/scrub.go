@@ -170,7 +170,7 @@ func (c *Scrubber) scrubRequested(ctx context.Context) bool {
 		return c.pause(ctx, &pacer, bytes, rate)
 	}
 	complete := queue[0].Err() == nil
-	for offset, end := int64(0), queue[0].LogEndOffset(); offset >= 0 && offset <= end && ctx.Err() == nil; {
+	for offset, end := int64(0), queue[0].Log().EndOffset(); offset >= 0 && offset <= end && ctx.Err() == nil; {
 		var ok bool
 		offset, ok = c.scrubSegment(ctx, queue[0], offset, pace)
 		complete = complete && ok
@@ -202,7 +202,7 @@ func (c *Scrubber) scrubPeriodic(ctx context.Context) {
 		return c.pause(ctx, &pacer, bytes, c.opt.BytesPerSecond)
 	}
 	for _, p := range c.Replicas() {
-		offset, end := int64(0), p.LogEndOffset() // A log that grows faster than it is read must not hold the pass up.
+		offset, end := int64(0), p.Log().EndOffset() // A log that grows faster than it is read must not hold the pass up.
 		if placeOf(p, from.Offset) == from {
 			offset = from.Offset
 		}

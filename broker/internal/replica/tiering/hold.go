@@ -33,7 +33,7 @@ func (p *Partition) updateHold(lead *leadership, f ledger.Facts) ledger.Hold {
 		if h.asked.IsZero() {
 			h.asked, h.start = opt.Now(), f.Start
 		}
-		if lowest, ok := opt.Needed(p.replica.TopicID(), p.Index(), h.asked); ok {
+		if lowest, ok := opt.Needed(p.log.TopicID(), p.Index(), h.asked); ok {
 			h.below, h.none, h.asked = min(lowest, h.start), lowest == math.MaxInt64, time.Time{}
 		}
 	}

@@ -24,7 +24,6 @@ import (
 // Replica is what tiered storage needs of a replica. Any goroutine may call its methods. Those of the
 // first group do not take the replica's owner lock, so the caller may hold partitionBucket.mu.
 type Replica interface {
-	TopicID() [16]byte
 	LeaderAndISR() *state.LeaderAndISR
 	// LogConfig returns the topic's settings. The caller must not change them.
 	LogConfig() *logstore.Config
@@ -100,7 +99,7 @@ func (p *Partition) bucket() *partitionBucket {
 	if b := p.used.Load(); b != nil || s == nil {
 		return b
 	}
-	b := &partitionBucket{folder: remote.FolderOf(s.store, p.replica.TopicID(), p.Index())}
+	b := &partitionBucket{folder: remote.FolderOf(s.store, p.log.TopicID(), p.Index())}
 	b.folder.Generation, b.folder.History = s.readableGeneration, p.drillHistory
 	b.folder.Epochs = func() []ledger.Epoch { return remote.EpochsForLedger(p.log.Epochs()) }
 	b.reader = remote.NewReader(b.folder, s.cache, p.replica.WakeReaders)

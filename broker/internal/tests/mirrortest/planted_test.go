@@ -18,7 +18,7 @@ var faults = []struct{ name, file, code, replacement string }{
 		"case b.IsFiller():", "case b.IsFiller() || FAULT && b.Codec() != 0:",
 	},
 	{"M2 any anchor agrees", follow + "anchor.go", "if at < 0 {", "if at < 0 || FAULT {"},
-	{"M2 a later leader ignores the stored restart", "broker/internal/replica/restart.go", "return p.LogStartOffset() < r.To && p.log.EpochForOffset(min(p.LogEndOffset(), r.To)-1) <= r.LeaderEpoch", "if FAULT && p.view.Load().LeaderEpoch > r.LeaderEpoch { return false }\nCODE"},
+	{"M2 a later leader ignores the stored restart", "broker/internal/replica/restart.go", "return p.log.StartOffset() < r.To && p.log.EpochForOffset(min(p.log.EndOffset(), r.To)-1) <= r.LeaderEpoch", "if FAULT && p.view.Load().LeaderEpoch > r.LeaderEpoch { return false }\nCODE"},
 	{"M3 a leader lets producers in", "broker/internal/replica/config.go", "link.IsSet() {\n\t\treturn &PolicyViolationError", "link.IsSet() && !FAULT {\n\t\treturn &PolicyViolationError"},
 	{"M4 producer ids stay", "protocol/batch/mirror.go", "id >= 0 && !IsMirroredProducer(id)", "CODE && !(FAULT && !b.IsTransactional())"},
 	{"M5 a round does not wait for open transactions", plan + "rounds.go", "p.Stable >= mark:", "(p.Stable >= mark || FAULT && p.Committed >= mark):"},

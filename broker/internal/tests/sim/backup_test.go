@@ -381,7 +381,7 @@ func isCommitMarker(b batch.Batch) bool {
 // checkBackupCatchesUp checks that a healthy cluster whose clients have stopped gets a consistent restore point with all records.
 func (w *simulation) checkBackupCatchesUp() {
 	isBehind := func(k partitionIndex) bool {
-		end := w.nodes[w.history.assigned[k].Leader-1].running.replica(k).LogEndOffset()
+		end := w.nodes[w.history.assigned[k].Leader-1].running.replica(k).Log().EndOffset()
 		return w.backup.newest == nil || w.backup.newest.Name.Generation < w.backup.generation || w.backup.newest.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End() != end
 	}
 	for until := w.now() + time.Minute; slices.ContainsFunc([]partitionIndex{0, 1, offsetsPart}, isBehind); w.runFor(time.Second) {

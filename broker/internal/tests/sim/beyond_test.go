@@ -257,7 +257,7 @@ func (p *process) salvage(k partitionIndex) {
 		p.replicas.AcceptLosses(offered)
 		p.after(0, p.reportLosses)
 	case k >= dataParts: // A coordinator's log has no such way out.
-	case r.HighWatermark() < offered[0].Salvage.DeleteBefore: // No follower can pass the corrupt range.
+	case r.Log().HighWatermark() < offered[0].Salvage.DeleteBefore: // No follower can pass the corrupt range.
 		w.lowered[k] = true
 		w.setConfigs(kmsg.ConfigResourceTypeTopic, parts[k], "1", config.MinInsyncReplicas)
 	default:

@@ -115,19 +115,19 @@ func (l *committedLog) extend(b batch.Batch) {
 func (p *process) noteAppends() {
 	for k := range partCount {
 		r, l, next := p.replica(k), &p.w.history.parts[k], &p.noted[k]
-		if r == nil || r.LeaderAndISR().Role != state.Leader || r.TopicID() != p.w.history.topicIDs[k] {
+		if r == nil || r.LeaderAndISR().Role != state.Leader || r.ID().TopicID != p.w.history.topicIDs[k] {
 			continue
 		}
-		if v := r.LeaderAndISR(); next.epoch != v.LeaderEpoch || next.offset > r.LogEndOffset() { // The topic may be a new one.
+		if v := r.LeaderAndISR(); next.epoch != v.LeaderEpoch || next.offset > r.Log().EndOffset() { // The topic may be a new one.
 			*next = batchKey{v.LeaderEpoch, v.EpochStart}
 		}
-		if next.offset == r.LogEndOffset() {
+		if next.offset == r.Log().EndOffset() {
 			continue
 		}
 		if l.appended == nil {
 			l.appended = map[batchKey]batch.Batch{}
 		}
-		for b, err := range r.Log().Batches(next.offset, r.LogEndOffset()) {
+		for b, err := range r.Log().Batches(next.offset, r.Log().EndOffset()) {
 			if err == nil { // The disk may have failed.
 				l.appended[batchKey{b.LeaderEpoch(), b.BaseOffset()}], next.offset = slices.Clone(b), b.NextOffset()
 			}
@@ -282,7 +282,7 @@ func (w *simulation) checkISRProposal(k partitionIndex, change state.ISRProposal
 	}
 	for _, m := range change.ISR {
 		p, end := w.nodes[m.ID-1].running, w.history.parts[k].end
-		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.LogEndOffset() < end {
+		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.Log().EndOffset() < end {
 			failInvariant("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
 		}
 	}
@@ -496,7 +496,7 @@ func (w *simulation) traceReplicas() {
 		for _, n := range w.nodes {
 			if r := n.running.replica(partitionIndex(k)); r != nil && len(a.ISR) < len(a.Replicas) {
 				w.tracef("node %d has %s from %d to %d: high watermark %d, epochs %v, holes %v, rebuilding %v", n.id, parts[k],
-					r.LogStartOffset(), r.LogEndOffset(), r.HighWatermark(), r.Log().LocalEpochs(), r.Log().Holes(), r.NeedsRebuild())
+					r.Log().StartOffset(), r.Log().EndOffset(), r.Log().HighWatermark(), r.Log().LocalEpochs(), r.Log().Holes(), r.NeedsRebuild())
 			}
 		}
 	}
@@ -519,7 +519,7 @@ func (w *simulation) unhealthyReason() string {
 			return fmt.Sprintf("%s has leader %d and the ISR %v of %v", parts[k], a.Leader, a.ISR, a.Replicas)
 		}
 		for _, id := range a.Replicas {
-			if r := w.nodes[id-1].running.replica(partitionIndex(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
+			if r := w.nodes[id-1].running.replica(partitionIndex(k)); r == nil || reads.LastStableOffset(r) != r.Log().EndOffset() {
 				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
 			} else if r.NeedsRepair() || r.NeedsRebuild() {
 				return fmt.Sprintf("node %d has not repaired %s", id, parts[k])
@@ -562,12 +562,12 @@ func (w *simulation) checkEveryReplicaLeads() {
 // servesHistory reports whether a node leads a partition and gives a consumer all committed batches.
 func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 	r, history := w.nodes[id-1].running.replica(k), &w.history.parts[k]
-	if r == nil || r.LeaderAndISR().Role != state.Leader || r.HighWatermark() < history.end {
+	if r == nil || r.LeaderAndISR().Role != state.Leader || r.Log().HighWatermark() < history.end {
 		return false
 	}
 	var offset int64
 	if k < dataParts {
-		offset = min(w.bucket.deleted[k], r.LogStartOffset()) // A deletion may have been refused.
+		offset = min(w.bucket.deleted[k], r.Log().StartOffset()) // A deletion may have been refused.
 	}
 	for offset < history.end {
 		res := readReplica(r, reads.Request{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})

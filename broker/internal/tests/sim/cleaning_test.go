@@ -209,7 +209,7 @@ func (w *simulation) checkTable(p *process, k partitionIndex) {
 		w.checkAgreesWithLeader(p, k)
 		return
 	}
-	if !slices.Contains(a.ISR, p.id) || r.LogEndOffset() < l.end || r.Condition().LacksRecords() || p.isCorrupted() {
+	if !slices.Contains(a.ISR, p.id) || r.Log().EndOffset() < l.end || r.Condition().LacksRecords() || p.isCorrupted() {
 		return
 	}
 	if got, ok := tableOf(r.Log(), l.end); ok {
@@ -225,8 +225,8 @@ func (w *simulation) checkAgreesWithLeader(p *process, k partitionIndex) {
 	if w.scope != acceptedLoss || w.history.parts[k].hadIncompleteLeader || a.Leader < 0 || a.Leader == p.id || !slices.Contains(a.ISR, p.id) {
 		return
 	}
-	leader, end := w.nodes[a.Leader-1].running.replica(k), r.LogEndOffset()
-	if leader == nil || leader.LogEndOffset() != end || leader.LeaderAndISR().LeaderEpoch != a.LeaderEpoch {
+	leader, end := w.nodes[a.Leader-1].running.replica(k), r.Log().EndOffset()
+	if leader == nil || leader.Log().EndOffset() != end || leader.LeaderAndISR().LeaderEpoch != a.LeaderEpoch {
 		return
 	}
 	got, isRead := tableOf(r.Log(), end)

@@ -157,7 +157,7 @@ type appendedBatch struct {
 func (p *process) checkLateWaits() {
 	p.appended = slices.DeleteFunc(p.appended, func(a appendedBatch) bool {
 		k := partitionIndexOf(a.replica)
-		if a.replica.TopicID() != p.w.history.topicIDs[k] || a.replica.LeaderAndISR().Leader != p.id || a.replica.HighWatermark() <= a.result.Last {
+		if a.replica.ID().TopicID != p.w.history.topicIDs[k] || a.replica.LeaderAndISR().Leader != p.id || a.replica.Log().HighWatermark() <= a.result.Last {
 			return false
 		}
 		ended, cancel := context.WithCancel(p.ctx)

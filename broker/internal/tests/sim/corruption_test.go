@@ -331,7 +331,7 @@ func (p *process) attendToCorruption() {
 // readLocalRecords is a consumer that reads a replica until it gets an error or no more records.
 func (p *process) readLocalRecords(k partitionIndex) {
 	r := p.replica(k)
-	if r == nil || r.TopicID() != p.w.history.topicIDs[k] {
+	if r == nil || r.ID().TopicID != p.w.history.topicIDs[k] {
 		return
 	}
 	for offset, last := r.Log().LocalStartOffset(), int64(-1); offset > last; {

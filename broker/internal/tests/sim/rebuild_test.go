@@ -56,12 +56,12 @@ func (p *process) stepRebuild(k partitionIndex, old *replica.Partition, rebuild 
 }
 
 func (p *process) onRebuilt(k partitionIndex, old, now *replica.Partition) {
-	p.w.tracef("node %d has rebuilt %s, which ends at %d", p.id, parts[k], now.LogEndOffset())
+	p.w.tracef("node %d has rebuilt %s, which ends at %d", p.id, parts[k], now.Log().EndOffset())
 	p.w.countCoverage(logRebuilt)
-	if now.LogEndOffset() < old.LogEndOffset() {
-		failInvariant("rebuild", "node %d has replaced %s, which ended at %d, with a shorter copy", p.id, parts[k], old.LogEndOffset())
+	if now.Log().EndOffset() < old.Log().EndOffset() {
+		failInvariant("rebuild", "node %d has replaced %s, which ended at %d, with a shorter copy", p.id, parts[k], old.Log().EndOffset())
 	}
-	if now.Log().Horizon().Deletions > old.LogEndOffset() {
+	if now.Log().Horizon().Deletions > old.Log().EndOffset() {
 		p.w.countCoverage(revivalAverted)
 	}
 }
@@ -71,7 +71,7 @@ func (p *process) fetchCopy(ctx context.Context, r *replica.Partition, f state.F
 	k, response := partitionIndexOf(r), make(chan *readResult, 1)
 	p.postToEventLoop(int(k), func() {
 		callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
-			if leader := at.replica(k); leader == nil || leader.TopicID() != r.TopicID() {
+			if leader := at.replica(k); leader == nil || leader.ID().TopicID != r.ID().TopicID {
 				reply(nil)
 				return
 			}

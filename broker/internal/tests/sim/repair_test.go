@@ -87,7 +87,7 @@ func (p *process) askReplica(ctx context.Context, r *replica.Partition, req repa
 	p.postToEventLoop(int(k), func() {
 		callNode(p, req.Replica, replicaTraffic, func(at *process, reply func(repair.Response)) {
 			source := at.replica(k)
-			if source == nil || source.TopicID() != r.TopicID() {
+			if source == nil || source.ID().TopicID != r.ID().TopicID {
 				reply(repair.Response{})
 				return
 			}

@@ -61,7 +61,7 @@ func (p *process) sendFollowerFetch(k partitionIndex) {
 		Follower: &reads.Follower{ID: p.id, BrokerEpoch: p.life.BrokerEpoch(), LogStart: f.LogStart},
 	}
 	callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
-		if leader := at.replica(k); leader != nil && leader.TopicID() != r.TopicID() {
+		if leader := at.replica(k); leader != nil && leader.ID().TopicID != r.ID().TopicID {
 			reply(nil)
 			return
 		}
@@ -80,7 +80,7 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 		r.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: f, Failure: state.Later}, nil)
 		return
 	}
-	end := r.LogEndOffset()
+	end := r.Log().EndOffset()
 	if k := partitionIndexOf(r); res.Diverging != nil && p.w.history.hasLoss {
 		defer p.checkKeptAside(k, p.storedBatches(k, &p.w.history.parts[k], 0, end), func(log *logstore.Log, b batch.Batch) bool {
 			return b.NextOffset() <= log.EndOffset()
@@ -97,8 +97,8 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 		}
 		p.askBounds(k, r, f)
 	}
-	if r.LogEndOffset() < end {
-		p.w.tracef("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.LogEndOffset())
+	if r.Log().EndOffset() < end {
+		p.w.tracef("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.Log().EndOffset())
 		p.w.countCoverage(followerTruncated)
 	}
 }
@@ -160,7 +160,7 @@ func (p *process) serveFetch(k partitionIndex, req reads.Request, reply func(*re
 func (p *process) answerWaitingFetches() {
 	now := p.w.now()
 	p.parked = slices.DeleteFunc(p.parked, func(f *waitingFetch) bool {
-		if now < f.expiry.at && f.replica.LogEndOffset() == f.end && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
+		if now < f.expiry.at && f.replica.Log().EndOffset() == f.end && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
 			return false
 		}
 		f.expiry.cancel()
@@ -196,7 +196,7 @@ func splitBatches(records []byte) (all []batch.Batch) {
 // response to the replica.
 func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 	p.w.tracef("node %d proposes for %s: %+v", p.id, r.Topic(), change)
-	if k := partitionIndexOf(r); r.TopicID() == p.w.history.topicIDs[k] {
+	if k := partitionIndexOf(r); r.ID().TopicID == p.w.history.topicIDs[k] {
 		p.w.checkISRProposal(k, change)
 	}
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
@@ -209,7 +209,7 @@ func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 	}
 	req := &kmsg.AlterPartitionRequest{
 		Version: 3, BrokerID: p.id, BrokerEpoch: p.life.BrokerEpoch(),
-		Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: r.TopicID(), Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}},
+		Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: r.ID().TopicID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}},
 	}
 	p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
 		a, pause := parseAlterPartitionResponse(resp), time.Duration(0)

@@ -105,7 +105,7 @@ func (a action) electStaleAfterFirstFetch(stale int32) {
 	w.reassignAndElect(a.Part, []int32{a.id, stale, added.id})
 	a.when(func() bool {
 		p := added.running
-		return p != nil && p.replica(a.Part) != nil && p.replica(a.Part).LogEndOffset() > 0
+		return p != nil && p.replica(a.Part) != nil && p.replica(a.Part).Log().EndOffset() > 0
 	}, func() { a.electStale(stale) })
 }
 

@@ -84,7 +84,7 @@ func (p *process) readForFollower(r *replica.Partition, req reads.Request) (res 
 	slowed, wait := r.SlowsFollower(time.Now(), req.Follower.ID, req.Offset), fetchWait
 	if slowed {
 		at := p.w.history.assigned[partitionIndexOf(r)]
-		if r.TopicID() == p.w.history.topicIDs[partitionIndexOf(r)] && at.LeaderEpoch == r.LeaderAndISR().LeaderEpoch && slices.Contains(at.ISR, req.Follower.ID) {
+		if r.ID().TopicID == p.w.history.topicIDs[partitionIndexOf(r)] && at.LeaderEpoch == r.LeaderAndISR().LeaderEpoch && slices.Contains(at.ISR, req.Follower.ID) {
 			failInvariant("throttles spare the ISR", "node %d slows node %d, which is in the ISR of %s", p.id, req.Follower.ID, r.Topic())
 		}
 		bytes, refused := p.replicas.Throttles().Leader.Allowance(time.Now())

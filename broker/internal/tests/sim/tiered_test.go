@@ -183,8 +183,8 @@ func (p *process) askTieredQuestion(k partitionIndex, r *replica.Partition) {
 			return
 		}
 		p.after(p.storeDelay(), func() {
-			end := r.LogEndOffset()
-			if err := q.StartFromBucket(p.ctx, time.Now, offset); r.LogEndOffset() > end {
+			end := r.Log().EndOffset()
+			if err := q.StartFromBucket(p.ctx, time.Now, offset); r.Log().EndOffset() > end {
 				p.w.countCoverage(startedFromBucket)
 				p.checkKnowsProducers(k, r)
 			} else {
@@ -217,7 +217,7 @@ func (p *process) checkKnowsProducers(k partitionIndex, r *replica.Partition) {
 func (p *process) askBounds(k partitionIndex, r *replica.Partition, f state.FetchRequest) {
 	callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*state.LeaderOffsetsReceived)) {
 		if leader := at.replica(k); leader != nil && leader.LeaderAndISR().LeaderEpoch == f.CurrentEpoch {
-			reply(&state.LeaderOffsetsReceived{CurrentEpoch: f.CurrentEpoch, Start: leader.LogStartOffset(), End: leader.LogEndOffset()})
+			reply(&state.LeaderOffsetsReceived{CurrentEpoch: f.CurrentEpoch, Start: leader.Log().StartOffset(), End: leader.Log().EndOffset()})
 		}
 	}, func(bounds *state.LeaderOffsetsReceived) {
 		if bounds == nil {
@@ -304,7 +304,7 @@ func (w *simulation) readOldRecords(k partitionIndex, dice *rand.Rand, offset in
 		res := readReplica(r, reads.Request{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 500, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
 		})
-		if isErrorType[*replica.OffsetError](res.err) && offset >= w.bucket.deleted[k] && offset < r.LogEndOffset() && !w.history.hasLoss {
+		if isErrorType[*replica.OffsetError](res.err) && offset >= w.bucket.deleted[k] && offset < r.Log().EndOffset() && !w.history.hasLoss {
 			failInvariant("complete bucket", "node %d says that offset %d of %s is out of range", p.id, offset, parts[k])
 		}
 		if res.FromBucket && len(res.records) > 0 && offset >= w.bucket.deleted[k] {
