@@ -78,7 +78,7 @@ var faults = []injectedBug{
 		{stateDir + "isr.go", "p.End < s.epochStart", "!FAULT && CODE"},
 	}},
 	{"a diverging fetch counts as progress", []sourceEdit{
-		{replicaDir + "reads/fetch.go", "r.Diverging = d", "if FAULT { _ = recordFollowerFetch(p, now, q, r.End) }; CODE"},
+		{replicaDir + "reads/fetch.go", "r.Diverging = d\n", "if FAULT { _ = recordFollowerFetch(p, now, q, r.End) }; CODE"},
 	}},
 	{"broker epochs of ISR members are not compared", []sourceEdit{
 		{stateDir + "isr.go", "p.BrokerEpoch == b.Epoch", "(FAULT || CODE)"},
