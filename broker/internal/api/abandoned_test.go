@@ -57,7 +57,7 @@ func countWaiters(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 		for w := v.FieldByName("watches").FieldByName("first"); !w.IsNil(); w = w.Elem().FieldByName("next") {
 			watches++
 		}
-		offsets += v.FieldByName("owner").FieldByName("waits").Len()
+		offsets += v.FieldByName("owner").FieldByName("waits").FieldByName("results").Len()
 	}
 	return watches, offsets
 }

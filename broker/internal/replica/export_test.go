@@ -52,6 +52,7 @@ func (m *Manager) TakeReplicasToRefresh(d *logdir.Dir) []*Partition {
 }
 
 func (m *Manager) OpenTopic(t *controller.Topic, cfg TopicConfig) {
-	a := &metadataImageApplier{m: m, im: new(controller.Image), now: time.Now(), cfg: func(string) TopicConfig { return cfg }, configs: map[string]*TopicConfig{}}
+	im, _ := controller.NewImageBuilder("cluster", nil).Image(0, 1, 1)
+	a := &metadataImageApplier{m: m, im: im, now: time.Now(), cfg: func(string) TopicConfig { return cfg }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(t)
 }
