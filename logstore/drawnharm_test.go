@@ -165,7 +165,7 @@ type harmedLog struct {
 	log    *Log
 	story  []string
 
-	ledger         []fetchedBatch
+	manifest       []fetchedBatch
 	elsewhere      []fetchedBatch // What another damaged replica still has.
 	visible        map[int64]bool // By base offset: a consumer must get it.
 	producerEpoch  [3]int16
@@ -256,7 +256,7 @@ func (h *harmedLog) write() {
 	h.producerEpoch = producerEpoch
 	h.log.SetHighWatermark(h.log.EndOffset())
 	h.maybeCompact()
-	h.ledger = readValidBatches(h.t, h.log)
+	h.manifest = readValidBatches(h.t, h.log)
 	h.tell("\nsegments %v\n", h.bases())
 }
 
@@ -295,7 +295,7 @@ func (h *harmedLog) committedOnDisk() (bases []int64) {
 		data, _ := vfs.ReadFile(h.disk, seg.DataFilePath())
 		all.Write(data)
 	}
-	for _, f := range h.ledger {
+	for _, f := range h.manifest {
 		isLost := slices.ContainsFunc(h.named(), func(n Hole) bool { return n.From <= f.base && f.base < n.To })
 		if h.visible[f.base] && f.base >= h.log.StartOffset() && !isLost && strings.Contains(all.String(), f.bytes) {
 			bases = append(bases, f.base)
@@ -329,7 +329,7 @@ func (h *harmedLog) liveOn() {
 }
 
 func (h *harmedLog) bases() (bases []int64) {
-	for _, b := range h.ledger {
+	for _, b := range h.manifest {
 		bases = append(bases, b.segment)
 	}
 	return slices.Compact(bases)
@@ -400,16 +400,16 @@ func (h *harmedLog) harm(extra int) {
 			return b
 		}
 	}
-	last, bases := len(h.ledger)-1, h.bases()
+	last, bases := len(h.manifest)-1, h.bases()
 	for range 1 + h.random.IntN(4)/3 + extra {
 		i := h.random.IntN(last)
-		first, j := h.ledger[i], i
-		for j+1 < last && h.ledger[j+1].segment == first.segment && h.random.IntN(2) == 0 {
+		first, j := h.manifest[i], i
+		for j+1 < last && h.manifest[j+1].segment == first.segment && h.random.IntN(2) == 0 {
 			j++
 		}
 		bases = append(bases, first.segment, first.segment) // Its other files are the evidence.
-		from, to := int(first.position), int(h.ledger[j].position)+len(h.ledger[j].bytes)
-		switch kind, isSealed := h.random.IntN(12), first.segment != h.ledger[last].segment; {
+		from, to := int(first.position), int(h.manifest[j].position)+len(h.manifest[j].bytes)
+		switch kind, isSealed := h.random.IntN(12), first.segment != h.manifest[last].segment; {
 		case kind == 0 && isSealed:
 			h.tell("delete segment %d,", first.segment)
 			change(first.segment, logfiles.LogSuffix, nil)
@@ -426,7 +426,7 @@ func (h *harmedLog) harm(extra int) {
 			if kind < 7 {
 				from += h.random.IntN(len(first.bytes) - 2)
 			}
-			h.tell("zero %d+%d to %d,", first.base, from-int(first.position), h.ledger[j].base)
+			h.tell("zero %d+%d to %d,", first.base, from-int(first.position), h.manifest[j].base)
 			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { clear(b[min(from, len(b)):min(to, len(b))]); return b })
 		}
 	}
@@ -448,7 +448,7 @@ func (h *harmedLog) harm(extra int) {
 
 // zeroMany makes several holes, and spares the other files.
 func (h *harmedLog) zeroMany() {
-	for _, f := range h.ledger[:len(h.ledger)-1] {
+	for _, f := range h.manifest[:len(h.manifest)-1] {
 		if h.random.IntN(3) == 0 {
 			h.tell("zero %d,", f.base)
 			damageFile(h.t, h.disk, h.log.filePath(logfiles.FileName(f.segment, logfiles.LogSuffix)), func(b []byte) []byte {
@@ -461,9 +461,9 @@ func (h *harmedLog) zeroMany() {
 
 // stray writes the bytes [from, to) of a segment to another place in it, too. That is often the start of a batch.
 func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
-	places := slices.DeleteFunc(slices.Clone(h.ledger), func(f fetchedBatch) bool { return f.segment != segment })
+	places := slices.DeleteFunc(slices.Clone(h.manifest), func(f fetchedBatch) bool { return f.segment != segment })
 	over, end := places[h.random.IntN(len(places))], len(b)
-	if last := h.ledger[len(h.ledger)-1]; last.segment == segment {
+	if last := h.manifest[len(h.manifest)-1]; last.segment == segment {
 		end = min(end, int(last.position))
 	}
 	at := int(over.position) + h.random.IntN(2)*h.random.IntN(len(over.bytes))
@@ -476,7 +476,7 @@ func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
 
 // drawReplica returns what another damaged replica has.
 func (h *harmedLog) drawReplica() []fetchedBatch {
-	return slices.DeleteFunc(slices.Clone(h.ledger), func(fetchedBatch) bool { return h.random.IntN(3) == 0 })
+	return slices.DeleteFunc(slices.Clone(h.manifest), func(fetchedBatch) bool { return h.random.IntN(3) == 0 })
 }
 
 // repairInPart may take batches from yet another replica, and may restart.
@@ -582,8 +582,8 @@ func (h *harmedLog) consume(l *Log) (next int64) {
 			if b.IsControl() {
 				delete(isAborting, b.ProducerID())
 			} else if b.RecordCount() > 0 && !(b.IsTransactional() && isAborting[b.ProducerID()]) {
-				i := slices.IndexFunc(h.ledger, func(f fetchedBatch) bool { return f.base == b.BaseOffset() })
-				if i < 0 || h.ledger[i].bytes[16:] != string(b[16:]) || b.BaseOffset() < next {
+				i := slices.IndexFunc(h.manifest, func(f fetchedBatch) bool { return f.base == b.BaseOffset() })
+				if i < 0 || h.manifest[i].bytes[16:] != string(b[16:]) || b.BaseOffset() < next {
 					h.failf("a consumer gets another batch at offset %d than was written", b.BaseOffset())
 				} else if got[b.BaseOffset()] = true; !h.visible[b.BaseOffset()] {
 					h.failf("a consumer gets the aborted batch %d", b.BaseOffset())
@@ -592,7 +592,7 @@ func (h *harmedLog) consume(l *Log) (next int64) {
 			next = b.NextOffset()
 		}
 	}
-	for _, f := range h.ledger {
+	for _, f := range h.manifest {
 		if h.delivered != nil && got[f.base] {
 			h.delivered[f.base] = true
 		} else if h.delivered[f.base] && f.base < next {

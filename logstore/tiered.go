@@ -30,8 +30,10 @@ func (l *Log) SetUploadedEnd(end int64) { l.tiering().SetUploadedEnd(end) }
 // UploadedEnd returns the last value of SetUploadedEnd since the log was opened, or 0.
 func (l *Log) UploadedEnd() int64 { return l.tiering().UploadedEnd() }
 
-// AdoptLedger takes the log start offset and the leader epochs of the bucket from a confirmed segment manifest.
-func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) { l.tiering().AdoptLedger(start, epochs) }
+// AdoptManifest takes the log start offset and the leader epochs of the bucket from a confirmed segment manifest.
+func (l *Log) AdoptManifest(start int64, epochs []EpochEntry) {
+	l.tiering().AdoptManifest(start, epochs)
+}
 
 // DropUploadedDamage removes the corrupt segments that the bucket has, and all segments before them.
 func (l *Log) DropUploadedDamage(now time.Time) error { return l.tiering().DropUploadedDamage(now) }

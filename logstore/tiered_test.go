@@ -210,12 +210,12 @@ func TestNoTransactionStaysOpenAtAHoleThatIsUploaded(t *testing.T) {
 }
 
 // A follower has lost the file, and has stored the epochs of its disk since.
-func TestLedgerBringsTheOldestEpochsBack(t *testing.T) {
+func TestManifestBringsTheOldestEpochsBack(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{Tiered: true})
 	if err := l.ContinueFromBucket(1, 20, []EpochEntry{{Epoch: 2, Start: 16}}, producer.EncodeSnapshot(nil)); err != nil {
 		t.Fatal(err)
 	}
-	l.AdoptLedger(1, []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 2, Start: 5}})
+	l.AdoptManifest(1, []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 2, Start: 5}})
 	if _, end := l.EndOffsetForEpoch(0); end != 5 {
 		t.Errorf("the first epoch ends at %d", end)
 	}

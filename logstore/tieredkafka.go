@@ -42,7 +42,7 @@ func (r *DirReader) KafkaTieredLog(d FoundDir, start int64) (KafkaTieredLog, err
 	if len(found.Bases) > 0 {
 		k.LocalStart = found.Bases[0]
 	}
-	epochs, _ := checkpoint.ReadLeaderEpochs(r.fs, filepath.Join(dir, checkpoint.LeaderEpochs)) // The ledger has them, too.
+	epochs, _ := checkpoint.ReadLeaderEpochs(r.fs, filepath.Join(dir, checkpoint.LeaderEpochs)) // The segment manifest has them, too.
 	for _, e := range epochs {
 		if e.Start < k.LocalStart {
 			k.Epochs = append(k.Epochs, e)

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // TieredPartition is a partition that Apache Kafka has tiered.
@@ -24,7 +24,7 @@ type TieredPartition struct {
 	// Imported is the offset up to which the bucket has the records or knows that they are deleted. Bucket.Read sets it.
 	Imported int64
 
-	epochs []ledger.Epoch // Of a replica's records below Needed, if they are known.
+	epochs []manifest.Epoch // Of a replica's records below Needed, if they are known.
 }
 
 func (p *TieredPartition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
@@ -48,7 +48,7 @@ func OpenBucket(ctx context.Context, s objectstore.Store, clusterID string) (*Bu
 	return &Bucket{s, objectstore.NewGuard(s, objectstore.GuardConfig{ClusterID: clusterID})}, nil
 }
 
-// parallelReads is how many ledgers Read loads at once.
+// parallelReads is how many segment manifests Read loads at once.
 const parallelReads = 16
 
 // Read sets Imported of each partition.
@@ -70,13 +70,13 @@ func (b *Bucket) Read(ctx context.Context, partitions []*TieredPartition) error 
 }
 
 func (b *Bucket) read(ctx context.Context, p *TieredPartition) error {
-	l, err := remote.FolderOf(b.reads, p.TopicID, p.Partition).NewestLedger(ctx)
-	if p.Imported = 0; errors.Is(err, remote.ErrNoLedger) {
+	l, err := remote.FolderOf(b.reads, p.TopicID, p.Partition).NewestManifest(ctx)
+	if p.Imported = 0; errors.Is(err, remote.ErrNoManifest) {
 		return nil
 	}
 	if err == nil {
 		p.Imported = max(l.Start, l.End)
-		if at := l.DivergesAt(p.epochs, l.End); at < min(l.End, p.Needed) { // A leader would cut the ledger there.
+		if at := l.DivergesAt(p.epochs, l.End); at < min(l.End, p.Needed) { // A leader would cut the segment manifest there.
 			p.Imported = at
 		}
 	}
@@ -86,7 +86,7 @@ func (b *Bucket) read(ctx context.Context, p *TieredPartition) error {
 // Import and ImportedSegment are the argument and the progress of Bucket.Import.
 type (
 	Import          = remote.Import
-	ImportedSegment = ledger.Entry
+	ImportedSegment = manifest.Entry
 )
 
 // Import copies records of a partition into the bucket.

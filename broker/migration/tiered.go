@@ -69,7 +69,7 @@ func (r *Report) checkTieredReplicas(ctx context.Context, d *datadir.Dir) {
 	for _, t := range d.Survey.Tiered {
 		p := &TieredPartition{
 			Topic: t.Topic, TopicID: t.TopicID, Partition: t.Partition, Start: t.Start, Needed: t.LocalStart,
-			epochs: remote.EpochsForLedger(t.Epochs),
+			epochs: remote.EpochsForManifest(t.Epochs),
 		}
 		switch {
 		case t.Err != nil:

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -27,7 +27,7 @@ import (
 type forgery struct {
 	topic, partition, other []byte // Metadata records.
 	log                     string // The partition in the restore point, as JSON. SIZE and CRC stand for those of the pack.
-	pack, ledger            []byte // Without the checksum of the batch and of the ledger.
+	pack, manifest          []byte // Without the checksum of the batch and of the segment manifest.
 }
 
 var forgedID = [16]byte{7}
@@ -41,13 +41,13 @@ func encode(r metadata.Record) []byte {
 func soundForgery() forgery {
 	b := batch.NewBuilder(batch.DefaultHeaderFields(5, 0))
 	b.Append(1, nil, []byte("value"))
-	l := (&ledger.Ledger{Version: ledger.Version{Number: 9}, End: 5, Epochs: []ledger.Epoch{{}}, Entries: []ledger.Entry{{End: 5, SizeBytes: 100}}}).Encode()
+	l := (&manifest.Manifest{Version: manifest.Version{Number: 9}, End: 5, Epochs: []manifest.Epoch{{}}, Entries: []manifest.Entry{{End: 5, SizeBytes: 100}}}).Encode()
 	return forgery{
 		topic:     encode(&metadata.TopicRecord{Name: "t", TopicID: forgedID}),
 		partition: forgedPartition(0, 1),
 		other:     forgedSetting("remote.storage.enable", "true"),
 		log:       `{"start":5,"log_start":0,"high_watermark":6,"leader_epoch":0,"extents":[{"base":5,"end":6,"epoch":0,"pack":"p","position":0,"size":SIZE,"crc":CRC}]}`,
-		pack:      b.Build(), ledger: l[:len(l)-4],
+		pack:      b.Build(), manifest: l[:len(l)-4],
 	}
 }
 
@@ -75,10 +75,10 @@ func (f forgery) put(t *testing.T, store *objectstore.Mem) {
 	fmt.Fprintf(zip, `{"version":1,"name":"%v","time":%q,"metadata":{"offset":9,"records":%s},"partitions":{"%s":%s}}`, name, time.UnixMilli(name.Ms).Format(time.RFC3339), records, id,
 		strings.NewReplacer("SIZE", fmt.Sprint(len(pack)), "CRC", fmt.Sprint(catalog.Checksum(pack))).Replace(f.log))
 	zip.Close()
-	sum := ledger.Checksum(f.ledger)
+	sum := manifest.Checksum(f.manifest)
 	for key, data := range map[string][]byte{
 		objectstore.ClusterKey: []byte("moldau store 1\ncluster.id=AAAAAAAAAAAAAAAAAAAAAQ\n"), name.Key(): point.Bytes(), catalog.PacksFolder + "p": pack,
-		remote.FolderOf(store, forgedID, 0).Prefix + ledger.Version{Number: 9}.Key(): append(slices.Clone(f.ledger), byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)),
+		remote.FolderOf(store, forgedID, 0).Prefix + manifest.Version{Number: 9}.Key(): append(slices.Clone(f.manifest), byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)),
 	} {
 		must(t, objectstore.PutBytes(t.Context(), store, key, data))
 	}
@@ -141,9 +141,9 @@ func TestForgedRestorePointIsRefused(t *testing.T) {
 // FuzzRestore checks that no backup causes a panic or a file outside the data directory, and that a refusal changes nothing.
 func FuzzRestore(f *testing.F) {
 	s := soundForgery()
-	f.Add(s.topic, s.partition, s.other, s.log, s.pack, s.ledger)
-	f.Add(s.topic, s.partition, forgedSetting("segment.bytes", "1048576"), strings.Replace(s.log, `"log_start":0`, `"log_start":5`, 1), s.pack, s.ledger)
-	f.Fuzz(func(t *testing.T, topic, partition, other []byte, log string, pack, ledger []byte) {
-		forgery{topic, partition, other, log, pack, ledger}.restore(t)
+	f.Add(s.topic, s.partition, s.other, s.log, s.pack, s.manifest)
+	f.Add(s.topic, s.partition, forgedSetting("segment.bytes", "1048576"), strings.Replace(s.log, `"log_start":0`, `"log_start":5`, 1), s.pack, s.manifest)
+	f.Fuzz(func(t *testing.T, topic, partition, other []byte, log string, pack, manifest []byte) {
+		forgery{topic, partition, other, log, pack, manifest}.restore(t)
 	})
 }

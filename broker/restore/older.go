@@ -12,10 +12,10 @@ import (
 func (t tieredPart) historyOfFirstRelease(ctx context.Context, h remote.History) (remote.History, error) {
 	h.Epoch = -1
 	err := t.Retry(ctx, func() error {
-		newest, err := t.folder.NewestLedger(ctx)
+		newest, err := t.folder.NewestManifest(ctx)
 		if err == nil {
 			h.Start = max(h.Start, newest.Deleted)
-		} else if errors.Is(err, remote.ErrNoLedger) {
+		} else if errors.Is(err, remote.ErrNoManifest) {
 			return nil
 		}
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -27,7 +27,7 @@ type tieredPart struct {
 	*source
 	folder     remote.Folder
 	start, end int64 // They are equal if the range is empty.
-	manifest   *ledger.Ledger
+	manifest   *manifest.Manifest
 }
 
 // openTiered finds the manifest that lists the tiered records of p, a partition in a restore point of the given generation.
@@ -45,7 +45,7 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	own := t.folder
 	own.Generation = func() int32 { return generation }
 	err = s.Retry(ctx, func() (err error) {
-		if t.manifest, t.start, err = own.LedgerOf(ctx, h); errors.Is(err, remote.ErrNoLedger) {
+		if t.manifest, t.start, err = own.ManifestOf(ctx, h); errors.Is(err, remote.ErrNoManifest) {
 			return nil
 		}
 		return err
@@ -59,9 +59,9 @@ func (s *source) hasLeaderClaimed(ctx context.Context, point *catalog.RestorePoi
 	var claimed atomic.Bool
 	err := forEach(ctx, slices.Collect(maps.Keys(point.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
 		prefix := remote.FolderOf(s.Store, id.Topic, id.Index).Prefix
-		objects, err := s.ListObjects(ctx, prefix+ledger.Folder, "")
+		objects, err := s.ListObjects(ctx, prefix+manifest.Folder, "")
 		for _, o := range objects { // Skip epoch 0, which the restore itself writes.
-			if v, ok := ledger.ParseVersion(strings.TrimPrefix(o.Key, prefix)); ok && v.Generation == generation && v.Epoch > 0 {
+			if v, ok := manifest.ParseVersion(strings.TrimPrefix(o.Key, prefix)); ok && v.Generation == generation && v.Epoch > 0 {
 				claimed.Store(true)
 			}
 		}
@@ -110,7 +110,7 @@ func (s *source) listTieredLosses(ctx context.Context, point *catalog.RestorePoi
 }
 
 // entries returns the manifest entries of the tiered segments that end after the offset from.
-func (t tieredPart) entries(ctx context.Context, from int64) (entries []ledger.Entry, err error) {
+func (t tieredPart) entries(ctx context.Context, from int64) (entries []manifest.Entry, err error) {
 	err = t.Retry(ctx, func() error {
 		entries = nil
 		for e, err := range t.folder.Entries(ctx, t.manifest, max(from, t.start)) {
@@ -131,7 +131,7 @@ func (t tieredPart) forEachBlock(ctx context.Context, from int64, visit func([]b
 		return err
 	}
 	for _, e := range entries {
-		var aux *ledger.Aux
+		var aux *manifest.Aux
 		if err := t.Retry(ctx, func() (err error) { aux, err = t.folder.Aux(ctx, e); return err }); err != nil {
 			return err
 		}
@@ -247,8 +247,8 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 	}
 	open = t.reopenLateAborts(open)
 	if !w.ReadOnly { // Store the manifest for the new leader, which would otherwise adopt the newest one, perhaps from another restore.
-		t.manifest.Version = ledger.Handover(w.generation)
-		if err := w.Retry(ctx, func() error { return t.folder.PutLedger(ctx, t.manifest) }); err != nil {
+		t.manifest.Version = manifest.Handover(w.generation)
+		if err := w.Retry(ctx, func() error { return t.folder.PutManifest(ctx, t.manifest) }); err != nil {
 			return err
 		}
 	}
@@ -275,5 +275,5 @@ func (w *logWriter) claim(ctx context.Context, p replica) error {
 		return nil
 	}
 	folder := remote.FolderOf(w.source.Store, p.topic.ID, p.index)
-	return w.Retry(ctx, func() error { return folder.Claim(ctx, ledger.Term{Generation: w.generation}) })
+	return w.Retry(ctx, func() error { return folder.Claim(ctx, manifest.Term{Generation: w.generation}) })
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -91,7 +91,7 @@ func TestLostTieredRecordsAreNamed(t *testing.T) {
 			old.alter("t", "remote.storage.enable", enable)
 			tier(old, "k=later")
 			for _, key := range keysBelow(store, "topics/") {
-				if strings.Contains(key, "/"+ledger.OffFolder) { // The store loses this ledger.
+				if strings.Contains(key, "/"+manifest.OffFolder) { // The store loses this segment manifest.
 					must(t, store.Delete(t.Context(), key))
 				}
 			}
@@ -121,7 +121,7 @@ func TestVerifyNamesEachMissingTieredObject(t *testing.T) {
 		}
 		var objects int
 		for _, key := range keysBelow(store, "topics/") {
-			if strings.Contains(key, ledger.Folder) {
+			if strings.Contains(key, manifest.Folder) {
 				continue
 			}
 			objects++
@@ -147,10 +147,10 @@ func TestVerifyGoesOnAfterALostPage(t *testing.T) {
 		c.stop(nil)
 		prefix := path.Dir(keysBelow(store, "topics/")[0]) + "/"
 		folder := remote.Folder{Store: store, Prefix: prefix}
-		l, err := folder.NewestLedger(t.Context())
+		l, err := folder.NewestManifest(t.Context())
 		must(t, err)
 		l.Pages, l.Entries = l.Entries[:1], l.Entries[1:]
-		must(t, folder.PutLedger(t.Context(), l))
+		must(t, folder.PutManifest(t.Context(), l))
 		page, later := prefix+l.Pages[0].PageKey(), prefix+l.Entries[0].LogKey()
 		must(t, store.Delete(t.Context(), later))
 		for _, state := range []string{"missing", "corrupt"} {

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // UndoOptions says what Undo does.
@@ -160,7 +160,7 @@ func (s *source) keysOfGeneration(generation int32) (points, marks []string) {
 func (s *source) listManifests(ctx context.Context, generation int32) ([]string, error) {
 	keys, err := s.listKeys(ctx, remote.TopicsFolder)
 	return slices.DeleteFunc(keys, func(key string) bool {
-		v, ok := ledger.ParseVersion(ledger.Folder + path.Base(key)) // This also matches the saved copies of a manifest.
+		v, ok := manifest.ParseVersion(manifest.Folder + path.Base(key)) // This also matches the saved copies of a manifest.
 		return !ok || v.Generation != generation
 	}), err
 }
@@ -176,12 +176,12 @@ func (s *source) listDeletedRecords(ctx context.Context, manifests []string, gen
 	}
 	report := newProgress(out, "", 0)
 	_ = forEach(ctx, slices.Compact(prefixes), parallel, func(ctx context.Context, prefix string) error {
-		var newer, older *ledger.Ledger
+		var newer, older *manifest.Manifest
 		err := s.Retry(ctx, func() (err error) {
-			if newer, err = (remote.Folder{Store: s.Store, Prefix: prefix}).NewestLedger(ctx); err == nil {
-				older, err = remote.Folder{Store: s.Store, Prefix: prefix, Generation: func() int32 { return generation - 1 }}.NewestLedger(ctx)
+			if newer, err = (remote.Folder{Store: s.Store, Prefix: prefix}).NewestManifest(ctx); err == nil {
+				older, err = remote.Folder{Store: s.Store, Prefix: prefix, Generation: func() int32 { return generation - 1 }}.NewestManifest(ctx)
 			}
-			if errors.Is(err, remote.ErrNoLedger) {
+			if errors.Is(err, remote.ErrNoManifest) {
 				return nil
 			}
 			return err

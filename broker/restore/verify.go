@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/units"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -85,10 +85,12 @@ func (s *source) verifyTiered(ctx context.Context, point *catalog.RestorePoint, 
 // findMissing reports the manifest's segments that are missing from the store or have the wrong size. It lists the
 // store after reading the manifest, because a leader uploads a segment before the manifest that lists it.
 func (t tieredPart) findMissing(ctx context.Context, partition string, found *findings) error {
-	holds := func(e ledger.Entry) string { return fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition) }
-	var entries []ledger.Entry
+	holds := func(e manifest.Entry) string {
+		return fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition)
+	}
+	var entries []manifest.Entry
 	for _, page := range t.within(t.manifest.Pages) {
-		var listed []ledger.Entry
+		var listed []manifest.Entry
 		err := t.Retry(ctx, func() (err error) { listed, err = t.folder.Page(ctx, page); return err })
 		if err := found.add(t.folder.Prefix+page.PageKey(), holds(page), err); err != nil {
 			return err
@@ -117,8 +119,8 @@ func (t tieredPart) findMissing(ctx context.Context, partition string, found *fi
 }
 
 // within returns those of the sorted manifest entries that overlap the offsets from t.start to t.end.
-func (t tieredPart) within(entries []ledger.Entry) []ledger.Entry {
-	return slices.DeleteFunc(slices.Clone(ledger.Above(entries, t.start)), func(e ledger.Entry) bool { return e.Base >= t.end })
+func (t tieredPart) within(entries []manifest.Entry) []manifest.Entry {
+	return slices.DeleteFunc(slices.Clone(manifest.Above(entries, t.start)), func(e manifest.Entry) bool { return e.Base >= t.end })
 }
 
 // findings collects the objects that cannot be read. Any goroutine may call it.

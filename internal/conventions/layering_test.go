@@ -240,7 +240,7 @@ var purePackages = []string{
 	"logstore/internal/retention",
 	"logstore/internal/salvage",
 	"logstore/producer",
-	"logstore/remote/ledger",
+	"logstore/remote/manifest",
 }
 
 // A pure package must not import the packages in the list impureImports, or packages below them. The list
@@ -585,7 +585,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"a plug-in reaches inside":          {"plugin/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
 		"a command reaches into tables":     {"cmd/moldau/internal/cli/x.go", module + "/plugin/tables/keeper", "tables are reached"},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
-		"the log store imports the bucket":  {"logstore/x.go", module + "/logstore/remote/ledger", "nothing of the bucket"},
+		"the log store imports the bucket":  {"logstore/x.go", module + "/logstore/remote/manifest", "nothing of the bucket"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},
 		"the whole imports a part":          {"logstore/x.go", module + "/logstore/internal/segment", ""},
 		"a part's test may build the whole": {"logstore/producer/x_test.go", module + "/logstore", ""},

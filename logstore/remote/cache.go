@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // ErrLoading means that the answer needs bytes that are being loaded. Ask again after the Reader's callback, or
@@ -240,7 +240,7 @@ func (c *Cache) makeRoomLocked(now time.Time, bytes int64) bool {
 	isFull := func() bool { return c.mu.bytes+bytes > c.mu.maxBytes }
 	// Few blocks are read twice, and the garbage collector needs as much memory again as the cache has. Even the
 	// smallest cache must keep an Aux while its block is loaded.
-	keepsTooMuch := func() bool { return c.mu.bytes-c.mu.unreadBytes > max(c.mu.maxBytes/2, ledger.BlockBytes) }
+	keepsTooMuch := func() bool { return c.mu.bytes-c.mu.unreadBytes > max(c.mu.maxBytes/2, manifest.BlockBytes) }
 	for e := c.mu.loaded.Front(); e != nil && (isFull() || keepsTooMuch()); {
 		it := e.Value.(*item)
 		// An Aux that is in use stays, because its reader waits for a block, and could not find that block without it.

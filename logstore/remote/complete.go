@@ -7,19 +7,19 @@ import (
 	"maps"
 	"sync"
 
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
-// CheckComplete returns nil if the newest ledger has the offsets [from, end), the store lists their segments with the
+// CheckComplete returns nil if the newest manifest has the offsets [from, end), the store lists their segments with the
 // right sizes, and each has an intact Aux. It reads no records. If the log start passes "from" meanwhile,
 // the error may name a deleted object. It waits for the store.
 func (r *Reader) CheckComplete(ctx context.Context, from, end int64) error {
 	f := r.folder
-	l, err := f.NewestLedger(ctx)
+	l, err := f.NewestManifest(ctx)
 	if err != nil {
 		return err
 	}
-	objects, err := f.Store.List(ctx, f.Prefix, "", 0) // After the ledger, which names only objects that were stored before it.
+	objects, err := f.Store.List(ctx, f.Prefix, "", 0) // After the manifest, which names only objects that were stored before it.
 	if err != nil {
 		return f.describe("", err)
 	}
@@ -27,7 +27,7 @@ func (r *Reader) CheckComplete(ctx context.Context, from, end int64) error {
 	for _, o := range objects {
 		sizes[o.Key] = o.Size
 	}
-	var entries []ledger.Entry
+	var entries []manifest.Entry
 	for e, err := range f.Entries(ctx, l, from) {
 		if err != nil {
 			return err
@@ -54,9 +54,9 @@ func (r *Reader) CheckComplete(ctx context.Context, from, end int64) error {
 // auxReads is how many requests checkAuxes has under way: 160 segments a second if each takes 50 ms.
 const auxReads = 8
 
-// checkAuxes reads the Aux of each entry, because no ledger has their sizes. It skips those that were intact with the
+// checkAuxes reads the Aux of each entry, because no manifest has their sizes. It skips those that were intact with the
 // size that the store lists now. So a check that has run out of time gets further at the next call.
-func (r *Reader) checkAuxes(ctx context.Context, entries []ledger.Entry, sizes map[string]int64) error {
+func (r *Reader) checkAuxes(ctx context.Context, entries []manifest.Entry, sizes map[string]int64) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	r.mu.Lock()
@@ -93,13 +93,13 @@ func (r *Reader) checkAuxes(ctx context.Context, entries []ledger.Entry, sizes m
 
 // listedAux is an Aux as a listing shows it.
 type listedAux struct {
-	id              ledger.ObjectID
+	id              manifest.ObjectID
 	base, sizeBytes int64
 }
 
 // noteDamage returns the error of a load from the segment e.
-func (r *Reader) noteDamage(e ledger.Entry, err error) error {
-	if errors.Is(err, ledger.ErrDamaged) {
+func (r *Reader) noteDamage(e manifest.Entry, err error) error {
+	if errors.Is(err, manifest.ErrDamaged) {
 		r.damaged.Store(&e)
 	}
 	return err

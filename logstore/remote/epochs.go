@@ -2,19 +2,19 @@ package remote
 
 import (
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
-// EpochsForLedger converts the leader epochs of a log.
-func EpochsForLedger(from []logstore.EpochEntry) (to []ledger.Epoch) {
+// EpochsForManifest converts the leader epochs of a log.
+func EpochsForManifest(from []logstore.EpochEntry) (to []manifest.Epoch) {
 	for _, e := range from {
-		to = append(to, ledger.Epoch(e))
+		to = append(to, manifest.Epoch(e))
 	}
 	return to
 }
 
-// EpochsForLog converts the leader epochs of a ledger.
-func EpochsForLog(from []ledger.Epoch) (to []logstore.EpochEntry) {
+// EpochsForLog converts the leader epochs of a manifest.
+func EpochsForLog(from []manifest.Epoch) (to []logstore.EpochEntry) {
 	for _, e := range from {
 		to = append(to, logstore.EpochEntry(e))
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -34,28 +34,28 @@ type Import struct {
 	SegmentAge   time.Duration
 	// ProducerExpiry is producer.id.expiration.ms.
 	ProducerExpiry time.Duration
-	// OnConfirmed is told of each object that a confirmed ledger names. skipped counts its offsets that the broker
+	// OnConfirmed is told of each object that a confirmed manifest names. skipped counts its offsets that the broker
 	// did not have, as after compaction.
-	OnConfirmed func(e ledger.Entry, skipped int64)
+	OnConfirmed func(e manifest.Entry, skipped int64)
 }
 
-// Import makes the folder's ledger reach o.End. It goes on where the ledger ends, and deletes no segment. It stops at the
-// first error, and may be called again then.
+// Import makes the folder's manifest reach o.End. It goes on where the manifest ends, and deletes no
+// segment. It stops at the first error, and may be called again then.
 func (f Folder) Import(ctx context.Context, o Import) error {
-	w := ledger.NewWriter(ledger.Term{Epoch: o.LeaderEpoch}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
+	w := manifest.NewWriter(manifest.Term{Epoch: o.LeaderEpoch}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	// Deletions are left to the first leader. So two imports at once cannot delete each other's objects.
-	facts := ledger.Facts{Start: o.Start, LocalStart: o.Start, End: math.MaxInt64, Ready: o.End, RetentionBytes: -1, DeleteDelayMs: math.MaxInt64}
+	facts := manifest.Facts{Start: o.Start, LocalStart: o.Start, End: math.MaxInt64, Ready: o.End, RetentionBytes: -1, DeleteDelayMs: math.MaxInt64}
 	m := &importer{Import: o, folder: f, ends: map[int64]producer.CompletedTxn{}}
 	var stored *importedSegment
 	for {
 		// If retention has passed an earlier import, its epochs would be wrong for the offsets in between.
 		facts.Purge = w.Confirmed() != nil && 0 < w.Confirmed().End && w.Confirmed().End <= o.Start
 		task := w.Next(time.Now().UnixMilli(), facts)
-		if task.Kind == ledger.None {
+		if task.Kind == manifest.None {
 			return nil
 		}
-		var r ledger.Result
-		if task.Kind != ledger.Upload {
+		var r manifest.Result
+		if task.Kind != manifest.Upload {
 			r = f.Do(ctx, task, nil, time.Now())
 		} else if stored, r.Err = m.copySegment(ctx, w.Confirmed(), task); r.Err == nil {
 			r.Entry, facts.Epochs = stored.Entry, stored.epochs
@@ -83,14 +83,14 @@ type importer struct {
 }
 
 type importedSegment struct {
-	ledger.Aux
+	manifest.Aux
 
 	data    []byte
-	epochs  []ledger.Epoch
+	epochs  []manifest.Epoch
 	skipped int64
 }
 
-func (m *importer) copySegment(ctx context.Context, l *ledger.Ledger, task ledger.Task) (*importedSegment, error) {
+func (m *importer) copySegment(ctx context.Context, l *manifest.Manifest, task manifest.Task) (*importedSegment, error) {
 	if m.producers == nil {
 		if err := m.resume(ctx, l, task.From); err != nil {
 			return nil, err
@@ -100,7 +100,7 @@ func (m *importer) copySegment(ctx context.Context, l *ledger.Ledger, task ledge
 	if err != nil {
 		return nil, err
 	}
-	s.Entry = ledger.Entry{Base: task.From, SizeBytes: int64(len(s.data)), MaxTimestampMs: -1, WrittenMs: time.Now().UnixMilli(), ID: task.ID}
+	s.Entry = manifest.Entry{Base: task.From, SizeBytes: int64(len(s.data)), MaxTimestampMs: -1, WrittenMs: time.Now().UnixMilli(), ID: task.ID}
 	span := logstore.NewMemorySpan(s.data, task.From)
 	defer span.Release()
 	if err := indexBlocks(ctx, span, math.MaxInt64, &s.Aux, func(batch.Batch) {}); err != nil {
@@ -115,13 +115,13 @@ func (m *importer) copySegment(ctx context.Context, l *ledger.Ledger, task ledge
 	return s, m.folder.putSegment(ctx, &s.Aux, bytes.NewReader(s.data))
 }
 
-// resume takes the producers from the ledger's last segment, unless retention has passed it.
-func (m *importer) resume(ctx context.Context, l *ledger.Ledger, from int64) error {
+// resume takes the producers from the manifest's last segment, unless retention has passed it.
+func (m *importer) resume(ctx context.Context, l *manifest.Manifest, from int64) error {
 	m.batches, m.producers = batchStream{fetch: m.Fetch, next: from}, producer.New(m.ProducerExpiry)
 	if m.epoch = -1; l.End <= m.Start {
 		return nil
 	}
-	m.epoch = ledger.EpochAt(l.Epochs, l.End-1)
+	m.epoch = manifest.EpochAt(l.Epochs, l.End-1)
 	for e, err := range m.folder.Entries(ctx, l, l.End-1) {
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func (m *importer) readSegment(ctx context.Context) (*importedSegment, error) {
 }
 
 // addEpochs adds the epochs that begin with the batch, or in the gap before it. They must be those of the replicas' files,
-// because a leader cuts a ledger where they differ.
+// because a leader cuts a manifest where they differ.
 func (m *importer) addEpochs(ctx context.Context, s *importedSegment, h batch.Batch) (err error) {
 	at := len(s.epochs)
 	for epoch := h.LeaderEpoch(); epoch > m.epoch; {
@@ -192,7 +192,7 @@ func (m *importer) addEpochs(ctx context.Context, s *importedSegment, h batch.Ba
 				return fmt.Errorf("the broker says that epoch %d begins at offset %d, but its batches have a gap from %d to %d", epoch, start, m.batches.next, h.BaseOffset())
 			}
 		}
-		s.epochs, epoch = slices.Insert(s.epochs, at, ledger.Epoch{Epoch: epoch, Start: start}), before
+		s.epochs, epoch = slices.Insert(s.epochs, at, manifest.Epoch{Epoch: epoch, Start: start}), before
 	}
 	m.epoch = max(m.epoch, h.LeaderEpoch())
 	return nil

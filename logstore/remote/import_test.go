@@ -17,14 +17,14 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // source is a partition of another broker, with all that an import must find out about it.
 type source struct {
 	batches []batch.Batch
-	epochs  []ledger.Epoch
+	epochs  []manifest.Epoch
 	aborted []producer.AbortedTxn
 	states  map[int64][]byte // The producer snapshot at the end of each batch.
 	end     int64
@@ -33,7 +33,7 @@ type source struct {
 
 // drawSource returns the overlapping transactions of four producers, with elections and gaps. All are ended.
 func drawSource(rng *rand.Rand) *source {
-	s, state := &source{epochs: []ledger.Epoch{{}}, states: map[int64][]byte{}}, producer.New(time.Hour)
+	s, state := &source{epochs: []manifest.Epoch{{}}, states: map[int64][]byte{}}, producer.New(time.Hour)
 	add := func(id int64, ends bool) {
 		h := batch.DefaultHeaderFields(s.end, s.epochs[len(s.epochs)-1].Epoch)
 		h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = id, 0, int32(s.end), true
@@ -52,7 +52,7 @@ func drawSource(rng *rand.Rand) *source {
 	for i := range 120 {
 		for i > 0 && i < 60 && rng.IntN(6) == 0 {
 			if last := s.epochs[len(s.epochs)-1]; rng.IntN(2) == 0 && last.Start < s.end {
-				s.epochs = append(s.epochs, ledger.Epoch{Epoch: last.Epoch + 2, Start: s.end})
+				s.epochs = append(s.epochs, manifest.Epoch{Epoch: last.Epoch + 2, Start: s.end})
 			} else {
 				s.end, s.gaps = s.end+3, s.gaps+3
 			}
@@ -77,21 +77,21 @@ func (s *source) options() Import {
 			return data[:min(len(data), 400)], nil
 		},
 		EpochEnd: func(_ context.Context, epoch int32) (int32, int64, error) {
-			i := slices.IndexFunc(s.epochs, func(e ledger.Epoch) bool { return e.Epoch > epoch })
+			i := slices.IndexFunc(s.epochs, func(e manifest.Epoch) bool { return e.Epoch > epoch })
 			return s.epochs[i-1].Epoch, s.epochs[i].Start, nil
 		},
 		LeaderEpoch: 100, End: s.batches[99].NextOffset(), HighWatermark: s.end, SegmentBytes: 500, SegmentAge: time.Hour, ProducerExpiry: time.Hour,
-		OnConfirmed: func(ledger.Entry, int64) {},
+		OnConfirmed: func(manifest.Entry, int64) {},
 	}
 }
 
 func (s *source) compare(t *testing.T, f Folder, o Import) {
 	t.Helper()
-	l, err := f.NewestLedger(t.Context())
+	l, err := f.NewestManifest(t.Context())
 	if err != nil || l.Start != o.Start || l.End != o.End || l.DivergesAt(s.epochs, s.end) != l.End || len(l.Epochs) == 0 {
 		t.Fatalf("%v: the ledger is %+v, want the offsets from %d to %d and the epochs %v", err, l, o.Start, o.End, s.epochs)
 	}
-	for _, e := range ledger.Above(l.Entries, l.Start) {
+	for _, e := range manifest.Above(l.Entries, l.Start) {
 		aux, err := f.Aux(t.Context(), e)
 		if err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestImportGoesOnAfterEachInterruption(t *testing.T) {
 func TestImportCountsGaps(t *testing.T) {
 	s := drawSource(rand.New(rand.NewPCG(1, 0)))
 	o, skipped := s.options(), int64(0)
-	o.OnConfirmed = func(_ ledger.Entry, n int64) { skipped += n }
+	o.OnConfirmed = func(_ manifest.Entry, n int64) { skipped += n }
 	if err := (Folder{Store: objectstore.NewMem()}).Import(t.Context(), o); err != nil || skipped != s.gaps || skipped == 0 {
 		t.Errorf("%d offsets were skipped, want %d: %v", skipped, s.gaps, err)
 	}
@@ -178,7 +178,7 @@ func TestSecondImport(t *testing.T) {
 		"an unclean election":            {change: func(s *source, _ *Import, _ Folder) { s.batches[49].SetLeaderEpoch(99) }, want: "other records before offset"},
 		"a damaged batch":                {change: func(s *source, _ *Import, _ Folder) { s.batches[90][batch.HeaderLen+9] ^= 1 }, want: "is corrupt"},
 		"a transaction without an end":   {change: func(_ *source, o *Import, _ Folder) { o.HighWatermark = o.End }, want: "has no marker"},
-		"Moldau has led since":           {change: func(_ *source, _ *Import, f Folder) { f.Claim(t.Context(), ledger.Term{Epoch: 101}) }, want: "has claimed"},
+		"Moldau has led since":           {change: func(_ *source, _ *Import, f Folder) { f.Claim(t.Context(), manifest.Term{Epoch: 101}) }, want: "has claimed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, f := drawSource(rand.New(rand.NewPCG(2, 0))), Folder{Store: objectstore.NewMem()}

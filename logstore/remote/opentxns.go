@@ -7,19 +7,19 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // OpenTxnsAt returns the producers whose transaction has begun below the offset end, and has no marker there. It may miss a
 // transaction whose records are all below l.Start. If end is within a segment, it may read that segment. It makes
 // each request through retry.
-func (f Folder) OpenTxnsAt(ctx context.Context, l *ledger.Ledger, end int64, retry func(context.Context, func() error) error) ([]producer.SnapshotEntry, error) {
+func (f Folder) OpenTxnsAt(ctx context.Context, l *manifest.Manifest, end int64, retry func(context.Context, func() error) error) ([]producer.SnapshotEntry, error) {
 	if end <= l.Start {
 		return nil, nil
 	}
-	var e ledger.Entry
-	var aux *ledger.Aux
+	var e manifest.Entry
+	var aux *manifest.Aux
 	err := retry(ctx, func() (err error) {
 		for e, err = range f.Entries(ctx, l, end-1) {
 			if err == nil && e.Base < end {
@@ -34,7 +34,7 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *ledger.Ledger, end int64, ret
 	}
 	producers, err := producer.DecodeSnapshot(aux.Producers)
 	if err != nil {
-		return nil, f.describe(e.AuxKey(), fmt.Errorf("%w: %w", ledger.ErrDamaged, err))
+		return nil, f.describe(e.AuxKey(), fmt.Errorf("%w: %w", manifest.ErrDamaged, err))
 	}
 	isTransactional := func(p producer.SnapshotEntry) bool { return p.TxnFirst >= 0 || p.CoordinatorEpoch >= 0 }
 	switch {
@@ -61,7 +61,7 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *ledger.Ledger, end int64, ret
 				_, err = applyBatch(state, b)
 			}
 			if err != nil {
-				return nil, f.describe(e.LogKey(), fmt.Errorf("%w: %w", ledger.ErrDamaged, err))
+				return nil, f.describe(e.LogKey(), fmt.Errorf("%w: %w", manifest.ErrDamaged, err))
 			}
 		}
 		state.RemoveTxnsBelowHighWatermark(block.End)

@@ -23,7 +23,7 @@ func TestOpenTxnsAtEachOffset(t *testing.T) {
 		if err := f.Import(t.Context(), s.options()); err != nil {
 			t.Fatal(err)
 		}
-		l, err := f.NewestLedger(t.Context())
+		l, err := f.NewestManifest(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

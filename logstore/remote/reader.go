@@ -12,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -20,20 +20,20 @@ import (
 // ErrLoading, and after Patience an *UnavailableError. Any goroutine may call it.
 //
 // Each method takes a range of offsets. Its end must be known to be in the bucket or deleted, as the local start
-// offset is. If the ledger in memory may be older than that knowledge, the Reader loads it again.
+// offset is. If the manifest in memory may be older than that knowledge, the Reader loads it again.
 type Reader struct {
 	folder  Folder
 	cache   *Cache
 	wake    func()
-	damaged atomic.Pointer[ledger.Entry] // The last segment in which a load has found damage.
+	damaged atomic.Pointer[manifest.Entry] // The last segment in which a load has found damage.
 
 	mu struct {
 		sync.Mutex
 
-		ledger *ledger.Ledger
-		// asOf is the offset below which the ledger counts. Above it, a new leader may still cut the ledger.
+		manifest *manifest.Manifest
+		// asOf is the offset below which the manifest counts. Above it, a new leader may still cut the manifest.
 		asOf int64
-		// loads counts the ledgers that were loaded. It is part of the key of the next load.
+		// loads counts the manifests that were loaded. It is part of the key of the next load.
 		loads    int64
 		loadedAt time.Time
 		intact   map[listedAux]bool // What checkAuxes has read, from the log start on.
@@ -48,30 +48,30 @@ func NewReader(f Folder, c *Cache, wake func()) *Reader {
 	return &Reader{folder: f, cache: c, wake: wake}
 }
 
-// SetLedger gives the Reader the ledger that the leader has just confirmed. With nil, the Reader forgets its ledger.
-func (r *Reader) SetLedger(l *ledger.Ledger) {
+// SetManifest gives the Reader the manifest that the leader has just confirmed. With nil, the Reader forgets its manifest.
+func (r *Reader) SetManifest(l *manifest.Manifest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.ledger = l; l != nil {
+	if r.mu.manifest = l; l != nil {
 		r.mu.asOf = l.End
 	}
 	r.mu.loads++
 }
 
-// ledgerFor returns a ledger that knows all offsets below end.
-func (r *Reader) ledgerFor(end int64) (*ledger.Ledger, error) {
+// manifestFor returns a manifest that knows all offsets below end.
+func (r *Reader) manifestFor(end int64) (*manifest.Manifest, error) {
 	r.mu.Lock()
-	l, asOf, loads := r.mu.ledger, r.mu.asOf, r.mu.loads
+	l, asOf, loads := r.mu.manifest, r.mu.asOf, r.mu.loads
 	r.mu.Unlock()
 	if l != nil && end <= asOf {
 		return l, nil
 	}
 	type listed struct {
-		ledger *ledger.Ledger
-		asOf   int64
+		manifest *manifest.Manifest
+		asOf     int64
 	}
-	got, err := get(r.cache, itemKey{r, r.folder.Prefix + ledger.Folder, loads}, 0, func(ctx context.Context) (listed, int64, error) {
-		l, err := r.folder.agreeingLedger(ctx, end)
+	got, err := get(r.cache, itemKey{r, r.folder.Prefix + manifest.Folder, loads}, 0, func(ctx context.Context) (listed, int64, error) {
+		l, err := r.folder.agreeingManifest(ctx, end)
 		return listed{l, end}, 0, err
 	})
 	if err != nil {
@@ -79,50 +79,50 @@ func (r *Reader) ledgerFor(end int64) (*ledger.Ledger, error) {
 	}
 	r.mu.Lock()
 	if r.mu.loads == loads {
-		r.mu.ledger, r.mu.asOf, r.mu.loadedAt = got.ledger, got.asOf, r.cache.opt.Now()
+		r.mu.manifest, r.mu.asOf, r.mu.loadedAt = got.manifest, got.asOf, r.cache.opt.Now()
 		r.mu.loads++
 	}
 	r.mu.Unlock()
-	return r.ledgerFor(end)
+	return r.manifestFor(end)
 }
 
-// afterMiss forgets the ledger if an object of it is gone, because a newer ledger may no longer name that object.
-func (r *Reader) afterMiss(l *ledger.Ledger, end int64, err error) error {
+// afterMiss forgets the manifest if an object of it is gone, because a newer manifest may no longer name that object.
+func (r *Reader) afterMiss(l *manifest.Manifest, end int64, err error) error {
 	if _, missing := errors.AsType[*missingError](err); missing {
 		r.mu.Lock()
-		stale := r.mu.ledger == l && r.cache.opt.Now().Sub(r.mu.loadedAt) >= 10*retryAfter
+		stale := r.mu.manifest == l && r.cache.opt.Now().Sub(r.mu.loadedAt) >= 10*retryAfter
 		r.mu.Unlock()
 		if stale {
-			r.SetLedger(nil)
-			_, _ = r.ledgerFor(end) // It starts the load.
+			r.SetManifest(nil)
+			_, _ = r.manifestFor(end) // It starts the load.
 		}
 	}
 	return err
 }
 
-// explainGap returns the error for offsets that have left a disk, and that a ledger has no entry for. Nobody may skip
-// them, unless they are deleted. A newer ledger may have them, so it looks for one like any load that has failed.
-func (r *Reader) explainGap(l *ledger.Ledger, from, end int64) error {
+// explainGap returns the error for offsets that have left a disk, and that a manifest has no entry for. Nobody may skip
+// them, unless they are deleted. A newer manifest may have them, so it looks for one like any load that has failed.
+func (r *Reader) explainGap(l *manifest.Manifest, from, end int64) error {
 	if from < l.Start {
 		return &logstore.OffsetOutOfRangeError{Want: from, Start: l.Start, End: end}
 	}
 	_, err := get(r.cache, itemKey{r, l.Version.Key(), end}, 0, func(ctx context.Context) (bool, int64, error) {
-		newest, err := r.folder.NewestLedger(ctx)
+		newest, err := r.folder.NewestManifest(ctx)
 		if err == nil && newest.Version == l.Version {
-			err = fmt.Errorf("%s: %w", r.folder.Prefix, &ledger.MissingError{From: from, End: end})
+			err = fmt.Errorf("%s: %w", r.folder.Prefix, &manifest.MissingError{From: from, End: end})
 		}
 		return true, 0, err
 	})
 	if err != nil {
 		return err
 	}
-	r.SetLedger(nil)
-	_, _ = r.ledgerFor(end) // It starts the load.
+	r.SetManifest(nil)
+	_, _ = r.manifestFor(end) // It starts the load.
 	return ErrLoading
 }
 
-// requireEnd is for a search that has found nothing. That proves nothing if the ledger ends before the range does.
-func (r *Reader) requireEnd(l *ledger.Ledger, from, end int64) error {
+// requireEnd is for a search that has found nothing. That proves nothing if the manifest ends before the range does.
+func (r *Reader) requireEnd(l *manifest.Manifest, from, end int64) error {
 	if from = max(from, l.Start, l.End); from < end {
 		return r.explainGap(l, from, end)
 	}
@@ -130,14 +130,14 @@ func (r *Reader) requireEnd(l *ledger.Ledger, from, end int64) error {
 }
 
 // entryAt returns the first entry that ends above offset, and whose newest timestamp is at least sinceMs.
-func (r *Reader) entryAt(l *ledger.Ledger, offset, sinceMs int64) (e ledger.Entry, ok bool, err error) {
-	first := func(entries []ledger.Entry) (ledger.Entry, bool) {
-		for _, e := range ledger.Above(entries, offset) {
+func (r *Reader) entryAt(l *manifest.Manifest, offset, sinceMs int64) (e manifest.Entry, ok bool, err error) {
+	first := func(entries []manifest.Entry) (manifest.Entry, bool) {
+		for _, e := range manifest.Above(entries, offset) {
 			if e.MaxTimestampMs >= sinceMs {
 				return e, true
 			}
 		}
-		return ledger.Entry{}, false
+		return manifest.Entry{}, false
 	}
 	for {
 		page, paged := first(l.Pages)
@@ -159,16 +159,16 @@ const anyTime = -1
 // entryBytes is the size of an entry in memory.
 const entryBytes = 56
 
-func (r *Reader) page(page ledger.Entry) ([]ledger.Entry, error) {
-	return get(r.cache, itemKey{r, page.PageKey(), 0}, ledger.PageEntries*entryBytes, func(ctx context.Context) ([]ledger.Entry, int64, error) {
+func (r *Reader) page(page manifest.Entry) ([]manifest.Entry, error) {
+	return get(r.cache, itemKey{r, page.PageKey(), 0}, manifest.PageEntries*entryBytes, func(ctx context.Context) ([]manifest.Entry, int64, error) {
 		entries, err := r.folder.Page(ctx, page)
-		return entries, ledger.PageEntries * entryBytes, err
+		return entries, manifest.PageEntries * entryBytes, err
 	})
 }
 
 // auxLoad returns the arguments for get and prefetch.
-func (r *Reader) auxLoad(e ledger.Entry) (*Cache, itemKey, int64, func(context.Context) (*ledger.Aux, int64, error)) {
-	return r.cache, itemKey{r, e.AuxKey(), 0}, 32 * (1 + e.SizeBytes/ledger.BlockBytes), func(ctx context.Context) (*ledger.Aux, int64, error) {
+func (r *Reader) auxLoad(e manifest.Entry) (*Cache, itemKey, int64, func(context.Context) (*manifest.Aux, int64, error)) {
+	return r.cache, itemKey{r, e.AuxKey(), 0}, 32 * (1 + e.SizeBytes/manifest.BlockBytes), func(ctx context.Context) (*manifest.Aux, int64, error) {
 		aux, err := r.folder.Aux(ctx, e)
 		if err != nil {
 			return nil, 0, r.noteDamage(e, err)
@@ -179,14 +179,14 @@ func (r *Reader) auxLoad(e ledger.Entry) (*Cache, itemKey, int64, func(context.C
 }
 
 // blockLoad returns the arguments for get and prefetch.
-func (r *Reader) blockLoad(e ledger.Entry, b ledger.Block) (*Cache, itemKey, int64, func(context.Context) ([]byte, int64, error)) {
+func (r *Reader) blockLoad(e manifest.Entry, b manifest.Block) (*Cache, itemKey, int64, func(context.Context) ([]byte, int64, error)) {
 	return r.cache, itemKey{r, e.LogKey(), b.Position}, int64(b.SizeBytes), func(ctx context.Context) ([]byte, int64, error) {
 		data, err := r.folder.Block(ctx, e, b)
 		return data, int64(len(data)), r.noteDamage(e, err)
 	}
 }
 
-func blockAt(aux *ledger.Aux, offset int64) int {
+func blockAt(aux *manifest.Aux, offset int64) int {
 	return sort.Search(len(aux.Blocks), func(i int) bool { return aux.Blocks[i].End > offset })
 }
 
@@ -204,10 +204,10 @@ type Records struct {
 }
 
 // Read is like logstore.Log.Read: it returns at most maxBytes of batches, beginning with the one that holds the
-// offset "from", or with the next. They are from one block, and begin below end. If the ledger says that "from" is
+// offset "from", or with the next. They are from one block, and begin below end. If the manifest says that "from" is
 // deleted, the error is a *logstore.OffsetOutOfRangeError.
 func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, error) {
-	l, err := r.ledgerFor(end)
+	l, err := r.manifestFor(end)
 	if err != nil {
 		return Records{}, err
 	}
@@ -228,8 +228,8 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 		return Records{}, r.afterMiss(l, end, err)
 	}
 	i := blockAt(aux, from)
-	if i == len(aux.Blocks) { // The Aux was checked against an earlier ledger.
-		return Records{}, &UnavailableError{fmt.Errorf("%s%s: %w: it ends before offset %d", r.folder.Prefix, e.AuxKey(), ledger.ErrDamaged, from)}
+	if i == len(aux.Blocks) { // The Aux was checked against an earlier manifest.
+		return Records{}, &UnavailableError{fmt.Errorf("%s%s: %w: it ends before offset %d", r.folder.Prefix, e.AuxKey(), manifest.ErrDamaged, from)}
 	}
 	data, err := get(r.blockLoad(e, aux.Blocks[i]))
 	if r.isSequential(l, e, aux, i) {
@@ -274,7 +274,7 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 }
 
 // isSequential reports whether somebody has lately wanted the block before the i-th block of e.
-func (r *Reader) isSequential(l *ledger.Ledger, e ledger.Entry, aux *ledger.Aux, i int) bool {
+func (r *Reader) isSequential(l *manifest.Manifest, e manifest.Entry, aux *manifest.Aux, i int) bool {
 	if i > 0 {
 		return r.cache.has(itemKey{r, e.LogKey(), aux.Blocks[i-1].Position})
 	}
@@ -287,10 +287,10 @@ func (r *Reader) isSequential(l *ledger.Ledger, e ledger.Entry, aux *ledger.Aux,
 
 // loadAhead starts the loads that follow the i-th block of e. It asks for the Aux of the next segments early, so
 // that small segments are loaded in parallel, too.
-func (r *Reader) loadAhead(l *ledger.Ledger, e ledger.Entry, aux *ledger.Aux, i int, end int64) {
+func (r *Reader) loadAhead(l *manifest.Manifest, e manifest.Entry, aux *manifest.Aux, i int, end int64) {
 	for left := readAhead; ; i = -1 {
 		if aux == nil {
-			left -= int(1 + (e.SizeBytes-1)/ledger.BlockBytes)
+			left -= int(1 + (e.SizeBytes-1)/manifest.BlockBytes)
 		}
 		for i++; aux != nil && i < len(aux.Blocks) && left > 0; i, left = i+1, left-1 {
 			if i > 0 && aux.Blocks[i-1].End >= end {
@@ -311,12 +311,12 @@ func (r *Reader) loadAhead(l *ledger.Ledger, e ledger.Entry, aux *ledger.Aux, i 
 
 // OffsetByTime finds the first record in [from, end) whose timestamp is at or after tsMs, which is 0 or more.
 func (r *Reader) OffsetByTime(from, end, tsMs int64) (found logstore.TimestampAndOffset, ok bool, err error) {
-	l, err := r.ledgerFor(end)
+	l, err := r.manifestFor(end)
 	if err != nil {
 		return found, false, err
 	}
 	for from = max(from, l.Deleted); from < end; {
-		var e ledger.Entry
+		var e manifest.Entry
 		if e, ok, err = r.entryAt(l, from, tsMs); err != nil {
 			return found, false, r.afterMiss(l, end, err)
 		}
@@ -331,7 +331,7 @@ func (r *Reader) OffsetByTime(from, end, tsMs int64) (found logstore.TimestampAn
 	return found, false, nil
 }
 
-func (r *Reader) searchEntry(e ledger.Entry, from, tsMs int64) (found logstore.TimestampAndOffset, ok bool, err error) {
+func (r *Reader) searchEntry(e manifest.Entry, from, tsMs int64) (found logstore.TimestampAndOffset, ok bool, err error) {
 	aux, err := get(r.auxLoad(e))
 	if err != nil {
 		return found, false, err
@@ -374,7 +374,7 @@ func searchBatches(data []byte, from, tsMs int64) (found logstore.TimestampAndOf
 
 // MaxTimestamp returns the newest timestamp of the segments that overlap [from, end), or -1.
 func (r *Reader) MaxTimestamp(from, end int64) (int64, error) {
-	l, err := r.ledgerFor(end)
+	l, err := r.manifestFor(end)
 	if err != nil {
 		return -1, err
 	}
@@ -393,10 +393,10 @@ func (r *Reader) MaxTimestamp(from, end int64) (int64, error) {
 
 // newestWithin returns the newest timestamp of the pages and entries that lie wholly in [from, end). With it, a search
 // for the newest timestamp need not load each page.
-func newestWithin(l *ledger.Ledger, from, end int64) int64 {
+func newestWithin(l *manifest.Manifest, from, end int64) int64 {
 	newest := int64(-1)
-	for _, list := range [][]ledger.Entry{l.Pages, l.Entries} {
-		for _, e := range ledger.Above(list, from) {
+	for _, list := range [][]manifest.Entry{l.Pages, l.Entries} {
+		for _, e := range manifest.Above(list, from) {
 			if e.Base >= from && e.End <= end {
 				newest = max(newest, e.MaxTimestampMs)
 			}

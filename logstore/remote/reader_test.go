@@ -18,14 +18,14 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // madeUpStore pretends to hold a long partition. Each block is one batch with one record.
 type madeUpStore struct {
-	*objectstore.Mem // Has the ledger and its pages.
+	*objectstore.Mem // Has the manifest and its pages.
 
 	blocks  int64 // Of a segment.
 	block   batch.Batch
@@ -35,23 +35,23 @@ type madeUpStore struct {
 
 func newMadeUpStore(tb testing.TB, segments, blocks int64, latency time.Duration) *madeUpStore {
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
-	b.Append(1, nil, make([]byte, ledger.BlockBytes-100))
+	b.Append(1, nil, make([]byte, manifest.BlockBytes-100))
 	s := &madeUpStore{Mem: objectstore.NewMem(), blocks: blocks, block: b.Build(), latency: latency}
-	f, l := Folder{Store: s.Mem}, &ledger.Ledger{Version: ledger.Version{Number: 1}}
+	f, l := Folder{Store: s.Mem}, &manifest.Manifest{Version: manifest.Version{Number: 1}}
 	var err error
 	for i := range segments {
 		if page := l.Append(s.entry(i*blocks), nil); page != nil {
-			err = errors.Join(err, f.put(tb.Context(), l.Pages[len(l.Pages)-1].PageKey(), ledger.EncodePage(page)))
+			err = errors.Join(err, f.put(tb.Context(), l.Pages[len(l.Pages)-1].PageKey(), manifest.EncodePage(page)))
 		}
 	}
-	if err := errors.Join(err, f.PutLedger(tb.Context(), l)); err != nil {
+	if err := errors.Join(err, f.PutManifest(tb.Context(), l)); err != nil {
 		tb.Fatal(err)
 	}
 	return s
 }
 
-func (s *madeUpStore) entry(base int64) ledger.Entry {
-	return ledger.Entry{Base: base, End: base + s.blocks, SizeBytes: s.blocks * int64(len(s.block)), ID: ledger.ObjectID{Random: uint64(base)}}
+func (s *madeUpStore) entry(base int64) manifest.Entry {
+	return manifest.Entry{Base: base, End: base + s.blocks, SizeBytes: s.blocks * int64(len(s.block)), ID: manifest.ObjectID{Random: uint64(base)}}
 }
 
 func (s *madeUpStore) blockAt(offset int64) []byte {
@@ -72,10 +72,10 @@ func (s *madeUpStore) Get(ctx context.Context, key string, position, length int6
 	case strings.HasSuffix(key, ".log"):
 		return s.blockAt(base + position/size), nil
 	}
-	aux, b := &ledger.Aux{Entry: s.entry(base)}, batch.Batch(bytes.Clone(s.block))
+	aux, b := &manifest.Aux{Entry: s.entry(base)}, batch.Batch(bytes.Clone(s.block))
 	for i := range s.blocks {
 		b.SetBaseOffset(base + i)
-		aux.Blocks = append(aux.Blocks, ledger.Block{End: base + i + 1, Position: i * size, SizeBytes: int32(size), CRC: ledger.Checksum(b)})
+		aux.Blocks = append(aux.Blocks, manifest.Block{End: base + i + 1, Position: i * size, SizeBytes: int32(size), CRC: manifest.Checksum(b)})
 	}
 	return aux.Encode(), nil
 }
@@ -114,12 +114,12 @@ func (r waitingReader) mustRead(tb testing.TB, offset, end int64) []byte {
 	}
 }
 
-// The segments are small, because that is the hard case for the ledger.
+// The segments are small, because that is the hard case for the manifest.
 func TestFirstByteOfATebibyteTakesFourReads(t *testing.T) {
 	const segments, blocks = 1 << 16, 16
 	synctest.Test(t, func(t *testing.T) {
 		s := newMadeUpStore(t, segments, blocks, 50*time.Millisecond)
-		for _, offset := range []int64{0, 16 * ledger.PageEntries, 777_777, segments*blocks - 1} {
+		for _, offset := range []int64{0, 16 * manifest.PageEntries, 777_777, segments*blocks - 1} {
 			s.gets.Store(0)
 			r := newWaitingReader(t, Folder{Store: s})
 			got := r.mustRead(t, offset, segments*blocks)
@@ -149,23 +149,23 @@ func TestSequentialReaderGetsBlocksAhead(t *testing.T) {
 	}
 }
 
-// A follower may load the ledger just before an unclean leader cuts it.
-func TestLedgerCountsOnlyBelowTheLocalStartOfItsLoad(t *testing.T) {
+// A follower may load the manifest just before an unclean leader cuts it.
+func TestManifestCountsOnlyBelowTheLocalStartOfItsLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newMadeUpStore(t, 3, 1, 0)
 		f := Folder{Store: s}
 		r := newWaitingReader(t, f)
 		r.mustRead(t, 0, 1)
-		cut, err := f.NewestLedger(t.Context())
+		cut, err := f.NewestManifest(t.Context())
 		cut.Cut(1, nil)
 		cut.Version.Epoch++
-		if err := errors.Join(err, f.PutLedger(t.Context(), cut)); err != nil {
+		if err := errors.Join(err, f.PutManifest(t.Context(), cut)); err != nil {
 			t.Fatal(err)
 		}
 		for err = ErrLoading; errors.Is(err, ErrLoading); time.Sleep(time.Second) {
 			_, err = r.Read(1, 3, math.MaxInt32, true)
 		}
-		if got, ok := errors.AsType[*ledger.MissingError](err); !ok || *got != (ledger.MissingError{From: 1, End: 3}) {
+		if got, ok := errors.AsType[*manifest.MissingError](err); !ok || *got != (manifest.MissingError{From: 1, End: 3}) {
 			t.Errorf("a read of records that were cut off ends with %v", err)
 		}
 	})
@@ -218,8 +218,8 @@ func TestUploadedSegmentReadsBackWhole(t *testing.T) {
 	want := slices.Concat(old, appendBatches(t, l, 10, 600<<10, 600<<10, 2<<20, 10))
 	end := l.EndOffset()
 	appendBatches(t, l, 4<<20)
-	e, err := f.Upload(t.Context(), l, 0, end, ledger.ObjectID{}, time.Now())
-	if err := errors.Join(err, f.PutLedger(t.Context(), &ledger.Ledger{Version: ledger.Version{Number: 1}, End: end, Entries: []ledger.Entry{e}})); err != nil {
+	e, err := f.Upload(t.Context(), l, 0, end, manifest.ObjectID{}, time.Now())
+	if err := errors.Join(err, f.PutManifest(t.Context(), &manifest.Manifest{Version: manifest.Version{Number: 1}, End: end, Entries: []manifest.Entry{e}})); err != nil {
 		t.Fatal(err)
 	}
 	var got []byte
@@ -260,7 +260,7 @@ func TestDamagedSegmentIsNotUploaded(t *testing.T) {
 		if !during {
 			harm()
 		}
-		_, err := Folder{Store: harmingStore{store, harm}}.Upload(t.Context(), l, 0, 2, ledger.ObjectID{}, time.Now())
+		_, err := Folder{Store: harmingStore{store, harm}}.Upload(t.Context(), l, 0, 2, manifest.ObjectID{}, time.Now())
 		if _, found := errors.AsType[*logstore.DamagedError](err); err == nil || found == during || len(store.Keys()) > 0 {
 			t.Errorf("with damage during the upload %v: got %v and the objects %v", during, err, store.Keys())
 		}
@@ -277,7 +277,7 @@ func TestFlippedHeaderIsNotUploaded(t *testing.T) {
 		file, _ := disk.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
 		file.WriteAt([]byte{all[at] ^ flip.bit}, int64(at))
 		file.Close()
-		_, err := Folder{Store: store}.Upload(t.Context(), l, 0, 5, ledger.ObjectID{}, time.Now())
+		_, err := Folder{Store: store}.Upload(t.Context(), l, 0, 5, manifest.ObjectID{}, time.Now())
 		if _, found := errors.AsType[*logstore.DamagedError](err); !found || len(store.Keys()) > 0 {
 			t.Errorf("with %s: got %v and the objects %v", name, err, store.Keys())
 		}
@@ -292,7 +292,7 @@ func BenchmarkUpload(b *testing.B) {
 	}
 	b.SetBytes(64 << 20)
 	for b.Loop() {
-		if _, err := (Folder{Store: objectstore.NewMem()}).Upload(b.Context(), l, 0, l.ActiveBaseOffset(), ledger.ObjectID{}, time.Now()); err != nil {
+		if _, err := (Folder{Store: objectstore.NewMem()}).Upload(b.Context(), l, 0, l.ActiveBaseOffset(), manifest.ObjectID{}, time.Now()); err != nil {
 			b.Fatal(err)
 		}
 	}

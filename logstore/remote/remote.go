@@ -2,16 +2,16 @@
 //
 // # The bucket
 //
-//	topics/<topic id>/<partition>/   the segments and ledgers of a partition; see package ledger
+//	topics/<topic id>/<partition>/   the segments and manifests of a partition; see package manifest
 //	deleted/<topic id>               a topic that was deleted, and whose objects wait for the sweep
 //	generations/<number>             an empty object for each restore
 //
 // # Who writes
 //
 // Only the leader of a partition writes, and only closed segments that are synced and wholly below the last
-// stable offset. A ledger.Writer decides each step, and Folder.Do performs it. The writer first stores a claim
-// with its generation and leader epoch, then lists the ledgers and adopts the newest. For each change it stores
-// the objects, then a new ledger, and then lists again. If no higher claim or ledger shows, the ledger is
+// stable offset. A manifest.Writer decides each step, and Folder.Do performs it. The writer first stores a claim
+// with its generation and leader epoch, then lists the manifests and adopts the newest. For each change it stores
+// the objects, then a new manifest, and then lists again. If no higher claim or manifest shows, the manifest is
 // confirmed, and only then may replicas delete their copies. Otherwise the writer stops. This needs no
 // conditional writes: it is enough that a finished PUT shows in the next LIST.
 //
@@ -25,9 +25,9 @@
 // # After a restore
 //
 // A restored cluster has a higher generation; see RaiseGeneration. The restore takes a partition over with
-// Folder.Claim, and copies the ledger of its restore point (Folder.LedgerOf) to ledger.Handover. The first leader restore points that
-// ledger. The old cluster sees the claim in its next listing and stops. It goes on reading its own last ledger.
-// Objects of an older generation are deleted only if a ledger of the new one has named them.
+// Folder.Claim, and copies the manifest of its restore point (Folder.ManifestOf) to manifest.Handover. The first leader
+// restore points that manifest. The old cluster sees the claim in its next listing and stops. It goes on reading its
+// own last manifest. Objects of an older generation are deleted only if a manifest of the new one has named them.
 package remote
 
 import (
@@ -40,7 +40,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // These are the folders at the top of the bucket.
@@ -59,16 +59,16 @@ func TopicFolder(id [16]byte) string {
 // store. Any goroutine may call them.
 type Folder struct {
 	Store objectstore.Store
-	// Prefix comes before the keys of package ledger.
+	// Prefix comes before the keys of package manifest.
 	Prefix string
-	// Generation, if not nil, returns the highest generation whose ledgers count. A later one may have other records
+	// Generation, if not nil, returns the highest generation whose manifests count. A later one may have other records
 	// at the same offsets.
 	Generation func() int32
-	// History, if it is not nil and returns true, makes NewestLedger return the ledger of these records. A drill needs
-	// that, because it cannot store a ledger of its own.
+	// History, if it is not nil and returns true, makes NewestManifest return the manifest of these records. A drill needs
+	// that, because it cannot store a manifest of its own.
 	History func() (History, bool)
 	// Epochs, if not nil, returns the leader epochs of the log. A Reader then reads no records of another history.
-	Epochs func() []ledger.Epoch
+	Epochs func() []manifest.Epoch
 }
 
 // FolderOf returns the folder of a partition.
@@ -76,38 +76,38 @@ func FolderOf(s objectstore.Store, topicID [16]byte, partition int32) Folder {
 	return Folder{Store: s, Prefix: TopicFolder(topicID) + strconv.Itoa(int(partition)) + "/"}
 }
 
-// ErrNoLedger means that nothing of a partition is in the bucket.
-var ErrNoLedger = errors.New("the bucket has no ledger of the partition")
+// ErrNoManifest means that nothing of a partition is in the bucket.
+var ErrNoManifest = errors.New("the bucket has no ledger of the partition")
 
-// NewestLedger returns the ledger that counts, or ErrNoLedger. The ledger may be unconfirmed: a rival leader may
+// NewestManifest returns the manifest that counts, or ErrNoManifest. The manifest may be unconfirmed: a rival leader may
 // still drop its newest entry. That entry's records are committed all the same.
-func (f Folder) NewestLedger(ctx context.Context) (*ledger.Ledger, error) {
+func (f Folder) NewestManifest(ctx context.Context) (*manifest.Manifest, error) {
 	if f.History != nil {
 		if h, ok := f.History(); ok {
-			l, _, err := f.LedgerOf(ctx, h)
+			l, _, err := f.ManifestOf(ctx, h)
 			if err == nil {
 				l.TakeLateAbortsFrom(h.End) // A read takes those of the restore point from the disk.
 			}
 			return l, err
 		}
 	}
-	return f.newestLedger(ctx)
+	return f.newestManifest(ctx)
 }
 
-func (f Folder) newestLedger(ctx context.Context) (l *ledger.Ledger, err error) {
-	for range 5 { // The writer deletes a ledger as soon as the next is confirmed.
+func (f Folder) newestManifest(ctx context.Context) (l *manifest.Manifest, err error) {
+	for range 5 { // The writer deletes a manifest as soon as the next is confirmed.
 		var keys []string
-		if keys, err = f.list(ctx, ledger.Folder, ""); err != nil {
+		if keys, err = f.list(ctx, manifest.Folder, ""); err != nil {
 			return nil, err
 		}
-		v, ok := ledger.Newest(keys)
+		v, ok := manifest.Newest(keys)
 		if f.Generation != nil {
-			v, ok = ledger.NewestUpTo(keys, f.Generation())
+			v, ok = manifest.NewestUpTo(keys, f.Generation())
 		}
 		if !ok {
-			return nil, fmt.Errorf("%s: %w", f.Prefix, ErrNoLedger)
+			return nil, fmt.Errorf("%s: %w", f.Prefix, ErrNoManifest)
 		}
-		l, err = getDecoded(ctx, f, v.Key(), func(data []byte) (*ledger.Ledger, error) { return ledger.Decode(v, data) })
+		l, err = getDecoded(ctx, f, v.Key(), func(data []byte) (*manifest.Manifest, error) { return manifest.Decode(v, data) })
 		if !errors.Is(err, objectstore.ErrNotFound) {
 			break
 		}
@@ -115,26 +115,26 @@ func (f Folder) newestLedger(ctx context.Context) (l *ledger.Ledger, err error) 
 	return l, err
 }
 
-// Page returns the entries of one of a ledger's pages.
-func (f Folder) Page(ctx context.Context, page ledger.Entry) ([]ledger.Entry, error) {
-	return getDecoded(ctx, f, page.PageKey(), func(data []byte) ([]ledger.Entry, error) { return ledger.DecodePage(page, data) })
+// Page returns the entries of one of a manifest's pages.
+func (f Folder) Page(ctx context.Context, page manifest.Entry) ([]manifest.Entry, error) {
+	return getDecoded(ctx, f, page.PageKey(), func(data []byte) ([]manifest.Entry, error) { return manifest.DecodePage(page, data) })
 }
 
-// Entries returns the entries of a ledger that end above offset, in order, and ends after an error. Those that do
-// not end above l.Start may lack their objects, if their ledger.Trim is due.
-func (f Folder) Entries(ctx context.Context, l *ledger.Ledger, offset int64) iter.Seq2[ledger.Entry, error] {
-	return func(yield func(ledger.Entry, error) bool) {
+// Entries returns the entries of a manifest that end above offset, in order, and ends after an error. Those that do
+// not end above l.Start may lack their objects, if their manifest.Trim is due.
+func (f Folder) Entries(ctx context.Context, l *manifest.Manifest, offset int64) iter.Seq2[manifest.Entry, error] {
+	return func(yield func(manifest.Entry, error) bool) {
 		for next := max(offset, l.Deleted); ; {
 			entries := l.Entries
 			page, paged := l.PageAt(next)
 			if paged {
 				var err error
 				if entries, err = f.Page(ctx, page); err != nil {
-					yield(ledger.Entry{}, err)
+					yield(manifest.Entry{}, err)
 					return
 				}
 			}
-			for _, e := range ledger.Above(entries, next) {
+			for _, e := range manifest.Above(entries, next) {
 				if !yield(e, nil) {
 					return
 				}
@@ -147,37 +147,37 @@ func (f Folder) Entries(ctx context.Context, l *ledger.Ledger, offset int64) ite
 }
 
 // Aux returns the blocks, aborted transactions and producers of a segment.
-func (f Folder) Aux(ctx context.Context, e ledger.Entry) (*ledger.Aux, error) {
-	data, err := objectstore.GetLarge(ctx, f.Store, f.Prefix+e.AuxKey(), ledger.CheckAux) // It grows with the producers and their aborts.
+func (f Folder) Aux(ctx context.Context, e manifest.Entry) (*manifest.Aux, error) {
+	data, err := objectstore.GetLarge(ctx, f.Store, f.Prefix+e.AuxKey(), manifest.CheckAux) // It grows with the producers and their aborts.
 	if err != nil {
 		return nil, f.describe(e.AuxKey(), err)
 	}
-	aux, err := ledger.DecodeAux(e, data)
+	aux, err := manifest.DecodeAux(e, data)
 	return aux, f.describe(e.AuxKey(), err)
 }
 
 // Block returns the checked bytes of a block of a segment. The caller must ignore batches from e.End on.
-func (f Folder) Block(ctx context.Context, e ledger.Entry, b ledger.Block) ([]byte, error) {
+func (f Folder) Block(ctx context.Context, e manifest.Entry, b manifest.Block) ([]byte, error) {
 	data, err := f.Store.Get(ctx, f.Prefix+e.LogKey(), b.Position, int64(b.SizeBytes))
-	if err == nil && ledger.Checksum(data) != b.CRC {
-		err = fmt.Errorf("%w: the checksum of %d bytes at position %d is wrong", ledger.ErrDamaged, b.SizeBytes, b.Position)
+	if err == nil && manifest.Checksum(data) != b.CRC {
+		err = fmt.Errorf("%w: the checksum of %d bytes at position %d is wrong", manifest.ErrDamaged, b.SizeBytes, b.Position)
 	}
 	return data, f.describe(e.LogKey(), err)
 }
 
-// Claim stops all writers of lower terms at their next change. Read the ledger only afterwards.
-func (f Folder) Claim(ctx context.Context, t ledger.Term) error {
-	return f.put(ctx, ledger.Version{Term: t}.Key(), nil)
+// Claim stops all writers of lower terms at their next change. Read the manifest only afterwards.
+func (f Folder) Claim(ctx context.Context, t manifest.Term) error {
+	return f.put(ctx, manifest.Version{Term: t}.Key(), nil)
 }
 
 // HasClaim reports whether the store has the claim of a term. It stays as long as no higher term has come.
-func (f Folder) HasClaim(ctx context.Context, t ledger.Term) (bool, error) {
-	keys, err := f.list(ctx, ledger.Version{Term: t}.Key(), "")
+func (f Folder) HasClaim(ctx context.Context, t manifest.Term) (bool, error) {
+	keys, err := f.list(ctx, manifest.Version{Term: t}.Key(), "")
 	return len(keys) > 0, err
 }
 
-// PutLedger stores a ledger under its version. It is for tools that know that no rival has their generation.
-func (f Folder) PutLedger(ctx context.Context, l *ledger.Ledger) error {
+// PutManifest stores a manifest under its version. It is for tools that know that no rival has their generation.
+func (f Folder) PutManifest(ctx context.Context, l *manifest.Manifest) error {
 	return f.put(ctx, l.Version.Key(), l.Encode())
 }
 

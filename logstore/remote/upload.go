@@ -14,40 +14,40 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Do performs a task of a ledger.Writer. log is the source of uploads.
-func (f Folder) Do(ctx context.Context, t ledger.Task, log *logstore.Log, now time.Time) (r ledger.Result) {
+// Do performs a task of a manifest.Writer. log is the source of uploads.
+func (f Folder) Do(ctx context.Context, t manifest.Task, log *logstore.Log, now time.Time) (r manifest.Result) {
 	switch t.Kind {
-	case ledger.Put:
+	case manifest.Put:
 		r.Err = f.put(ctx, t.Key, t.Data)
-	case ledger.Get:
+	case manifest.Get:
 		r.Data, r.Err = getDecoded(ctx, f, t.Key, func(data []byte) ([]byte, error) { return data, nil })
-	case ledger.List:
+	case manifest.List:
 		r.Keys, r.Err = f.list(ctx, t.Key, t.After)
-	case ledger.Delete:
+	case manifest.Delete:
 		for _, key := range t.Keys {
 			if r.Err = f.describe(key, f.Store.Delete(ctx, f.Prefix+key)); r.Err != nil {
 				break
 			}
 		}
-	case ledger.Upload:
+	case manifest.Upload:
 		if r.Err = f.checkNotTakenOver(ctx, t.ID.Term); r.Err == nil {
 			r.Entry, r.Err = f.Upload(ctx, log, t.From, t.To, t.ID, now)
 		}
-	case ledger.None:
+	case manifest.None:
 	}
 	return r
 }
 
 // checkNotTakenOver keeps the records of an older generation on its disks. A restore claims only the partitions whose
 // tiered records its restore point has.
-func (f Folder) checkNotTakenOver(ctx context.Context, ours ledger.Term) error {
+func (f Folder) checkNotTakenOver(ctx context.Context, ours manifest.Term) error {
 	newest, err := NewestGeneration(ctx, f.Store)
 	if err == nil && newest > ours.Generation {
-		return &ledger.FencedError{Ours: ours, Theirs: ledger.Term{Generation: newest}}
+		return &manifest.FencedError{Ours: ours, Theirs: manifest.Term{Generation: newest}}
 	}
 	return err
 }
@@ -58,29 +58,29 @@ const proofBytes = 4096
 // Upload stores the batches from the offset "from" to the end of their segment, with their Aux. upTo is the base
 // offset of a later segment, and must not be above the last stable offset. If the batches are damaged, the error
 // is a *logstore.DamagedError, and the log knows of the hole.
-func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id ledger.ObjectID, now time.Time) (ledger.Entry, error) {
+func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id manifest.ObjectID, now time.Time) (manifest.Entry, error) {
 	// The Aux tells the outcome of each transaction for good, and the markers may be in the active segment.
 	if err := log.FlushCommitted(); err != nil {
-		return ledger.Entry{}, err
+		return manifest.Entry{}, err
 	}
 	span, aux, err := f.readSegment(ctx, log, from, upTo, now)
 	defer span.Release()
 	if err != nil {
-		return ledger.Entry{}, err
+		return manifest.Entry{}, err
 	}
 	aux.Entry.ID = id
 	return aux.Entry, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
 }
 
 // readSegment takes all that an upload needs from one view of the log. The caller releases the span, also after an error.
-func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo int64, now time.Time) (span logstore.BatchSpan, aux *ledger.Aux, err error) {
+func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo int64, now time.Time) (span logstore.BatchSpan, aux *manifest.Aux, err error) {
 	view := log.View()
 	defer view.Release()
 	q := logstore.ReadRequest{From: from, UpTo: logstore.ToSegment(upTo), MaxBytes: math.MaxInt32, MinOne: true}
 	if span, err = view.Read(q); err != nil {
 		return span, nil, err
 	}
-	aux = &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, WrittenMs: view.WriteTime(from, now).UnixMilli()}}
+	aux = &manifest.Aux{Entry: manifest.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, WrittenMs: view.WriteTime(from, now).UnixMilli()}}
 	// No checksum covers the offset and the leader epoch of a batch, and the upload may become the only copy.
 	isOdd := false
 	err = indexBlocks(ctx, span, upTo, aux, func(b batch.Batch) {
@@ -114,7 +114,7 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 	return span, aux, err
 }
 
-func (f Folder) putSegment(ctx context.Context, aux *ledger.Aux, body io.ReaderAt) error {
+func (f Folder) putSegment(ctx context.Context, aux *manifest.Aux, body io.ReaderAt) error {
 	e := aux.Entry
 	if err := f.Store.Put(ctx, f.Prefix+e.LogKey(), body, e.SizeBytes); err != nil {
 		return f.describe(e.LogKey(), err)
@@ -126,7 +126,7 @@ func (f Folder) putSegment(ctx context.Context, aux *ledger.Aux, body io.ReaderA
 }
 
 // readBack proves that the segment can be read. Credentials may have only the right to write.
-func (f Folder) readBack(ctx context.Context, e ledger.Entry, body io.ReaderAt) error {
+func (f Folder) readBack(ctx context.Context, e manifest.Entry, body io.ReaderAt) error {
 	want := make([]byte, min(proofBytes, e.SizeBytes))
 	at := e.SizeBytes - int64(len(want))
 	if _, err := body.ReadAt(want, at); err != nil {
@@ -141,13 +141,13 @@ func (f Folder) readBack(ctx context.Context, e ledger.Entry, body io.ReaderAt) 
 
 // indexBlocks checks the batches of a span, and fills in the blocks, the end and the newest timestamp of aux.
 // visit gets each batch before the end passes it.
-func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *ledger.Aux, visit func(batch.Batch)) error {
+func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *manifest.Aux, visit func(batch.Batch)) error {
 	var buf []byte
 	e := &aux.Entry
 	e.End = e.Base
 	for at := int64(0); at < e.SizeBytes && ctx.Err() == nil; {
 		left := e.SizeBytes - at
-		n := min(left, ledger.BlockBytes)
+		n := min(left, manifest.BlockBytes)
 		for again := true; again; { // Twice if the first batch is larger than a block.
 			buf = slices.Grow(buf[:0], int(n))[:n]
 			if _, err := span.ReadAt(buf, at); err != nil {
@@ -157,7 +157,7 @@ func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *
 				n = min(int64(batch.Batch(buf).Size()), left)
 			}
 		}
-		block := ledger.Block{Position: at, MaxTimestampMs: -1}
+		block := manifest.Block{Position: at, MaxTimestampMs: -1}
 		for rest := buf; len(rest) > 0; {
 			b, after, err := batch.ParseStoredHeader(rest)
 			if err != nil && block.SizeBytes > 0 {
@@ -177,7 +177,7 @@ func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *
 			block.SizeBytes += int32(b.Size())
 			block.MaxTimestampMs = max(block.MaxTimestampMs, b.MaxTimestamp())
 		}
-		block.End, block.CRC = e.End, ledger.Checksum(buf[:block.SizeBytes])
+		block.End, block.CRC = e.End, manifest.Checksum(buf[:block.SizeBytes])
 		aux.Blocks, e.MaxTimestampMs = append(aux.Blocks, block), max(e.MaxTimestampMs, block.MaxTimestampMs)
 		at += int64(block.SizeBytes)
 	}
@@ -190,7 +190,7 @@ func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *
 // checkedBody reads a span, and fails if the file no longer has the bytes that indexBlocks has checked.
 type checkedBody struct {
 	span   logstore.BatchSpan
-	blocks []ledger.Block
+	blocks []manifest.Block
 
 	mu  sync.Mutex // Held while the file is read, because all readers share buf.
 	at  int        // The block in buf, or -1.
@@ -209,7 +209,7 @@ func (c *checkedBody) ReadAt(p []byte, off int64) (n int, err error) {
 		b := c.blocks[i]
 		if i != c.at {
 			c.at, c.buf = -1, slices.Grow(c.buf[:0], int(b.SizeBytes))[:b.SizeBytes]
-			if _, err := c.span.ReadAt(c.buf, b.Position); err != nil || ledger.Checksum(c.buf) != b.CRC {
+			if _, err := c.span.ReadAt(c.buf, b.Position); err != nil || manifest.Checksum(c.buf) != b.CRC {
 				return n, errors.Join(errors.New("the segment has changed during its upload"), err)
 			}
 			c.at = i

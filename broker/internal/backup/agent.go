@@ -21,7 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -250,7 +250,7 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	n.LogStart, n.Start = log.StartOffsets() // Read both at once, or a deletion in between would look like tiered records.
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
 	if n.LogStart < n.Start && (len(n.Epochs) == 0 || n.Epochs[0].Start >= n.Start) {
-		before := catalog.EpochStart{Epoch: ledger.EpochAt(remote.EpochsForLedger(log.Epochs()), n.Start-1), Start: n.Start - 1}
+		before := catalog.EpochStart{Epoch: manifest.EpochAt(remote.EpochsForManifest(log.Epochs()), n.Start-1), Start: n.Start - 1}
 		n.Epochs = slices.Insert(n.Epochs, 0, before)
 	}
 	if c, ok := cleaningOf(p); ok {
@@ -299,7 +299,7 @@ func (a *Agent) finish() (r reply, err error) {
 	}
 	a.cfg.Transactions.HoldMarkers(time.Time{})
 	for _, n := range a.round.notes {
-		if s := n.replica.Tiered().Status(); s.Stall == tiering.StallMissing || errors.Is(s.Err, ledger.ErrDamaged) {
+		if s := n.replica.Tiered().Status(); s.Stall == tiering.StallMissing || errors.Is(s.Err, manifest.ErrDamaged) {
 			r.Lack = fmt.Sprintf("a restore would lack records of %s-%d: %v", n.replica.Topic(), n.ID.Index, s.Err)
 		}
 		if n.End < 0 {

@@ -142,7 +142,7 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
-	defer p.tiered.ForgetLedger()
+	defer p.tiered.ForgetManifest()
 	if err := p.log.TruncateFully(start); err != nil {
 		return p.handleLogErrorLocked(err)
 	}

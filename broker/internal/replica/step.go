@@ -137,7 +137,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 			"committed records were truncated, because the new leader does not have them",
 			p.LogAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsCutOff.Attr())...)
 	}
-	defer p.tiered.ForgetLedger()
+	defer p.tiered.ForgetManifest()
 	truncate, truncateFully := p.log.Truncate, p.log.TruncateFully
 	if p.owner.state.MayCutCommitted(t) {
 		truncate, truncateFully = p.log.QuarantineAndTruncate, p.log.QuarantineAndTruncateFully

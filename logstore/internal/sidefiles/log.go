@@ -105,7 +105,7 @@ func decodeTiered(text []byte) *tiered.State {
 		return nil
 	}
 	if hasGap {
-		epochs = nil // The replica then takes all of them from the ledger.
+		epochs = nil // The replica then takes all of them from the segment manifest.
 	}
 	return &tiered.State{Start: start, Epochs: epochs}
 }

@@ -36,7 +36,7 @@ type Log interface {
 	RemoveOldestLocked(now time.Time, segments int) error
 }
 
-// Manager keeps a log in step with the ledger of its bucket. Any goroutine may call the methods.
+// Manager keeps a log in step with the segment manifest of its bucket. Any goroutine may call the methods.
 type Manager struct {
 	bucket *Bucket
 	log    Log
@@ -59,20 +59,20 @@ func (m Manager) MayBeNew() bool {
 	return s != nil && s.IsGuess && s.MayBeNew
 }
 
-// SetUploadedEnd lets local retention delete the segments below end. A confirmed ledger must cover them. The log
+// SetUploadedEnd lets local retention delete the segments below end. A confirmed segment manifest must cover them. The log
 // forgets the offset at a restart.
 func (m Manager) SetUploadedEnd(end int64) { m.bucket.uploaded.Store(end) }
 
 // UploadedEnd returns the last value of SetUploadedEnd, or 0.
 func (m Manager) UploadedEnd() int64 { return m.bucket.uploaded.Load() }
 
-// AdoptLedger takes what the replica may have lost from a confirmed ledger: the leader epochs of the records in the
-// bucket, and the certainty about the log start offset. The caller must raise that offset to the ledger's start.
-func (m Manager) AdoptLedger(start int64, epochs []checkpoint.EpochEntry) {
+// AdoptManifest takes what the replica may have lost from a confirmed segment manifest: the leader epochs of the records in
+// the bucket, and the certainty about the log start offset. The caller must raise that offset to the segment manifest's start.
+func (m Manager) AdoptManifest(start int64, epochs []checkpoint.EpochEntry) {
 	l := m.log
 	l.Lock()
 	defer l.Unlock()
-	m.bucket.change(func(s State) State { return s.AdoptLedger(start, epochs, l.List().Start) })
+	m.bucket.change(func(s State) State { return s.AdoptManifest(start, epochs, l.List().Start) })
 	l.RecordStartLocked()
 }
 

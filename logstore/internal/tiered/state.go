@@ -13,7 +13,7 @@ type State struct {
 	Start int64
 	// Epochs are the leader epochs from Start on. They count only below the epochs of the records on disk.
 	Epochs checkpoint.LeaderEpochList
-	// IsGuess means that the stored state is lost. Start is then 0, until the ledger or the leader supplies it.
+	// IsGuess means that the stored state is lost. Start is then 0, until the segment manifest or the leader supplies it.
 	IsGuess bool
 	// MayBeNew goes with IsGuess. It means that the log had no records in the bucket when it was last open.
 	MayBeNew bool
@@ -27,16 +27,16 @@ func (s State) RaiseStart(offset int64) State {
 	return s
 }
 
-// AdoptLedger takes what the replica may have lost from a confirmed ledger, which begins at start and has the given
-// epochs. localStart is the first offset on disk.
-func (s State) AdoptLedger(start int64, epochs []checkpoint.EpochEntry, localStart int64) State {
+// AdoptManifest takes what the replica may have lost from a confirmed segment manifest, which begins
+// at start and has the given epochs. localStart is the first offset on disk.
+func (s State) AdoptManifest(start int64, epochs []checkpoint.EpochEntry, localStart int64) State {
 	// A follower that has lost its state stores only the epochs that it had on disk.
 	lacksOldest := len(s.Epochs) == 0 || len(epochs) > 0 && max(epochs[0].Start, s.Start) < s.Epochs[0].Start
 	if !s.IsGuess && (!lacksOldest || start >= localStart) {
 		return s
 	}
 	all := EpochList(epochs)
-	if len(s.Epochs) > 0 { // The ledger may end before them.
+	if len(s.Epochs) > 0 { // The segment manifest may end before them.
 		all.TruncateFromEnd(s.Epochs[0].Start)
 	}
 	for _, e := range s.Epochs {

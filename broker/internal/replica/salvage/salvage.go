@@ -80,7 +80,7 @@ func (s *Salvager) Withdraw(p *replica.Partition) {
 
 // Offer takes the next step for a leader whose repair has just failed for the given ranges.
 func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.Hole, replicas repair.Result) error {
-	if p.Tiered().AwaitsLedger() { // The bucket may have the records.
+	if p.Tiered().AwaitsManifest() { // The bucket may have the records.
 		return nil
 	}
 	if err := p.Log().DropUploadedDamage(time.Now()); err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
-// A follower never writes to the bucket, and never trusts a ledger to be confirmed. It asks its leader which segments
+// A follower never writes to the bucket, and never trusts a manifest to be confirmed. It asks its leader which segments
 // may leave its disk, and where to begin if the leader no longer has the records that it needs.
 
 // The special timestamps of ListOffsets that belong to tiered storage.
@@ -106,7 +106,7 @@ func (q Question) lookForClaim(ctx context.Context) bool {
 	service, b := q.Partition.service, q.Partition.bucket()
 	s := sighting{epoch: q.LeaderEpoch}
 	service.chores.run(ctx, func() {
-		s.shared, s.err = b.folder.HasClaim(ctx, ledger.Term{Generation: service.opt.Generation(), Epoch: q.LeaderEpoch})
+		s.shared, s.err = b.folder.HasClaim(ctx, manifest.Term{Generation: service.opt.Generation(), Epoch: q.LeaderEpoch})
 	})
 	if s.err == nil && !s.shared {
 		s.err = errOtherStore
@@ -123,12 +123,12 @@ type Start struct {
 
 	p             *Partition
 	logStart, end int64
-	epochs        []ledger.Epoch
+	epochs        []manifest.Epoch
 	producers     []byte
 	at            time.Time
 }
 
-// A leader that cannot correct the ledger makes its follower cut off what that has taken from there. Without a pause,
+// A leader that cannot correct the manifest makes its follower cut off what that has taken from there. Without a pause,
 // the follower would empty its log and sync without end.
 const startAgainAfter = time.Minute
 
@@ -169,7 +169,7 @@ func (q Question) StartFromBucket(ctx context.Context, now func() time.Time, ans
 }
 
 func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*Start, error) {
-	l, err := b.folder.NewestLedger(ctx)
+	l, err := b.folder.NewestManifest(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*Start, 
 		return start, nil
 	}
 	if offset > l.Start { // Without the producers of these records, this replica could accept a batch twice.
-		return nil, fmt.Errorf("%s: %w", b.folder.Prefix, &ledger.MissingError{From: min(max(l.Start, l.End), offset-1), End: offset})
+		return nil, fmt.Errorf("%s: %w", b.folder.Prefix, &manifest.MissingError{From: min(max(l.Start, l.End), offset-1), End: offset})
 	}
 	return start, nil // The records before the offset are deleted, and their producers with them.
 }

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // backupHold is what a leader has learned about the restore points of a backup. At first it permits no deletion.
@@ -21,10 +21,10 @@ type backupHold struct {
 }
 
 // updateHold asks the backup only while a deletion waits. The caller holds partitionBucket.mu.
-func (p *Partition) updateHold(lead *leadership, f ledger.Facts) ledger.Hold {
+func (p *Partition) updateHold(lead *leadership, f manifest.Facts) manifest.Hold {
 	opt, h := &p.service.opt, &lead.hold
 	if opt.Needed == nil {
-		return ledger.Hold{}
+		return manifest.Hold{}
 	}
 	if h.purge != f.Purge {
 		*h = backupHold{below: h.below, purge: f.Purge}
@@ -37,5 +37,5 @@ func (p *Partition) updateHold(lead *leadership, f ledger.Facts) ledger.Hold {
 			h.below, h.none, h.asked = min(lowest, h.start), lowest == math.MaxInt64, time.Time{}
 		}
 	}
-	return ledger.Hold{Any: !h.none, Below: h.below, Limited: true}
+	return manifest.Hold{Any: !h.none, Below: h.below, Limited: true}
 }

@@ -10,18 +10,18 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
-// This file connects a leader's log with the ledger.Writer that decides its uploads and deletions.
+// This file connects a leader's log with the manifest.Writer that decides its uploads and deletions.
 
 // leadership is the state of one leader epoch. partitionBucket.mu guards it.
 type leadership struct {
 	epoch  int32
-	writer *ledger.Writer
+	writer *manifest.Writer
 	began  time.Time
-	known  *ledger.Ledger // The confirmed ledger that the log and the reader have got.
-	ended  chan struct{}  // Closed when the epoch ends, so that a long upload stops.
+	known  *manifest.Manifest // The confirmed manifest that the log and the reader have got.
+	ended  chan struct{}      // Closed when the epoch ends, so that a long upload stops.
 	hold   backupHold
 
 	reopenings int64 // Counts the calls of OnTxnsReopened, which make earlier facts void.
@@ -45,7 +45,7 @@ type StallReason string
 // The reasons of a stall.
 const (
 	StallStore       StallReason = "store"       // A call fails, or an object is missing or damaged.
-	StallMissing     StallReason = "missing"     // The bucket's ledger lacks records that have left this disk, or the leader has another bucket.
+	StallMissing     StallReason = "missing"     // The bucket's manifest lacks records that have left this disk, or the leader has another bucket.
 	StallFenced      StallReason = "fenced"      // A newer leader or a restored cluster has the partition.
 	StallDamage      StallReason = "damage"      // The segment on this disk is damaged.
 	StallTransaction StallReason = "transaction" // An open transaction keeps the last stable offset in a closed segment.
@@ -79,8 +79,8 @@ func (p *Partition) usesBucket() bool {
 	return c.Tiered || c.DeleteTiered || start < local
 }
 
-// RequireEpoch returns remote.ErrLoading while only the ledger can tell where a leader epoch ends, because the replica has lost
-// the epochs of the bucket. Each older epoch would seem to reach up to the disk, and a client would miss a fork.
+// RequireEpoch returns remote.ErrLoading while only the manifest can tell where a leader epoch ends, because the replica
+// has lost the epochs of the bucket. Each older epoch would seem to reach up to the disk, and a client would miss a fork.
 func (p *Partition) RequireEpoch(epoch int32) error {
 	start, local := p.log.StartOffsets()
 	if start == local || p.log.EpochForOffset(start) >= 0 || p.bucket() == nil {
@@ -89,11 +89,11 @@ func (p *Partition) RequireEpoch(epoch int32) error {
 	if known := p.log.Epochs(); len(known) > 0 && known[0].Epoch <= epoch {
 		return nil
 	}
-	return p.requireConfirmedLedger()
+	return p.requireConfirmedManifest()
 }
 
-// requireConfirmedLedger returns remote.ErrLoading until a leader knows what is uploaded.
-func (p *Partition) requireConfirmedLedger() error {
+// requireConfirmedManifest returns remote.ErrLoading until a leader knows what is uploaded.
+func (p *Partition) requireConfirmedManifest() error {
 	s, v := p.service, p.replica.LeaderAndISR()
 	if v.Role != state.Leader || s.opt.ReadOnly() || p.log.EndOffset() == 0 {
 		return nil
@@ -115,11 +115,11 @@ func (p *Partition) requireConfirmedLedger() error {
 
 // Task is one step of a leader in the bucket. The caller must call Run and then Finish, once each.
 type Task struct {
-	ledger.Task
+	manifest.Task
 
 	p      *Partition
 	lead   *leadership
-	result ledger.Result
+	result manifest.Result
 }
 
 // NextTask applies retention to the records in the bucket, and returns what the leader must do there next. It
@@ -165,12 +165,12 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	start := lead.writer.Start(now.UnixMilli(), facts)
 	task := lead.writer.Next(now.UnixMilli(), facts)
 	b.mu.status = p.describeBucket(now, lead, backlog, err)
-	p.publishLedgerLocked(b)
+	p.publishManifestLocked(b)
 	b.mu.Unlock()
 	if start > facts.Start {
 		p.replica.ExpireRecords(now, lead.epoch, start)
 	}
-	if task.Kind == ledger.None {
+	if task.Kind == manifest.None {
 		return nil
 	}
 	return &Task{Task: task, p: p, lead: lead}
@@ -197,8 +197,8 @@ func (p *Partition) updateLeadershipLocked(now time.Time, b *partitionBucket) *l
 	if !mayWrite || !hasReason {
 		return nil
 	}
-	term := ledger.Term{Generation: s.opt.Generation(), Epoch: epoch}
-	b.mu.lead = &leadership{epoch: epoch, writer: ledger.NewWriter(term, s.newRand()), began: now, ended: make(chan struct{})}
+	term := manifest.Term{Generation: s.opt.Generation(), Epoch: epoch}
+	b.mu.lead = &leadership{epoch: epoch, writer: manifest.NewWriter(term, s.newRand()), began: now, ended: make(chan struct{})}
 	return b.mu.lead
 }
 
@@ -209,13 +209,13 @@ func (b *partitionBucket) endLeadershipLocked() {
 	b.mu.lead, b.mu.status = nil, Status{}
 }
 
-func (p *Partition) bucketFacts(now time.Time, backlog logstore.Backlog) ledger.Facts {
+func (p *Partition) bucketFacts(now time.Time, backlog logstore.Backlog) manifest.Facts {
 	c := p.replica.LogConfig()
-	f := ledger.Facts{
+	f := manifest.Facts{
 		// During an import, the log start must not rise. Apache Kafka would delete its remote records.
 		StartIsGuess: p.log.IsStartGuess() && !p.service.opt.Importing(),
 		MayBeNew:     p.log.MayBeNewlyTiered() && !p.service.opt.Importing(),
-		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1,
+		End:          p.log.EndOffset(), Epochs: remote.EpochsForManifest(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.service.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}
@@ -237,9 +237,9 @@ func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logs
 		s.LagBytes, s.LagSegments, s.Lag = backlog.ClosedBytes, int64(backlog.Segments), max(now.Sub(backlog.Oldest), 0)
 	}
 	switch s.Err = errors.Join(diskErr, lead.writer.Err()); {
-	case isErrorOfType[*ledger.MissingError](s.Err):
+	case isErrorOfType[*manifest.MissingError](s.Err):
 		s.Stall = StallMissing
-	case isErrorOfType[*ledger.FencedError](s.Err):
+	case isErrorOfType[*manifest.FencedError](s.Err):
 		s.Stall = StallFenced
 	case isErrorOfType[*logstore.DamagedError](s.Err), isErrorOfType[*logstore.StorageError](s.Err):
 		s.Stall = StallDamage
@@ -251,8 +251,8 @@ func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logs
 	return s
 }
 
-// publishLedgerLocked tells the log and the reader what the writer has confirmed, and logs its notices.
-func (p *Partition) publishLedgerLocked(b *partitionBucket) {
+// publishManifestLocked tells the log and the reader what the writer has confirmed, and logs its notices.
+func (p *Partition) publishManifestLocked(b *partitionBucket) {
 	lead := b.mu.lead
 	for _, notice := range lead.writer.TakeNotices() {
 		p.replica.Logger().LogAttrs(context.Background(), slog.LevelError, "records in the bucket are lost", p.logAttrs(slog.Any("err", notice), runbook.OldRecordsUnreadable.Attr())...)
@@ -261,9 +261,9 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 	if l == nil || l == lead.known && end == p.log.UploadedEnd() {
 		return
 	}
-	p.log.AdoptLedger(l.Start, remote.EpochsForLog(l.Epochs))
+	p.log.AdoptManifest(l.Start, remote.EpochsForLog(l.Epochs))
 	p.setUploadedEnd(lead.epoch, end)
-	b.reader.SetLedger(l)
+	b.reader.SetManifest(l)
 	if lead.known == nil {
 		b.knownIn.Store(new(lead.epoch))
 		p.replica.WakeReaders()
@@ -272,7 +272,7 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 }
 
 // setUploadedEnd lets segments leave the disk, unless the leader has changed. After an unclean election, the new
-// leader may cut the ledger.
+// leader may cut the manifest.
 func (p *Partition) setUploadedEnd(epoch int32, end int64) {
 	p.log.SetUploadedEnd(end)
 	if p.replica.LeaderAndISR().LeaderEpoch != epoch { // Afterwards, so that either this line or the change of the view comes last.
@@ -294,7 +294,7 @@ func (t *Task) Finish(now time.Time) {
 	defer b.mu.Unlock()
 	if b.mu.lead == t.lead && p.LeadsIn(t.lead.epoch) {
 		t.lead.writer.Done(now.UnixMilli(), t.result)
-		p.publishLedgerLocked(b)
+		p.publishManifestLocked(b)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // AskLeader sends the questions for one leader in one request. It returns an offset for each question that the leader
@@ -80,7 +80,7 @@ func (l *loop) visit(ctx context.Context, now time.Time, partitions iter.Seq[*Pa
 func (l *loop) runTasks(ctx context.Context, task *Task) {
 	for ; task != nil && ctx.Err() == nil; task = task.p.NextTask(time.Now()) {
 		slots := &l.chores
-		if task.Kind == ledger.Upload {
+		if task.Kind == manifest.Upload {
 			slots = &l.uploads
 		}
 		whileLeading, cancel := context.WithCancel(ctx)

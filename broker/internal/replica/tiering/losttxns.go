@@ -20,8 +20,8 @@ func (p *Partition) ForgottenTxns(ctx context.Context) (open []producer.Snapshot
 		return nil, local, err
 	}
 	folder := p.bucket().folder
-	l, err := folder.NewestLedger(ctx)
-	if err != nil || l.DivergesAt(remote.EpochsForLedger(p.log.Epochs()), local) < local {
+	l, err := folder.NewestManifest(ctx)
+	if err != nil || l.DivergesAt(remote.EpochsForManifest(p.log.Epochs()), local) < local {
 		return nil, local, err
 	}
 	once := func(_ context.Context, do func() error) error { return do() }

@@ -5,7 +5,7 @@
 // and knows the rest of the replica only as a Replica. Begin with this file. read.go has the reads, lead.go the leader's
 // part, follow.go the follower's, and loop.go the goroutines that drive the last two.
 //
-// Package logstore/remote/ledger decides what is uploaded and deleted, and package logstore/remote calls the store.
+// Package logstore/remote/manifest decides what is uploaded and deleted, and package logstore/remote calls the store.
 package tiering
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 // Replica is what tiered storage needs of a replica. Any goroutine may call its methods. Those of the
@@ -101,7 +101,7 @@ func (p *Partition) bucket() *partitionBucket {
 	}
 	b := &partitionBucket{folder: remote.FolderOf(s.store, p.log.TopicID(), p.Index())}
 	b.folder.Generation, b.folder.History = s.readableGeneration, p.drillHistory
-	b.folder.Epochs = func() []ledger.Epoch { return remote.EpochsForLedger(p.log.Epochs()) }
+	b.folder.Epochs = func() []manifest.Epoch { return remote.EpochsForManifest(p.log.Epochs()) }
 	b.reader = remote.NewReader(b.folder, s.cache, p.replica.WakeReaders)
 	b.mu.wanted = -1
 	p.used.CompareAndSwap(nil, b)
@@ -114,20 +114,20 @@ func (p *Partition) drillHistory() (h remote.History, ok bool) {
 		return h, false
 	}
 	h.Start, h.End = p.log.StartOffsets()
-	h.Epoch, h.MaxEpoch = ledger.EpochAt(remote.EpochsForLedger(p.log.Epochs()), h.End-1), math.MaxInt32
+	h.Epoch, h.MaxEpoch = manifest.EpochAt(remote.EpochsForManifest(p.log.Epochs()), h.End-1), math.MaxInt32
 	return h, h.Start < h.End
 }
 
-// ForgetLedger is for a truncation. After an unclean election, the ledger in memory may have the records that were cut off.
-func (p *Partition) ForgetLedger() {
+// ForgetManifest is for a truncation. After an unclean election, the manifest in memory may have the records that were cut off.
+func (p *Partition) ForgetManifest() {
 	if b := p.used.Load(); b != nil {
-		b.reader.SetLedger(nil)
+		b.reader.SetManifest(nil)
 	}
 }
 
-// AwaitsLedger reports whether the replica leads or is the only one, and does not know yet whether the bucket has
+// AwaitsManifest reports whether the replica leads or is the only one, and does not know yet whether the bucket has
 // the segment of its first hole.
-func (p *Partition) AwaitsLedger() bool {
+func (p *Partition) AwaitsManifest() bool {
 	v := p.replica.LeaderAndISR()
 	if p.service == nil || !p.replica.LogConfig().Tiered || v.Role != state.Leader && len(v.Replicas) > 1 || p.service.opt.ReadOnly() {
 		return false

@@ -63,7 +63,7 @@ func (p *Partition) Read(log logstore.View, q logstore.ReadRequest) (span logsto
 	return logstore.NewMemorySpan(got.Batches, q.From), got.Aborted, nil
 }
 
-// addLateAborts adds the aborts that the ledger may not have yet; see ledger.LateAbort. The disk began at localStart before the read.
+// addLateAborts adds the aborts that the manifest may not have yet; see manifest.LateAbort. The disk began at localStart before the read.
 func (p *Partition) addLateAborts(got *remote.Records, localStart int64) error {
 	aborted, err := p.abortsAcross(localStart)
 	if err == nil && p.log.LocalStartOffset() != localStart { // A marker may have gone with its segment.
@@ -133,7 +133,7 @@ func (p *Partition) UploadedOffset(which int64) (offset int64, err error) {
 	if !p.replica.LogConfig().Tiered || p.service == nil {
 		return -1, nil
 	}
-	if err := p.requireConfirmedLedger(); err != nil {
+	if err := p.requireConfirmedManifest(); err != nil {
 		return -1, err
 	}
 	offset = p.log.UploadedEnd() - 1

@@ -119,7 +119,7 @@ func (s *Service) Close() {
 	s.running.Wait()
 }
 
-// readableGeneration returns the generation that has this cluster's ledgers. A drill writes none. It has the number
+// readableGeneration returns the generation that has this cluster's manifests. A drill writes none. It has the number
 // after that of its restore point, and a real restore may have the same.
 func (s *Service) readableGeneration() int32 {
 	if s.opt.ReadOnly() {

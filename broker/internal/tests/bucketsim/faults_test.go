@@ -10,7 +10,7 @@ import (
 
 var plant = flag.Bool("bucket.faults", false, "build the simulation with planted faults, and expect it to find each")
 
-const writer, retention = "logstore/remote/ledger/writer.go", "logstore/remote/ledger/retention.go"
+const writer, retention = "logstore/remote/manifest/writer.go", "logstore/remote/manifest/retention.go"
 
 // In a replacement, CODE is the original code, and FAULT is true if the fault is switched on.
 var faults = []struct{ name, file, code, replacement string }{
@@ -21,7 +21,7 @@ var faults = []struct{ name, file, code, replacement string }{
 	{"a leader adopts a ledger without a claim", writer, "!slices.Contains(keys, Version{Term: w.term}.Key())", "!FAULT && CODE"},
 	{
 		"a ledger is confirmed without a listing", writer,
-		"w.phase = confirming\n", "CODE; if FAULT { return w.onListedAfterLedger([]string{w.draft.Version.Key()}) }\n",
+		"w.phase = confirming\n", "CODE; if FAULT { return w.onListedAfterManifest([]string{w.draft.Version.Key()}) }\n",
 	},
 	{"a higher claim does not stop a leader", writer, "ok && v.Compare(w.term) > 0", "CODE && !(FAULT && v.IsClaim())"},
 	{"an adopted ledger counts as confirmed", writer, "w.current, w.phase = l, deciding", "CODE; w.confirmed = w.confirmed || FAULT"},

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 var seeds = flag.Uint64("bucket.seeds", 100, "how many seeds to play")
@@ -28,10 +28,10 @@ type world struct {
 	faults  float64  // The share of calls that fail.
 
 	end    int64
-	epochs []ledger.Epoch
+	epochs []manifest.Epoch
 	// start is the highest log start offset that any leader has had. trims tells when it rose.
 	start int64
-	trims []ledger.Trim
+	trims []manifest.Trim
 	// evicted is the highest end that any leader has confirmed. Replicas may have deleted all below it.
 	evicted        int64
 	retentionBytes int64
@@ -42,12 +42,12 @@ type world struct {
 }
 
 type leader struct {
-	*ledger.Writer
+	*manifest.Writer
 
 	start, localStart, end int64
-	epochs                 []ledger.Epoch
+	epochs                 []manifest.Epoch
 	weight                 int
-	task                   ledger.Task
+	task                   manifest.Task
 	steps                  []func() // What is left of the task.
 }
 
@@ -102,10 +102,10 @@ func play(seed uint64, counts map[string]int) (found *violation) {
 
 // fillAlmostAPage begins with a long history, so that the run writes a page, and retention may delete it.
 func (w *world) fillAlmostAPage() {
-	l := &ledger.Ledger{Version: ledger.Version{Number: 1}}
-	w.epochs = []ledger.Epoch{{}}
-	for range ledger.PageEntries + ledger.KeptEntries - 1 {
-		e := ledger.Entry{Base: w.end, End: w.end + 1, SizeBytes: 1, ID: ledger.ObjectID{Random: w.rand.Uint64()}}
+	l := &manifest.Manifest{Version: manifest.Version{Number: 1}}
+	w.epochs = []manifest.Epoch{{}}
+	for range manifest.PageEntries + manifest.KeptEntries - 1 {
+		e := manifest.Entry{Base: w.end, End: w.end + 1, SizeBytes: 1, ID: manifest.ObjectID{Random: w.rand.Uint64()}}
 		l.Append(e, w.epochs)
 		w.objects[e.LogKey()], w.objects[e.AuxKey()], w.end = nil, nil, e.End
 	}
@@ -113,14 +113,14 @@ func (w *world) fillAlmostAPage() {
 }
 
 func (w *world) elect() {
-	term := ledger.Term{Epoch: int32(len(w.leaders) + 1)}
+	term := manifest.Term{Epoch: int32(len(w.leaders) + 1)}
 	if n := len(w.epochs); n > 0 && w.epochs[n-1].Start == w.end {
 		w.epochs = w.epochs[:n-1]
 	}
-	w.epochs = append(w.epochs, ledger.Epoch{Epoch: term.Epoch, Start: w.end})
+	w.epochs = append(w.epochs, manifest.Epoch{Epoch: term.Epoch, Start: w.end})
 	start := w.rand.Int64N(w.start + 1) // A follower may lag behind the log start.
 	w.leaders = append(w.leaders, &leader{
-		Writer: ledger.NewWriter(term, w.rand), start: start, localStart: max(start, w.rand.Int64N(w.evicted+1)),
+		Writer: manifest.NewWriter(term, w.rand), start: start, localStart: max(start, w.rand.Int64N(w.evicted+1)),
 		end: w.end, epochs: slices.Clone(w.epochs), weight: []int{1, 1, 5, 20}[w.rand.IntN(4)],
 	})
 }
@@ -164,7 +164,7 @@ func (w *world) advance(l *leader) {
 		step()
 		return
 	}
-	f := ledger.Facts{
+	f := manifest.Facts{
 		Start: l.start, LocalStart: l.localStart, End: l.end, Epochs: l.epochs, Ready: l.end, BytesAbove: l.end - max(l.End(), l.localStart),
 		RetentionBytes: w.retentionBytes, DeleteDelayMs: deleteDelayMs,
 	}
@@ -173,17 +173,17 @@ func (w *world) advance(l *leader) {
 			if w.retentionBytes < 0 || w.end-start < w.retentionBytes {
 				fail("retention", "the log start rises to %d, and the log ends at %d", start, w.end)
 			}
-			w.start, w.trims = start, append(w.trims, ledger.Trim{Start: start, AtMs: w.nowMs})
+			w.start, w.trims = start, append(w.trims, manifest.Trim{Start: start, AtMs: w.nowMs})
 		}
 		l.start, l.localStart = start, max(l.localStart, start)
 	}
-	if l.task = l.Next(w.nowMs, f); l.task.Kind != ledger.None {
+	if l.task = l.Next(w.nowMs, f); l.task.Kind != manifest.None {
 		w.begin(l)
 	}
 }
 
 func (w *world) begin(l *leader) {
-	var r ledger.Result
+	var r manifest.Result
 	call := func(changes bool, apply func()) {
 		l.steps = append(l.steps, func() {
 			switch {
@@ -199,33 +199,33 @@ func (w *world) begin(l *leader) {
 		})
 	}
 	switch t := l.task; t.Kind {
-	case ledger.Put:
+	case manifest.Put:
 		call(true, func() { w.put(t.Key, t.Data) })
-	case ledger.Get:
+	case manifest.Get:
 		call(false, func() {
 			if r.Data = w.objects[t.Key]; r.Data == nil {
 				r.Err = errors.New("404")
 			}
 		})
-	case ledger.List:
+	case manifest.List:
 		call(false, func() { r.Keys = w.list(t.Key, t.After) })
-	case ledger.Delete:
+	case manifest.Delete:
 		for _, key := range t.Keys {
 			call(true, func() { w.delete(key) })
 		}
-	case ledger.Upload:
-		r.Entry = ledger.Entry{Base: t.From, End: min(t.To, t.From+1+w.rand.Int64N(20)), ID: t.ID}
+	case manifest.Upload:
+		r.Entry = manifest.Entry{Base: t.From, End: min(t.To, t.From+1+w.rand.Int64N(20)), ID: t.ID}
 		r.Entry.SizeBytes = r.Entry.End - t.From
 		call(true, func() { w.put(r.Entry.LogKey(), nil) })
 		call(true, func() { w.put(r.Entry.AuxKey(), nil) })
-	case ledger.None:
+	case manifest.None:
 	}
 	l.steps = append(l.steps, func() {
 		l.Done(w.nowMs, r)
-		if _, fenced := errors.AsType[*ledger.FencedError](l.Err()); fenced {
+		if _, fenced := errors.AsType[*manifest.FencedError](l.Err()); fenced {
 			w.counts["fenced"]++
 		}
-		// A deposed leader has a shorter log than a later ledger only if it has missed a claim.
+		// A deposed leader has a shorter log than a later manifest only if it has missed a claim.
 		if notices := l.TakeNotices(); len(notices) > 0 && l.end >= w.evicted && l.localStart > w.start {
 			fail("no loss", "%v", notices)
 		}
@@ -237,7 +237,7 @@ func (w *world) put(key string, data []byte) {
 	if old, ok := w.objects[key]; ok && !slices.Equal(old, data) {
 		fail("one content", "%s is overwritten", key)
 	}
-	if strings.HasPrefix(key, ledger.PageFolder) {
+	if strings.HasPrefix(key, manifest.PageFolder) {
 		w.counts["page"]++
 	}
 	w.objects[key] = data
@@ -259,39 +259,39 @@ func (w *world) delete(key string) {
 		return
 	}
 	l, entries := w.newest()
-	id, _ := ledger.ParseObjectID(key)
-	switch i := slices.IndexFunc(entries, func(e ledger.Entry) bool { return e.ID == id && e.LogKey() == key }); {
+	id, _ := manifest.ParseObjectID(key)
+	switch i := slices.IndexFunc(entries, func(e manifest.Entry) bool { return e.ID == id && e.LogKey() == key }); {
 	case i >= 0:
 		w.counts["expired"]++
 		e := entries[i]
-		if at := slices.IndexFunc(w.trims, func(t ledger.Trim) bool { return t.Start >= e.End }); e.End > l.Start || at < 0 || w.nowMs-w.trims[at].AtMs < deleteDelayMs {
+		if at := slices.IndexFunc(w.trims, func(t manifest.Trim) bool { return t.Start >= e.End }); e.End > l.Start || at < 0 || w.nowMs-w.trims[at].AtMs < deleteDelayMs {
 			fail("delayed deletion", "%s is deleted, and the log starts at %d", key, l.Start)
 		}
 	case strings.HasSuffix(key, ".log"):
 		w.counts["orphan"]++
-	case strings.HasPrefix(key, ledger.PageFolder):
+	case strings.HasPrefix(key, manifest.PageFolder):
 		w.counts["deleted page"]++
 	}
 	delete(w.objects, key)
 	w.changes++
 }
 
-// newest returns the ledger that a reader would use, with the entries of its pages.
-func (w *world) newest() (*ledger.Ledger, []ledger.Entry) {
-	v, ok := ledger.Newest(w.list(ledger.Folder, ""))
+// newest returns the manifest that a reader would use, with the entries of its pages.
+func (w *world) newest() (*manifest.Manifest, []manifest.Entry) {
+	v, ok := manifest.Newest(w.list(manifest.Folder, ""))
 	if !ok {
-		return new(ledger.Ledger), nil
+		return new(manifest.Manifest), nil
 	}
-	l, err := ledger.Decode(v, w.objects[v.Key()])
-	var entries []ledger.Entry
+	l, err := manifest.Decode(v, w.objects[v.Key()])
+	var entries []manifest.Entry
 	for _, page := range l.Pages {
-		more, pageErr := ledger.DecodePage(page, w.objects[page.PageKey()])
+		more, pageErr := manifest.DecodePage(page, w.objects[page.PageKey()])
 		entries, err = append(entries, more...), errors.Join(err, pageErr)
 	}
 	if err != nil {
 		fail("sound ledger", "%v", err)
 	}
-	return l, ledger.Above(append(entries, l.Entries...), l.Deleted)
+	return l, manifest.Above(append(entries, l.Entries...), l.Deleted)
 }
 
 // check verifies that a reader finds all records that have left a disk.
@@ -304,7 +304,7 @@ func (w *world) check() {
 		fail("no loss", "the ledger starts at %d, and the log at %d", l.Start, w.start)
 	}
 	next := w.start
-	for _, e := range ledger.Above(entries, w.start) {
+	for _, e := range manifest.Above(entries, w.start) {
 		_, hasLog := w.objects[e.LogKey()]
 		if _, hasAux := w.objects[e.AuxKey()]; !hasLog || !hasAux {
 			fail("named objects exist", "%s lacks an object", e.LogKey())
@@ -333,7 +333,7 @@ func (w *world) heal() {
 	last := w.leaders[len(w.leaders)-1]
 	last.start, last.localStart = w.start, max(last.localStart, w.start)
 	for idle, steps := 0, 0; idle < 4; steps++ {
-		if w.advance(last); last.task.Kind != ledger.None {
+		if w.advance(last); last.task.Kind != manifest.None {
 			idle = 0
 		} else {
 			idle, w.nowMs = idle+1, w.nowMs+deleteDelayMs
@@ -347,8 +347,8 @@ func (w *world) heal() {
 	if w.end > w.start && last.End() != w.end || last.Err() != nil {
 		fail("progress", "the bucket ends at %d, and the log at %d: %v", last.End(), w.end, last.Err())
 	}
-	want := map[string]bool{l.Version.Key(): true, ledger.Version{Term: l.Version.Term}.Key(): true}
-	for _, e := range ledger.Above(entries, l.Start) {
+	want := map[string]bool{l.Version.Key(): true, manifest.Version{Term: l.Version.Term}.Key(): true}
+	for _, e := range manifest.Above(entries, l.Start) {
 		want[e.LogKey()], want[e.AuxKey()] = true, true
 	}
 	for _, page := range l.Pages {
@@ -372,7 +372,7 @@ func (w *world) startOnOldCopy(objects map[string][]byte) {
 	for range 30 {
 		w.advance(last)
 	}
-	if _, missing := errors.AsType[*ledger.MissingError](last.Err()); !missing || last.Confirmed() != nil {
+	if _, missing := errors.AsType[*manifest.MissingError](last.Err()); !missing || last.Confirmed() != nil {
 		fail("no loss", "a leader whose disk begins at %d goes on in an old copy of the bucket: %v", last.localStart, last.Err())
 	}
 	w.counts["old copy"]++

@@ -19,7 +19,7 @@ const (
 	controllerDir = "coordinator/controller/"
 )
 
-// tieredFaults need the seeds with tiered storage. Package bucketsim has the faults of the ledger's rules.
+// tieredFaults need the seeds with tiered storage. Package bucketsim has the faults of the manifest's rules.
 var tieredFaults = []injectedBug{
 	{"a segment leaves the disk before its upload", []sourceEdit{
 		{"logstore/internal/tiered/manager.go", "!r.IsActive && r.End <= limit", "!r.IsActive && (r.End <= limit || FAULT && r.End <= l.HighWatermark())"},
@@ -41,7 +41,7 @@ var tieredFaults = []injectedBug{
 		{"logstore/remote/reader.go", "a.Last >= from && a.First < next", "CODE && !(FAULT && a.Last >= e.End)"},
 	}},
 	{"a block is served without its checksum", []sourceEdit{
-		{"logstore/remote/remote.go", "ledger.Checksum(data) != b.CRC", "!FAULT && CODE"},
+		{"logstore/remote/remote.go", "manifest.Checksum(data) != b.CRC", "!FAULT && CODE"},
 	}},
 }
 

@@ -130,7 +130,7 @@ var partialFaults = []injectedBug{
 	}},
 	{"an undo leaves the claims of tiered topics", []sourceEdit{{restoreDir + "undo.go", "!ok || v.Generation != generation", "FAULT || CODE"}}},
 	{"a leader that a restore has fenced stops for good", []sourceEdit{
-		{"logstore/remote/ledger/writer.go", "v.Generation == w.term.Generation {", "FAULT || CODE"},
+		{"logstore/remote/manifest/writer.go", "v.Generation == w.term.Generation {", "FAULT || CODE"},
 	}},
 	{"a broker that was not restored leads its single replicas", []sourceEdit{
 		{"coordinator/controller/restored.go", "b == nil || b.Incarnation", "FAULT || CODE"},

@@ -268,14 +268,14 @@ func (w *simulation) batchAtOrBefore(k partitionIndex, offset int64) int64 {
 	return offset
 }
 
-// checkBucket verifies that the newest ledger and its objects have all records that have left a disk.
+// checkBucket verifies that the newest manifest and its objects have all records that have left a disk.
 func (w *simulation) checkBucket(k partitionIndex) {
 	next, end, ctx := w.bucket.deleted[k], w.bucket.evicted[k], context.Background()
 	if next >= end || w.history.hasLoss {
 		return
 	}
 	folder := remote.FolderOf(w.bucket.Mem, w.history.topicIDs[k], 0)
-	l, err := folder.NewestLedger(ctx)
+	l, err := folder.NewestManifest(ctx)
 	if err != nil || l.Start > next {
 		failInvariant("complete bucket", "%s has left a disk from offset %d to %d, and the ledger is %+v: %v", parts[k], next, end, l, err)
 	}

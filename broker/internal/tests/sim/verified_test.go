@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -208,7 +208,7 @@ func (w *simulation) readAgain(v verifiedPoint) {
 			w.countCoverage(pointOutlivesLog)
 		}
 	}
-	if slices.ContainsFunc(w.backup.store.Keys(), func(key string) bool { return strings.Contains(key, "/"+ledger.CutFolder) }) {
+	if slices.ContainsFunc(w.backup.store.Keys(), func(key string) bool { return strings.Contains(key, "/"+manifest.CutFolder) }) {
 		w.countCoverage(pointOutlivesLoss)
 	}
 }
@@ -235,11 +235,11 @@ func (w *simulation) readPoint(name catalog.Name) (records [dataParts]string, st
 	return records, starts
 }
 
-const ledgerDir = "logstore/remote/ledger/"
+const manifestDir = "logstore/remote/manifest/"
 
 // verifiedFaults break one rule each. TestVerifiedRestorePoints must find them.
 var verifiedFaults = []injectedBug{
-	{"tiered objects are deleted although a restore point needs them", []sourceEdit{{ledgerDir + "retention.go", "f.Hold.Limited &&", "!FAULT && CODE"}}},
+	{"tiered objects are deleted although a restore point needs them", []sourceEdit{{manifestDir + "retention.go", "f.Hold.Limited &&", "!FAULT && CODE"}}},
 	{"only the newest restore points hold tiered objects", []sourceEdit{{backupDir + "needs.go", "offset < lowest", "FAULT || CODE"}}},
 	{"a restore reads only the newest ledger", []sourceEdit{{"logstore/remote/history.go", "if start <= h.Start {", "if FAULT || start <= h.Start {"}}},
 	{"a restore takes a ledger with other records", []sourceEdit{{"logstore/remote/history.go", "epoch > h.MaxEpoch || min(epoch, h.Epoch) >= 0 && epoch != h.Epoch", "!FAULT && (CODE)"}}},
@@ -250,6 +250,6 @@ var verifiedFaults = []injectedBug{
 	{"the stamp of a restore point counts as its time", []sourceEdit{{backupDir + "catalog/times.go", "times[n] = time.UnixMilli(after)", "if FAULT { after = n.Ms }; CODE"}}},
 	{"a restored leader repeats the old cluster's deletions", []sourceEdit{
 		{"logstore/remote/history.go", "best.Start, best.Trims = start, nil", "if !FAULT { CODE }"},
-		{ledgerDir + "writer.go", "if f.StartIsGuess {", "if FAULT || f.StartIsGuess {"},
+		{manifestDir + "writer.go", "if f.StartIsGuess {", "if FAULT || f.StartIsGuess {"},
 	}},
 }

@@ -171,7 +171,7 @@ func TestReplicasThatRollDifferently(t *testing.T) {
 	})
 }
 
-func TestUncleanLeaderCutsTheLedgerAndKeepsTheObjects(t *testing.T) {
+func TestUncleanLeaderCutsTheManifestAndKeepsTheObjects(t *testing.T) {
 	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
 		c.reassign(1, 2)
 		c.awaitReplicas(1, 2)
@@ -203,7 +203,7 @@ func TestUncleanLeaderCutsTheLedgerAndKeepsTheObjects(t *testing.T) {
 	})
 }
 
-// electTwice brings node 1 back as the leader, after node 2 has cut its offsets 10 to 15 from the ledger and uploaded others.
+// electTwice brings node 1 back as the leader, after node 2 has cut its offsets 10 to 15 from the manifest and uploaded others.
 func (c *cluster) electTwice(between func()) {
 	elect := func(from, to int) {
 		c.must(c.Kill(from))
@@ -241,9 +241,9 @@ func TestSecondUncleanElectionBringsTieredRecordsBack(t *testing.T) {
 	})
 }
 
-// Without the ledger that was set aside, the leader stalls. Its follower finds only the other history in the bucket, and
+// Without the manifest that was set aside, the leader stalls. Its follower finds only the other history in the bucket, and
 // must cut that off each time that it begins with it.
-func TestNobodyTakesTheLedgerOfAnotherHistory(t *testing.T) {
+func TestNobodyTakesTheManifestOfAnotherHistory(t *testing.T) {
 	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
 		c.electTwice(func() {
 			for _, key := range c.store.Keys() {

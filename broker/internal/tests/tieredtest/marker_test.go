@@ -75,8 +75,8 @@ func TestTransactionThatIsAbortedAfterItsUploadIsHiddenInTheBucket(t *testing.T)
 	})
 }
 
-// The transaction begins in the bucket and ends on the disks. A power cut takes its marker from the next leader, which cannot change the ledger.
-func TestReopenedTransactionIsHiddenBeforeTheLedgerKnows(t *testing.T) {
+// The transaction begins in the bucket and ends on the disks. A power cut takes its marker from the next leader, which cannot change the manifest.
+func TestReopenedTransactionIsHiddenBeforeTheManifestKnows(t *testing.T) {
 	slow.Test(t)
 	const settings = "min.insync.replicas=1 transactional.id.expiration.ms=10000 transaction.remove.expired.transaction.cleanup.interval.ms=1000"
 	run(t, 3, settings, "local.retention.bytes=1 unclean.leader.election.enable=true", func(c *cluster) {

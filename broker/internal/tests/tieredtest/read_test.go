@@ -24,7 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 func TestOffsetsAndRecordsComeFromTheBucket(t *testing.T) {
@@ -175,7 +175,7 @@ func TestTransactionsReadAsFromAnUntieredTwin(t *testing.T) {
 	})
 }
 
-// kafka#17659. There are so many segments that the ledger has a page.
+// kafka#17659. There are so many segments that the manifest has a page.
 func TestAbortFarAheadCostsOneAux(t *testing.T) {
 	slow.Test(t)
 	run(t, 1, "", "internal.segment.bytes=1400", func(c *cluster) {
@@ -184,7 +184,7 @@ func TestAbortFarAheadCostsOneAux(t *testing.T) {
 		c.must(cl.BeginTransaction())
 		c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: value(7)}).FirstErr())
 		c.next++
-		c.produce(ledger.KeptEntries + ledger.PageEntries)
+		c.produce(manifest.KeptEntries + manifest.PageEntries)
 		c.must(cl.EndTransaction(c.ctx(), kgo.TryAbort))
 		c.awaitEmptyDisks("t", 1)
 		c.restart(1)
@@ -192,7 +192,7 @@ func TestAbortFarAheadCostsOneAux(t *testing.T) {
 		if got := c.committedFrom("t", 0, 1); len(got) > 0 {
 			t.Errorf("an aborted record is shown: %q", got)
 		}
-		if all := fmt.Sprint(gets()); strings.Count(all, ".aux") != 1 || strings.Count(all, ".log") != 1 || strings.Count(all, ledger.PageFolder) != 1 {
+		if all := fmt.Sprint(gets()); strings.Count(all, ".aux") != 1 || strings.Count(all, ".log") != 1 || strings.Count(all, manifest.PageFolder) != 1 {
 			t.Errorf("one fetch has loaded %s", all)
 		}
 		c.expectRecords(1, 2040) // The page ends at offset 2047.

@@ -16,12 +16,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/remote"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
 func (c *cluster) folder() remote.Folder {
 	for _, key := range c.store.Keys() {
-		if before, _, ok := strings.Cut(key, ledger.Folder); ok {
+		if before, _, ok := strings.Cut(key, manifest.Folder); ok {
 			return remote.Folder{Store: c.store.With(nil), Prefix: before}
 		}
 	}
@@ -29,11 +29,11 @@ func (c *cluster) folder() remote.Folder {
 	return remote.Folder{}
 }
 
-// awaitTidyBucket waits until the bucket has the objects of the live entries, one ledger and its claim, and nothing else.
+// awaitTidyBucket waits until the bucket has the objects of the live entries, one manifest and its claim, and nothing else.
 func (c *cluster) awaitTidyBucket() {
 	c.t.Helper()
 	c.await("the bucket and its ledger agree", func() bool {
-		l, err := c.folder().NewestLedger(c.ctx())
+		l, err := c.folder().NewestManifest(c.ctx())
 		c.must(err)
 		return len(c.store.Keys()) == len([]string{"cluster", "claim", "ledger"})+2*l.SegmentCount()
 	})
@@ -295,7 +295,7 @@ func TestSwitchingTieringOffAndOn(t *testing.T) {
 	})
 }
 
-// The replica has never run as a tiered one, and the bucket has no ledger. Its deleted records must not count as missing there.
+// The replica has never run as a tiered one, and the bucket has no manifest. Its deleted records must not count as missing there.
 func TestTopicBecomesTieredWhileItsReplicaIsDown(t *testing.T) {
 	for name, crash := range map[string]func(*cluster, ...int) error{"a kill": (*cluster).Kill, "a power cut": (*cluster).Crash} {
 		t.Run(name, func(t *testing.T) {
@@ -332,7 +332,7 @@ func TestRestoredClusterStopsThisOne(t *testing.T) {
 	run(t, 1, "log.segment.delete.delay.ms=1000", "", func(c *cluster) {
 		c.produce(6)
 		c.awaitEmptyDisks("t", 1)
-		c.must(errors.Join(remote.RaiseGeneration(c.ctx(), c.store, 1), c.folder().Claim(c.ctx(), ledger.Term{Generation: 1})))
+		c.must(errors.Join(remote.RaiseGeneration(c.ctx(), c.store, 1), c.folder().Claim(c.ctx(), manifest.Term{Generation: 1})))
 		c.produce(6)
 		c.wait(30 * time.Second)
 		c.expectOffset(earliestLocal, 12)

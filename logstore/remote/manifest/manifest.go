@@ -1,11 +1,11 @@
-// Package ledger describes what a bucket holds of one partition, and decides how that changes. It is pure.
+// Package manifest describes what a bucket holds of one partition, and decides how that changes. It is pure.
 //
-// A [Ledger] lists the uploaded segments. Each change is a new object, and the one with the highest
+// A [Manifest] lists the uploaded segments. Each change is a new object, and the one with the highest
 // [Version] counts. An [Aux] belongs to each segment. names.go has the keys of all objects, and
 // docs/internals/format/bucket.md has their bytes.
 //
 // The [Writer] is the leader's part: claims, uploads, retention and deletions. Begin with writer.go.
-package ledger
+package manifest
 
 import (
 	"cmp"
@@ -15,12 +15,12 @@ import (
 	"sort"
 )
 
-// Ledger lists the segments of a partition in the bucket. Treat it as immutable, and change only a Clone.
+// Manifest lists the segments of a partition in the bucket. Treat it as immutable, and change only a Clone.
 //
 // Invariants: the entries of the pages and then Entries are in the order of their offsets, and do not overlap.
 // The objects of each entry that ends above Start exist. Between two entries there is a gap only if
 // it is below Start.
-type Ledger struct {
+type Manifest struct {
 	Version Version
 	// Start is the log start offset. Entries below it stay until their objects are deleted; see Trims.
 	Start int64
@@ -40,7 +40,7 @@ type Ledger struct {
 	LateAborts []LateAbort
 }
 
-// A ledger keeps at least KeptEntries entries itself, and moves older ones to pages of PageEntries entries. So a
+// A manifest keeps at least KeptEntries entries itself, and moves older ones to pages of PageEntries entries. So a
 // change writes less than 80 KB, plus 56 bytes for each page.
 const (
 	KeptEntries = 256
@@ -70,7 +70,7 @@ type Epoch struct {
 type Trim struct{ Start, AtMs int64 }
 
 // Clone returns a copy that shares nothing.
-func (l *Ledger) Clone() *Ledger {
+func (l *Manifest) Clone() *Manifest {
 	c := *l
 	c.Epochs, c.Trims, c.Pages, c.Entries = slices.Clone(l.Epochs), slices.Clone(l.Trims), slices.Clone(l.Pages), slices.Clone(l.Entries)
 	c.LateAborts = slices.Clone(l.LateAborts)
@@ -83,7 +83,7 @@ func Above(entries []Entry, offset int64) []Entry {
 }
 
 // PageAt returns the page that has the first entry that ends above offset. ok is false if no page has it.
-func (l *Ledger) PageAt(offset int64) (page Entry, ok bool) {
+func (l *Manifest) PageAt(offset int64) (page Entry, ok bool) {
 	if pages := Above(l.Pages, offset); len(pages) > 0 {
 		return pages[0], true
 	}
@@ -92,12 +92,12 @@ func (l *Ledger) PageAt(offset int64) (page Entry, ok bool) {
 
 // SizeBytes returns the size of the segments that end above Start. It counts a page wholly if one of its
 // segments does.
-func (l *Ledger) SizeBytes() int64 {
+func (l *Manifest) SizeBytes() int64 {
 	return sumBytes(Above(l.Pages, l.Start)) + sumBytes(Above(l.Entries, l.Start))
 }
 
 // SegmentCount counts the segments of SizeBytes.
-func (l *Ledger) SegmentCount() int {
+func (l *Manifest) SegmentCount() int {
 	return len(Above(l.Pages, l.Start))*PageEntries + len(Above(l.Entries, l.Start))
 }
 
@@ -110,7 +110,7 @@ func sumBytes(entries []Entry) (n int64) {
 
 // Cut removes the offsets from end on. An entry that holds both sides gets shorter, and keeps its object. If
 // PageAt(end) returns a page, the caller must pass that page's entries.
-func (l *Ledger) Cut(end int64, page []Entry) {
+func (l *Manifest) Cut(end int64, page []Entry) {
 	if end >= l.End {
 		return
 	}
@@ -134,9 +134,9 @@ func EpochAt(epochs []Epoch, offset int64) int32 {
 	return -1
 }
 
-// DivergesAt returns the first offset at which the ledger differs from a log with these epochs and this end. It
+// DivergesAt returns the first offset at which the manifest differs from a log with these epochs and this end. It
 // returns l.End if they agree as far as both know their epochs.
-func (l *Ledger) DivergesAt(epochs []Epoch, logEnd int64) int64 {
+func (l *Manifest) DivergesAt(epochs []Epoch, logEnd int64) int64 {
 	at := min(l.End, logEnd)
 	starts := slices.Concat(l.Epochs, epochs) // Only where an epoch begins can they begin to differ.
 	slices.SortFunc(starts, func(a, b Epoch) int { return cmp.Compare(b.Start, a.Start) })
@@ -162,8 +162,8 @@ func epochAfterGap(epochs []Epoch, offset int64) int32 {
 	return math.MaxInt32
 }
 
-// firstLaterOffset returns the offset from which on a log with these epochs was written after the ledger, or math.MaxInt64.
-func (l *Ledger) firstLaterOffset(epochs []Epoch) int64 {
+// firstLaterOffset returns the offset from which on a log with these epochs was written after the manifest, or math.MaxInt64.
+func (l *Manifest) firstLaterOffset(epochs []Epoch) int64 {
 	newest := max(l.Version.Epoch, EpochAt(l.Epochs, l.End))
 	if i := slices.IndexFunc(epochs, func(e Epoch) bool { return e.Epoch > newest }); i >= 0 {
 		return epochs[i].Start
@@ -171,9 +171,9 @@ func (l *Ledger) firstLaterOffset(epochs []Epoch) int64 {
 	return math.MaxInt64
 }
 
-// Append adds the newest entry. epochs are those of the log that it comes from. If the ledger moves entries to a
+// Append adds the newest entry. epochs are those of the log that it comes from. If the manifest moves entries to a
 // new page, Append returns them, and the caller must store them under the key of the last page.
-func (l *Ledger) Append(e Entry, epochs []Epoch) (page []Entry) {
+func (l *Manifest) Append(e Entry, epochs []Epoch) (page []Entry) {
 	if e.Base < l.End || e.End <= e.Base {
 		panic(fmt.Sprintf("BUG: entry from %d to %d for a ledger that ends at %d", e.Base, e.End, l.End))
 	}
@@ -196,7 +196,7 @@ func (l *Ledger) Append(e Entry, epochs []Epoch) (page []Entry) {
 }
 
 // dropBelow forgets the entries whose objects are deleted. It returns the pages that it no longer names.
-func (l *Ledger) dropBelow(offset int64) (pages []Entry) {
+func (l *Manifest) dropBelow(offset int64) (pages []Entry) {
 	kept := Above(l.Pages, offset)
 	pages = l.Pages[:len(l.Pages)-len(kept)]
 	l.Pages, l.Entries, l.Deleted = kept, Above(l.Entries, offset), offset

@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"bytes"
@@ -15,12 +15,12 @@ import (
 )
 
 var (
-	goldenEntry  = Entry{400, 500, 2000, 1700000000000, 1700000005000, ObjectID{Term{1, 7}, 171}}
-	goldenLedger = &Ledger{
+	goldenEntry    = Entry{400, 500, 2000, 1700000000000, 1700000005000, ObjectID{Term{1, 7}, 171}}
+	goldenManifest = &Manifest{
 		Version: Version{Term{1, 7}, 3}, Start: 120, End: 500, Deleted: 100, Epochs: []Epoch{{5, 0}, {7, 450}}, Trims: []Trim{{120, 1700000009000}},
 		Pages: []Entry{{0, 400, 8000, 1690000000000, 1690000005000, ObjectID{Term{1, 5}, 205}}}, Entries: []Entry{goldenEntry},
 	}
-	goldenLate = &Ledger{Version: goldenLedger.Version, End: 500, Entries: []Entry{goldenEntry}, LateAborts: []LateAbort{{9, 480, 500}}}
+	goldenLate = &Manifest{Version: goldenManifest.Version, End: 500, Entries: []Entry{goldenEntry}, LateAborts: []LateAbort{{9, 480, 500}}}
 	goldenAux  = &Aux{
 		Entry: goldenEntry, Blocks: []Block{{500, 1700000000000, 0, 2000, 305419896}},
 		Aborted: []producer.AbortedTxn{{ProducerID: 9, First: 490, Last: 510, LastStable: 511}}, Producers: producer.EncodeSnapshot(nil),
@@ -32,7 +32,7 @@ var formats = map[string]struct {
 	encoded []byte
 	decode  func([]byte) (any, error)
 }{
-	"bucket-ledger.hex": {goldenLedger, goldenLedger.Encode(), func(b []byte) (any, error) { return Decode(goldenLedger.Version, b) }},
+	"bucket-ledger.hex": {goldenManifest, goldenManifest.Encode(), func(b []byte) (any, error) { return Decode(goldenManifest.Version, b) }},
 	"bucket-late.hex":   {goldenLate, goldenLate.Encode(), func(b []byte) (any, error) { return Decode(goldenLate.Version, b) }},
 	"bucket-page.hex":   {[]Entry{goldenEntry}, EncodePage([]Entry{goldenEntry}), func(b []byte) (any, error) { return DecodePage(goldenEntry, b) }},
 	"bucket-aux.hex":    {goldenAux, goldenAux.Encode(), func(b []byte) (any, error) { return DecodeAux(goldenEntry, b) }},
@@ -61,9 +61,9 @@ func withChecksum(data []byte) []byte {
 }
 
 func TestNewerFormatIsNotCalledDamaged(t *testing.T) {
-	data := goldenLedger.Encode()
-	data[headBytes-1] = ledgerVersion + 1
-	if _, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) || strings.Contains(err.Error(), "delete") {
+	data := goldenManifest.Encode()
+	data[headBytes-1] = manifestVersion + 1
+	if _, err := Decode(goldenManifest.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) || strings.Contains(err.Error(), "delete") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -71,22 +71,22 @@ func TestNewerFormatIsNotCalledDamaged(t *testing.T) {
 // Release 0.3.0 wrote version 1 with the list of late aborts, and the earlier ones without it.
 func TestBothLayoutsOfVersionOne(t *testing.T) {
 	for name, c := range map[string]struct {
-		want     *Ledger
+		want     *Manifest
 		version  byte
 		cutBytes int
 	}{
-		"no list":                {goldenLedger, 1, 4},
-		"an empty list":          {goldenLedger, 1, 0},
+		"no list":                {goldenManifest, 1, 4},
+		"an empty list":          {goldenManifest, 1, 0},
 		"a late abort":           {goldenLate, 1, 0},
 		"half of a count":        {nil, 1, 2},
 		"version 2 needs a list": {nil, 2, 4},
 	} {
-		data := goldenLedger.Encode()
+		data := goldenManifest.Encode()
 		if c.want != nil {
 			data = c.want.Encode()
 		}
 		data[headBytes-1] = c.version
-		got, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4-c.cutBytes]))
+		got, err := Decode(goldenManifest.Version, withChecksum(data[:len(data)-4-c.cutBytes]))
 		if c.want == nil && !errors.Is(err, ErrDamaged) || c.want != nil && (err != nil || !cmp.Equal(c.want, got)) {
 			t.Errorf("%s: got %+v, %v", name, got, err)
 		}

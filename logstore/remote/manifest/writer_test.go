@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"errors"
@@ -18,9 +18,9 @@ import (
 // bucket is a store without faults. Each segment in it has ten offsets and ten bytes.
 type bucket map[string][]byte
 
-// newBucket returns a bucket with a ledger of generation 0, whose records all have the leader epoch 0.
-func newBucket(segments int, change func(*Ledger)) bucket {
-	b, l := bucket{}, &Ledger{Version: Version{Number: 1}}
+// newBucket returns a bucket with a manifest of generation 0, whose records all have the leader epoch 0.
+func newBucket(segments int, change func(*Manifest)) bucket {
+	b, l := bucket{}, &Manifest{Version: Version{Number: 1}}
 	for i := range int64(segments) {
 		e := Entry{Base: 10 * i, End: 10*i + 10, SizeBytes: 10, ID: ObjectID{Random: uint64(i)}}
 		if page := l.Append(e, []Epoch{{}}); page != nil {
@@ -64,7 +64,7 @@ func (b bucket) segments() (n int) {
 	return n
 }
 
-func TestFirstLedger(t *testing.T) {
+func TestFirstManifest(t *testing.T) {
 	const now, delay = 1000, 100
 	type outcome struct {
 		Start, End        int64
@@ -89,7 +89,7 @@ func TestFirstLedger(t *testing.T) {
 		"a restore undoes a later deletion":      {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{0, 30, 5, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBucket(c.segments, func(l *Ledger) {
+			b := newBucket(c.segments, func(l *Manifest) {
 				for _, trim := range c.trims {
 					l.Start, l.Trims = trim.Start, c.trims
 				}
@@ -111,7 +111,7 @@ func TestFirstLedger(t *testing.T) {
 // The partition was added after the restore point, and again after the restore. Both logs begin with the leader epoch 0.
 func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
 	for _, start := range []int64{0, 1, 10, 15} {
-		b, w := newBucket(5, func(*Ledger) {}), NewWriter(Term{Generation: 1}, rand.New(rand.NewPCG(1, 1)))
+		b, w := newBucket(5, func(*Manifest) {}), NewWriter(Term{Generation: 1}, rand.New(rand.NewPCG(1, 1)))
 		f := Facts{Start: start, LocalStart: start, End: 60, Epochs: []Epoch{{0, 0}}, RetentionBytes: -1}
 		if b.run(w, 1000, f); w.Confirmed() == nil || w.End() > start || w.Start(1000, f) != start {
 			t.Errorf("a log that starts at %d has the ledger %+v", start, w.Confirmed())
@@ -122,8 +122,8 @@ func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
 	}
 }
 
-// The bucket was copied while brokers ran: first the segments, and later a ledger that names newer ones, too.
-func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
+// The bucket was copied while brokers ran: first the segments, and later a manifest that names newer ones, too.
+func TestManifestCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
 	for name, c := range map[string]struct {
 		segments, copied int
 		facts            Facts
@@ -137,7 +137,7 @@ func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
 		"the operator has given them up": {5, 3, Facts{Start: 45, LocalStart: 45}, 45},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, w := newBucket(c.segments, func(*Ledger) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
+			b, w := newBucket(c.segments, func(*Manifest) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
 			whole, f := maps.Clone(b), c.facts
 			for i := c.copied; i < c.segments; i++ {
 				e := Entry{Base: 10 * int64(i), ID: ObjectID{Random: uint64(i)}}
@@ -160,14 +160,14 @@ func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
 	}
 }
 
-func TestGuessedStartWaitsForALedgerThatIsAway(t *testing.T) {
+func TestGuessedStartWaitsForAManifestThatIsAway(t *testing.T) {
 	w := NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
 	b, f := bucket{}, Facts{StartIsGuess: true, LocalStart: 50, End: 50, RetentionBytes: -1}
 	b.run(w, 1000, f)
 	if _, stalls := errors.AsType[*MissingError](w.Err()); !stalls {
 		t.Errorf("the error is %v", w.Err())
 	}
-	maps.Copy(b, newBucket(5, func(*Ledger) {}))
+	maps.Copy(b, newBucket(5, func(*Manifest) {}))
 	if b.run(w, 2000, f); w.Err() != nil || w.current.Start != 0 || b.segments() != 5 {
 		t.Errorf("the ledger is %+v, with %d segments: %v", w.current, b.segments(), w.Err())
 	}
@@ -186,12 +186,12 @@ func TestBucketThatGoesBackUnderALeaderIsReported(t *testing.T) {
 	}
 }
 
-// The new leader has written beyond the ledger's log start before it reads the ledger.
+// The new leader has written beyond the manifest's log start before it reads the manifest.
 func TestDeletionBeforeAnUncleanElectionSparesNewRecords(t *testing.T) {
 	for _, segments := range []int{0, 5} {
 		w := NewWriter(Term{0, 1}, rand.New(rand.NewPCG(1, 1)))
 		f := Facts{End: 60, Epochs: []Epoch{{0, 0}, {1, 10}}, RetentionBytes: -1}
-		b := newBucket(segments, func(l *Ledger) { l.Start, l.Epochs = 20, []Epoch{{0, 20}}[:min(segments, 1)] })
+		b := newBucket(segments, func(l *Manifest) { l.Start, l.Epochs = 20, []Epoch{{0, 20}}[:min(segments, 1)] })
 		if b.run(w, 1000, f); w.Start(1000, f) != 10 {
 			t.Errorf("with %d segments, the log starts at %d", segments, w.Start(1000, f))
 		}
@@ -202,7 +202,7 @@ func TestDeletionBeforeAnUncleanElectionSparesNewRecords(t *testing.T) {
 func TestAMillionSegmentsExpire(t *testing.T) {
 	slow.Test(t)
 	const segments, kept = 1_000_000, 10
-	b, l := bucket{}, &Ledger{Version: Version{Number: 1}}
+	b, l := bucket{}, &Manifest{Version: Version{Number: 1}}
 	for i := range int64(segments) {
 		if page := l.Append(Entry{Base: 10 * i, End: 10*i + 10, SizeBytes: 10, ID: ObjectID{Random: uint64(i)}}, nil); page != nil {
 			b[l.Pages[len(l.Pages)-1].PageKey()] = EncodePage(page)
@@ -238,7 +238,7 @@ func TestExpiredSegmentsLeaveNothing(t *testing.T) {
 }
 
 // The leader of epoch 1 was elected with the offsets below fork, and has written ten more. The leader of epoch 0 returns.
-func TestLeaderRecallsTheLedgerThatWasSetAside(t *testing.T) {
+func TestLeaderRecallsTheQuarantinedManifest(t *testing.T) {
 	for name, c := range map[string]struct {
 		segments           int
 		fork, expired      int64 // The other leader has deleted the records below expired.
@@ -258,7 +258,7 @@ func TestLeaderRecallsTheLedgerThatWasSetAside(t *testing.T) {
 		"the log does not know its old epochs": {5, 20, 0, []Epoch{{2, 48}}, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, other := newBucket(c.segments, func(*Ledger) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
+			b, other := newBucket(c.segments, func(*Manifest) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
 			f := Facts{End: c.fork + 10, Ready: c.fork + 10, Epochs: []Epoch{{0, 0}, {1, c.fork}}, RetentionBytes: -1}
 			b.run(other, 1000, f)
 			f.Start, f.LocalStart = c.expired, f.End

@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 )
 
 // A segment is uploaded when its transactions have ended, and its Aux tells how. Their markers may be on the disks only. If an
-// unclean election loses a commit marker, the new leader aborts that transaction, and the Aux is wrong. No object ever
-// changes, so the ledger corrects it. A writer does that before its first upload, after which the marker may leave the disks.
+// unclean election loses a commit marker, the new leader aborts that transaction, and the Aux is wrong. No object ever changes,
+// so the manifest corrects it. A writer does that before its first upload, after which the marker may leave the disks.
 
 // LateAbort says that the records of a producer from First to before End are aborted, whatever an Aux says.
 type LateAbort struct{ ProducerID, First, End int64 }
@@ -20,7 +20,7 @@ func (w *Writer) AwaitsTxns() bool { return w.confirmed && !w.hasLateAborts }
 // AwaitTxnsAgain says that the log has only now learned of an open transaction that begins in the bucket.
 func (w *Writer) AwaitTxnsAgain() { w.hasLateAborts = false }
 
-// beginLateAborts begins a ledger with the late aborts that the confirmed one lacks, or returns a task that must come
+// beginLateAborts begins a manifest with the late aborts that the confirmed one lacks, or returns a task that must come
 // first. ok is false if it does neither.
 func (w *Writer) beginLateAborts(nowMs int64, f Facts) (_ Task, ok bool) {
 	l := w.current
@@ -61,7 +61,7 @@ func (w *Writer) onLastAux(r Result) {
 }
 
 // LateAbortsIn returns the late aborts that overlap the offsets [from, to). Their Last is not above their marker.
-func (l *Ledger) LateAbortsIn(from, to int64) (txns []producer.AbortedTxn) {
+func (l *Manifest) LateAbortsIn(from, to int64) (txns []producer.AbortedTxn) {
 	for _, a := range l.LateAborts {
 		if from < a.End && a.First < to {
 			txns = append(txns, producer.AbortedTxn{ProducerID: a.ProducerID, First: a.First, Last: a.End, LastStable: a.First})
@@ -72,7 +72,7 @@ func (l *Ledger) LateAbortsIn(from, to int64) (txns []producer.AbortedTxn) {
 
 // TakeLateAbortsFrom removes and returns the late aborts that reach up to the offset at which a restored disk begins. Their
 // markers come after that offset, perhaps only after the restore point. So the restored log must tell how these transactions end.
-func (l *Ledger) TakeLateAbortsFrom(offset int64) (taken []LateAbort) {
+func (l *Manifest) TakeLateAbortsFrom(offset int64) (taken []LateAbort) {
 	var kept []LateAbort
 	for _, a := range l.LateAborts {
 		if a.End < offset {
@@ -86,7 +86,7 @@ func (l *Ledger) TakeLateAbortsFrom(offset int64) (taken []LateAbort) {
 }
 
 // keepLateAborts keeps them for the offsets [from, end).
-func (l *Ledger) keepLateAborts(from, end int64) {
+func (l *Manifest) keepLateAborts(from, end int64) {
 	for i := range l.LateAborts {
 		l.LateAborts[i].End = min(l.LateAborts[i].End, end) // Other records may get the later offsets.
 	}

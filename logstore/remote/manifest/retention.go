@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"fmt"
@@ -10,21 +10,21 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/retention"
 )
 
-// This file has the part of the Writer that removes things: expired segments, old ledgers, and objects that no
-// ledger names.
+// This file has the part of the Writer that removes things: expired segments, old manifests, and objects that no
+// manifest names.
 
 // chores is the work that no upload waits for. A crash loses it, and the next writer finds it again.
 type chores struct {
-	oldLedgers []string // Old ledgers and claims in the last listing.
-	garbage    []string // Other objects to delete.
+	oldManifests []string // Old manifests and claims in the last listing.
+	garbage      []string // Other objects to delete.
 	// deleting is the end of the expired segments in garbage. It becomes deleted when garbage is empty.
 	deleting, deleted int64
 
-	// mustSweep is true if there may be objects that no ledger names, since sweepSinceMs.
+	// mustSweep is true if there may be objects that no manifest names, since sweepSinceMs.
 	mustSweep    bool
 	sweepSinceMs int64
 	sweepsAll    bool // The sweep belongs to a purge.
-	sweepsOff    bool // The last sweep has found ledgers in OffFolder, so the next one waits for the Hold.
+	sweepsOff    bool // The last sweep has found manifests in OffFolder, so the next one waits for the Hold.
 
 	held bool // The Hold keeps a deletion back that is due.
 }
@@ -35,10 +35,10 @@ func (w *Writer) IsHeld() bool { return w.chores.held }
 // deletesPerTask keeps a long deletion from delaying uploads.
 const deletesPerTask = 32
 
-// trimsPerDelay bounds the number of trims in a ledger. They share a time, so objects stay up to 3 % longer.
+// trimsPerDelay bounds the number of trims in a manifest. They share a time, so objects stay up to 3 % longer.
 const trimsPerDelay = 32
 
-func (l *Ledger) raiseStart(nowMs int64, f Facts, start int64) {
+func (l *Manifest) raiseStart(nowMs int64, f Facts, start int64) {
 	l.Start = max(l.Start, start)
 	below, last := min(l.Start, l.End), Trim{Start: l.Deleted, AtMs: -1}
 	if n := len(l.Trims); n > 0 {
@@ -59,7 +59,7 @@ func (l *Ledger) raiseStart(nowMs int64, f Facts, start int64) {
 // maxTrimStepMs is an hour. It keeps a trim's time sane if the delay is huge and is lowered later.
 const maxTrimStepMs = 3_600_000
 
-// Start returns the log start offset that the ledger and retention ask for. The caller must raise the log's to
+// Start returns the log start offset that the manifest and retention ask for. The caller must raise the log's to
 // it. This needs no store, so records also expire during an outage.
 func (w *Writer) Start(nowMs int64, f Facts) int64 {
 	l := w.Confirmed()
@@ -108,12 +108,12 @@ func (w *Writer) writeTime(nowMs int64, f Facts, entries []Entry) time.Time {
 	return time.UnixMilli(ms)
 }
 
-// pageAt returns the page with the first entry that ends above offset, or the ledger's own entries. If that page is
+// pageAt returns the page with the first entry that ends above offset, or the manifest's own entries. If that page is
 // not in memory, it returns the task that loads it.
 func (w *Writer) pageAt(offset int64) ([]Entry, Task) { return w.pageOf(w.current, offset) }
 
-// pageOf is pageAt for any ledger.
-func (w *Writer) pageOf(l *Ledger, offset int64) ([]Entry, Task) {
+// pageOf is pageAt for any manifest.
+func (w *Writer) pageOf(l *Manifest, offset int64) ([]Entry, Task) {
 	page, ok := l.PageAt(offset)
 	if !ok {
 		return l.Entries, Task{}
@@ -133,12 +133,12 @@ func (w *Writer) nextChore(nowMs int64, f Facts) Task {
 	if _, load := w.pageAt(max(f.Start, l.Start)); load.Kind != None && (f.Retention != nil && f.Retention.Age >= 0 || f.RetentionBytes >= 0) {
 		return load
 	}
-	if len(c.oldLedgers) == 0 && len(c.garbage) == 0 {
+	if len(c.oldManifests) == 0 && len(c.garbage) == 0 {
 		if load := w.collectExpired(nowMs, f); load.Kind != None {
 			return load
 		}
 	}
-	if keys := slices.Concat(c.oldLedgers, c.garbage[:min(len(c.garbage), deletesPerTask)]); len(keys) > 0 {
+	if keys := slices.Concat(c.oldManifests, c.garbage[:min(len(c.garbage), deletesPerTask)]); len(keys) > 0 {
 		return Task{Kind: Delete, Keys: keys[:min(len(keys), deletesPerTask)]}
 	}
 	if c.mustSweep && nowMs-c.sweepSinceMs >= f.DeleteDelayMs {
@@ -199,8 +199,8 @@ func (w *Writer) applyChore(t Task, r Result) error {
 		}
 		w.pages[t.page.ID] = entries
 	case Delete:
-		n := min(len(c.oldLedgers), len(t.Keys))
-		if c.oldLedgers, c.garbage = c.oldLedgers[n:], c.garbage[len(t.Keys)-n:]; len(c.garbage) == 0 {
+		n := min(len(c.oldManifests), len(t.Keys))
+		if c.oldManifests, c.garbage = c.oldManifests[n:], c.garbage[len(t.Keys)-n:]; len(c.garbage) == 0 {
 			c.deleted = c.deleting
 		}
 	default:
@@ -215,8 +215,8 @@ func (w *Writer) applyChore(t Task, r Result) error {
 
 func isOff(key string) bool { return strings.HasPrefix(key, OffFolder) }
 
-// unnamed returns the keys of the objects that no ledger names or ever will. A lower term can confirm nothing
-// more, and a higher one goes on from a confirmed ledger of this writer.
+// unnamed returns the keys of the objects that no manifest names or ever will. A lower term can confirm nothing
+// more, and a higher one goes on from a confirmed manifest of this writer.
 func (w *Writer) unnamed(keys []string, skipsPages bool) (garbage []string) {
 	l, isCut := w.current, func(key string) bool { return strings.HasPrefix(key, CutFolder) }
 	if len(l.Pages) > 0 && !skipsPages || slices.ContainsFunc(keys, isCut) && !w.chores.sweepsAll {

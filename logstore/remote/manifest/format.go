@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"encoding/binary"
@@ -40,9 +40,9 @@ const BlockBytes = 1 << 20
 
 // Each object begins with four letters and its format version, and ends with the CRC-32C of all bytes before it.
 const (
-	ledgerMagic, pageMagic, auxMagic = "MLDG", "MPAG", "MAUX"
+	manifestMagic, pageMagic, auxMagic = "MLDG", "MPAG", "MAUX"
 
-	ledgerVersion, pageVersion, auxVersion = 2, 1, 1
+	manifestVersion, pageVersion, auxVersion = 2, 1, 1
 
 	headBytes = 6
 )
@@ -55,15 +55,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Checksum returns the CRC-32C of data.
 func Checksum(data []byte) uint32 { return crc32.Checksum(data, castagnoli) }
 
-// Encode returns the ledger's object.
-func (l *Ledger) Encode() []byte {
-	return encode(ledgerMagic, ledgerVersion, l.Version, l.Start, l.End, l.Deleted, count(l.Epochs), l.Epochs, count(l.Trims), l.Trims,
+// Encode returns the manifest's object.
+func (l *Manifest) Encode() []byte {
+	return encode(manifestMagic, manifestVersion, l.Version, l.Start, l.End, l.Deleted, count(l.Epochs), l.Epochs, count(l.Trims), l.Trims,
 		count(l.Pages), l.Pages, count(l.Entries), l.Entries, count(l.LateAborts), l.LateAborts)
 }
 
-// Decode decodes the ledger that is stored under v.
-func Decode(v Version, data []byte) (*Ledger, error) {
-	d, l := newDecoder(ledgerMagic, ledgerVersion, data), new(Ledger)
+// Decode decodes the manifest that is stored under v.
+func Decode(v Version, data []byte) (*Manifest, error) {
+	d, l := newDecoder(manifestMagic, manifestVersion, data), new(Manifest)
 	d.read(&l.Version, &l.Start, &l.End, &l.Deleted)
 	l.Epochs, l.Trims, l.Pages, l.Entries = readList[Epoch](d), readList[Trim](d), readList[Entry](d), readList[Entry](d)
 	if !d.lacksLateAborts() {
@@ -131,7 +131,7 @@ const maxNumber, maxSegmentBytes = 1 << 62, math.MaxUint32
 func isNumber(n int64) bool { return 0 <= n && n <= maxNumber }
 
 // hasValidNumbers checks what endOfOrdered does not.
-func (l *Ledger) hasValidNumbers() bool {
+func (l *Manifest) hasValidNumbers() bool {
 	valid := isNumber(l.Version.Number) && isNumber(l.Start) && isNumber(l.End) && isNumber(l.Deleted)
 	last := Epoch{Epoch: math.MinInt32}
 	for _, e := range l.Epochs {

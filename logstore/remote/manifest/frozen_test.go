@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"fmt"
@@ -8,9 +8,9 @@ import (
 )
 
 func TestFrozenFormats(t *testing.T) {
-	full := goldenLedger.Clone()
+	full := goldenManifest.Clone()
 	full.LateAborts = goldenLate.LateAborts
-	formattest.CheckFrozen(t, "ledger", ledgerVersion, full.Encode(), func(b []byte) error { _, err := Decode(full.Version, b); return err })
+	formattest.CheckFrozen(t, "ledger", manifestVersion, full.Encode(), func(b []byte) error { _, err := Decode(full.Version, b); return err })
 	formattest.CheckFrozen(t, "ledger-page", pageVersion, EncodePage(full.Entries), func(b []byte) error { _, err := DecodePage(goldenEntry, b); return err })
 	formattest.CheckFrozen(t, "ledger-aux", auxVersion, goldenAux.Encode(), func(b []byte) error { _, err := DecodeAux(goldenEntry, b); return err })
 	keys := fmt.Appendln(nil, full.Version.Key(), full.Version.AsideKey(CutFolder), full.Version.AsideKey(OffFolder), goldenEntry.LogKey(), goldenEntry.AuxKey(), goldenEntry.PageKey())

@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"errors"
@@ -16,35 +16,35 @@ import (
 //
 // Rivals may run at the same time, because an old leader may not know of an election. These rules make that safe:
 //
-//  1. The writer stores its claim, and only then lists the ledgers and adopts the newest.
-//  2. It stores objects before the ledger that names them.
-//  3. After each ledger it lists again. The ledger is confirmed only if no higher term shows.
-//  4. An adopted ledger is not confirmed, because a rival may have overtaken it. The writer stores its own first.
-//  5. Only a confirmed ledger permits a deletion, on a disk or in the bucket.
-//  6. It stores no ledger that lacks records which have left its disk. So the right bucket can still replace a wrong one.
-//  7. It deletes no object that a Hold covers. Before a ledger forgets such objects, it stores the old one aside.
+//  1. The writer stores its claim, and only then lists the manifests and adopts the newest.
+//  2. It stores objects before the manifest that names them.
+//  3. After each manifest it lists again. The manifest is confirmed only if no higher term shows.
+//  4. An adopted manifest is not confirmed, because a rival may have overtaken it. The writer stores its own first.
+//  5. Only a confirmed manifest permits a deletion, on a disk or in the bucket.
+//  6. It stores no manifest that lacks records which have left its disk. So the right bucket can still replace a wrong one.
+//  7. It deletes no object that a Hold covers. Before a manifest forgets such objects, it stores the old one aside.
 //
 // A rival with a higher term either claims before the listing of rule 3, and stops this writer, or afterwards,
-// and then adopts the confirmed ledger or a later one.
+// and then adopts the confirmed manifest or a later one.
 type Writer struct {
 	term Term
 	rng  *rand.Rand
 
 	phase phase
-	// current is the adopted ledger, and then the newest confirmed one. It is nil if the bucket has none.
-	current   *Ledger
+	// current is the adopted manifest, and then the newest confirmed one. It is nil if the bucket has none.
+	current   *Manifest
 	confirmed bool
-	adopt     Version // The ledger to read in the phase adopting.
-	draft     *Ledger // The ledger on its way, in the phases storing and confirming.
-	puts      []Task  // What is left to store for the draft. The draft itself is last.
+	adopt     Version   // The manifest to read in the phase adopting.
+	draft     *Manifest // The manifest on its way, in the phases storing and confirming.
+	puts      []Task    // What is left to store for the draft. The draft itself is last.
 	obsolete  []string
-	uploaded  *Entry // Stored, but in no ledger yet.
+	uploaded  *Entry // Stored, but in no manifest yet.
 	pages     map[ObjectID][]Entry
 	isStored  map[string]bool // By Entry.stem, for the segments that dropAbsent has looked for.
-	recall    *recall         // Nil unless the writer looks for a ledger that was set aside.
+	recall    *recall         // Nil unless the writer looks for a manifest that was set aside.
 	chores    chores
 	notices   []error
-	// hasLateAborts says that the confirmed ledger has all that concern the uploads of earlier terms.
+	// hasLateAborts says that the confirmed manifest has all that concern the uploads of earlier terms.
 	hasLateAborts bool
 	// uploadedAborts are those in the Aux of the newest entry. The writer tries once to read it, before its first late abort.
 	uploadedAborts  []producer.AbortedTxn
@@ -75,7 +75,7 @@ type lane struct {
 }
 
 const (
-	ledgerLane = iota
+	manifestLane = iota
 	uploadLane
 	choreLane
 	laneCount
@@ -175,8 +175,8 @@ func (e *FencedError) Error() string {
 	return fmt.Sprintf("a leader with epoch %d has claimed the partition in the bucket, and this leader has epoch %d", e.Theirs.Epoch, e.Ours.Epoch)
 }
 
-// MissingError means that the offsets from From to End have left a disk, and that the ledger does not have them. The
-// bucket is another one or an old copy, or an unclean election has cut the ledger and no copy in CutFolder has them.
+// MissingError means that the offsets from From to End have left a disk, and that the manifest does not have them. The
+// bucket is another one or an old copy, or an unclean election has cut the manifest and no copy in CutFolder has them.
 type MissingError struct{ From, End int64 }
 
 func (e *MissingError) Error() string {
@@ -191,15 +191,15 @@ func NewWriter(term Term, rng *rand.Rand) *Writer {
 	return &Writer{term: term, rng: rng, isStored: map[string]bool{}, pages: map[ObjectID][]Entry{}}
 }
 
-// Confirmed returns the newest confirmed ledger, or nil.
-func (w *Writer) Confirmed() *Ledger {
+// Confirmed returns the newest confirmed manifest, or nil.
+func (w *Writer) Confirmed() *Manifest {
 	if !w.confirmed {
 		return nil
 	}
 	return w.current
 }
 
-// End returns the offset below which replicas may delete their segments. It is 0 until a ledger is confirmed.
+// End returns the offset below which replicas may delete their segments. It is 0 until a manifest is confirmed.
 func (w *Writer) End() int64 {
 	switch l := w.Confirmed(); {
 	case l == nil:
@@ -232,10 +232,10 @@ func (w *Writer) Next(nowMs int64, f Facts) Task {
 	if w.running.Kind != None {
 		return Task{}
 	}
-	if w.phase == deciding && nowMs >= w.lanes[ledgerLane].retryMs {
+	if w.phase == deciding && nowMs >= w.lanes[manifestLane].retryMs {
 		w.running = w.decide(nowMs, f)
 	}
-	if nowMs < w.lanes[ledgerLane].retryMs {
+	if nowMs < w.lanes[manifestLane].retryMs {
 		return Task{}
 	}
 	switch w.phase {
@@ -252,13 +252,13 @@ func (w *Writer) Next(nowMs int64, f Facts) Task {
 	return w.running
 }
 
-// decide begins a new ledger, or returns a task that needs none.
+// decide begins a new manifest, or returns a task that needs none.
 func (w *Writer) decide(nowMs int64, f Facts) Task {
 	if w.recall != nil {
-		return w.beginRecalledLedger(nowMs, f)
+		return w.beginRecalledManifest(nowMs, f)
 	}
 	if !w.confirmed {
-		return w.beginFirstLedger(nowMs, f)
+		return w.beginFirstManifest(nowMs, f)
 	}
 	if load, ok := w.beginLateAborts(nowMs, f); ok || w.beginChange(nowMs, f) {
 		return load
@@ -283,9 +283,9 @@ func (w *Writer) decide(nowMs int64, f Facts) Task {
 	return upload
 }
 
-// beginFirstLedger makes the adopted ledger agree with the log.
-func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
-	next, notices := &Ledger{Start: f.Start}, len(w.notices)
+// beginFirstManifest makes the adopted manifest agree with the log.
+func (w *Writer) beginFirstManifest(nowMs int64, f Facts) Task {
+	next, notices := &Manifest{Start: f.Start}, len(w.notices)
 	if w.current != nil {
 		next = w.current.Clone()
 		if g := w.term.Generation; next.Version.Generation < g || g > 0 && next.Version == Handover(g) {
@@ -314,7 +314,7 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	clear(w.isStored)
 	hasDropped := next.End < namedEnd
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
-	// A guessed log start is no excuse for a missing ledger. That may only be away, and a higher start would delete its objects.
+	// A guessed log start is no excuse for a missing manifest. That may only be away, and a higher start would delete its objects.
 	mayBeEmpty := f.MayBeNew || f.StartIsGuess && w.current != nil
 	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !mayBeEmpty || hasDropped) {
 		w.recall, w.puts, w.notices = &recall{missing: &MissingError{from, f.LocalStart}}, nil, w.notices[:notices]
@@ -322,7 +322,7 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 			w.endRecall(nowMs, nil)
 			return Task{}
 		}
-		return w.beginRecalledLedger(nowMs, f)
+		return w.beginRecalledManifest(nowMs, f)
 	}
 	if hasDropped {
 		w.notices = append(w.notices, fmt.Errorf("the bucket lacks the objects of the offsets %d to %d; this leader still has the records, and uploads them again", next.End, namedEnd-1))
@@ -334,14 +334,14 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	return Task{}
 }
 
-func (w *Writer) storeFirst(nowMs int64, l *Ledger) {
+func (w *Writer) storeFirst(nowMs int64, l *Manifest) {
 	w.chores.sweepSinceMs, w.chores.mustSweep = nowMs, true
 	w.store(nowMs, l)
 }
 
-// dropAbsent cuts off the newest entries of a ledger as long as their objects are not in the bucket. A copy that was made
-// while brokers ran has such a ledger. It stops at the first entry that has left the disk. It may return a task that must come first.
-func (w *Writer) dropAbsent(l *Ledger, f Facts) Task {
+// dropAbsent cuts off the newest entries of a manifest as long as their objects are not in the bucket. A copy that was made while
+// brokers ran has such a manifest. It stops at the first entry that has left the disk. It may return a task that must come first.
+func (w *Writer) dropAbsent(l *Manifest, f Facts) Task {
 	for start := max(l.Start, f.Start, l.Deleted); l.End > start; {
 		page, load := w.pageAt(l.End - 1)
 		entries := Above(page, l.End-1)
@@ -362,9 +362,9 @@ func (w *Writer) dropAbsent(l *Ledger, f Facts) Task {
 	return Task{}
 }
 
-// takeOver brings the ledger of an older generation back to the time of the restore. It may return a task that must
+// takeOver brings the manifest of an older generation back to the time of the restore. It may return a task that must
 // come first.
-func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
+func (w *Writer) takeOver(nowMs int64, l *Manifest, f Facts) Task {
 	// What is on disk is uploaded again: the old cluster may have committed a transaction that the restore has aborted.
 	at := f.LocalStart
 	entries, load := w.pageAt(at - 1)
@@ -388,37 +388,37 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 		start = max(start, l.Start)
 	}
 	if l.Start, l.Trims = min(start, f.LocalStart), nil; l.End <= l.Deleted {
-		*l = Ledger{Version: l.Version, Start: l.Start}
+		*l = Manifest{Version: l.Version, Start: l.Start}
 	}
 	l.raiseStart(nowMs, f, l.Start)
 	return Task{}
 }
 
-// cut removes from a ledger what an unclean election has made void. It deletes no object.
-func (w *Writer) cut(l *Ledger, at int64, page []Entry, f Facts) {
+// cut removes from a manifest what an unclean election has made void. It deletes no object.
+func (w *Writer) cut(l *Manifest, at int64, page []Entry, f Facts) {
 	w.setAside(l, at)
 	if at <= max(l.Start, l.Deleted) {
-		*l = Ledger{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
+		*l = Manifest{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
 		return
 	}
 	l.Cut(at, page)
 }
 
-// setAside keeps a copy of a ledger that has other records than the log from an offset on.
-func (w *Writer) setAside(l *Ledger, at int64) {
+// setAside keeps a copy of a manifest that has other records than the log from an offset on.
+func (w *Writer) setAside(l *Manifest, at int64) {
 	aside := l.Version.AsideKey(CutFolder)
 	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
 	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
 		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
 }
 
-// beginChange begins a new ledger if anything has changed, and reports whether it did.
+// beginChange begins a new manifest if anything has changed, and reports whether it did.
 func (w *Writer) beginChange(nowMs int64, f Facts) bool {
 	l := w.current
 	if f.Purge && (l.End > 0 || w.uploaded != nil) {
 		w.uploaded, w.chores = nil, chores{mustSweep: true, sweepSinceMs: nowMs}
 		w.puts = append(w.puts, Task{Kind: Put, Key: l.Version.AsideKey(OffFolder), Data: l.Encode()})
-		w.store(nowMs, &Ledger{Version: l.Version, Start: max(l.Start, f.Start)})
+		w.store(nowMs, &Manifest{Version: l.Version, Start: max(l.Start, f.Start)})
 		return true
 	}
 	// A start that rises above all entries changes nothing that a reader sees, so it need not cost requests.
@@ -443,11 +443,11 @@ func (w *Writer) beginChange(nowMs int64, f Facts) bool {
 	return true
 }
 
-// store begins to store a ledger. It is stored again and again with the same bytes until that works, because
+// store begins to store a manifest. It is stored again and again with the same bytes until that works, because
 // a PUT that has failed may still arrive.
-func (w *Writer) store(nowMs int64, l *Ledger) {
+func (w *Writer) store(nowMs int64, l *Manifest) {
 	number := l.Version.Number + 1
-	if !w.confirmed { // If an earlier process had the same term, its last PUT must not replace a ledger of ours.
+	if !w.confirmed { // If an earlier process had the same term, its last PUT must not replace a manifest of ours.
 		number = max(number, nowMs)
 	}
 	l.Version = Version{w.term, number}
@@ -470,12 +470,12 @@ func (w *Writer) Done(nowMs int64, r Result) {
 		r.Err = w.apply(t, r)
 	}
 	switch {
-	case r.Err == nil && (t.lane != ledgerLane || w.phase == deciding && w.confirmed):
-		w.lanes[t.lane] = lane{} // Not earlier, because the next step of a ledger may be the one that always fails.
+	case r.Err == nil && (t.lane != manifestLane || w.phase == deciding && w.confirmed):
+		w.lanes[t.lane] = lane{} // Not earlier, because the next step of a manifest may be the one that always fails.
 	case r.Err == nil:
 	case w.recall != nil:
 		w.endRecall(nowMs, r.Err)
-	case w.phase == adopting: // An older leader may have deleted that ledger after its next one.
+	case w.phase == adopting: // An older leader may have deleted that manifest after its next one.
 		w.phase = listing
 		w.fail(nowMs, t.lane, r.Err)
 	case t.Kind == Upload: // It may have left objects.
@@ -504,7 +504,7 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 	case listing:
 		return w.onListedAfterClaim(r.Keys)
 	case adopting:
-		var l *Ledger
+		var l *Manifest
 		if l, err = Decode(w.adopt, r.Data); err != nil {
 			return fmt.Errorf("%s: %w", t.Key, err)
 		}
@@ -514,7 +514,7 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 			w.phase = confirming
 		}
 	case confirming:
-		return w.onListedAfterLedger(r.Keys)
+		return w.onListedAfterManifest(r.Keys)
 	case deciding, fenced:
 		if strings.HasPrefix(t.Key, CutFolder) {
 			return w.applyRecall(t, r)
@@ -559,7 +559,7 @@ func (w *Writer) onListedAfterClaim(keys []string) error {
 	return nil
 }
 
-func (w *Writer) onListedAfterLedger(keys []string) error {
+func (w *Writer) onListedAfterManifest(keys []string) error {
 	if err := w.checkNoRival(keys); err != nil {
 		return err
 	}
@@ -573,10 +573,10 @@ func (w *Writer) onListedAfterLedger(keys []string) error {
 			"run moldau remote verify, and bring back the segments below offset %d that it lacks", w.current.Version.Key(), w.current.End))
 	}
 	w.current, w.confirmed, w.draft, w.phase = w.draft, true, nil, deciding
-	// The claim stays. A listing is no snapshot, so it could miss both a ledger and the one that replaces it.
-	// The last ledger of each older generation stays, too. Its restore points, its drills and its surviving nodes need it.
+	// The claim stays. A listing is no snapshot, so it could miss both a manifest and the one that replaces it.
+	// The last manifest of each older generation stays, too. Its restore points, its drills and its surviving nodes need it.
 	generation := w.term.Generation
-	w.chores.oldLedgers = slices.DeleteFunc(keys, func(key string) bool {
+	w.chores.oldManifests = slices.DeleteFunc(keys, func(key string) bool {
 		v, ok := ParseVersion(key)
 		if ok && !v.IsClaim() && v.Generation < generation {
 			generation = v.Generation

@@ -1,24 +1,24 @@
-package ledger
+package manifest
 
 import (
 	"errors"
 	"fmt"
 )
 
-// A second unclean election can bring back a leader whose records the first has cut from the ledger. If they have left its
-// disk, only a ledger in CutFolder still names them. The writer then goes on from that one, and sets the newest aside.
+// A second unclean election can bring back a leader whose records the first has cut from the manifest. If they have left its
+// disk, only a manifest in CutFolder still names them. The writer then goes on from that one, and sets the newest aside.
 
-// recall is the search for such a ledger.
+// recall is the search for such a manifest.
 type recall struct {
 	missing   *MissingError // What the writer reports if there is none.
 	isListed  bool
-	left      []Version // The ledgers in CutFolder that were not read yet, newest first.
-	candidate *Ledger
-	damage    error // Of a ledger that was passed over.
+	left      []Version // The manifests in CutFolder that were not read yet, newest first.
+	candidate *Manifest
+	damage    error // Of a manifest that was passed over.
 }
 
-// beginRecalledLedger begins the first ledger from one that was set aside, or stalls the writer. It may return a task that must come first.
-func (w *Writer) beginRecalledLedger(nowMs int64, f Facts) Task {
+// beginRecalledManifest begins the first manifest from one that was set aside, or stalls the writer. It may return a task that must come first.
+func (w *Writer) beginRecalledManifest(nowMs int64, f Facts) Task {
 	r := w.recall
 	if !r.isListed {
 		return Task{Kind: List, Key: CutFolder}
@@ -35,16 +35,16 @@ func (w *Writer) beginRecalledLedger(nowMs int64, f Facts) Task {
 	return Task{}
 }
 
-// leadsToDisk reports whether the ledger has the last record that has left a log's disk. An unknown epoch proves nothing.
-func (l *Ledger) leadsToDisk(f Facts) bool {
+// leadsToDisk reports whether the manifest has the last record that has left a log's disk. An unknown epoch proves nothing.
+func (l *Manifest) leadsToDisk(f Facts) bool {
 	last := f.LocalStart - 1
 	epoch := EpochAt(f.Epochs, last)
 	return l.Start <= last && last < l.End && epoch >= 0 && epoch == EpochAt(l.Epochs, last)
 }
 
-// goOnFrom stores l as the first ledger, or returns a task that must come first. ok is false if objects of l are gone.
-func (w *Writer) goOnFrom(nowMs int64, l *Ledger, f Facts) (_ Task, ok bool) {
-	// Below the fork, both ledgers name the same objects, so the deletions of the newest one count.
+// goOnFrom stores l as the first manifest, or returns a task that must come first. ok is false if objects of l are gone.
+func (w *Writer) goOnFrom(nowMs int64, l *Manifest, f Facts) (_ Task, ok bool) {
+	// Below the fork, both manifests name the same objects, so the deletions of the newest one count.
 	newest := w.current
 	fork := newest.DivergesAt(f.Epochs, f.End)
 	l.raiseStart(nowMs, f, min(newest.Start, fork))
@@ -102,7 +102,7 @@ func (w *Writer) applyRecall(t Task, result Result) error {
 
 // endRecall stalls the writer. It begins again after a pause, because the objects may come back.
 func (w *Writer) endRecall(nowMs int64, err error) {
-	w.fail(nowMs, ledgerLane, errors.Join(w.recall.missing, w.recall.damage, err))
+	w.fail(nowMs, manifestLane, errors.Join(w.recall.missing, w.recall.damage, err))
 	w.phase, w.current, w.recall = listing, nil, nil
 	clear(w.isStored)
 }

@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"math/rand/v2"
@@ -9,7 +9,7 @@ import (
 )
 
 func TestLateAbortsComeBeforeTheNextUpload(t *testing.T) {
-	b := newBucket(5, func(*Ledger) {})
+	b := newBucket(5, func(*Manifest) {})
 	var w *Writer
 	elect := func(epoch int32) { w = NewWriter(Term{Epoch: epoch}, rand.New(rand.NewPCG(1, 1))) }
 	expect := func(when string, f Facts, end int64, notices int, want ...LateAbort) {

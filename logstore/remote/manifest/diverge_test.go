@@ -1,9 +1,9 @@
-package ledger
+package manifest
 
 import "testing"
 
 func TestDivergesAt(t *testing.T) {
-	l := &Ledger{End: 200, Epochs: []Epoch{{3, 0}, {4, 73}, {8, 83}}}
+	l := &Manifest{End: 200, Epochs: []Epoch{{3, 0}, {4, 73}, {8, 83}}}
 	for name, tc := range map[string]struct {
 		epochs []Epoch
 		want   int64

@@ -1,4 +1,4 @@
-package ledger
+package manifest
 
 import (
 	"cmp"
@@ -9,12 +9,12 @@ import (
 
 // The keys in this file are relative to the folder of a partition. No object is ever written with two contents.
 const (
-	// Folder holds the ledgers and the claims.
+	// Folder holds the manifests and the claims.
 	Folder = "ledger/"
-	// CutFolder holds the last ledger from before each unclean election that cut it. While it is not empty, the
+	// CutFolder holds the last manifest from before each unclean election that cut it. While it is not empty, the
 	// segments that were cut off stay in the bucket.
 	CutFolder = "cut/"
-	// OffFolder holds the last ledger from before tiering was switched off, until no restore point of a backup needs its segments.
+	// OffFolder holds the last manifest from before tiering was switched off, until no restore point of a backup needs its segments.
 	OffFolder = "off/"
 	// PageFolder holds the pages.
 	PageFolder = "pages/"
@@ -32,14 +32,14 @@ func (t Term) Compare(o Term) int {
 	return cmp.Or(cmp.Compare(t.Generation, o.Generation), cmp.Compare(t.Epoch, o.Epoch))
 }
 
-// Version names a ledger or a claim.
+// Version names a manifest or a claim.
 type Version struct {
 	Term
-	// Number is 0 for the claim, which is an empty object. It rises with each ledger of the term.
+	// Number is 0 for the claim, which is an empty object. It rises with each manifest of the term.
 	Number int64
 }
 
-// Handover returns the version under which a restore stores the ledger that its cluster goes on from. It is below
+// Handover returns the version under which a restore stores the manifest that its cluster goes on from. It is below
 // that of every leader of the generation, whose numbers begin with the time.
 func Handover(generation int32) Version { return Version{Term{Generation: generation}, 1} }
 
@@ -51,7 +51,7 @@ func (v Version) Key() string {
 	return fmt.Sprintf("%s%08x-%08x-%016x", Folder, math.MaxInt32-v.Generation, math.MaxInt32-v.Epoch, math.MaxInt64-v.Number)
 }
 
-// AsideKey returns the key of the ledger's copy in CutFolder or OffFolder.
+// AsideKey returns the key of the manifest's copy in CutFolder or OffFolder.
 func (v Version) AsideKey(folder string) string { return folder + v.Key()[len(Folder):] }
 
 // ParseVersion is the reverse of Version.Key. ok is false for any other key.
@@ -96,7 +96,7 @@ func ParseObjectID(key string) (id ObjectID, ok bool) {
 	return e.ID, key == e.LogKey() || key == e.AuxKey() || key == e.PageKey()
 }
 
-// Newest returns the highest version of a ledger in a listing of Folder. ok is false if there are only claims.
+// Newest returns the highest version of a manifest in a listing of Folder. ok is false if there are only claims.
 func Newest(keys []string) (newest Version, ok bool) { return NewestUpTo(keys, math.MaxInt32) }
 
 // NewestUpTo is like Newest, but leaves out the generations above the given one.
