@@ -85,7 +85,7 @@ func TestStartNoticesEachLostSegment(t *testing.T) {
 	}
 }
 
-func TestStartSetsAForeignSegmentAside(t *testing.T) {
+func TestStartQuarantinesAForeignSegment(t *testing.T) {
 	cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1, Compact: true}
 	for _, how := range []ending{byStop, byStopWithoutJournal, byKill} {
 		l := restartAfter(t, how, cfg, cfg, func(disk vfs.FS, l *Log) error { return vfs.WriteFileAtomic(disk, dataFileOf(l, 3), nil) })

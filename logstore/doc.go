@@ -39,7 +39,7 @@
 // cases at once, the files get names of their own that end in .deleted.
 // RunMaintenance removes them after Config.FileDeleteDelay, once no View has the segment. A start
 // removes what is left. A BatchSpan keeps its file open, so it can be read even then.
-// A quarantine first renames the data files out of the log's directory; package aside then owns them.
+// A quarantine first renames the data files out of the log's directory; package quarantine then owns them.
 //
 // A move copies the files and switches the directory; the segments stay the same values. The deletion
 // of a log renames its directory, which is removed after the delay or after the next start, and does not wait for views.
@@ -56,7 +56,7 @@
 //	the turn to change the sums of a segment
 //	the turns of the journal
 //	Log.sync.mu
-//	the locks of an aside.Shelf
+//	the locks of an quarantine.Shelf
 //	Log.mu, Store.mu
 //	the locks of a segment, then those of package logfiles, then those of package mmap
 //
@@ -82,7 +82,7 @@
 //     does so before its next write.
 //
 // The first append creates a log's files without a sync. If a power failure comes before the next flush
-// or maintenance and destroys the topic id, startup sets the directory aside (create.go).
+// or maintenance and destroys the topic id, startup renames the directory as stray (create.go).
 //
 // # Corruption
 //

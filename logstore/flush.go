@@ -231,7 +231,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	if !active && !amongSealed {
 		end = st.segments[last].BaseOffset()
 	}
-	if err := l.syncTopicID(); err != nil { // First, because a start sets records without a topic id aside.
+	if err := l.syncTopicID(); err != nil { // First, because a start treats records without a topic id as stray.
 		return 0, err
 	}
 	points := make([]segment.SyncPoint, len(waiting))

@@ -52,7 +52,7 @@ func TestTrueGapBeforeTheLastBatchSurvivesACrash(t *testing.T) {
 	}
 }
 
-func TestDoubtfulLastBatchIsKeptAside(t *testing.T) {
+func TestUnverifiedLastBatchIsQuarantined(t *testing.T) {
 	mem, cfg := vfs.NewMemFS(), Config{Compact: true}
 	_, l := openLog(t, mem, cfg)
 	if err := errors.Join(l.AppendAsFollower(t0, batchesAt(0, 3)), l.AppendAsFollower(t0, batchesAt(4)), l.Flush()); err != nil {

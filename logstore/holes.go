@@ -27,7 +27,7 @@ func (l *Log) Damage() *DamagedError { return l.verifier.DamageFrom(0) }
 // have had some of its records, or the marker of an earlier transaction of its producer.
 func (l *Log) DamageFrom(offset int64) *DamagedError { return l.verifier.DamageFrom(offset) }
 
-// CheckEnd cuts off the holes that end the log above its high watermark, and keeps their bytes aside. The other replicas may never have
+// CheckEnd cuts off the holes that end the log above its high watermark, and quarantines their bytes. The other replicas may never have
 // had these records, so no refill would come. LostEnd then reports the cut. Call it after Load, and only if other replicas exist.
 func (l *Log) CheckEnd() error {
 	st := l.state.Load()

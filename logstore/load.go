@@ -361,8 +361,8 @@ func (ld *logLoader) checkEnd(end int64) {
 	if end >= expected || l.topic == metadataTopic {
 		return
 	}
-	// A truncation lowers the checkpoints last, because the old high watermark makes its second attempt keep the records aside, too.
-	if end < ld.DroppedEnd || l.Store().aside.HasUnfinishedTailAt(l.TopicID(), l.partition, end) {
+	// A truncation lowers the checkpoints last, because the old high watermark makes its second attempt quarantine the records, too.
+	if end < ld.DroppedEnd || l.Store().shelf.HasUnfinishedTailAt(l.TopicID(), l.partition, end) {
 		l.store.logger.Warn("a crash has interrupted the truncation of a log", slog.String("dir", l.Dir()), slog.Int64("end_offset", end))
 	} else {
 		l.store.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end),

@@ -34,7 +34,7 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 
 // RunMaintenance runs the periodic tasks that are due. It syncs the creation of logs, rolled segments,
 // and each log whose FlushInterval has elapsed. It also writes seals and checkpoints, applies retention, deletes the
-// files of removed segments and expired tails (package aside), closes idle files and expires idle producers. Call it about once a
+// files of removed segments and expired tails (package quarantine), closes idle files and expires idle producers. Call it about once a
 // second.
 //
 // An error means that the data directory could not be written. The next call tries again.
@@ -87,7 +87,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	}
 	s.runDueDeletions(now)
 	s.adoptSegments()
-	return errors.Join(append(errs, s.journal.Sync(), s.aside.Expire(s.trusted(now, s.aside.Retention())))...)
+	return errors.Join(append(errs, s.journal.Sync(), s.shelf.Expire(s.trusted(now, s.shelf.Retention())))...)
 }
 
 // ApplyRetention applies the retention limits to all logs except the metadata log. It also deletes

@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/compact"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 )
 
 // Metrics holds the Prometheus metrics of all logs of a broker. Their names have the form
@@ -21,9 +21,9 @@ type Metrics struct {
 	FailedLogs   prometheus.Gauge     // moldau_logstore_failed_logs
 	RemovedBytes prometheus.Counter   // moldau_logstore_removed_bytes_total
 
-	AsideTails          prometheus.Gauge // moldau_logstore_quarantine_tails
-	AsideBytes          prometheus.Gauge // moldau_logstore_quarantine_bytes
-	AsideMissingOffsets prometheus.Gauge // moldau_logstore_quarantine_missing_offsets
+	QuarantineTails          prometheus.Gauge // moldau_logstore_quarantine_tails
+	QuarantineBytes          prometheus.Gauge // moldau_logstore_quarantine_bytes
+	QuarantineMissingOffsets prometheus.Gauge // moldau_logstore_quarantine_missing_offsets
 
 	CompactSeconds    prometheus.Histogram // moldau_logstore_compact_duration_seconds
 	CompactReadBytes  prometheus.Counter   // moldau_logstore_compact_read_bytes_total
@@ -59,21 +59,21 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "moldau_logstore_removed_bytes_total",
 			Help: "Bytes of record batches that left logs: by retention, truncation and deletion.",
 		}),
-		AsideTails: prometheus.NewGauge(prometheus.GaugeOpts{
+		QuarantineTails: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "moldau_logstore_quarantine_tails",
 			Help: "Truncations of records that may have been committed, until they are discarded or expire.",
 		}),
-		AsideBytes: prometheus.NewGauge(prometheus.GaugeOpts{
+		QuarantineBytes: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "moldau_logstore_quarantine_bytes",
 			Help: "Bytes of record batches that these truncations have put in quarantine.",
 		}),
-		AsideMissingOffsets: prometheus.NewGauge(prometheus.GaugeOpts{
+		QuarantineMissingOffsets: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "moldau_logstore_quarantine_missing_offsets",
 			Help: "Offsets that these truncations could not put in quarantine.",
 		}),
 	}
 	m.initCompactionMetrics()
-	reg.MustRegister(m.AppendBytes, m.Rolls, m.SyncSeconds, m.FailedLogs, m.RemovedBytes, m.AsideTails, m.AsideBytes, m.AsideMissingOffsets,
+	reg.MustRegister(m.AppendBytes, m.Rolls, m.SyncSeconds, m.FailedLogs, m.RemovedBytes, m.QuarantineTails, m.QuarantineBytes, m.QuarantineMissingOffsets,
 		m.CompactSeconds, m.CompactReadBytes, m.CompactedBytes, m.CompactedRecords, m.DirtyRatio, m.UncompactableLogs)
 	return m
 }
@@ -168,10 +168,10 @@ func (m *Metrics) countRemovedBytes(bytes int64) {
 	}
 }
 
-func (m *Metrics) countAside(change aside.Totals) {
+func (m *Metrics) countQuarantine(change quarantine.Totals) {
 	if m != nil {
-		m.AsideTails.Add(float64(change.Tails))
-		m.AsideBytes.Add(float64(change.Bytes))
-		m.AsideMissingOffsets.Add(float64(change.MissingOffsets))
+		m.QuarantineTails.Add(float64(change.Tails))
+		m.QuarantineBytes.Add(float64(change.Bytes))
+		m.QuarantineMissingOffsets.Add(float64(change.MissingOffsets))
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/repair"
@@ -14,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/internal/snapshots"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 )
 
 // This file finds and removes the faults of a log. Package repair does the work.
@@ -185,15 +185,15 @@ func (l salvagedLog) SealedAborts(seg *segment.Segment) (aborts []producer.Abort
 	return aborts, known.End, nil
 }
 
-func (l salvagedLog) QuarantineLocked(seg *segment.Segment, h Hole) (*aside.Keeper, error) {
-	source := aside.Source{
+func (l salvagedLog) QuarantineLocked(seg *segment.Segment, h Hole) (*quarantine.Keeper, error) {
+	source := quarantine.Source{
 		Base: h.From, End: h.To, LastEpoch: l.EpochForOffset(h.To - 1),
 		Segment: seg, Position: h.Position, Stop: h.Position + h.SizeBytes, StoredEnd: h.To,
 	}
-	return l.Store().aside.Keep(aside.Tail{
+	return l.Store().shelf.Keep(quarantine.Tail{
 		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
 		From: h.From, HighWatermark: l.HighWatermark(), Time: l.store.now(),
-	}, []aside.Source{source}, l.probeDisk)
+	}, []quarantine.Source{source}, l.probeDisk)
 }
 
 func (l salvagedLog) FinishLocked() error {

@@ -9,24 +9,24 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Each read of a truncation fails in turn, alone or with all later ones. Every record must then be in the log or aside.
+// Each read of a truncation fails in turn, alone or with all later ones. Every record must then be in the log or in the quarantine.
 func TestReadErrorCostsNoRecordOfATail(t *testing.T) {
-	checkReadErrorsOfATail(t, aside.Limits{}, asideEnd)
-	checkReadErrorsOfATail(t, aside.Limits{MaxBytes: 12<<10 + 2*int64(len(plainBatch(2, t0, "at 00")))}, 14)
+	checkReadErrorsOfATail(t, quarantine.Limits{}, quarantineEnd)
+	checkReadErrorsOfATail(t, quarantine.Limits{MaxBytes: 12<<10 + 2*int64(len(plainBatch(2, t0, "at 00")))}, 14)
 }
 
-func checkReadErrorsOfATail(t *testing.T, limits aside.Limits, keptEnd int64) {
+func checkReadErrorsOfATail(t *testing.T, limits quarantine.Limits, keptEnd int64) {
 	t.Helper()
 	for _, fault := range []vfs.FaultRule{{Times: 1, Err: syscall.EIO}, {Times: -1, Err: syscall.EIO}, {Times: 1, Err: syscall.ENOMEM}} {
 		for reads := 1; fault.Skip < reads; fault.Skip++ {
 			mem := vfs.NewMemFS()
 			disk := vfs.NewFaultFS(mem)
-			_, l, _ := newAsideLog(t, disk, limits)
+			_, l, _ := newQuarantineLog(t, disk, limits)
 			reads, fault.Op = 1, vfs.OpRead
 			disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 				if c.Op == vfs.OpRead {
@@ -35,11 +35,11 @@ func checkReadErrorsOfATail(t *testing.T, limits aside.Limits, keptEnd int64) {
 			})
 			disk.AddRule(fault)
 			err := l.QuarantineAndTruncate(10)
-			s, l := openLog(t, mem.SimulateCrash(nil, vfs.CrashKeepAll), asideConfig)
+			s, l := openLog(t, mem.SimulateCrash(nil, vfs.CrashKeepAll), quarantineConfig)
 			if err := l.QuarantineAndTruncate(10); err != nil {
 				t.Fatal(err)
 			}
-			if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(10, asideEnd)) && !slices.Equal(got, evenOffsets(10, keptEnd)) {
+			if got, _ := quarantinedOffsets(t, s); !slices.Equal(got, evenOffsets(10, quarantineEnd)) && !slices.Equal(got, evenOffsets(10, keptEnd)) {
 				t.Errorf("%+v: the truncation returned %v, and %v are kept", fault, err, got)
 			}
 		}
@@ -81,8 +81,8 @@ func TestBadPageCostsOnlyItsRecordsInATail(t *testing.T) {
 	if err := l.QuarantineAndTruncateFully(0); err != nil {
 		t.Fatal(err)
 	}
-	batches, gaps, err := readAside(s)
-	if tail := s.Aside().Tails()[0]; len(batches) != 99 || gaps != 1 || tail.MissingOffsets() != 1 || err != nil {
+	batches, gaps, err := readQuarantine(s)
+	if tail := s.Quarantine().Tails()[0]; len(batches) != 99 || gaps != 1 || tail.MissingOffsets() != 1 || err != nil {
 		t.Errorf("%d batches are kept, with %d gaps: %+v, %v", len(batches), gaps, tail, err)
 	}
 }

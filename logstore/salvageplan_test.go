@@ -188,8 +188,8 @@ func TestSalvageKeepsTheOutcomesOfTransactions(t *testing.T) {
 				story := newSalvageStory(t, c.story, clean)
 				s, l := openAndScrub(t, story.disk)
 				corrupt := l.Holes()
-				if lost, err := salvageAll(l); err != nil || len(lost) == 0 || !slices.Equal(lost, corrupt) || len(s.Aside().Tails()) != len(lost) {
-					t.Fatalf("it has lost %v of %v, and keeps %v: %v", lost, corrupt, s.Aside().Tails(), err)
+				if lost, err := salvageAll(l); err != nil || len(lost) == 0 || !slices.Equal(lost, corrupt) || len(s.Quarantine().Tails()) != len(lost) {
+					t.Fatalf("it has lost %v of %v, and keeps %v: %v", lost, corrupt, s.Quarantine().Tails(), err)
 				}
 				wantSalvaged(t, "at once", l, c.want)
 				closeWithoutFlush(t, s)
@@ -261,8 +261,8 @@ func TestCrashAtEachCallOfASalvage(t *testing.T) {
 				t.Fatalf("crash %d: %v", i, err)
 			}
 		}
-		if wantSalvaged(t, fmt.Sprint("after crash ", i), l, want); len(s.Aside().Tails()) < 4 {
-			t.Errorf("crash %d: the quarantine has only %d of 4 ranges", i, len(s.Aside().Tails()))
+		if wantSalvaged(t, fmt.Sprint("after crash ", i), l, want); len(s.Quarantine().Tails()) < 4 {
+			t.Errorf("crash %d: the quarantine has only %d of 4 ranges", i, len(s.Quarantine().Tails()))
 		}
 		if t.Failed() {
 			return

@@ -19,9 +19,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/journal"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -91,8 +91,8 @@ func TestRestartIsDurable(t *testing.T) {
 func TestInterruptedRestartIsFinished(t *testing.T) {
 	mem := vfs.NewMemFS()
 	disk := vfs.NewFaultFS(mem)
-	s, l, _ := newAsideLog(t, disk, aside.Limits{})
-	other := createLog(t, s, "u", 0, [16]byte{9}, asideConfig)
+	s, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
+	other := createLog(t, s, "u", 0, [16]byte{9}, quarantineConfig)
 	for other.SegmentCount() < 2 {
 		mustAppend(t, other, plainBatch(3, t0, "value"))
 	}
@@ -116,7 +116,7 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 			if s.ExpectedLogEnds()[PartitionDir{"u", 0}] == 0 {
 				t.Fatalf("crash %d: the checkpoint has lost another log", i)
 			}
-			if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return asideConfig, KeepLog }); err != nil {
+			if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return quarantineConfig, KeepLog }); err != nil {
 				t.Fatal(err)
 			}
 			l, _ := s.Log("t", 0)
@@ -134,7 +134,7 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 
 func TestStartOffsetOfAnotherLogDeletesNothing(t *testing.T) {
 	disk := vfs.NewMemFS()
-	s, l, _ := newAsideLog(t, disk, aside.Limits{})
+	s, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
 	id := l.TopicID()
 	for name, other := range map[string]struct {
 		partition int32
@@ -148,7 +148,7 @@ func TestStartOffsetOfAnotherLogDeletesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := mustOpen(t, Options{Dir: dataDir, FS: disk.SimulateCrash(nil, vfs.CrashKeepAll)})
-		if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return asideConfig, KeepLog }); err != nil {
+		if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return quarantineConfig, KeepLog }); err != nil {
 			t.Fatal(err)
 		}
 		if after, _ := s.Log("t", 0); after.StartOffset() != l.StartOffset() || after.EndOffset() != l.EndOffset() {

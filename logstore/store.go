@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/cleaner"
 	"github.com/moldau-broker/moldau/logstore/internal/journal"
@@ -25,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -67,8 +67,8 @@ type Options struct {
 	// ProducerExpiryInterval is how often expired producers are removed; see Config.ProducerIDExpiry.
 	// Default 10 min. It corresponds to Kafka's producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
-	// Aside limits the records that truncations keep aside.
-	Aside aside.Limits
+	// Quarantine limits the records that truncations quarantine.
+	Quarantine quarantine.Limits
 	// Clock limits the time by which records, tombstones and producers expire. Default: the caller's time is right.
 	Clock Clock
 	// SkippedSince is for tests that move the clock forward. It returns how much time the test has
@@ -118,7 +118,7 @@ type Store struct {
 	metrics *Metrics
 	pool    *logfiles.Pool
 	lock    io.Closer
-	aside   *aside.Shelf
+	shelf   *quarantine.Shelf
 	journal *journal.Journal
 
 	meta           MetaProperties
@@ -247,8 +247,8 @@ func Open(o Options) (*Store, error) {
 	if err := s.readDataDirMetadata(errors.Is(noLockFile, fs.ErrNotExist)); err != nil {
 		return nil, errors.Join(explainFailedRead(err), lock.Close())
 	}
-	s.aside = aside.NewShelf(aside.Options{
-		Limits: o.Aside, DataDir: s.dir, FS: s.fs, Pool: s.pool, Logger: s.logger, OnChange: s.metrics.countAside,
+	s.shelf = quarantine.NewShelf(quarantine.Options{
+		Limits: o.Quarantine, DataDir: s.dir, FS: s.fs, Pool: s.pool, Logger: s.logger, OnChange: s.metrics.countQuarantine,
 	})
 	return s, nil
 }

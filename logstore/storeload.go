@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/journal"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -108,8 +108,8 @@ func (s *Store) scanPartitionDirs(entries []fs.DirEntry) (found []partitionKey, 
 		}
 		topic, partition, kind, reason := parseDirName(e.Name())
 		switch path := s.pathInDataDir(e.Name()); {
-		case e.Name() == aside.FolderName:
-			s.aside.Load(s.now())
+		case e.Name() == quarantine.FolderName:
+			s.shelf.Load(s.now())
 		case kind == deletedDir:
 			// Its readers have ended with the last process. With a new delay, a node that restarts often would never get the room.
 			s.scheduleDeletion(time.Time{}, s.dirAt(path).Purge)

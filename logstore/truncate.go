@@ -179,7 +179,7 @@ func (l *Log) truncateFullyLocked(start int64) error {
 	l.bucket.Reset(start)
 	l.recordStartLocked()
 	// The old segments go first. With the new start in the journal, a startup after a crash finishes the work, and does
-	// not take the records for lost. It could not keep records aside, and the quorum repeats its own truncations.
+	// not take the records for lost. It could not quarantine records, and the quorum repeats its own truncations.
 	var b journal.Batch
 	if start > l.EndOffset() && l.onDisk.Load() && l.writer.keeper == nil && l.topic != metadataTopic {
 		b.Set(l.journalKey(journal.StartOffset, 0), encodeOffset(start))

@@ -40,13 +40,13 @@ type world struct {
 	stores   [2]*Store
 	current  atomic.Pointer[Log]
 
-	owner     sync.Mutex // Stands for the lock of a partition, and guards the next fields.
-	cfg       Config
-	epoch     int32
-	producers int64
-	olds      int
-	written   map[int64]batch.Batch
-	aside     map[int64]batch.Batch // What a truncation must have kept.
+	owner      sync.Mutex // Stands for the lock of a partition, and guards the next fields.
+	cfg        Config
+	epoch      int32
+	producers  int64
+	olds       int
+	written    map[int64]batch.Batch
+	quarantine map[int64]batch.Batch // What a truncation must have kept.
 
 	mu      sync.Mutex       // Guards the next fields.
 	lives   int              // Goes up before and after the log begins anew.
@@ -200,10 +200,10 @@ func (w *world) truncateFully() error {
 // keepAndTruncate cuts off all committed records, as after an unclean election.
 func (w *world) keepAndTruncate() error {
 	w.epoch++
-	w.aside = maps.Clone(w.written)
-	maps.DeleteFunc(w.aside, func(offset int64, _ batch.Batch) bool { return w.kept[offset] == "" })
+	w.quarantine = maps.Clone(w.written)
+	maps.DeleteFunc(w.quarantine, func(offset int64, _ batch.Batch) bool { return w.kept[offset] == "" })
 	if w.scenario.kind == holedLog {
-		delete(w.aside, w.damaged)
+		delete(w.quarantine, w.damaged)
 	}
 	return w.beginAnew(func() error { return w.log().QuarantineAndTruncate(0) })
 }

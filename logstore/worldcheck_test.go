@@ -159,23 +159,23 @@ func (w *world) checkStart(when string, disk vfs.FS) {
 		w.report("%s, there are %d logs", when, len(logs))
 	} else {
 		w.checkLog(when, logs[0])
-		w.checkAside(when, stores)
+		w.checkQuarantine(when, stores)
 	}
 }
 
-// checkAside looks for the committed records that a truncation has cut off.
-func (w *world) checkAside(when string, stores [2]*Store) {
-	first, _, err1 := readAside(stores[0])
-	second, _, err2 := readAside(stores[1])
+// checkQuarantine looks for the committed records that a truncation has cut off.
+func (w *world) checkQuarantine(when string, stores [2]*Store) {
+	first, _, err1 := readQuarantine(stores[0])
+	second, _, err2 := readQuarantine(stores[1])
 	from := int64(0)
 	if slices.ContainsFunc(w.scenario.operations, func(op operation) bool { return op.actor == "maintenance" }) {
 		from = math.MaxInt64 // Retention may have come first.
-		for _, tail := range slices.Concat(stores[0].Aside().Tails(), stores[1].Aside().Tails()) {
+		for _, tail := range slices.Concat(stores[0].Quarantine().Tails(), stores[1].Quarantine().Tails()) {
 			from = tail.From
 		}
 	}
-	for _, offset := range slices.Sorted(maps.Keys(w.aside)) {
-		if offset >= from && !slices.ContainsFunc(slices.Concat(first, second), func(b batch.Batch) bool { return bytes.Equal(b, w.aside[offset]) }) {
+	for _, offset := range slices.Sorted(maps.Keys(w.quarantine)) {
+		if offset >= from && !slices.ContainsFunc(slices.Concat(first, second), func(b batch.Batch) bool { return bytes.Equal(b, w.quarantine[offset]) }) {
 			w.report("%s, the committed record %d is not kept aside (%v)", when, offset, errors.Join(err1, err2))
 		}
 	}

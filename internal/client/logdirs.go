@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/internal/tagged/dirstate"
+	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 )
 
@@ -28,9 +28,9 @@ type LogDir struct {
 	// TotalBytes and FreeBytes are those of the volume; -1 if unknown.
 	TotalBytes, FreeBytes int64
 	// UntilFull is negative if the disk does not fill, or if the broker does not tell, as Apache Kafka.
-	UntilFull time.Duration
-	Scrub     *scrubstate.Status // Nil if the broker does not tell.
-	Aside     asidestate.List
+	UntilFull  time.Duration
+	Scrub      *scrubstate.Status // Nil if the broker does not tell.
+	Quarantine quarantinestate.List
 }
 
 // DescribeDamage returns a sentence for each range of records that a replica cannot serve. topic may be empty for all.
@@ -99,7 +99,7 @@ func (cl *Client) describeDirs(ctx context.Context, brokers []int32, scrub scrub
 			req.Topics = topics
 			dirstate.Ask(req)
 			scrubstate.Ask(req, scrub)
-			asidestate.Ask.Put(&req.UnknownTags, asidestate.Request{})
+			quarantinestate.Ask.Put(&req.UnknownTags, quarantinestate.Request{})
 			resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(id)))
 			if err == nil {
 				err = ErrorFromCode(resp.ErrorCode, nil)
@@ -122,7 +122,7 @@ func (cl *Client) describeDirs(ctx context.Context, brokers []int32, scrub scrub
 func toLogDir(broker int32, d *kmsg.DescribeLogDirsResponseDir) LogDir {
 	state, _ := dirstate.Get(d)
 	dir := LogDir{Broker: broker, Path: d.Dir, State: "online", TotalBytes: d.TotalBytes, FreeBytes: d.UsableBytes, UntilFull: state.UntilFull}
-	dir.Aside, _ = asidestate.Listed.Get(&d.UnknownTags)
+	dir.Quarantine, _ = quarantinestate.Listed.Get(&d.UnknownTags)
 	if scrub, ok := scrubstate.Get(d); ok {
 		dir.Scrub = &scrub
 	}

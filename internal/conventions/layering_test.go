@@ -147,7 +147,7 @@ var forbiddenImports = []struct {
 		"a command knows the cluster as a client does",
 	},
 	{
-		[]string{"logstore/aside", "logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
+		[]string{"logstore/quarantine", "logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
 		[]string{"logstore"},
 		"the parts of the log store do not know the whole",
 	},

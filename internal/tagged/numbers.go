@@ -16,7 +16,7 @@ const (
 	HasMetadataLog    = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
 	DirState          = 0x4d44 // DescribeLogDirs; package dirstate.
 	Scrub             = 0x4d53 // DescribeLogDirs; package scrubstate.
-	Aside             = 0x4d41 // DescribeLogDirs; package asidestate.
+	Quarantine        = 0x4d41 // DescribeLogDirs; package quarantinestate.
 	LogReport         = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
 	DefaultReplicas   = 0x4d44 // A topic in CreateTopics; without a value. The controller chooses the replication factor, as if none were set.
 	Capacity          = 0x4d43 // BrokerHeartbeat; package capacity.

@@ -32,7 +32,7 @@ func (h History) startIn(l *manifest.Manifest) int64 {
 }
 
 // ManifestOf returns the manifest that has the most of a history's records, and the first offset that it has. That is the
-// newest manifest of Folder.Generation, or one that was set aside. The error is ErrNoManifest if none has any.
+// newest manifest of Folder.Generation, or one that was quarantined. The error is ErrNoManifest if none has any.
 //
 // The manifest begins at that offset: it lacks the deletions that were decided later, and have not happened yet. It may have
 // later aborts; see Manifest.TakeLateAbortsFrom.
@@ -53,7 +53,7 @@ func (f Folder) ManifestOf(ctx context.Context, h History) (best *manifest.Manif
 		if start <= h.Start {
 			break
 		}
-		if err := f.forEachAside(ctx, folder, consider); err != nil {
+		if err := f.forEachQuarantined(ctx, folder, consider); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -86,8 +86,8 @@ func (f Folder) agreeingManifest(ctx context.Context, end int64) (*manifest.Mani
 	return l, nil
 }
 
-// forEachAside visits the manifests in CutFolder or OffFolder, newest first.
-func (f Folder) forEachAside(ctx context.Context, folder string, visit func(*manifest.Manifest)) error {
+// forEachQuarantined visits the manifests in CutFolder or OffFolder, newest first.
+func (f Folder) forEachQuarantined(ctx context.Context, folder string, visit func(*manifest.Manifest)) error {
 	keys, err := f.list(ctx, folder, "")
 	if err != nil {
 		return err

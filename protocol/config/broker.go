@@ -128,8 +128,8 @@ const (
 	ScrubRate           = "moldau.scrub.bytes.per.second"
 	StopDelay           = "moldau.shutdown.delay.ms"
 	MaxReplicas         = "moldau.max.replicas"
-	AsideBytes          = "moldau.quarantine.bytes"
-	AsideRetention      = "moldau.quarantine.retention.ms"
+	QuarantineBytes     = "moldau.quarantine.bytes"
+	QuarantineRetention = "moldau.quarantine.retention.ms"
 )
 
 // Names of the settings of the balancer.
@@ -203,12 +203,12 @@ func moldauOnlySettings() []*SettingDefinition {
 				"week, and 0 means no limit.",
 		},
 		{
-			Name: AsideBytes, Type: Long, Default: "10737418240", Class: Works, check: minValidator(0),
+			Name: QuarantineBytes, Type: Long, Default: "10737418240", Class: Works, check: minValidator(0),
 			Doc: "The maximum size of the quarantine in each log directory. The quarantine keeps truncated records that may have " +
 				"been committed. 0 disables it.",
 		},
 		{
-			Name: AsideRetention, Type: Long, Default: "604800000", Class: Works, check: minValidator(1),
+			Name: QuarantineRetention, Type: Long, Default: "604800000", Class: Works, check: minValidator(1),
 			Doc: "How long truncated records stay in quarantine.",
 		},
 		{

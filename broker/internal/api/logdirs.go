@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/move"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
-	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/internal/tagged/dirstate"
+	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/logstore"
 )
@@ -31,7 +31,7 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
 	}
-	tails, wantsTails := asidestate.Ask.Get(&req.UnknownTags)
+	tails, wantsTails := quarantinestate.Ask.Get(&req.UnknownTags)
 	if wantsTails && tails.Action != "" {
 		return env.actOnTail(call.Conn, tails), nil
 	}
@@ -70,7 +70,7 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 			scrubstate.Put(&d, env.Replicas.ScrubStatus(dir))
 		}
 		if wantsTails {
-			asidestate.Listed.Put(&d.UnknownTags, env.listTails(dir, tails))
+			quarantinestate.Listed.Put(&d.UnknownTags, env.listTails(dir, tails))
 		}
 		resp.Dirs = append(resp.Dirs, d)
 	}

@@ -135,7 +135,7 @@ func (d *Dir) writeFirstSnapshot(meta logstore.MetaProperties, f Founding) error
 	return quorum.WriteBootstrapSnapshot(d.FS, d.metadataPath(), voters, records, time.Now().UnixMilli())
 }
 
-// ReplaceMetadataLog moves an unusable metadata log aside, without deleting its files, and prepares a new
+// ReplaceMetadataLog renames an unusable metadata log, without deleting its files, and prepares a new
 // one. The node then fetches the records from the other controllers.
 func (d *Dir) ReplaceMetadataLog(log *logstore.Log, lost *quorum.UnrecoverableLogError) error {
 	// Nobody has a copy of the only voter's log. That voter gets a new log only if it never had one, as

@@ -261,7 +261,7 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	a.m.setTopicReplicas(t.Name, next)
 	a.deleteLogs(gone)
 	for _, p := range overruled {
-		a.setLogAside(p, "partition directory renamed as stray; the replica was reassigned, and may have records that an unclean election discarded")
+		a.keepLogAsStray(p, "partition directory renamed as stray; the replica was reassigned, and may have records that an unclean election discarded")
 	}
 	for _, want := range t.Partitions {
 		if p := next.partitions.at(want.ID); p != nil {
@@ -401,21 +401,21 @@ func (a *metadataImageApplier) removeReplica(from *topicReplicas, p *Partition) 
 func (a *metadataImageApplier) deleteLogs(gone []*Partition) {
 	for _, p := range gone {
 		if a.unseen {
-			a.setLogAside(p, "partition directory renamed as stray, because its topic is no longer in the metadata")
+			a.keepLogAsStray(p, "partition directory renamed as stray, because its topic is no longer in the metadata")
 		} else {
 			a.checkRemoval(p, p.log.Store().DeleteLog(p.log))
 		}
 	}
 }
 
-// setLogAside is deleteLogs for one log whose files must stay, in a directory with the suffix "-stray".
-func (a *metadataImageApplier) setLogAside(p *Partition, message string) {
+// keepLogAsStray is deleteLogs for one log whose files must stay, in a directory with the suffix "-stray".
+func (a *metadataImageApplier) keepLogAsStray(p *Partition, message string) {
 	a.m.logger.Warn(message, slog.String("topic", p.topic), slog.Int("partition", int(p.number)), slog.String("dir", p.log.Dir())) //nolint:sloglint // The callers' messages are literals.
 	a.checkRemoval(p, p.log.Store().MarkLogAsStray(p.log))
 }
 
 func (a *metadataImageApplier) checkRemoval(p *Partition, err error) {
-	if err != nil && p.Dir().Err() == nil { // On an offline disk, a later start sets it aside.
+	if err != nil && p.Dir().Err() == nil { // On an offline disk, a later start renames it as stray.
 		a.recordOfflineError("log of a deleted partition could not be removed", &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id})
 	}
 }

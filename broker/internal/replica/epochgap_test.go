@@ -80,7 +80,7 @@ func TestGapHidesNoDivergence(t *testing.T) {
 		committed, unclean bool  // What became of the offsets 1 to 3, which only the follower has.
 		first              int64 // Of the leader's epoch 1.
 		want               string
-		wantAside          bool
+		wantStray          bool
 	}{
 		"the follower ends in the gap":           {false, false, 6, "both copied", false},
 		"the follower ends with the gap":         {false, false, 4, "both copied", false},
@@ -106,7 +106,7 @@ func TestGapHidesNoDivergence(t *testing.T) {
 				if got := storedValues(t, a.partition()); got != tc.want {
 					t.Errorf("the follower has %q, want %q", got, tc.want)
 				}
-				if tails := a.store.Aside().Tails(); (len(tails) > 0) != tc.wantAside {
+				if tails := a.store.Quarantine().Tails(); (len(tails) > 0) != tc.wantStray {
 					t.Errorf("the follower keeps %+v aside", tails)
 				}
 			})
@@ -137,7 +137,7 @@ func TestOverruledLogIsCutBeforeItIsRepaired(t *testing.T) {
 			t.Error("a rebuild would drop the records that only this replica has")
 		}
 		replicateOnce(t, b, a)
-		if tails := a.store.Aside().Tails(); len(tails) != 1 || tails[0].From != 1 {
+		if tails := a.store.Quarantine().Tails(); len(tails) != 1 || tails[0].From != 1 {
 			t.Errorf("the follower keeps %+v aside", tails)
 		}
 	})

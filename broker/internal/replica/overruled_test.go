@@ -70,7 +70,7 @@ func TestRemovedReplicaKeepsWhatAnUncleanElectionHasDiscarded(t *testing.T) {
 			replicateOnce(t, a, b)
 			mustProduce(t, a.partition(), "the only copy")
 			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, ISR: []int32{2}, LeaderRecoveryState: 1})
-			if hasFetched { // It has then kept the end of its log aside.
+			if hasFetched { // It has then quarantined the end of its log.
 				replicateOnce(t, b, a)
 				replicateOnce(t, b, a)
 			}

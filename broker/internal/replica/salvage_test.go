@@ -109,7 +109,7 @@ func TestOnlyNodeSalvagesOnceTheLossIsStored(t *testing.T) {
 		h.storeLosses()
 		h.runFor(5 * time.Second)
 		h.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Damage{Topic: "t", First: 3, Last: 3, Lost: true})
-		if tails := h.store.Aside().Tails(); len(tails) != 1 || tails[0].Bytes() < 600_000 || !strings.Contains(h.log.String(), "records lost") {
+		if tails := h.store.Quarantine().Tails(); len(tails) != 1 || tails[0].Bytes() < 600_000 || !strings.Contains(h.log.String(), "records lost") {
 			t.Errorf("the quarantine has %+v, and the log:\n%s", tails, &h.log)
 		}
 	})
@@ -187,7 +187,7 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 		if repairOnce(t, follower, 3); !follower.partition().NeedsRebuild() {
 			t.Error("the follower does not rebuild")
 		}
-		if replicateOrRebuild(t, leader, follower); follower.partition().NeedsRepair() || len(follower.store.Aside().Tails()) > 0 {
+		if replicateOrRebuild(t, leader, follower); follower.partition().NeedsRepair() || len(follower.store.Quarantine().Tails()) > 0 {
 			t.Errorf("the follower had no record to keep aside, and logs:\n%s", &follower.log)
 		}
 	})
@@ -224,7 +224,7 @@ func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 			if isInPlace := strings.Contains(follower.log.String(), "no second copy"); isInPlace == hasRoom {
 				t.Errorf("with room for a copy %v, the follower logs %s", hasRoom, &follower.log)
 			}
-			tails := follower.store.Aside().Tails()
+			tails := follower.store.Quarantine().Tails()
 			if len(tails) != 1 || tails[0].From != 3 || tails[0].End() != 4 || tails[0].Bytes() < 600_000 || tails[0].MissingOffsets() > 0 {
 				t.Errorf("with room for a copy %v, the quarantine has %+v", hasRoom, tails)
 			}

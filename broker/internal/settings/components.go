@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/aside"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -126,7 +126,7 @@ func (s parser) parseComponents() {
 
 			ProducerExpiryInterval: v.DurationFromMillis("producer.id.expiration.check.interval.ms"),
 
-			Aside: aside.Limits{MaxBytes: cmp.Or(v.Int(config.AsideBytes), -1), Retention: v.DurationFromMillis(config.AsideRetention)},
+			Quarantine: quarantine.Limits{MaxBytes: cmp.Or(v.Int(config.QuarantineBytes), -1), Retention: v.DurationFromMillis(config.QuarantineRetention)},
 		},
 	}
 	s.Membership = Membership{

@@ -84,13 +84,13 @@ func (d *Dir) MoveDurablyTo(path string) error {
 	return d.pool.fs.SyncDir(filepath.Dir(path))
 }
 
-// SwitchTo makes the files of another directory those of d. It durably renames d to the path "aside", and then the
+// SwitchTo makes the files of another directory those of d. It durably renames d to oldPath, and then the
 // other directory to "path". If left is true, the first step has succeeded, and d has the new path also after an error.
 // Files that are open stay those of the old directory.
-func (d *Dir) SwitchTo(other *Dir, aside, path string) (left bool, err error) {
+func (d *Dir) SwitchTo(other *Dir, oldPath, path string) (left bool, err error) {
 	d.moving.Lock()
 	defer d.moving.Unlock()
-	if err := NewDir(d.pool, d.Path()).MoveDurablyTo(aside); err != nil {
+	if err := NewDir(d.pool, d.Path()).MoveDurablyTo(oldPath); err != nil {
 		return false, err
 	}
 	d.path.Store(&path)

@@ -53,7 +53,7 @@ func (ld *Loader) recoverCompaction() (changed bool, _ error) {
 	return true, ld.carryOut(plan)
 }
 
-// distrustSwapFiles changes the plan for a replacement that is corrupt. The sources stay if they are all there, and are kept aside otherwise.
+// distrustSwapFiles changes the plan for a replacement that is corrupt. The sources stay if they are all there, and are quarantined otherwise.
 func (ld *Loader) distrustSwapFiles(plan *compactionRecoveryPlan) error {
 	first, _, _ := logfiles.ParseFileName(slices.Min(plan.adopt))
 	isSource := func(name string) bool { return !hasTemporaryFileSuffix(name) }
@@ -65,7 +65,7 @@ func (ld *Loader) distrustSwapFiles(plan *compactionRecoveryPlan) error {
 	}
 	for _, name := range plan.remove {
 		if base, suffix, _ := logfiles.ParseFileName(name); suffix == logfiles.LogSuffix {
-			if err := ld.setAside(base); err != nil {
+			if err := ld.quarantineSegment(base); err != nil {
 				return err
 			}
 		}

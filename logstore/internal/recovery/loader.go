@@ -47,7 +47,7 @@ type Loader struct {
 
 	// Keep copies bytes that are about to be removed, and returns the path of the copy or "".
 	Keep func(*segment.Segment, segment.Hole) string
-	// OnKept is told the name of a whole file that was set aside.
+	// OnKept is told the name of a whole file that was quarantined.
 	OnKept func(name string)
 	// Drop durably removes the given segments from the end of the log.
 	Drop func([]*segment.Segment) error
@@ -242,7 +242,7 @@ func (ld *Loader) keepEnd(segs []*segment.Segment, end segment.InvalidEnd) error
 	}
 	for i := len(segs) - 1; i > 0; i-- {
 		if segs[i].Size() > 0 {
-			if err := ld.setAside(segs[i].BaseOffset()); err != nil {
+			if err := ld.quarantineSegment(segs[i].BaseOffset()); err != nil {
 				return fmt.Errorf("keep a segment behind the end of the log: %w", err)
 			}
 		}

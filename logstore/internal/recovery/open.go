@@ -30,7 +30,7 @@ func KeptName(base, position int64) string {
 // It reads none of them unless it finds such work.
 func (ld *Loader) Open() ([]*segment.Segment, error) {
 	for _, step := range []func() (changed bool, _ error){
-		ld.recoverCompaction, ld.resolveReplacement, ld.setForeignSegmentsAside, ld.createMissingSegments, ld.finishRetention, ld.deleteOrphans,
+		ld.recoverCompaction, ld.resolveReplacement, ld.quarantineForeignSegments, ld.createMissingSegments, ld.finishRetention, ld.deleteOrphans,
 	} {
 		changed, err := step()
 		if changed && err == nil {
@@ -51,9 +51,9 @@ func (ld *Loader) open(base int64) *segment.Segment {
 	return segment.Open(ld.Dir, base, "", ld.IndexIntervalBytes, ld.Listing.Segments[base], ld.Now)
 }
 
-// setForeignSegmentsAside renames the data files without a seal that begin within a sealed segment. Such a file would hide the later
+// quarantineForeignSegments renames the data files without a seal that begin within a sealed segment. Such a file would hide the later
 // batches of that segment, and bring deleted keys back. If the sealed one is too short as well, the seal is out of date instead.
-func (ld *Loader) setForeignSegmentsAside() (changed bool, _ error) {
+func (ld *Loader) quarantineForeignSegments() (changed bool, _ error) {
 	sealed := slices.Sorted(maps.Keys(ld.Seals))
 	for _, base := range ld.Listing.Bases {
 		i, isSealed := slices.BinarySearch(sealed, base)
@@ -148,8 +148,8 @@ func (ld *Loader) deleteOrphans() (changed bool, _ error) {
 	return changed, nil
 }
 
-// setAside takes the data file of a segment out of the log, and keeps it for a day. That needs no free space.
-func (ld *Loader) setAside(base int64) error {
+// quarantineSegment takes the data file of a segment out of the log, and keeps it for a day. That needs no free space.
+func (ld *Loader) quarantineSegment(base int64) error {
 	name := KeptName(base, 0)
 	if err := ld.Dir.RenameDurably(logfiles.FileName(base, logfiles.LogSuffix), name); err != nil {
 		return err

@@ -52,7 +52,7 @@ func (e Evidence) Keep(seg *segment.Segment, h segment.Hole) (path string) {
 	return e.path(name)
 }
 
-// ExpireAll schedules the deletion of the files that an earlier process has set aside.
+// ExpireAll schedules the deletion of the files that an earlier process has quarantined.
 func (e Evidence) ExpireAll(dir recovery.Listing) {
 	for name, stat := range dir.Files {
 		if recovery.IsKept(name) {
@@ -61,7 +61,7 @@ func (e Evidence) ExpireAll(dir recovery.Listing) {
 	}
 }
 
-// Expire schedules the deletion of a file that was set aside at the given time.
+// Expire schedules the deletion of a file that was quarantined at the given time.
 func (e Evidence) Expire(name string, since time.Time) {
 	e.log.ScheduleDeletion(since.Add(keepDamaged), func() error { return e.log.SegmentDir().DeleteTree(name) })
 }

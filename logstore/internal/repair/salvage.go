@@ -8,13 +8,13 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/salvage"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/internal/verify"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -41,7 +41,7 @@ type SalvageLog interface {
 	RollLocked() error
 	FlushClosedSegments() error
 	// QuarantineLocked durably copies the bytes of a corrupt range. Most of its batches are usually valid.
-	QuarantineLocked(*segment.Segment, segment.Hole) (*aside.Keeper, error)
+	QuarantineLocked(*segment.Segment, segment.Hole) (*quarantine.Keeper, error)
 	// FinishLocked makes a replacement durable, and derives again what its corrupt ranges have kept from being derived.
 	// An error fails the log.
 	FinishLocked() error

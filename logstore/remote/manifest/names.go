@@ -51,8 +51,8 @@ func (v Version) Key() string {
 	return fmt.Sprintf("%s%08x-%08x-%016x", Folder, math.MaxInt32-v.Generation, math.MaxInt32-v.Epoch, math.MaxInt64-v.Number)
 }
 
-// AsideKey returns the key of the manifest's copy in CutFolder or OffFolder.
-func (v Version) AsideKey(folder string) string { return folder + v.Key()[len(Folder):] }
+// QuarantineKey returns the key of the manifest's copy in CutFolder or OffFolder.
+func (v Version) QuarantineKey(folder string) string { return folder + v.Key()[len(Folder):] }
 
 // ParseVersion is the reverse of Version.Key. ok is false for any other key.
 func ParseVersion(key string) (v Version, ok bool) {

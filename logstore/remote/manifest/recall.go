@@ -6,7 +6,7 @@ import (
 )
 
 // A second unclean election can bring back a leader whose records the first has cut from the manifest. If they have left its
-// disk, only a manifest in CutFolder still names them. The writer then goes on from that one, and sets the newest aside.
+// disk, only a manifest in CutFolder still names them. The writer then goes on from that one, and quarantines the newest.
 
 // recall is the search for such a manifest.
 type recall struct {
@@ -17,7 +17,7 @@ type recall struct {
 	damage    error // Of a manifest that was passed over.
 }
 
-// beginRecalledManifest begins the first manifest from one that was set aside, or stalls the writer. It may return a task that must come first.
+// beginRecalledManifest begins the first manifest from one that was quarantined, or stalls the writer. It may return a task that must come first.
 func (w *Writer) beginRecalledManifest(nowMs int64, f Facts) Task {
 	r := w.recall
 	if !r.isListed {
@@ -29,7 +29,7 @@ func (w *Writer) beginRecalledManifest(nowMs int64, f Facts) Task {
 		}
 	}
 	if r.candidate = nil; len(r.left) > 0 {
-		return Task{Kind: Get, Key: r.left[0].AsideKey(CutFolder)}
+		return Task{Kind: Get, Key: r.left[0].QuarantineKey(CutFolder)}
 	}
 	w.endRecall(nowMs, nil)
 	return Task{}
@@ -67,7 +67,7 @@ func (w *Writer) goOnFrom(nowMs int64, l *Manifest, f Facts) (_ Task, ok bool) {
 	}
 	l.Cut(end, page)
 	if fork < newest.End {
-		w.setAside(newest, fork)
+		w.quarantine(newest, fork)
 	}
 	w.recall, l.Version = nil, newest.Version // The next number must be above that of the newest.
 	w.storeFirst(nowMs, l)

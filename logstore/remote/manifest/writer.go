@@ -22,7 +22,7 @@ import (
 //  4. An adopted manifest is not confirmed, because a rival may have overtaken it. The writer stores its own first.
 //  5. Only a confirmed manifest permits a deletion, on a disk or in the bucket.
 //  6. It stores no manifest that lacks records which have left its disk. So the right bucket can still replace a wrong one.
-//  7. It deletes no object that a Hold covers. Before a manifest forgets such objects, it stores the old one aside.
+//  7. It deletes no object that a Hold covers. Before a manifest forgets such objects, it quarantines the old one.
 //
 // A rival with a higher term either claims before the listing of rule 3, and stops this writer, or afterwards,
 // and then adopts the confirmed manifest or a later one.
@@ -41,7 +41,7 @@ type Writer struct {
 	uploaded  *Entry // Stored, but in no manifest yet.
 	pages     map[ObjectID][]Entry
 	isStored  map[string]bool // By Entry.stem, for the segments that dropAbsent has looked for.
-	recall    *recall         // Nil unless the writer looks for a manifest that was set aside.
+	recall    *recall         // Nil unless the writer looks for a manifest that was quarantined.
 	chores    chores
 	notices   []error
 	// hasLateAborts says that the confirmed manifest has all that concern the uploads of earlier terms.
@@ -396,7 +396,7 @@ func (w *Writer) takeOver(nowMs int64, l *Manifest, f Facts) Task {
 
 // cut removes from a manifest what an unclean election has made void. It deletes no object.
 func (w *Writer) cut(l *Manifest, at int64, page []Entry, f Facts) {
-	w.setAside(l, at)
+	w.quarantine(l, at)
 	if at <= max(l.Start, l.Deleted) {
 		*l = Manifest{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
 		return
@@ -404,12 +404,12 @@ func (w *Writer) cut(l *Manifest, at int64, page []Entry, f Facts) {
 	l.Cut(at, page)
 }
 
-// setAside keeps a copy of a manifest that has other records than the log from an offset on.
-func (w *Writer) setAside(l *Manifest, at int64) {
-	aside := l.Version.AsideKey(CutFolder)
-	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
+// quarantine keeps a copy of a manifest that has other records than the log from an offset on.
+func (w *Writer) quarantine(l *Manifest, at int64) {
+	key := l.Version.QuarantineKey(CutFolder)
+	w.puts = append(w.puts, Task{Kind: Put, Key: key, Data: l.Encode()})
 	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
-		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
+		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, key))
 }
 
 // beginChange begins a new manifest if anything has changed, and reports whether it did.
@@ -417,7 +417,7 @@ func (w *Writer) beginChange(nowMs int64, f Facts) bool {
 	l := w.current
 	if f.Purge && (l.End > 0 || w.uploaded != nil) {
 		w.uploaded, w.chores = nil, chores{mustSweep: true, sweepSinceMs: nowMs}
-		w.puts = append(w.puts, Task{Kind: Put, Key: l.Version.AsideKey(OffFolder), Data: l.Encode()})
+		w.puts = append(w.puts, Task{Kind: Put, Key: l.Version.QuarantineKey(OffFolder), Data: l.Encode()})
 		w.store(nowMs, &Manifest{Version: l.Version, Start: max(l.Start, f.Start)})
 		return true
 	}

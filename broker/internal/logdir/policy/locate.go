@@ -36,7 +36,7 @@ type Evidence struct {
 type Action int8
 
 const (
-	// Open uses the log in Verdict.Dir. Other logs of the replica are set aside.
+	// Open uses the log in Verdict.Dir. Other logs of the replica are renamed as stray.
 	Open Action = iota
 	// Promote makes the future directory in Verdict.Dir the log.
 	Promote

@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/aside"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -22,14 +22,14 @@ import (
 // invariant that needs the history. Two rules are left:
 //
 //   - Nothing corrupt is served: checkIntact.
-//   - Nothing valid is destroyed: onLeaderLacks and onSalvage for the first loss, checkKeptAside for truncations and
+//   - Nothing valid is destroyed: onLeaderLacks and onSalvage for the first loss, checkQuarantined for truncations and
 //     rebuilds, and checkStartKeeps for starts.
 
 var (
 	recordsLost      = newCoveragePoint("committed records are lost beyond the model")
 	salvaged         = newCoveragePoint("the operator runs a salvage")
 	operatorElected  = newCoveragePoint("the operator runs an unclean election")
-	keptAside        = newCoveragePoint("a replica keeps committed records aside")
+	quarantined      = newCoveragePoint("a replica keeps committed records aside")
 	otherLogElected  = newCoveragePoint("a recovery elects another replica than the last leader")
 	electedWithoutIt = newCoveragePoint("a recovery does not wait for a replica that is away")
 )
@@ -103,7 +103,7 @@ func (w *simulation) isActive(id int32) bool {
 
 // onLeaderLacks is called if the winner of an unclean election lacks the committed records from an offset on. No other
 // disk may have them, unless the operator has passed that replica over, or the winner has taken itself for complete: a file that
-// is cut behind its last seal looks like one that a kill has left. The other replica must then keep them aside.
+// is cut behind its last seal looks like one that a kill has left. The other replica must then quarantine them.
 func (w *simulation) onLeaderLacks(p *process, k partitionIndex, from int64) {
 	l := &w.history.parts[k]
 	for _, id := range w.history.assigned[k].Replicas {
@@ -117,7 +117,7 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, from int64) {
 }
 
 // onSalvage is called before a leader gives its corrupt ranges up. No other disk may have a chunk of them, unless compaction has
-// left other bytes there, and the preview says so. That replica must keep its records aside when it rebuilds.
+// left other bytes there, and the preview says so. That replica must quarantine its records when it rebuilds.
 func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate.Salvage) {
 	l, log := &w.history.parts[k], p.replica(k).Log()
 	w.countCoverage(salvaged)
@@ -166,16 +166,16 @@ func (n *node) storedBatches(k partitionIndex, l *committedLog, from, to int64) 
 	return found
 }
 
-// checkKeptAside gets committed batches that a replica had before a truncation or a rebuild.
-func (p *process) checkKeptAside(k partitionIndex, had []batch.Batch, isInLog func(*logstore.Log, batch.Batch) bool) {
+// checkQuarantined gets committed batches that a replica had before a truncation or a rebuild.
+func (p *process) checkQuarantined(k partitionIndex, had []batch.Batch, isInLog func(*logstore.Log, batch.Batch) bool) {
 	log, ok := p.log(k)
 	if !ok || p.hasOfflineDisk() || p.w.now() < p.fullUntil[log.Store().Dir()] {
 		return
 	}
 	var kept []byte
-	shelf := log.Store().Aside()
+	shelf := log.Store().Quarantine()
 	for _, tail := range shelf.Tails() {
-		for c, err := (aside.Chunk{}), error(nil); !c.IsLast; kept = append(kept, c.Batches...) {
+		for c, err := (quarantine.Chunk{}), error(nil); !c.IsLast; kept = append(kept, c.Batches...) {
 			c, err = shelf.Read(tail.ID, c.Next, 1<<20)
 			must(err)
 		}
@@ -187,7 +187,7 @@ func (p *process) checkKeptAside(k partitionIndex, had []batch.Batch, isInLog fu
 		}
 	}
 	if len(cut) > 0 {
-		p.w.countCoverage(keptAside)
+		p.w.countCoverage(quarantined)
 	}
 }
 

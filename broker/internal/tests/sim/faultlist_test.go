@@ -56,7 +56,7 @@ var faults = []injectedBug{
 		{stateDir + "rebuild.go", "ev.Horizon.Deletions <= ev.Request.Offset", "FAULT || CODE"},
 	}},
 	{"a follower keeps only what it cuts off below its high watermark", []sourceEdit{
-		{stateDir + "aside.go", "s.isOlderThanUncleanElection(t.Offset)", "!FAULT && CODE"},
+		{stateDir + "quarantine.go", "s.isOlderThanUncleanElection(t.Offset)", "!FAULT && CODE"},
 	}},
 	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
 		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},

@@ -43,7 +43,7 @@ func (p *process) stepRebuild(k partitionIndex, old *replica.Partition, rebuild 
 		if now := p.replica(k); progress && now != old && now != nil {
 			p.onRebuilt(k, old, now)
 			if len(p.corruptFilePaths) <= corruptFiles { // No fault has come during this step.
-				p.checkKeptAside(k, salvaged, func(_ *logstore.Log, b batch.Batch) bool { return bytes.Contains(p.storedBytes(k), b) })
+				p.checkQuarantined(k, salvaged, func(_ *logstore.Log, b batch.Batch) bool { return bytes.Contains(p.storedBytes(k), b) })
 			}
 		}
 	}, func() {

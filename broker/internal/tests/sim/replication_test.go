@@ -82,7 +82,7 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 	}
 	end := r.Log().EndOffset()
 	if k := partitionIndexOf(r); res.Diverging != nil && p.w.history.hasLoss {
-		defer p.checkKeptAside(k, p.storedBatches(k, &p.w.history.parts[k], 0, end), func(log *logstore.Log, b batch.Batch) bool {
+		defer p.checkQuarantined(k, p.storedBatches(k, &p.w.history.parts[k], 0, end), func(log *logstore.Log, b batch.Batch) bool {
 			return b.NextOffset() <= log.EndOffset()
 		})
 	}

@@ -241,7 +241,7 @@ func TestSecondUncleanElectionBringsTieredRecordsBack(t *testing.T) {
 	})
 }
 
-// Without the manifest that was set aside, the leader stalls. Its follower finds only the other history in the bucket, and
+// Without the manifest that was quarantined, the leader stalls. Its follower finds only the other history in the bucket, and
 // must cut that off each time that it begins with it.
 func TestNobodyTakesTheManifestOfAnotherHistory(t *testing.T) {
 	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {

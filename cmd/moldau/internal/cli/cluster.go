@@ -28,7 +28,7 @@ func clusterCommand(a *app) *cobra.Command {
 		"them and run them again. See\n" + DocsURL + "docs/guide/cluster.md"
 	c.Args = newParentCommand("", "").Args
 	c.AddCommand(newStatusCommand(a, true), disksCommand(a), scrubCommand(a), mayStopCommand(a), growCommand(a), balanceCommand(a), drainCommand(a),
-		clusterVerifyCommand(a), recoverCommand(a), salvageCommand(a), asideCommand(a), removeCommand(a), replaceCommand(a), setReplicationCommand(a))
+		clusterVerifyCommand(a), recoverCommand(a), salvageCommand(a), quarantineCommand(a), removeCommand(a), replaceCommand(a), setReplicationCommand(a))
 	return c
 }
 

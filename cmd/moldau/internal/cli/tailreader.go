@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -26,9 +26,9 @@ type txnEnd struct {
 	outcome txnOutcome
 }
 
-// tailReader reads the records that a broker has kept aside.
+// tailReader reads the records that a broker has quarantined.
 type tailReader struct {
-	fetch   func(asidestate.Position) (asidestate.Result, error)
+	fetch   func(quarantinestate.Position) (quarantinestate.Result, error)
 	from    int64 // The first offset to return.
 	include map[txnOutcome]bool
 
@@ -73,7 +73,7 @@ func (r *tailReader) forEachRecord(visit func(*kgo.Record) error) error {
 
 // client.CloneRecord copies the key, the value and the headers of a stored record. What is null stays null.
 func (r *tailReader) forEachBatch(onGap func(), visit func(batch.Batch) error) (err error) {
-	for got := (asidestate.Result{}); !got.IsLast; {
+	for got := (quarantinestate.Result{}); !got.IsLast; {
 		if got, err = r.fetch(got.Next); err != nil {
 			return err
 		}

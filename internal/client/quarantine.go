@@ -11,19 +11,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
-// Tail is what a replica has cut off in one truncation, and its broker has kept aside.
+// Tail is what a replica has cut off in one truncation, and its broker has quarantined.
 type Tail struct {
-	asidestate.Tail
+	quarantinestate.Tail
 
 	Broker int32
 }
 
 // Tails lists the selected tails of all brokers. incomplete has an error for each reason why there may be more.
-func (cl *Client) Tails(ctx context.Context, r asidestate.Request) (tails []Tail, incomplete, err error) {
+func (cl *Client) Tails(ctx context.Context, r quarantinestate.Request) (tails []Tail, incomplete, err error) {
 	brokers, err := cl.RegisteredBrokers(ctx, AnyBroker)
 	if err != nil {
 		return nil, nil, err
@@ -38,7 +38,7 @@ func (cl *Client) Tails(ctx context.Context, r asidestate.Request) (tails []Tail
 	}
 	for _, id := range slices.Sorted(maps.Keys(answers)) {
 		for _, d := range answers[id].Dirs {
-			list, _ := asidestate.Listed.Get(&d.UnknownTags) // Apache Kafka keeps nothing.
+			list, _ := quarantinestate.Listed.Get(&d.UnknownTags) // Apache Kafka keeps nothing.
 			for _, t := range list.Tails {
 				tails = append(tails, Tail{t, id})
 			}
@@ -57,32 +57,32 @@ func (cl *Client) Tails(ctx context.Context, r asidestate.Request) (tails []Tail
 
 // DiscardTail deletes the records of a tail.
 func (cl *Client) DiscardTail(ctx context.Context, t Tail) error {
-	_, err := cl.actOnTail(ctx, t, asidestate.Request{Action: asidestate.Discard})
+	_, err := cl.actOnTail(ctx, t, quarantinestate.Request{Action: quarantinestate.Discard})
 	return err
 }
 
 // ReadTail returns the batches of a tail from a position on, as many as fit into one response.
-func (cl *Client) ReadTail(ctx context.Context, t Tail, at asidestate.Position) (asidestate.Result, error) {
-	return cl.actOnTail(ctx, t, asidestate.Request{Action: asidestate.Read, At: at})
+func (cl *Client) ReadTail(ctx context.Context, t Tail, at quarantinestate.Position) (quarantinestate.Result, error) {
+	return cl.actOnTail(ctx, t, quarantinestate.Request{Action: quarantinestate.Read, At: at})
 }
 
-func (cl *Client) actOnTail(ctx context.Context, t Tail, r asidestate.Request) (result asidestate.Result, err error) {
+func (cl *Client) actOnTail(ctx context.Context, t Tail, r quarantinestate.Request) (result quarantinestate.Result, err error) {
 	r.ID = t.ID
 	resp, err := cl.askAboutTails(ctx, t.Broker, r)
 	if err != nil {
 		return result, fmt.Errorf("%s %s on broker %d: %w", r.Action, t.ID, t.Broker, err)
 	}
-	result, ok := asidestate.Done.Get(&resp.UnknownTags)
+	result, ok := quarantinestate.Done.Get(&resp.UnknownTags)
 	if !ok || result.Error != "" {
 		return result, fmt.Errorf("%s %s on broker %d: %s", r.Action, t.ID, t.Broker, cmp.Or(result.Error, "that broker has no quarantined records"))
 	}
 	return result, nil
 }
 
-func (cl *Client) askAboutTails(ctx context.Context, broker int32, r asidestate.Request) (*kmsg.DescribeLogDirsResponse, error) {
+func (cl *Client) askAboutTails(ctx context.Context, broker int32, r quarantinestate.Request) (*kmsg.DescribeLogDirsResponse, error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // The response then lists no replicas.
-	asidestate.Ask.Put(&req.UnknownTags, r)
+	quarantinestate.Ask.Put(&req.UnknownTags, r)
 	resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(broker)))
 	if err != nil {
 		return nil, err
@@ -92,15 +92,15 @@ func (cl *Client) askAboutTails(ctx context.Context, broker int32, r asidestate.
 
 // judgeTails adds one finding for a directory, however many tails it has.
 func (h *Health) judgeTails(d LogDir) {
-	if len(d.Aside.Tails) == 0 {
+	if len(d.Quarantine.Tails) == 0 {
 		return
 	}
-	first, missing := d.Aside.Tails[0], int64(0)
-	for _, t := range d.Aside.Tails {
+	first, missing := d.Quarantine.Tails[0], int64(0)
+	for _, t := range d.Quarantine.Tails {
 		missing += t.MissingOffsets
 	}
 	what := fmt.Sprintf("node %d has truncated records that may have been committed: offsets %d to %d of %s-%d", d.Broker, first.First, first.Last, first.Topic, first.Partition)
-	if more := len(d.Aside.Tails) + d.Aside.More - 1; more > 0 {
+	if more := len(d.Quarantine.Tails) + d.Quarantine.More - 1; more > 0 {
 		what += ", and " + units.Count(more, "more range")
 	}
 	if missing > 0 {

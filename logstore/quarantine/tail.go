@@ -1,12 +1,12 @@
-// Package aside keeps the records that a log cuts off although they may have been committed. The records of one
+// Package quarantine keeps the records that a log cuts off although they may have been committed. The records of one
 // truncation are a Tail, and a Shelf has the tails of one data directory.
 //
 // A tail is a folder with a description and data files in Kafka's format, so `moldau dump-log` reads them. After a power
-// cut, each record is in the log, in the tail, or in both. docs/internals/adr/0024-records-kept-aside.md has the rules.
+// cut, each record is in the log, in the tail, or in both. docs/internals/adr/0024-quarantined-records.md has the rules.
 //
 // Begin with keep.go. shelf.go lists and deletes tails, describe.go stores what they are, and read.go reads them. The
 // owner of a log decides which truncations are kept.
-package aside
+package quarantine
 
 import (
 	"fmt"

@@ -19,7 +19,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -126,8 +126,8 @@ func TestStatusNamesRecordsThatCouldNotBeKept(t *testing.T) {
 	})
 }
 
-// TestCleanElectionKeepsNothingAside kills a leader that has a record which was never committed.
-func TestCleanElectionKeepsNothingAside(t *testing.T) {
+// TestCleanElectionQuarantinesNothing kills a leader that has a record which was never committed.
+func TestCleanElectionQuarantinesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Nodes(3))
 		createOnTwoNodes(t, mb, "orders")
@@ -152,7 +152,7 @@ func TestCleanElectionKeepsNothingAside(t *testing.T) {
 	})
 }
 
-func TestRightsForRecordsThatAreKeptAside(t *testing.T) {
+func TestRightsForQuarantinedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := cutOff(t, func(mb *brokertest.Cluster) { mb.Produce("orders", brokertest.Record{}) },
 			brokertest.Users(map[string]string{"admin": "secret", "ann": "secret"}), brokertest.ACLs("admin"))
@@ -171,15 +171,15 @@ func TestRightsForRecordsThatAreKeptAside(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if tails, _, _ := ann.Tails(t.Context(), asidestate.Request{}); len(tails) > 0 {
+		if tails, _, _ := ann.Tails(t.Context(), quarantinestate.Request{}); len(tails) > 0 {
 			t.Error("a user without rights gets the list")
 		}
 		allow(kadm.NewACLs().Clusters(), kadm.OpDescribe)
-		tails, _, err := ann.Tails(t.Context(), asidestate.Request{})
+		tails, _, err := ann.Tails(t.Context(), quarantinestate.Request{})
 		if len(tails) != 1 {
 			t.Fatal(tails, err)
 		}
-		read := func() error { _, err := ann.ReadTail(t.Context(), tails[0], asidestate.Position{}); return err }
+		read := func() error { _, err := ann.ReadTail(t.Context(), tails[0], quarantinestate.Position{}); return err }
 		if !errors.Is(read(), kerr.ClusterAuthorizationFailed) || !errors.Is(ann.DiscardTail(t.Context(), tails[0]), kerr.ClusterAuthorizationFailed) {
 			t.Error("DESCRIBE is enough to read or to discard")
 		}
@@ -204,7 +204,7 @@ func TestTransactionsInATail(t *testing.T) {
 		"the tail begins with a marker":       {"a1 1 c1", []int64{1}, nil, nil},
 		"a gap may have had the abort marker": {"1 p | 1 c1", []int64{1, 3}, nil, []int64{0}},
 	} {
-		chunks := []asidestate.Result{{}}
+		chunks := []quarantinestate.Result{{}}
 		for i, word := range strings.Fields(tc.tail) {
 			last, header := &chunks[len(chunks)-1], batch.DefaultHeaderFields(int64(i), 0)
 			if word != "p" {
@@ -213,7 +213,7 @@ func TestTransactionsInATail(t *testing.T) {
 			switch b := batch.NewBuilder(header); {
 			case word == "|":
 				last.GapFollows, last.Next.Piece = true, len(chunks)
-				chunks = append(chunks, asidestate.Result{})
+				chunks = append(chunks, quarantinestate.Result{})
 			case len(word) == 2:
 				last.Batches = append(last.Batches, batch.NewEndTxnMarker(header, word[0] == 'c', 0, 0)...)
 			default:
@@ -223,7 +223,7 @@ func TestTransactionsInATail(t *testing.T) {
 		}
 		chunks[len(chunks)-1].IsLast = true
 		for also, more := range map[txnOutcome][]int64{txnCommitted: nil, txnAborted: tc.aborted, txnOpen: tc.open} {
-			r := tailReader{include: map[txnOutcome]bool{also: true}, fetch: func(at asidestate.Position) (asidestate.Result, error) { return chunks[at.Piece], nil }}
+			r := tailReader{include: map[txnOutcome]bool{also: true}, fetch: func(at quarantinestate.Position) (quarantinestate.Result, error) { return chunks[at.Piece], nil }}
 			var got []int64
 			err := r.forEachRecord(func(r *kgo.Record) error { got = append(got, r.Offset); return nil })
 			if want := slices.Sorted(slices.Values(slices.Concat(tc.committed, more))); err != nil || !slices.Equal(got, want) {

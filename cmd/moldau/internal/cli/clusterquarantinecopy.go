@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
-func asideCopyCommand(a *app) *cobra.Command {
+func quarantineCopyCommand(a *app) *cobra.Command {
 	var s tailSelection
 	w := &tailTarget{}
 	c := &cobra.Command{

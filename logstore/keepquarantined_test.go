@@ -18,28 +18,28 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-var asideConfig = Config{SegmentBytes: 400, RetentionAge: -1}
+var quarantineConfig = Config{SegmentBytes: 400, RetentionAge: -1}
 
-// asideEnd is the end of the log of newAsideLog. Each batch has two records, and each segment four batches.
-const asideEnd = 40
+// quarantineEnd is the end of the log of newQuarantineLog. Each batch has two records, and each segment four batches.
+const quarantineEnd = 40
 
-// newAsideLog returns a log of five segments whose records are all committed and synced.
-func newAsideLog(t *testing.T, disk vfs.FS, limits aside.Limits) (*Store, *Log, *strings.Builder) {
+// newQuarantineLog returns a log of five segments whose records are all committed and synced.
+func newQuarantineLog(t *testing.T, disk vfs.FS, limits quarantine.Limits) (*Store, *Log, *strings.Builder) {
 	t.Helper()
 	var lines strings.Builder
 	s := mustOpen(t, Options{
-		Dir: dataDir, FS: disk, Aside: limits, Logger: slog.New(slog.NewTextHandler(&lines, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
+		Dir: dataDir, FS: disk, Quarantine: limits, Logger: slog.New(slog.NewTextHandler(&lines, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
 	})
 	err := s.Load(context.Background(), nil)
-	l := createLog(t, s, "t", 0, testID, asideConfig)
-	for l.EndOffset() < asideEnd {
+	l := createLog(t, s, "t", 0, testID, quarantineConfig)
+	for l.EndOffset() < quarantineEnd {
 		mustAppend(t, l, plainBatch(2, t0, fmt.Sprintf("at %02d", l.EndOffset())))
 	}
 	commitAll(l)
@@ -49,11 +49,11 @@ func newAsideLog(t *testing.T, disk vfs.FS, limits aside.Limits) (*Store, *Log, 
 	return s, l, &lines
 }
 
-// readAside returns the batches of all tails of a store, and how many gaps they have.
-func readAside(s *Store) (batches []batch.Batch, gaps int, err error) {
-	for _, tail := range s.Aside().Tails() {
-		for c := (aside.Chunk{}); !c.IsLast; {
-			if c, err = s.Aside().Read(tail.ID, c.Next, 150); err != nil {
+// readQuarantine returns the batches of all tails of a store, and how many gaps they have.
+func readQuarantine(s *Store) (batches []batch.Batch, gaps int, err error) {
+	for _, tail := range s.Quarantine().Tails() {
+		for c := (quarantine.Chunk{}); !c.IsLast; {
+			if c, err = s.Quarantine().Read(tail.ID, c.Next, 150); err != nil {
 				return nil, 0, err
 			}
 			for b, rest, err := batch.ParseFirstBatch(c.Batches); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
@@ -67,10 +67,10 @@ func readAside(s *Store) (batches []batch.Batch, gaps int, err error) {
 	return batches, gaps, nil
 }
 
-// offsetsAside returns the base offsets of the batches that are kept of newAsideLog.
-func offsetsAside(t *testing.T, s *Store) (offsets []int64, gaps int) {
+// quarantinedOffsets returns the base offsets of the batches that are kept of newQuarantineLog.
+func quarantinedOffsets(t *testing.T, s *Store) (offsets []int64, gaps int) {
 	t.Helper()
-	batches, gaps, err := readAside(s)
+	batches, gaps, err := readQuarantine(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,8 +89,8 @@ func evenOffsets(from, end int64) (offsets []int64) {
 	return offsets
 }
 
-func hasAsideFolder(disk vfs.FS) bool {
-	_, err := disk.Stat(filepath.Join(dataDir, aside.FolderName))
+func hasQuarantineFolder(disk vfs.FS) bool {
+	_, err := disk.Stat(filepath.Join(dataDir, quarantine.FolderName))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
@@ -109,25 +109,25 @@ func TestWhatATruncationKeeps(t *testing.T) {
 		"all":                        {0, to(0), 0},
 		"no deleted records":         {13, to(2), 13},
 		"a full truncation":          {13, func(l *Log) error { return l.QuarantineAndTruncateFully(3) }, 13},
-		"nothing at the end":         {0, to(asideEnd), asideEnd},
-		"nothing of an ordinary cut": {0, func(l *Log) error { return l.Truncate(10) }, asideEnd},
+		"nothing at the end":         {0, to(quarantineEnd), quarantineEnd},
+		"nothing of an ordinary cut": {0, func(l *Log) error { return l.Truncate(10) }, quarantineEnd},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMemFS()
-			_, l, _ := newAsideLog(t, mem, aside.Limits{})
+			_, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 			if err := errors.Join(l.AdvanceStartOffset(tc.start), tc.cut(l)); err != nil {
 				t.Fatal(err)
 			}
 			appendCopies(t, l, 20, plainBatch(2, t0, "later")) // They take the names of the old segments.
-			s := openStore(t, mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), asideConfig)
-			if got, gaps := offsetsAside(t, s); !slices.Equal(got, evenOffsets(tc.from&^1, asideEnd)) || gaps > 0 {
+			s := openStore(t, mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), quarantineConfig)
+			if got, gaps := quarantinedOffsets(t, s); !slices.Equal(got, evenOffsets(tc.from&^1, quarantineEnd)) || gaps > 0 {
 				t.Errorf("kept %v with %d gaps", got, gaps)
 			}
-			if hasAsideFolder(mem) != (tc.from < asideEnd) {
-				t.Errorf("the folder exists: %v", hasAsideFolder(mem))
+			if hasQuarantineFolder(mem) != (tc.from < quarantineEnd) {
+				t.Errorf("the folder exists: %v", hasQuarantineFolder(mem))
 			}
-			for _, tail := range s.Aside().Tails() {
-				if tail.From != tc.from || tail.End() != asideEnd || tail.HighWatermark != asideEnd || !tail.Finished || tail.MissingOffsets() != 0 {
+			for _, tail := range s.Quarantine().Tails() {
+				if tail.From != tc.from || tail.End() != quarantineEnd || tail.HighWatermark != quarantineEnd || !tail.Finished || tail.MissingOffsets() != 0 {
 					t.Errorf("got %+v", tail)
 				}
 			}
@@ -136,7 +136,7 @@ func TestWhatATruncationKeeps(t *testing.T) {
 }
 
 // TestPowerCutWhileRecordsAreKept cuts the power before each change of the disk. Each record must then be in the log or
-// aside. After the replica has made the same cut again, each is aside once.
+// aside. After the replica has made the same cut again, each is in the quarantine once.
 func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {
@@ -149,7 +149,7 @@ func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mem, random := vfs.NewMemFS(), rand.New(rand.NewPCG(1, 2))
 			disk := vfs.NewFaultFS(mem)
-			_, l, _ := newAsideLog(t, disk, aside.Limits{})
+			_, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
 			var crashes []*vfs.MemFS
 			disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
 				for _, mode := range vfs.CrashModes() {
@@ -163,9 +163,9 @@ func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 			}
 			unfinished := 0
 			for i, crashed := range crashes {
-				s, l := openLog(t, crashed, asideConfig)
-				kept, _ := offsetsAside(t, s)
-				if lost := slices.DeleteFunc(evenOffsets(l.EndOffset(), asideEnd), func(o int64) bool { return slices.Contains(kept, o) }); len(lost) > 0 {
+				s, l := openLog(t, crashed, quarantineConfig)
+				kept, _ := quarantinedOffsets(t, s)
+				if lost := slices.DeleteFunc(evenOffsets(l.EndOffset(), quarantineEnd), func(o int64) bool { return slices.Contains(kept, o) }); len(lost) > 0 {
 					t.Fatalf("crash %d loses the batches at %v", i, lost)
 				}
 				if len(kept) > 0 && l.EndOffset() > tc.from {
@@ -174,7 +174,7 @@ func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 				if err := tc.cut(l); err != nil {
 					t.Fatal(err)
 				}
-				if got, gaps := offsetsAside(t, s); !slices.Equal(got, evenOffsets(tc.from, asideEnd)) || gaps > 0 {
+				if got, gaps := quarantinedOffsets(t, s); !slices.Equal(got, evenOffsets(tc.from, quarantineEnd)) || gaps > 0 {
 					t.Fatalf("after crash %d and a second cut, %v are kept with %d gaps", i, got, gaps)
 				}
 			}
@@ -189,7 +189,7 @@ func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 func TestOtherRecordsDoNotContinueATail(t *testing.T) {
 	mem := vfs.NewMemFS()
 	disk := vfs.NewFaultFS(mem)
-	_, l, _ := newAsideLog(t, disk, aside.Limits{})
+	_, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
 	var crashed *vfs.MemFS
 	disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
 		if crashed == nil && call.Op == vfs.OpRename && filepath.Base(call.Path) == logfiles.FileName(24, logfiles.LogSuffix) {
@@ -199,8 +199,8 @@ func TestOtherRecordsDoNotContinueATail(t *testing.T) {
 	if err := l.QuarantineAndTruncate(10); err != nil || crashed == nil {
 		t.Fatal(err, crashed)
 	}
-	s, l := openLog(t, crashed, asideConfig)
-	for l.EndOffset() < asideEnd {
+	s, l := openLog(t, crashed, quarantineConfig)
+	for l.EndOffset() < quarantineEnd {
 		if _, err := l.Append(t0, plainBatch(2, t0, "other"), 2, producer.Client); err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +208,7 @@ func TestOtherRecordsDoNotContinueATail(t *testing.T) {
 	if err := l.QuarantineAndTruncate(10); err != nil {
 		t.Fatal(err)
 	}
-	batches, _, err := readAside(s)
+	batches, _, err := readQuarantine(s)
 	if all := slices.Concat(batches...); err != nil || !bytes.Contains(all, []byte("at 38")) || !bytes.Contains(all, []byte("other")) {
 		t.Errorf("%v, or the records of one cut are missing in %d batches", err, len(batches))
 	}
@@ -244,7 +244,7 @@ func TestTruncationGoesOnIfRecordsCannotBeKept(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfs.NewFaultFS(vfs.NewMemFS())
-			s, l, lines := newAsideLog(t, smallDisk{disk, tc.free}, aside.Limits{MaxBytes: tc.maxBytes})
+			s, l, lines := newQuarantineLog(t, smallDisk{disk, tc.free}, quarantine.Limits{MaxBytes: tc.maxBytes})
 			if tc.fault.Err != nil {
 				disk.AddRule(tc.fault)
 			}
@@ -252,40 +252,40 @@ func TestTruncationGoesOnIfRecordsCannotBeKept(t *testing.T) {
 				t.Fatal(err, l.EndOffset())
 			}
 			missing := 30 - 2*int64(len(tc.want))
-			got, gaps := offsetsAside(t, s)
-			if tails := s.Aside().Tails(); !slices.Equal(got, tc.want) || tails[0].MissingOffsets() != missing || (gaps > 0) != (missing > 0) {
+			got, gaps := quarantinedOffsets(t, s)
+			if tails := s.Quarantine().Tails(); !slices.Equal(got, tc.want) || tails[0].MissingOffsets() != missing || (gaps > 0) != (missing > 0) {
 				t.Errorf("kept %v with %d gaps: %+v", got, gaps, tails)
 			}
-			if strings.Contains(lines.String(), "not all could be kept") != (missing > 0) || hasAsideFolder(disk) != (tc.want != nil) {
-				t.Errorf("the folder exists: %v, and the log is:\n%s", hasAsideFolder(disk), lines)
+			if strings.Contains(lines.String(), "not all could be kept") != (missing > 0) || hasQuarantineFolder(disk) != (tc.want != nil) {
+				t.Errorf("the folder exists: %v, and the log is:\n%s", hasQuarantineFolder(disk), lines)
 			}
 		})
 	}
 }
 
-func TestOnlyOneSegmentIsCopiedAside(t *testing.T) {
+func TestOnlyOneSegmentIsCopiedToTheQuarantine(t *testing.T) {
 	disk := vfs.NewFaultFS(vfs.NewMemFS())
-	_, l, _ := newAsideLog(t, disk, aside.Limits{})
+	_, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
 	var written int64
 	disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
 		if call.Op == vfs.OpWrite && strings.HasSuffix(call.Path, logfiles.LogSuffix) {
 			written += call.Len
 		}
 	})
-	if err := l.QuarantineAndTruncate(2); err != nil || written == 0 || written > asideConfig.SegmentBytes {
+	if err := l.QuarantineAndTruncate(2); err != nil || written == 0 || written > quarantineConfig.SegmentBytes {
 		t.Errorf("%v after %d bytes", err, written)
 	}
 }
 
 func TestTailsShareTheLimitOutliveTheirTopicAndExpire(t *testing.T) {
 	mem := vfs.NewMemFS()
-	s, l, _ := newAsideLog(t, mem, aside.Limits{MaxBytes: 20 << 10, Retention: time.Hour})
+	s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{MaxBytes: 20 << 10, Retention: time.Hour})
 	if err := errors.Join(l.QuarantineAndTruncate(30), l.QuarantineAndTruncate(20), s.DeleteLog(l)); err != nil {
 		t.Fatal(err)
 	}
 	gauges := func() (values []float64) {
 		reg := prometheus.NewRegistry()
-		reg.MustRegister(s.metrics.AsideBytes, s.metrics.AsideMissingOffsets, s.metrics.AsideTails)
+		reg.MustRegister(s.metrics.QuarantineBytes, s.metrics.QuarantineMissingOffsets, s.metrics.QuarantineTails)
 		families, _ := reg.Gather()
 		for _, f := range families {
 			values = append(values, f.GetMetric()[0].GetGauge().GetValue())
@@ -295,25 +295,25 @@ func TestTailsShareTheLimitOutliveTheirTopicAndExpire(t *testing.T) {
 	if want := []float64{float64(5 * len(plainBatch(2, t0, "at 00"))), 10, 2}; !slices.Equal(gauges(), want) {
 		t.Errorf("the gauges are %v, want %v", gauges(), want)
 	}
-	tails := s.Aside().Tails()
+	tails := s.Quarantine().Tails()
 	err := s.RunMaintenance(tails[0].Time.Add(time.Hour - 1))
-	if got, _ := offsetsAside(t, s); err != nil || !slices.Equal(got, evenOffsets(30, asideEnd)) {
+	if got, _ := quarantinedOffsets(t, s); err != nil || !slices.Equal(got, evenOffsets(30, quarantineEnd)) {
 		t.Errorf("kept %v: %v", got, err)
 	}
-	if err := s.RunMaintenance(tails[1].Time.Add(time.Hour)); err != nil || slices.Max(gauges()) > 0 || hasAsideFolder(mem) {
-		t.Errorf("%v, or something is left: %+v", err, s.Aside().Tails())
+	if err := s.RunMaintenance(tails[1].Time.Add(time.Hour)); err != nil || slices.Max(gauges()) > 0 || hasQuarantineFolder(mem) {
+		t.Errorf("%v, or something is left: %+v", err, s.Quarantine().Tails())
 	}
 }
 
 func TestDamageInATailIsAGap(t *testing.T) {
 	mem := vfs.NewMemFS()
-	s, l, _ := newAsideLog(t, mem, aside.Limits{})
+	s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 	if err := l.QuarantineAndTruncate(24); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID, logfiles.FileName(32, logfiles.LogSuffix))
+	path := filepath.Join(dataDir, quarantine.FolderName, "t-0."+s.Quarantine().Tails()[0].ID, logfiles.FileName(32, logfiles.LogSuffix))
 	damageFile(t, mem, path, func(b []byte) []byte { b[bytes.Index(b, []byte("at 34"))] ^= 1; return b })
-	if got, gaps := offsetsAside(t, s); !slices.Equal(got, []int64{24, 26, 28, 30, 32, 36, 38}) || gaps != 1 {
+	if got, gaps := quarantinedOffsets(t, s); !slices.Equal(got, []int64{24, 26, 28, 30, 32, 36, 38}) || gaps != 1 {
 		t.Errorf("read %v with %d gaps", got, gaps)
 	}
 }
@@ -337,20 +337,20 @@ func TestHoleOfALogIsAGapInItsTail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMemFS()
-			s, l, _ := newAsideLog(t, mem, aside.Limits{})
+			s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 			closeStore(t, s)
 			damageFile(t, mem, l.filePath(logfiles.FileName(tc.segment, logfiles.LogSuffix)), tc.harm)
-			s, l = openLog(t, mem, asideConfig)
+			s, l = openLog(t, mem, quarantineConfig)
 			if err := l.QuarantineAndTruncate(10); err != nil {
 				t.Fatal(err)
 			}
-			tail := s.Aside().Tails()[0]
-			got, _ := offsetsAside(t, s)
+			tail := s.Quarantine().Tails()[0]
+			got, _ := quarantinedOffsets(t, s)
 			counted := tc.from
 			if name == "a file ends early" { // No sum proves the first batches of its chunk.
 				counted = tc.segment
 			}
-			if !slices.Equal(got, append(evenOffsets(10, tc.from), evenOffsets(tc.to, asideEnd)...)) || tail.From != 10 || tail.MissingOffsets() != tc.to-counted {
+			if !slices.Equal(got, append(evenOffsets(10, tc.from), evenOffsets(tc.to, quarantineEnd)...)) || tail.From != 10 || tail.MissingOffsets() != tc.to-counted {
 				t.Errorf("read %v from %+v", got, tail)
 			}
 			if at := firstGapOf(t, s, tail); at != tc.from {
@@ -361,11 +361,11 @@ func TestHoleOfALogIsAGapInItsTail(t *testing.T) {
 }
 
 // firstGapOf returns the offset at which a reader of a tail learns of a gap, or -1.
-func firstGapOf(t *testing.T, s *Store, tail aside.Tail) int64 {
+func firstGapOf(t *testing.T, s *Store, tail quarantine.Tail) int64 {
 	t.Helper()
 	offset := tail.From
-	for c, err := (aside.Chunk{}), error(nil); !c.IsLast; {
-		if c, err = s.Aside().Read(tail.ID, c.Next, 150); err != nil {
+	for c, err := (quarantine.Chunk{}), error(nil); !c.IsLast; {
+		if c, err = s.Quarantine().Read(tail.ID, c.Next, 150); err != nil {
 			t.Fatal(err)
 		}
 		for b, rest, err := batch.ParseFirstBatch(c.Batches); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
@@ -381,18 +381,18 @@ func firstGapOf(t *testing.T, s *Store, tail aside.Tail) int64 {
 func TestShortenedFileOfATailIsAGap(t *testing.T) {
 	for _, hasDescription := range []bool{true, false} {
 		mem := vfs.NewMemFS()
-		s, l, _ := newAsideLog(t, mem, aside.Limits{})
+		s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 		if err := l.QuarantineAndTruncate(10); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)
-		dir := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID)
+		dir := filepath.Join(dataDir, quarantine.FolderName, "t-0."+s.Quarantine().Tails()[0].ID)
 		damageFile(t, mem, filepath.Join(dir, logfiles.FileName(16, logfiles.LogSuffix)), func(b []byte) []byte { return b[:len(b)/2] })
 		if !hasDescription && mem.Remove(filepath.Join(dir, "tail.json")) != nil {
 			t.Fatal("there is no description")
 		}
-		s = openStore(t, mem, asideConfig)
-		if at := firstGapOf(t, s, s.Aside().Tails()[0]); at != 20 {
+		s = openStore(t, mem, quarantineConfig)
+		if at := firstGapOf(t, s, s.Quarantine().Tails()[0]); at != 20 {
 			t.Errorf("description %v: the first gap is at offset %d", hasDescription, at)
 		}
 	}
@@ -408,7 +408,7 @@ func TestInterruptedCutDoesNotBlameTheDisk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMemFS()
 			disk := vfs.NewFaultFS(mem)
-			s, l, _ := newAsideLog(t, disk, aside.Limits{})
+			s, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
 			if err := errors.Join(s.writeOffsetCheckpoints(), s.writeHighWatermarks()); err != nil {
 				t.Fatal(err)
 			}
@@ -425,7 +425,7 @@ func TestInterruptedCutDoesNotBlameTheDisk(t *testing.T) {
 			for i, crashed := range crashes {
 				var lines strings.Builder
 				s := mustOpen(t, Options{Dir: dataDir, FS: crashed, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
-				err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return asideConfig, KeepLog })
+				err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return quarantineConfig, KeepLog })
 				if err != nil || strings.Contains(lines.String(), "check the disk") {
 					t.Fatalf("crash %d: %v\n%s", i, err, &lines)
 				}
@@ -441,19 +441,19 @@ func TestInterruptedCutDoesNotBlameTheDisk(t *testing.T) {
 func TestTailOutlivesItsDescription(t *testing.T) {
 	for _, isDeleted := range []bool{false, true} {
 		mem := vfs.NewMemFS()
-		s, l, _ := newAsideLog(t, mem, aside.Limits{})
+		s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 		if err := l.QuarantineAndTruncate(26); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)
-		path := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID, "tail.json")
+		path := filepath.Join(dataDir, quarantine.FolderName, "t-0."+s.Quarantine().Tails()[0].ID, "tail.json")
 		damageFile(t, mem, path, func(b []byte) []byte { return bytes.Replace(b, []byte(`"time":"2`), []byte(`"time":"0`), 1) })
 		if isDeleted && mem.Remove(path) != nil {
 			t.Fatal("there is no description")
 		}
-		s = openStore(t, mem, asideConfig)
-		err := s.Aside().Expire(s.now())
-		if got, gaps := offsetsAside(t, s); !slices.Equal(got, evenOffsets(26, asideEnd)) || gaps > 0 || err != nil {
+		s = openStore(t, mem, quarantineConfig)
+		err := s.Quarantine().Expire(s.now())
+		if got, gaps := quarantinedOffsets(t, s); !slices.Equal(got, evenOffsets(26, quarantineEnd)) || gaps > 0 || err != nil {
 			t.Errorf("deleted %v: read %v with %d gaps: %v", isDeleted, got, gaps, err)
 		}
 	}
@@ -462,13 +462,13 @@ func TestTailOutlivesItsDescription(t *testing.T) {
 // TestMissingFilesDoNotStopAFullTruncation deletes the first and the last segment under a log.
 func TestMissingFilesDoNotStopAFullTruncation(t *testing.T) {
 	mem := vfs.NewMemFS()
-	s, l, _ := newAsideLog(t, mem, aside.Limits{})
+	s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 	err := errors.Join(l.AdvanceStartOffset(4), mem.Remove(l.filePath(logfiles.FileName(0, logfiles.LogSuffix))), mem.Remove(l.filePath(logfiles.FileName(32, logfiles.LogSuffix))))
 	l.closeIdleFiles()
 	if err := errors.Join(err, l.QuarantineAndTruncateFully(0)); err != nil {
 		t.Fatal(err)
 	}
-	if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(8, 32)) || s.Aside().Tails()[0].MissingOffsets() != 12 {
-		t.Errorf("kept %v: %+v", got, s.Aside().Tails())
+	if got, _ := quarantinedOffsets(t, s); !slices.Equal(got, evenOffsets(8, 32)) || s.Quarantine().Tails()[0].MissingOffsets() != 12 {
+		t.Errorf("kept %v: %+v", got, s.Quarantine().Tails())
 	}
 }

@@ -14,14 +14,14 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/serde"
-	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
-func asideCommand(a *app) *cobra.Command {
-	var r asidestate.Request
+func quarantineCommand(a *app) *cobra.Command {
+	var r quarantinestate.Request
 	c := a.addFormatFlag(newParentCommand("quarantine", "List, print, copy or discard records that replicas have truncated",
-		asidePrintCommand(a), asideCopyCommand(a), asideDiscardCommand(a)))
+		quarantinePrintCommand(a), quarantineCopyCommand(a), quarantineDiscardCommand(a)))
 	c.Long = "After an unclean election, a replica truncates the records that the new leader does not have. Its broker\n" +
 		"keeps them in quarantine for moldau.quarantine.retention.ms. Without a subcommand, this lists the\n" +
 		"quarantined records, which requires DESCRIBE permission on the cluster. The subcommands require ALTER;\n" +
@@ -69,7 +69,7 @@ func (a *app) withTail(cmd *cobra.Command, id string, do func(*client.Client, cl
 		return usageErrorf("the ID is empty; `moldau cluster quarantine` lists them")
 	}
 	return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-		switch tails, incomplete, err := cl.Tails(ctx, asidestate.Request{ID: id}); {
+		switch tails, incomplete, err := cl.Tails(ctx, quarantinestate.Request{ID: id}); {
 		case err != nil:
 			return err
 		case len(tails) > 0:
@@ -81,7 +81,7 @@ func (a *app) withTail(cmd *cobra.Command, id string, do func(*client.Client, cl
 	})
 }
 
-func asideDiscardCommand(a *app) *cobra.Command {
+func quarantineDiscardCommand(a *app) *cobra.Command {
 	var ok consent
 	c := &cobra.Command{
 		Use: "discard ID...", Short: "Delete quarantined records", Args: requireAtLeastOneArg("ID"),
@@ -128,7 +128,7 @@ func (s *tailSelection) registerFlags(c *cobra.Command) {
 // readTail calls visit for each selected record, and then warns about the others.
 func (a *app) readTail(cmd *cobra.Command, cl *client.Client, t client.Tail, s tailSelection, visit func(*kgo.Record) error) error {
 	r := tailReader{from: max(s.from, t.First), include: map[txnOutcome]bool{txnAborted: s.aborted, txnOpen: s.open}}
-	r.fetch = func(at asidestate.Position) (asidestate.Result, error) {
+	r.fetch = func(at quarantinestate.Position) (quarantinestate.Result, error) {
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		defer cancel()
 		return cl.ReadTail(ctx, t, at)
@@ -147,7 +147,7 @@ func (a *app) readTail(cmd *cobra.Command, cl *client.Client, t client.Tail, s t
 	return nil
 }
 
-func asidePrintCommand(a *app) *cobra.Command {
+func quarantinePrintCommand(a *app) *cobra.Command {
 	var s tailSelection
 	var output recordFormatFlags
 	c := &cobra.Command{

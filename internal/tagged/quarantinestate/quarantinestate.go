@@ -1,6 +1,6 @@
-// Package asidestate lets DescribeLogDirs list, read and discard the records that replicas have cut off and kept aside.
-// It uses a tagged field that other clients never send, and other brokers ignore.
-package asidestate
+// Package quarantinestate lets DescribeLogDirs list, read and discard the records that replicas have cut
+// off and quarantined. It uses a tagged field that other clients never send, and other brokers ignore.
+package quarantinestate
 
 import (
 	"time"
@@ -10,11 +10,11 @@ import (
 
 const (
 	// Ask is a field of a request of version 2 or later.
-	Ask tagged.Field[Request] = tagged.Aside
+	Ask tagged.Field[Request] = tagged.Quarantine
 	// Listed is a field of each directory of the response, unless the request has an Action.
-	Listed tagged.Field[List] = tagged.Aside
+	Listed tagged.Field[List] = tagged.Quarantine
 	// Done is a field of the response to a request with an Action.
-	Done tagged.Field[Result] = tagged.Aside
+	Done tagged.Field[Result] = tagged.Quarantine
 )
 
 // Action is what a request does with one tail. It needs the right ALTER on the cluster.

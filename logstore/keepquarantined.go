@@ -4,12 +4,12 @@ import (
 	"errors"
 	"io/fs"
 
-	"github.com/moldau-broker/moldau/logstore/aside"
+	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Aside returns the records that truncations have kept in this data directory.
-func (s *Store) Aside() *aside.Shelf { return s.aside }
+// Quarantine returns the records that truncations have kept in this data directory.
+func (s *Store) Quarantine() *quarantine.Shelf { return s.shelf }
 
 // QuarantineAndTruncate is Truncate for records that may have been committed. It moves them to the store's quarantine,
 // as far as they fit, so that an operator can recover them.
@@ -32,7 +32,7 @@ func (l *Log) CopyToQuarantine(from, to int64) error {
 	}
 	st := l.state.Load()
 	from, to = max(from, st.start, st.segments[0].BaseOffset()), min(to, st.end.Offset)
-	var sources []aside.Source
+	var sources []quarantine.Source
 	for _, hole := range append(l.Holes(), Hole{From: to, To: to}) {
 		for end := min(hole.From, to); from < end; {
 			i := st.segmentIndexOf(from)
@@ -58,7 +58,7 @@ func (l *Log) CopyToQuarantine(from, to int64) error {
 }
 
 // sourceBetween returns the batches of the i-th segment that begin in the offsets [from, to), which have no known hole.
-func (l *Log) sourceBetween(st *logState, i int, from, to int64) (s aside.Source, hasRecords bool, err error) {
+func (l *Log) sourceBetween(st *logState, i int, from, to int64) (s quarantine.Source, hasRecords bool, err error) {
 	s.Segment = st.segments[i]
 	if s.Base, s.Position, err = l.locateTruncation(st, i, from); err != nil {
 		return s, false, err
@@ -78,8 +78,8 @@ func (l *Log) sourceBetween(st *logState, i int, from, to int64) (s aside.Source
 	return s, hasRecords, nil
 }
 
-func (l *Log) quarantineSources(st *logState, sources []aside.Source) (*aside.Keeper, error) {
-	keeper, err := l.Store().aside.Keep(aside.Tail{
+func (l *Log) quarantineSources(st *logState, sources []quarantine.Source) (*quarantine.Keeper, error) {
+	keeper, err := l.Store().shelf.Keep(quarantine.Tail{
 		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
 		From: max(sources[0].Base, st.start), HighWatermark: st.hw.Offset, Time: l.store.now(),
 	}, sources, l.probeDisk)
@@ -114,14 +114,14 @@ func (l *Log) quarantineAround(from int64, truncate func() error) error {
 }
 
 // syncSourcesLocked returns the parts of the segments that have the offsets from the given one on, and syncs them.
-func (l *Log) syncSourcesLocked(st *logState, from int64) (sources []aside.Source, err error) {
+func (l *Log) syncSourcesLocked(st *logState, from int64) (sources []quarantine.Source, err error) {
 	if from >= st.end.Offset {
 		return nil, nil
 	}
 	first := st.segmentIndexOf(from)
 	for i := first; i < len(st.segments); i++ {
 		seg := st.segments[i]
-		s := aside.Source{Base: seg.BaseOffset(), End: st.end.Offset, Segment: seg, Leaves: i > first}
+		s := quarantine.Source{Base: seg.BaseOffset(), End: st.end.Offset, Segment: seg, Leaves: i > first}
 		if i+1 < len(st.segments) {
 			s.End = st.segments[i+1].BaseOffset()
 			_ = l.check(st).BatchAt(i, s.End-1) // It finds a missing end. A reader of the tail notices a file that cannot be read.
