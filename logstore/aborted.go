@@ -11,7 +11,7 @@ import (
 )
 
 // AbortedTxns returns the aborted transactions that overlap [from, upTo), ordered by the offsets of their markers.
-// If a hole keeps them from being known, the error is a *DamagedError.
+// If a corrupt range keeps them from being known, the error is a *DamagedError.
 func (v View) AbortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
 	l, segs := v.log, v.st.segments
 	for i, more := v.st.segmentIndexOf(from), true; more && i < len(segs); i++ {

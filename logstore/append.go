@@ -288,7 +288,7 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 // cannot take an abort, it removes that marker and the later batches again, because readers would otherwise take the
 // aborted records for committed.
 //
-// It seals the segment at once after an abort, which no hole may make unknown, and if needsSeal is true.
+// It seals the segment at once after an abort, which no corrupt range may make unknown, and if needsSeal is true.
 func (l *Log) publishBatches(now time.Time, batches []byte, gapEpochs []EpochEntry, needsSeal bool) error {
 	active := l.state.Load().activeSegment()
 	for len(batches) > 0 {

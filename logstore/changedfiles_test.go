@@ -32,7 +32,7 @@ func restartAfter(t *testing.T, how ending, first, then Config, change func(disk
 	for i := range int64(8) {
 		if i%2 == 0 {
 			l.writer.Lock()
-			mustSucceed(t, l.rollPastHolesLocked())
+			mustSucceed(t, l.rollPastCorruptRangesLocked())
 			l.writer.Unlock()
 		}
 		mustSucceed(t, l.AppendAsFollower(t0, batchesAt(i)))

@@ -106,7 +106,7 @@ func TestLostSegmentIsFoundAfterAnInterruptedCompaction(t *testing.T) {
 	for i, after := range crashAtEachChange(mem, disk, func() { compactNow(s) }) {
 		s, l := openLog(t, after, compacted)
 		if scrubAll(t, l); l.Damage() != nil || len(readLatestValues(t, l)) != 15 {
-			t.Fatalf("crash %d: the log has %d keys, and the holes %v", i, len(readLatestValues(t, l)), l.Holes())
+			t.Fatalf("crash %d: the log has %d keys, and the holes %v", i, len(readLatestValues(t, l)), l.CorruptRanges())
 		}
 		closeWithoutFlush(t, s)
 		mustSucceed(t, after.Remove(dataFileOf(l, 0)))
@@ -141,8 +141,8 @@ func TestLostSegmentWithoutAFinalSeal(t *testing.T) {
 				if _, isKept := files[recovery.KeptName(to, 0)]; !isKept || l.EndOffset() >= to || l.EndOffset() > from && l.Damage() == nil {
 					t.Errorf("the log ends at %d with the hole %v, and has the files %v", l.EndOffset(), l.Damage(), files)
 				}
-			} else if hole := l.Damage(); hole == nil || hole.From != from || hole.To != to || l.EndOffset() != 60 {
-				t.Errorf("power cut %v: the log ends at %d with the hole %+v, want one from %d to %d", afterPowerCut, l.EndOffset(), hole, from, to)
+			} else if corrupt := l.Damage(); corrupt == nil || corrupt.From != from || corrupt.To != to || l.EndOffset() != 60 {
+				t.Errorf("power cut %v: the log ends at %d with the hole %+v, want one from %d to %d", afterPowerCut, l.EndOffset(), corrupt, from, to)
 			}
 		}
 	}

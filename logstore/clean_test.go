@@ -512,7 +512,7 @@ func TestCompactionTrustsOnlyADurableCommit(t *testing.T) {
 	mustAppend(t, l, keyedBatch(t0, 0, "old", "k"))
 	mustAppend(t, l, keyedBatchWithHeader(txn, t0, "new", "k"))
 	l.writer.Lock()
-	err := l.rollPastHolesLocked()
+	err := l.rollPastCorruptRangesLocked()
 	l.writer.Unlock()
 	_, markerErr := l.AppendMarker(t0, markerBatch(1, 0, true, t0), 0, 0)
 	if err := errors.Join(err, markerErr); err != nil {
@@ -539,7 +539,7 @@ func TestCompactionWaitsForAnUnreplicatedMarkerAfterARestart(t *testing.T) {
 		mustAppend(t, l, keyedBatchWithHeader(txn, t0, "new", "k"))
 		commitAll(l)
 		l.writer.Lock()
-		err := l.rollPastHolesLocked()
+		err := l.rollPastCorruptRangesLocked()
 		l.writer.Unlock()
 		if err != nil {
 			t.Fatal(err)
@@ -573,7 +573,7 @@ func TestCompactionKeepsABatchAtTheLastStableOffset(t *testing.T) {
 	}
 	write(1, 0)
 	l.writer.Lock()
-	err := l.rollPastHolesLocked()
+	err := l.rollPastCorruptRangesLocked()
 	l.writer.Unlock()
 	write(2, 0)
 	write(1, 1)

@@ -117,7 +117,7 @@ func (s cleanedSnapshot) Flush() error {
 
 func (s cleanedSnapshot) ReplaceLocked(sources, fresh []*segment.Segment, end int64, horizon compact.Horizon) error {
 	l := s.log
-	// A hole would look like compacted records afterwards.
+	// A corrupt range would look like compacted records afterwards.
 	if l.Damage() != nil || l.state.Load().stable.Offset < end {
 		return ErrStale
 	}

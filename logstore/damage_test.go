@@ -170,7 +170,7 @@ type fetchedBatch struct {
 	bytes             string
 }
 
-// readValidBatches reads the whole log, and skips its holes.
+// readValidBatches reads the whole log, and skips its corrupt ranges.
 func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	t.Helper()
 	for from := l.LocalStartOffset(); ; {
@@ -228,10 +228,10 @@ func checkUndamagedBatches(t *testing.T, l *Log, whole []fetchedBatch, file stri
 			}
 		}
 		// If a header is damaged, the sums condemn its whole chunk, which is a whole segment here.
-		holes := l.Holes()
+		ranges := l.CorruptRanges()
 		want = slices.DeleteFunc(want, func(b fetchedBatch) bool {
 			return filepath.Base(file) == logfiles.FileName(b.segment, logfiles.LogSuffix) &&
-				slices.ContainsFunc(holes, func(h Hole) bool { return h.From <= b.base && b.base < h.To })
+				slices.ContainsFunc(ranges, func(h CorruptRange) bool { return h.From <= b.base && b.base < h.To })
 		})
 	}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(fetchedBatch{})); diff != "" {

@@ -86,11 +86,11 @@
 //
 // # Corruption
 //
-// The journal records what each segment holds (seals.go, and docs/internals/adr/0040-seals.md). Bytes that do not
-// match that record are a hole. Startup finds holes, and so do reads, which verify older bytes before they first
-// return them (package verify), and the scrub. A read at a hole fails until Log.Refill has written the batches of another
-// replica back, or a Salvage has given them up. Nothing is derived across a hole (snapshots.Replay). Corrupt indexes, sums,
-// checkpoints and leader epoch files are rebuilt. If a log cannot be opened at all, only that partition is offline.
+// The journal records what each segment holds (seals.go, and docs/internals/adr/0040-seals.md). Bytes that do not match that
+// record are a corrupt range. Startup finds corrupt ranges, and so do reads, which verify older bytes before they first return
+// them (package verify), and the scrub. A read at a corrupt range fails until Log.Refill has written the batches of another
+// replica back, or a Salvage has given them up. Nothing is derived across a corrupt range (snapshots.Replay). Corrupt indexes,
+// sums, checkpoints and leader epoch files are rebuilt. If a log cannot be opened at all, only that partition is offline.
 //
 // # Tiered logs
 //
@@ -121,7 +121,7 @@
 //
 //	recovery   load.go        opens the segments after a stop or a crash, like Kafka's LogLoader
 //	snapshots  snapshots.go   keeps the producer snapshots, and replays batches for what they or the indexes lack
-//	verify     holes.go       compares batches with their sums while the log is open
+//	verify     corruptranges.go       compares batches with their sums while the log is open
 //	repair     repair.go      scrubs, refills and salvages
 //	cleaner    compaction.go  compacts, like Kafka's LogCleaner
 //	move       move.go        copies a log to another data directory

@@ -104,7 +104,7 @@ func TestDrawnHarmsOfOwnFiles(t *testing.T) {
 			}
 			h.scrub()
 			if end := h.consume(h.log); len(h.named()) > 0 || h.log.LostEnd() || end < h.log.LastStableOffset() {
-				h.failf("a consumer gets to %d; named as lost: %v; the end is lost: %v", end, offsetsOfHoles(h.named()), h.log.LostEnd())
+				h.failf("a consumer gets to %d; named as lost: %v; the end is lost: %v", end, offsetsOfCorruptRanges(h.named()), h.log.LostEnd())
 			}
 			closeWithoutFlush(t, h.store)
 		})
@@ -148,7 +148,7 @@ func drawLog(t *testing.T, seed uint64, kills bool) *harmedLog {
 		h.kills = rand.New(rand.NewPCG(seed, 1))
 	}
 	h.disk.SetClock(func() time.Time { return t0 })
-	h.config = holesConfig
+	h.config = corruptLogConfig
 	h.config.Compact, h.config.MinCleanableRatio = h.random.IntN(2) == 0, -1
 	h.store, h.log = openLog(t, h.disk, h.config)
 	h.write()
@@ -171,11 +171,11 @@ type harmedLog struct {
 	producerEpoch  [3]int16
 	waitsForCopies bool           // Nobody salvages the log.
 	deleteBefore   int64          // What the last salvage that has refused has offered.
-	lost, guessed  []Hole         // What a salvage has given up, and the transactions that a leader has aborted after that.
+	lost, guessed  []CorruptRange // What a salvage has given up, and the transactions that a leader has aborted after that.
 	delivered      map[int64]bool // By base offset: a consumer has got it since the damage was given up. Nil before.
 }
 
-func (h *harmedLog) named() []Hole { return slices.Concat(h.lost, h.guessed) }
+func (h *harmedLog) named() []CorruptRange { return slices.Concat(h.lost, h.guessed) }
 
 func (h *harmedLog) tell(format string, args ...any) {
 	h.story = append(h.story, fmt.Sprintf(format, args...))
@@ -266,8 +266,8 @@ func (h *harmedLog) maybeAbort() {
 		return
 	}
 	for _, e := range h.log.OpenTransactions() {
-		if h.tell("abort%c,", 'X'+rune(e.ProducerID)); slices.ContainsFunc(h.named(), func(n Hole) bool { return n.To > e.TxnFirst }) {
-			h.guessed = append(h.guessed, Hole{From: e.TxnFirst, To: h.log.EndOffset()})
+		if h.tell("abort%c,", 'X'+rune(e.ProducerID)); slices.ContainsFunc(h.named(), func(n CorruptRange) bool { return n.To > e.TxnFirst }) {
+			h.guessed = append(h.guessed, CorruptRange{From: e.TxnFirst, To: h.log.EndOffset()})
 		}
 		_, err := h.log.AppendMarker(t0, markerBatch(e.ProducerID, h.producerEpoch[e.ProducerID]+1, false, t0), h.log.LastEpoch(), 0)
 		h.must(err)
@@ -296,7 +296,7 @@ func (h *harmedLog) committedOnDisk() (bases []int64) {
 		all.Write(data)
 	}
 	for _, f := range h.manifest {
-		isLost := slices.ContainsFunc(h.named(), func(n Hole) bool { return n.From <= f.base && f.base < n.To })
+		isLost := slices.ContainsFunc(h.named(), func(n CorruptRange) bool { return n.From <= f.base && f.base < n.To })
 		if h.visible[f.base] && f.base >= h.log.StartOffset() && !isLost && strings.Contains(all.String(), f.bytes) {
 			bases = append(bases, f.base)
 		}
@@ -446,7 +446,7 @@ func (h *harmedLog) harm(extra int) {
 	}
 }
 
-// zeroMany makes several holes, and spares the other files.
+// zeroMany makes several corrupt ranges, and spares the other files.
 func (h *harmedLog) zeroMany() {
 	for _, f := range h.manifest[:len(h.manifest)-1] {
 		if h.random.IntN(3) == 0 {
@@ -482,7 +482,7 @@ func (h *harmedLog) drawReplica() []fetchedBatch {
 // repairInPart may take batches from yet another replica, and may restart.
 func (h *harmedLog) repairInPart() {
 	if h.random.IntN(2) == 0 {
-		h.findHoles()
+		h.findCorruptRanges()
 		h.repairFrom(h.drawReplica())
 	}
 	if h.random.IntN(2) == 0 {
@@ -493,7 +493,7 @@ func (h *harmedLog) repairInPart() {
 func (h *harmedLog) repairFrom(replica []fetchedBatch) {
 	for tries := 0; replica != nil && h.log.Damage() != nil && tries < 5; tries++ {
 		if err := (stoppedLog{batches: replica}).mend(h.log); !errors.Is(err, ErrStale) {
-			h.tell("repair, left %v,", offsetsOfHoles(h.log.Holes()))
+			h.tell("repair, left %v,", offsetsOfCorruptRanges(h.log.CorruptRanges()))
 			h.must(err)
 			break
 		}
@@ -517,14 +517,14 @@ func (h *harmedLog) mend() bool {
 	return true
 }
 
-func offsetsOfHoles(holes []Hole) (offsets [][2]int64) {
-	for _, h := range holes {
+func offsetsOfCorruptRanges(ranges []CorruptRange) (offsets [][2]int64) {
+	for _, h := range ranges {
 		offsets = append(offsets, [2]int64{h.From, h.To})
 	}
 	return offsets
 }
 
-func (h *harmedLog) findHoles() {
+func (h *harmedLog) findCorruptRanges() {
 	h.tell("scrub,")
 	for next, err := int64(0), error(nil); next >= 0; h.must(err) {
 		next, err = h.log.Scrub(next, ScrubOptions{})
@@ -532,7 +532,7 @@ func (h *harmedLog) findHoles() {
 }
 
 func (h *harmedLog) scrub() (isMended bool) {
-	h.findHoles()
+	h.findCorruptRanges()
 	return h.mend()
 }
 
@@ -598,7 +598,7 @@ func (h *harmedLog) consume(l *Log) (next int64) {
 		} else if h.delivered[f.base] && f.base < next {
 			h.failf("a consumer lacks the batch %d, which it got after the damage was given up", f.base)
 		}
-		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named(), func(n Hole) bool { return n.From <= f.base && f.base < n.To }) {
+		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named(), func(n CorruptRange) bool { return n.From <= f.base && f.base < n.To }) {
 			h.failf("a consumer lacks the committed batch %d, and the log has not named it", f.base)
 		}
 	}

@@ -111,19 +111,19 @@ func (l *Log) recoveryPoint() int64 {
 	return max(base, end-1) // The offset "end" may become the base of the next segment.
 }
 
-// passHoles makes the stored recovery point pass the known holes. Otherwise the start after a power cut would take
-// such a hole for a torn write, and cut off all records after it.
-func (l *Log) passHoles() error {
-	if !l.dir.HasSeenHoles() {
+// passCorruptRanges makes the stored recovery point pass the known corrupt ranges. Otherwise the start
+// after a power cut would take such a corrupt range for a torn write, and cut off all records after it.
+func (l *Log) passCorruptRanges() error {
+	if !l.dir.HasSeenCorruption() {
 		return nil
 	}
 	s, last := l.Store(), int64(-1)
 	for _, seg := range l.state.Load().segments {
-		if holes := seg.Holes(); len(holes) > 0 {
-			last = holes[len(holes)-1].From
+		if ranges := seg.CorruptRanges(); len(ranges) > 0 {
+			last = ranges[len(ranges)-1].From
 		}
 	}
-	defer recordSeals(l) // So that the next startup finds the holes again.
+	defer recordSeals(l) // So that the next startup finds the corrupt ranges again.
 	if s.pointsFile.recovery.mayExceed(l.key(), last) {
 		return nil
 	}

@@ -209,7 +209,7 @@ func TestRepairSurvivesAFullDisk(t *testing.T) {
 		stopped := newStoppedLog(t, false)
 		damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
 		disk := vfstest.NewFillingDisk(stopped.disk)
-		s, l := openLog(t, disk, holesConfig)
+		s, l := openLog(t, disk, corruptLogConfig)
 		scrubAll(t, l)
 		disk.FillAfter(calls)
 		err := stopped.mend(l)

@@ -175,9 +175,9 @@ func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 	}
 }
 
-// TestGapIsNoHole checks that recovery after a power cut keeps a segment that starts after a wide
+// TestGapIsNoCorruptRange checks that recovery after a power cut keeps a segment that starts after a wide
 // offset gap, even if the topic is not compacted.
-func TestGapIsNoHole(t *testing.T) {
+func TestGapIsNoCorruptRange(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	want := []batch.Batch{mustReplicate(t, l, leaderBatch(0, 1, "near")), mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))}
@@ -194,8 +194,8 @@ func TestGapIsNoHole(t *testing.T) {
 	compareBatches(t, l, want)
 }
 
-// TestGapIsNoHoleAfterTruncation removes the batch that was too far away for the segment before the gap.
-func TestGapIsNoHoleAfterTruncation(t *testing.T) {
+// TestGapIsNoCorruptRangeAfterTruncation removes the batch that was too far away for the segment before the gap.
+func TestGapIsNoCorruptRangeAfterTruncation(t *testing.T) {
 	for _, deleted := range []int{0, 1} { // Segments that retention removes first.
 		disk := vfs.NewMemFS()
 		_, l := openLog(t, disk, Config{})
@@ -221,9 +221,9 @@ func TestGapIsNoHoleAfterTruncation(t *testing.T) {
 	}
 }
 
-// TestHoleBeforeDamage removes the end of one segment, and damages a batch or the index of the next
+// TestCorruptRangeBeforeFurtherCorruption removes the end of one segment, and damages a batch or the index of the next
 // segment. It checks that recovery truncates the log at the end of the first segment.
-func TestHoleBeforeDamage(t *testing.T) {
+func TestCorruptRangeBeforeFurtherCorruption(t *testing.T) {
 	for name, damage := range map[string]struct {
 		kind  string
 		at    int64

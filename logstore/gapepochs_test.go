@@ -105,7 +105,7 @@ func TestRefillKeepsTheEpochsInLaterGaps(t *testing.T) {
 		t.Fatal("the log has no hole")
 	}
 	if err := refillFrom(l, batches); err != nil || l.Damage() != nil || fmt.Sprint(l.Epochs()) != "[{1 0} {2 10} {3 20} {4 25}]" {
-		t.Errorf("the epochs are %v, and the holes %v: %v", l.Epochs(), l.Holes(), err)
+		t.Errorf("the epochs are %v, and the holes %v: %v", l.Epochs(), l.CorruptRanges(), err)
 	}
 }
 

@@ -221,7 +221,7 @@ func spanStart(span BatchSpan) logPosition {
 // markerBytes is the size of a transaction marker.
 const markerBytes = 78
 
-// giveUp salvages the known holes of a log.
+// giveUp salvages the known corrupt ranges of a log.
 func giveUp(l *Log) error {
 	_, err := salvageAll(l)
 	return err

@@ -17,7 +17,7 @@ import (
 // No checksum covers the indexes of offsets and of times. A flipped bit there may slow a search down, and nothing else.
 func TestFlippedBitInAnIndexChangesNoAnswer(t *testing.T) {
 	slow.Test(t)
-	config := holesConfig
+	config := corruptLogConfig
 	config.SegmentBytes = 1500
 	stopped := fixedBootIDFS{vfs.NewMemFS()}
 	stopped.SetClock(func() time.Time { return t0 })

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Hole is a corrupt range of a segment.
-type Hole = segment.Hole
+// CorruptRange is a corrupt range of a segment.
+type CorruptRange = segment.CorruptRange
 
 // SegmentReport is what InspectSegment has found.
 type SegmentReport = verify.SegmentReport

@@ -27,7 +27,7 @@ type logKind string
 const (
 	plainLog     logKind = "plain"
 	compactedLog logKind = "compacted"
-	holedLog     logKind = "holed"
+	corruptLog   logKind = "holed"
 	expiredLog   logKind = "expired"
 )
 
@@ -56,8 +56,8 @@ var operations = []operation{
 	{"move", "mover", "", func(w *world) error { return w.move(w.stores[1]) }},
 	{"move and return", "mover", "", func(w *world) error { return errors.Join(w.move(w.stores[1]), w.move(w.stores[0])) }},
 	{"scrub", "scrubber", "", (*world).scrub},
-	{"repair", "repairer", holedLog, (*world).repair},
-	{"salvage", "repairer", holedLog, (*world).salvage},
+	{"repair", "repairer", corruptLog, (*world).repair},
+	{"salvage", "repairer", corruptLog, (*world).salvage},
 	{"fetch", "consumer", "", func(w *world) error { return w.fetch(w.log(), "a consumer", false) }},
 	{"iterate", "backup", "", (*world).iterate},
 }
@@ -72,7 +72,7 @@ type scenario struct {
 }
 
 func drawScenario(random *rand.Rand) scenario {
-	kinds := []logKind{plainLog, compactedLog, compactedLog, holedLog, expiredLog}
+	kinds := []logKind{plainLog, compactedLog, compactedLog, corruptLog, expiredLog}
 	s := scenario{kind: kinds[random.IntN(len(kinds))], maxFiles: []int{1, 100}[random.IntN(2)], padding: random.IntN(5)}
 	s.segmentBytes = []int64{400, 600}[random.IntN(2)]
 	for n := 3 + random.IntN(3); len(s.operations) < n; {
@@ -115,7 +115,7 @@ func (s scenario) allows(op operation, err error) bool {
 	_, damaged := errors.AsType[*DamagedError](err)
 	switch {
 	case damaged:
-		return s.kind == holedLog
+		return s.kind == corruptLog
 	case op.actor == "consumer", op.actor == "backup":
 		return err == nil || outOfRange
 	}

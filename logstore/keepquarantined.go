@@ -33,8 +33,8 @@ func (l *Log) CopyToQuarantine(from, to int64) error {
 	st := l.state.Load()
 	from, to = max(from, st.start, st.segments[0].BaseOffset()), min(to, st.end.Offset)
 	var sources []quarantine.Source
-	for _, hole := range append(l.Holes(), Hole{From: to, To: to}) {
-		for end := min(hole.From, to); from < end; {
+	for _, corrupt := range append(l.CorruptRanges(), CorruptRange{From: to, To: to}) {
+		for end := min(corrupt.From, to); from < end; {
 			i := st.segmentIndexOf(from)
 			next := min(st.endOfSegment(i), end)
 			s, hasRecords, err := l.sourceBetween(st, i, from, next)
@@ -45,7 +45,7 @@ func (l *Log) CopyToQuarantine(from, to int64) error {
 				sources = append(sources, s)
 			}
 		}
-		from = max(from, hole.To)
+		from = max(from, corrupt.To)
 	}
 	if len(sources) == 0 {
 		return nil
@@ -57,7 +57,7 @@ func (l *Log) CopyToQuarantine(from, to int64) error {
 	return err
 }
 
-// sourceBetween returns the batches of the i-th segment that begin in the offsets [from, to), which have no known hole.
+// sourceBetween returns the batches of the i-th segment that begin in the offsets [from, to), which have no known corrupt range.
 func (l *Log) sourceBetween(st *logState, i int, from, to int64) (s quarantine.Source, hasRecords bool, err error) {
 	s.Segment = st.segments[i]
 	if s.Base, s.Position, err = l.locateTruncation(st, i, from); err != nil {
@@ -70,7 +70,7 @@ func (l *Log) sourceBetween(st *logState, i int, from, to int64) (s quarantine.S
 		}
 		s.Stop, s.End, s.StoredEnd, s.LastEpoch = s.Stop+int64(h.Size()), h.NextOffset(), h.NextOffset(), h.LeaderEpoch()
 		hasRecords = hasRecords || !h.IsControl() && h.RecordCount() > 0
-		return s.End < to // The next header may be the first of a hole.
+		return s.End < to // The next header may be the first of a corrupt range.
 	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return s, false, l.wrapIOError("read", err)
@@ -131,7 +131,7 @@ func (l *Log) syncSourcesLocked(st *logState, from int64) (sources []quarantine.
 				return nil, err
 			}
 		}
-		if s.NoteHoles(from); s.Position == seg.Size() && s.StoredEnd == s.End {
+		if s.NoteCorruptRanges(from); s.Position == seg.Size() && s.StoredEnd == s.End {
 			continue
 		}
 		// Only the first segment may stay in the log. If a file is missing, the tail will say so.

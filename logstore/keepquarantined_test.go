@@ -318,9 +318,9 @@ func TestDamageInATailIsAGap(t *testing.T) {
 	}
 }
 
-// TestHoleOfALogIsAGapInItsTail damages a log before the cut. A reader must learn of the gap in its place, because it may
+// TestCorruptRangeOfALogIsAGapInItsTail damages a log before the cut. A reader must learn of the gap in its place, because it may
 // have had a marker.
-func TestHoleOfALogIsAGapInItsTail(t *testing.T) {
+func TestCorruptRangeOfALogIsAGapInItsTail(t *testing.T) {
 	size := len(plainBatch(2, t0, "at 00"))
 	flip := func(n int) func([]byte) []byte { return func(b []byte) []byte { b[n*size+70] ^= 1; return b } }
 	for name, tc := range map[string]struct {

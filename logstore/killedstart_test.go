@@ -32,19 +32,19 @@ func forEachKill(t *testing.T, mem *vfs.MemFS, cfg Config, check func(l *Log, be
 
 func TestKilledStartRemembersALostEnd(t *testing.T) {
 	mem := vfs.NewMemFS()
-	s, l := openLog(t, fixedBootIDFS{mem}, holesConfig)
+	s, l := openLog(t, fixedBootIDFS{mem}, corruptLogConfig)
 	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
 	at := l.Size()
 	mustAppend(t, l, markerBatch(1, 0, true, t0)) // No seal covers it.
 	closeWithoutFlush(t, s)
 	overwrite(t, mem, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at, make([]byte, markerBytes))
-	forEachKill(t, mem, holesConfig, func(l *Log, before vfs.FileSystemCall) {
+	forEachKill(t, mem, corruptLogConfig, func(l *Log, before vfs.FileSystemCall) {
 		if !l.LostEnd() {
 			t.Errorf("a kill before %v hides the loss", before)
 		}
 	})
 	for i, isLost := range []bool{true, true, false} {
-		s, l = openLog(t, fixedBootIDFS{mem}, holesConfig)
+		s, l = openLog(t, fixedBootIDFS{mem}, corruptLogConfig)
 		if l.LostEnd() != isLost {
 			t.Errorf("at start %d, LostEnd is %t", i, !isLost)
 		}
@@ -58,14 +58,14 @@ func TestKilledStartRemembersALostEnd(t *testing.T) {
 // Only its indexes show the lost segment, because the epochs and the recovery point of a young log are not stored yet.
 func TestKilledStartDoesNotRaiseTheLogStart(t *testing.T) {
 	mem := vfs.NewMemFS()
-	s, l := openLog(t, fixedBootIDFS{mem}, holesConfig)
+	s, l := openLog(t, fixedBootIDFS{mem}, corruptLogConfig)
 	fillSegments(t, l, 3)
 	closeWithoutFlush(t, s)
 	_, _ = mem.Remove(l.filePath(checkpoint.LeaderEpochs)), mem.Remove(path.Join(dataDir, checkpoint.RecoveryPoints))
 	if err := mem.Remove(l.filePath(logfiles.FileName(0, logfiles.LogSuffix))); err != nil {
 		t.Fatal(err)
 	}
-	forEachKill(t, mem, holesConfig, func(l *Log, before vfs.FileSystemCall) {
+	forEachKill(t, mem, corruptLogConfig, func(l *Log, before vfs.FileSystemCall) {
 		if l.StartOffset() > 0 {
 			t.Errorf("after a kill before %v, the log starts at %d", before, l.StartOffset())
 		}
@@ -80,7 +80,7 @@ func TestKilledStartAdoptsNoHalfCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	forEachKill(t, stopped.disk.MemFS, holesConfig, func(l *Log, before vfs.FileSystemCall) {
+	forEachKill(t, stopped.disk.MemFS, corruptLogConfig, func(l *Log, before vfs.FileSystemCall) {
 		if l.state.Load().segments[1].Size() == 0 {
 			t.Errorf("after a kill before %v, the second segment is empty", before)
 		}

@@ -43,7 +43,7 @@ func loadLog(l *Log, dir recovery.Listing, clean bool, p checkpointOffsets) erro
 		FS: s.fs, Dir: l.dir, Logger: s.logger, Now: s.now(), IndexIntervalBytes: l.config.Load().IndexIntervalBytes,
 		Listing: dir, Seals: readSeals(s.journal, id, journal.Seal), Replacement: readReplacement(s.journal, id),
 		Start: p.start, RecoveryPoint: p.flushed, FirstEpochStart: math.MaxInt64,
-		IsClean: clean, MayHaveLostWrites: !clean && !s.sameBoot, MayBeCompacted: l.MayBeCompacted(), AllowsNoHoles: l.topic == metadataTopic,
+		IsClean: clean, MayHaveLostWrites: !clean && !s.sameBoot, MayBeCompacted: l.MayBeCompacted(), AllowsNoCorruption: l.topic == metadataTopic,
 		Keep: evidence.Keep, OnKept: func(name string) { evidence.Expire(name, s.now()) }, Drop: l.removeTrailingSegments, OnLostEnd: l.setLostEnd,
 	}}
 	if s.hasLostJournal { // The disk may have changed the transaction indexes, too.
@@ -158,7 +158,7 @@ func (ld *logLoader) recoverSegments() (segs []*segment.Segment, scanned []recov
 	}
 	segs, scanned, err = ld.Recover(segs)
 	for _, seg := range scanned {
-		l.verifier.Report(seg.Segment, seg.Holes())
+		l.verifier.Report(seg.Segment, seg.CorruptRanges())
 	}
 	return segs, scanned, explainFailedRead(err)
 }
@@ -303,7 +303,7 @@ func (ld *logLoader) buildState(segs []*segment.Segment) (*logState, error) {
 	var err error
 	hw := min(max(p.hw, st.start), end)
 	st.hw, err = l.positionOfOffset(st, hw)
-	// A corrupt length may have led the search astray. It can pass a hole that is known.
+	// A corrupt length may have led the search astray. It can pass a corrupt range that is known.
 	if isCorruptionError(err) && errors.Is(l.check(st).Segment(len(segs)-1, last.BaseOffset(), last.Size()), verify.ErrNewRange) {
 		st.hw, err = l.positionOfOffset(st, hw)
 	}

@@ -16,7 +16,7 @@ func TestPowerCutDuringRetentionOpensNoTransaction(t *testing.T) {
 	stopped := newStoppedStory(t, "r|r|c|p", true)
 	mem := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	faults := vfs.NewFaultFS(mem)
-	s, l := openLog(t, faults, holesConfig)
+	s, l := openLog(t, faults, corruptLogConfig)
 	crashed := crashAtEachChange(mem, faults, func() {
 		if err := errors.Join(l.AdvanceStartOffset(3), s.ApplyRetention(t0)); err != nil {
 			t.Fatal(err)
@@ -32,7 +32,7 @@ func TestPowerCutDuringRetentionOpensNoTransaction(t *testing.T) {
 			gaps++
 		}
 		_ = disk.Remove(path.Join(dataDir, checkpoint.RecoveryPoints)) // It is up to a minute behind.
-		s, l := openLog(t, disk, holesConfig)
+		s, l := openLog(t, disk, corruptLogConfig)
 		if len(l.OpenTransactions()) > 0 || l.EndOffset() != 4 || l.Damage() != nil {
 			t.Errorf("crash %d: the log ends at %d, and %v are open: %v", i, l.EndOffset(), l.OpenTransactions(), l.Damage())
 		}

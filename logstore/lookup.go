@@ -25,8 +25,8 @@ func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error
 func (l *Log) search(find func(*logState) error) error {
 	wasSound := l.Damage() == nil
 	err := l.withView(find)
-	if hole := l.Damage(); err == nil && wasSound && hole != nil {
-		return hole
+	if corrupt := l.Damage(); err == nil && wasSound && corrupt != nil {
+		return corrupt
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func deliverAsConsumer(t *testing.T, l *Log) (bases []int64) {
 // Nothing says how the first transaction has ended. Without its marker, followers would commit its records.
 func TestLostAbortMarkerAndIndexOfAnOpenLog(t *testing.T) {
 	disk := vfs.NewMemFS()
-	_, l := openLog(t, disk, holesConfig)
+	_, l := openLog(t, disk, corruptLogConfig)
 	for i, commit := range []bool{false, true} {
 		mustAppend(t, l, producerBatch(1, 0, int32(i), 1, true, t0))
 		if _, err := l.AppendMarker(t0, markerBatch(1, 0, commit, t0), 1, 0); err != nil {
@@ -64,7 +64,7 @@ func TestLostAbortMarkerAndIndexOfAnOpenLog(t *testing.T) {
 	wantUnknownOutcome(t, l)
 }
 
-// wantUnknownOutcome checks that a salvage refuses, and that no reader gets the aborted transactions at the first hole.
+// wantUnknownOutcome checks that a salvage refuses, and that no reader gets the aborted transactions at the first corrupt range.
 func wantUnknownOutcome(t *testing.T, l *Log) {
 	t.Helper()
 	if err := giveUp(l); !isErrorOfType[*UnknownOutcomeError](err) {
@@ -85,14 +85,14 @@ func newStoppedStory(t *testing.T, story string, clean bool) stoppedLog {
 	t.Helper()
 	stopped := stoppedLog{disk: fixedBootIDFS{vfs.NewMemFS()}}
 	stopped.disk.SetClock(func() time.Time { return t0 })
-	s, l := openLog(t, stopped.disk, holesConfig)
+	s, l := openLog(t, stopped.disk, corruptLogConfig)
 	var sequence int32
 	for _, kind := range story {
 		var err error
 		switch kind {
 		case '|':
 			l.writer.Lock()
-			err = l.rollPastHolesLocked()
+			err = l.rollPastCorruptRangesLocked()
 			l.writer.Unlock()
 		case 'p':
 			_, err = l.Append(t0, plainBatch(1, t0, "v"), 1, 0)
@@ -159,17 +159,17 @@ func TestPartialRepairCommitsNoAbortedRecord(t *testing.T) {
 func TestChecksumsOutliveATruncation(t *testing.T) {
 	for _, isInterrupted := range []bool{false, true} {
 		stopped := newStoppedStory(t, "ra|pp|p", true)
-		s, l := openLog(t, stopped.disk, holesConfig)
+		s, l := openLog(t, stopped.disk, corruptLogConfig)
 		if err := errors.Join(l.Truncate(3), s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
 			t.Fatal(err)
 		}
 		if isInterrupted { // The adoption seals the segments again.
 			mustSucceed(t, stopped.disk.Remove(s.pathInDataDir(JournalFile)))
-			s, _ = openLog(t, stopped.disk, holesConfig)
+			s, _ = openLog(t, stopped.disk, corruptLogConfig)
 			mustSucceed(t, errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()))
 		}
 		overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
-		_, l = openLog(t, stopped.disk, holesConfig)
+		_, l = openLog(t, stopped.disk, corruptLogConfig)
 		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2}) {
 			t.Errorf("interrupted %t: the batches %v are delivered", isInterrupted, deliverAsConsumer(t, l))
 		}
@@ -180,13 +180,13 @@ func TestChecksumsOutliveATruncation(t *testing.T) {
 func TestDamagedIndexAbortsNoOpenTransaction(t *testing.T) {
 	stopped := newStoppedStory(t, "rar", false)
 	overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix)), 25, []byte{33})
-	_, l := openLog(t, stopped.disk, holesConfig)
+	_, l := openLog(t, stopped.disk, corruptLogConfig)
 	if found, err := abortedTxns(l, 2, 3); len(found) != 0 || err != nil || len(l.OpenTransactions()) != 1 {
 		t.Errorf("%v are aborted, and %d transactions are open: %v", found, len(l.OpenTransactions()), err)
 	}
 }
 
-// A flipped bit moves the start of an aborted transaction into a hole, across a committed one.
+// A flipped bit moves the start of an aborted transaction into a corrupt range, across a committed one.
 func TestDamagedIndexReachesOverNoMarker(t *testing.T) {
 	stopped := newStoppedStory(t, "ppp|rc|ra", false)
 	overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(5, logfiles.TxnIndexSuffix)), 17, []byte{1})
@@ -199,7 +199,7 @@ func TestDamagedIndexReachesOverNoMarker(t *testing.T) {
 	}
 }
 
-// A start that scans an older segment, and giving up a hole, both write seals.
+// A start that scans an older segment, and giving up a corrupt range, both write seals.
 func TestChecksumOfTheActiveIndexOutlivesAScan(t *testing.T) {
 	stopped := newStoppedStory(t, "ppp|p|ra", true)
 	s, l := stopped.open(t, 0, func(b []byte) []byte { return b[:stopped.batches[1].position] })
@@ -212,10 +212,10 @@ func TestChecksumOfTheActiveIndexOutlivesAScan(t *testing.T) {
 	}
 }
 
-// A repair must not make an index that it has rebuilt across a hole pass for the old one.
+// A repair must not make an index that it has rebuilt across a corrupt range pass for the old one.
 func TestRebuiltIndexProvesNoCommit(t *testing.T) {
 	stopped := newStoppedStory(t, "rapra|rc|p", true)
-	_, l := openLog(t, stopped.disk, holesConfig)
+	_, l := openLog(t, stopped.disk, corruptLogConfig)
 	all := stopped.batches
 	for _, f := range []fetchedBatch{all[2], all[4]} {
 		overwrite(t, stopped.disk, dataFileOf(l, 0), f.position+int64(len(f.bytes))-1, []byte{9})
@@ -235,10 +235,10 @@ func TestRebuiltIndexProvesNoCommit(t *testing.T) {
 func TestAdoptionSealsTheTransactionIndexes(t *testing.T) {
 	stopped := newStoppedStory(t, "ra|p|p", true)
 	mustSucceed(t, stopped.disk.Remove(path.Join(dataDir, JournalFile)))
-	s, l := openLog(t, stopped.disk, holesConfig)
+	s, l := openLog(t, stopped.disk, corruptLogConfig)
 	mustSucceed(t, errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()))
 	overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
-	_, l = openLog(t, stopped.disk, holesConfig)
+	_, l = openLog(t, stopped.disk, corruptLogConfig)
 	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
 		t.Errorf("the batches %v are delivered", deliverAsConsumer(t, l))
 	}
@@ -251,7 +251,7 @@ func TestIndexWithoutAChecksumIsNotBelieved(t *testing.T) {
 			stopped := newStoppedStory(t, "ra|p|p", clean)
 			damageFile(t, stopped.disk, path.Join(dataDir, JournalFile), harm)
 			overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
-			_, l := openLog(t, stopped.disk, holesConfig)
+			_, l := openLog(t, stopped.disk, corruptLogConfig)
 			if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
 				t.Errorf("%s, clean %t: the batches %v are delivered", name, clean, deliverAsConsumer(t, l))
 			}

@@ -169,7 +169,7 @@ func TestLostSegmentIsFoundWithoutTheUsualEvidence(t *testing.T) {
 	}
 }
 
-// The repair fills a hole in the first segment, whose size changes by that. No replica has brought the second one yet.
+// The repair fills a corrupt range in the first segment, whose size changes by that. No replica has brought the second one yet.
 func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
 	slow.Test(t)
 	config := Config{Compact: true, SegmentBytes: 250}
@@ -184,8 +184,8 @@ func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
 	_, l := openLog(t, faults, config)
 	for i, after := range crashAtEachChange(stopped.disk.MemFS, faults, func() { mustSucceed(t, stopped.mend(l)) }) {
 		s, l := openLog(t, after, config)
-		if holes := l.Holes(); len(holes) == 0 || holes[len(holes)-1].To != bases[2] {
-			t.Fatalf("after crash %d the holes are %v", i, holes)
+		if ranges := l.CorruptRanges(); len(ranges) == 0 || ranges[len(ranges)-1].To != bases[2] {
+			t.Fatalf("after crash %d the holes are %v", i, ranges)
 		}
 		closeWithoutFlush(t, s)
 	}

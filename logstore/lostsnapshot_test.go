@@ -13,7 +13,7 @@ func TestLastStableOffsetOutlivesTheSnapshotOfACleanStop(t *testing.T) {
 	for name, harm := range map[string]func([]byte) []byte{"deleted": nil, "damaged": func(b []byte) []byte { b[20] ^= 1; return b }} {
 		disk := fixedBootIDFS{vfs.NewMemFS()}
 		disk.SetClock(func() time.Time { return t0 })
-		s, l := openLog(t, disk, holesConfig)
+		s, l := openLog(t, disk, corruptLogConfig)
 		for i := range int32(2) { // The second transaction stays open.
 			_, err := l.Append(t0, producerBatch(1, 0, i, 1, true, t0), 1, 0)
 			if i == 0 && err == nil {
@@ -26,7 +26,7 @@ func TestLastStableOffsetOutlivesTheSnapshotOfACleanStop(t *testing.T) {
 		l.SetHighWatermark(l.EndOffset())
 		closeStore(t, s)
 		damageFile(t, disk, l.Dir()+"/"+logfiles.FileName(3, logfiles.SnapshotSuffix), harm)
-		if _, l = openLog(t, disk, holesConfig); l.LastStableOffset() != 2 {
+		if _, l = openLog(t, disk, corruptLogConfig); l.LastStableOffset() != 2 {
 			t.Errorf("%s: the last stable offset is %d", name, l.LastStableOffset())
 		}
 	}
@@ -36,10 +36,10 @@ func TestLastStableOffsetOutlivesTheSnapshotOfACleanStop(t *testing.T) {
 func TestSnapshotFromBeforeTheFirstSegmentIsNotUsed(t *testing.T) {
 	disk := fixedBootIDFS{vfs.NewMemFS()}
 	disk.SetClock(func() time.Time { return t0 })
-	s, l := openLog(t, disk, holesConfig)
+	s, l := openLog(t, disk, corruptLogConfig)
 	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
 	closeStore(t, s)
-	s, l = openLog(t, disk, holesConfig)
+	s, l = openLog(t, disk, corruptLogConfig)
 	if _, err := l.AppendMarker(t0, markerBatch(1, 0, true, t0), 0, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestSnapshotFromBeforeTheFirstSegmentIsNotUsed(t *testing.T) {
 	}
 	closeWithoutFlush(t, s)
 	damageFile(t, disk, l.Dir()+"/"+logfiles.FileName(start, logfiles.SnapshotSuffix), nil)
-	if _, l = openLog(t, disk, holesConfig); len(l.OpenTransactions()) > 0 {
+	if _, l = openLog(t, disk, corruptLogConfig); len(l.OpenTransactions()) > 0 {
 		t.Errorf("a committed transaction is open again: %+v", l.OpenTransactions())
 	}
 }

@@ -159,7 +159,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		err = l.flushSealedSegments()
 	}
 	if err == nil {
-		err = l.passHoles()
+		err = l.passCorruptRanges()
 	}
 	if err != nil {
 		l.requestFlushCheck()

@@ -173,9 +173,9 @@ func TestCompactionConvertsOldFormats(t *testing.T) {
 	}
 }
 
-// TestDamagedOldMessageIsAHole damages each byte of three messages, except for their offsets. Behind the part that the sums cover, that
+// TestUnreadableOldMessageIsACorruptRange damages each byte of three messages, except for their offsets. Behind the part that the sums cover, that
 // costs only the message.
-func TestDamagedOldMessageIsAHole(t *testing.T) {
+func TestUnreadableOldMessageIsACorruptRange(t *testing.T) {
 	good := oldFormatsSegment(t)
 	for first, next := range map[int64]int64{3: 4, 10: 15, 25: 30} {
 		pos, stored := storedAt(t, good, first)

@@ -67,11 +67,11 @@ func TestFetchDuringATruncation(t *testing.T) {
 }
 
 // Without the marker, the producer's next commit would also commit the aborted record on the follower.
-func TestFollowerGetsTheMarkerOfASalvagedHole(t *testing.T) {
+func TestFollowerGetsTheMarkerOfASalvagedCorruptRange(t *testing.T) {
 	slow.Test(t)
 	race{
 		prepare: func(w *world) error {
-			// The hole at the offsets 7 and 8 is so long that a search needs another read behind it.
+			// The corrupt range at the offsets 7 and 8 is so long that a search needs another read behind it.
 			if err := errors.Join(w.transaction(abortedRecord, recordClass(strings.Repeat("x", 20_000)), false), w.put(oldRecord, -1)); err != nil {
 				return err
 			}

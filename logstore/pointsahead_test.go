@@ -58,7 +58,7 @@ func TestCheckpointsAreLoweredBeforeALostEndIsReplaced(t *testing.T) {
 	cfg := Config{SegmentBytes: 3 * size, ProducerIDExpiry: math.MaxInt64}
 	s, l := logOfThreeBatches(t, disk, cfg)
 	closeWithoutFlush(t, s)
-	mustSucceed(t, disk.Remove(s.pathInDataDir(JournalFile))) // Its seal would make a hole of the end.
+	mustSucceed(t, disk.Remove(s.pathInDataDir(JournalFile))) // Its seal would make a corrupt range of the end.
 	modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(f vfs.File) error { return f.Truncate(size) })
 
 	cfg.SegmentBytes = 2 * size
@@ -85,7 +85,7 @@ func TestCheckpointsAreLoweredBeforeARoll(t *testing.T) {
 	disk, cfg := vfs.NewMemFS(), Config{ProducerIDExpiry: math.MaxInt64}
 	s, l := logOfThreeBatches(t, disk, cfg)
 	closeWithoutFlush(t, s)
-	mustSucceed(t, disk.Remove(s.pathInDataDir(JournalFile))) // Its seal would make a hole of the end.
+	mustSucceed(t, disk.Remove(s.pathInDataDir(JournalFile))) // Its seal would make a corrupt range of the end.
 	modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(f vfs.File) error {
 		return f.Truncate(int64(len(leaderBatch(0, 0, "old"))))
 	})

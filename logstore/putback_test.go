@@ -50,7 +50,7 @@ func TestSegmentsArePutBack(t *testing.T) {
 			}
 			for range 2 {
 				if end := h.consume(h.log); end != h.log.EndOffset() {
-					h.failf("a consumer gets only to %d; the holes are %v", end, h.log.Holes())
+					h.failf("a consumer gets only to %d; the holes are %v", end, h.log.CorruptRanges())
 				}
 				h.restart(func() {})
 			}
@@ -89,7 +89,7 @@ func TestFileThatIsPutBackAfterASalvageIsNotServed(t *testing.T) {
 	mustSucceed(t, giveUp(l))
 	closeStore(t, s)
 	mustSucceed(t, vfs.WriteFileAtomic(s.fs, path, old))
-	if _, l = openLog(t, s.fs, holesConfig); l.Damage() == nil || len(readValidBatches(t, l)) != 2 {
-		t.Errorf("the log has %d batches, and the holes %v", len(readValidBatches(t, l)), l.Holes())
+	if _, l = openLog(t, s.fs, corruptLogConfig); l.Damage() == nil || len(readValidBatches(t, l)) != 2 {
+		t.Errorf("the log has %d batches, and the holes %v", len(readValidBatches(t, l)), l.CorruptRanges())
 	}
 }

@@ -41,9 +41,9 @@ func (q ReadRequest) depth() verify.Depth {
 // records there are damaged, it is a *DamagedError.
 func (v View) Read(q ReadRequest) (BatchSpan, error) {
 	for {
-		holes := v.log.check(v.st).KnownRanges()
+		ranges := v.log.check(v.st).KnownRanges()
 		span, err := v.readBatchSpan(q)
-		if err == nil && !slices.Equal(holes, v.log.check(v.st).KnownRanges()) { // A refill may have restored batches where the search had passed.
+		if err == nil && !slices.Equal(ranges, v.log.check(v.st).KnownRanges()) { // A refill may have restored batches where the search had passed.
 			err = verify.ErrNewRange
 		}
 		if err = v.log.staleOr(v.st, err); err == nil {
@@ -65,7 +65,7 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 	}
 	seg, p, limit, ok, err := l.locateBatchForRead(st, from, upTo)
 	if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt || err == nil && !ok {
-		if corrupt { // The bytes may lie behind the limit, if that is an offset in a hole.
+		if corrupt { // The bytes may lie behind the limit, if that is an offset in a corrupt range.
 			q.UpTo = ToEnd
 		}
 		if damage := l.check(st).Gap(from, v.Offset(q.UpTo)); damage != nil || err == nil {
@@ -82,7 +82,7 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 	case n < p.SizeBytes:
 		n = 0
 	}
-	limit = seg.NextHolePosition(p.Position, limit)
+	limit = seg.NextCorruptRangePosition(p.Position, limit)
 	if n = min(n, limit-p.Position); n <= 0 {
 		return BatchSpan{}, nil
 	}
@@ -121,7 +121,7 @@ func (l *Log) findEndOfLastWholeBatch(seg *segment.Segment, first segment.BatchP
 	l.mu.Lock()
 	end, ok := l.mu.recent.findEndOfLastWholeBatch(seg.BaseOffset(), limit)
 	l.mu.Unlock()
-	if ok && len(seg.Holes()) == 0 {
+	if ok && len(seg.CorruptRanges()) == 0 {
 		return end, nil
 	}
 	return seg.FindEndOfLastWholeBatch(first.Position+first.SizeBytes, limit)
@@ -133,9 +133,9 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo logPosition) (
 	l.mu.Lock()
 	r, ok := l.mu.recent.findByOffset(offset)
 	l.mu.Unlock()
-	// Only a reader at the end of the log is spared the look at the file. The cache knows nothing of holes, and
+	// Only a reader at the end of the log is spared the look at the file. The cache knows nothing of corrupt ranges, and
 	// nothing of a file that was changed after the append.
-	if last := len(st.segments) - 1; ok && st.segments[last].BaseOffset() == r.Segment && len(st.segments[last].Holes()) == 0 {
+	if last := len(st.segments) - 1; ok && st.segments[last].BaseOffset() == r.Segment && len(st.segments[last].CorruptRanges()) == 0 {
 		p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes, IsConfirmed: true}
 		limit := st.maxReadPositionInSegment(last, upTo)
 		return st.segments[last], p, limit, p.Position < limit, nil
@@ -157,7 +157,7 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo logPosition) (
 }
 
 // Batches returns the batches that contain offsets in [from, to) and checks their checksums. A
-// batch is valid until the next iteration. At a hole that is not skipped, the error is a
+// batch is valid until the next iteration. At a corrupt range that is not skipped, the error is a
 // *DamagedError. In the metadata log, any damage is a *StorageError.
 //
 // Batches holds no View, because a caller may take hours. If the log is truncated meanwhile, or compaction has replaced
@@ -207,11 +207,11 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				}
 			}
 			err = l.staleOr(st, errors.Join(err, damage))
-			_, isHole := errors.AsType[*DamagedError](err)
+			_, isCorrupt := errors.AsType[*DamagedError](err)
 			switch {
 			case errors.Is(err, ErrStale), errors.Is(err, verify.ErrNewRange):
 				continue
-			case isHole:
+			case isCorrupt:
 				yield(nil, damage)
 			case err != nil:
 				yield(nil, l.wrapIOError("read", err))

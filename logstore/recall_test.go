@@ -31,7 +31,7 @@ func TestRepeatedBatchesAreKnownAfterARestart(t *testing.T) {
 		"an unfinished transaction": {1 << 20, 0, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fs, cfg := vfs.NewMemFS(), holesConfig
+			fs, cfg := vfs.NewMemFS(), corruptLogConfig
 			cfg.SegmentBytes = tc.segmentBytes
 			s, l := openLog(t, fs, cfg)
 			nth := func(i int32) batch.Batch {
@@ -63,7 +63,7 @@ func TestRepeatedBatchesAreKnownAfterARestart(t *testing.T) {
 
 // A client must not be able to make the broker read a whole log while appends wait.
 func TestSearchForARepeatedBatchContinuesWithEachRetry(t *testing.T) {
-	fs, cfg := vfs.NewMemFS(), holesConfig
+	fs, cfg := vfs.NewMemFS(), corruptLogConfig
 	s, l := openLog(t, fs, cfg)
 	mustAppend(t, l, producerBatch(7, 0, 0, 1, false, t0))
 	appendCopies(t, l, 100, plainBatch(1, t0, "other"))

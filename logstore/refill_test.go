@@ -31,15 +31,15 @@ func scrubAll(t testing.TB, l *Log) {
 	}
 }
 
-// refillFrom repairs the holes of a log as far as the given batches match, as a replica does.
+// refillFrom repairs the corrupt ranges of a log as far as the given batches match, as a replica does.
 func refillFrom(l *Log, batches []byte) error {
-	refill := func(h Hole) error {
+	refill := func(h CorruptRange) error {
 		return l.Refill(h, func(yield func([]byte, error) bool) { yield(batches, nil) })
 	}
 	if err := l.refiller().Reread(); err != nil {
 		return err
 	}
-	for _, h := range l.Holes() {
+	for _, h := range l.CorruptRanges() {
 		err := refill(h)
 		if errors.Is(err, ErrMismatch) {
 			for _, chunk := range l.Chunks(h) {
@@ -58,7 +58,7 @@ func refillFrom(l *Log, batches []byte) error {
 	return nil
 }
 
-// mend fills the holes of a log with the batches that it has had.
+// mend fills the corrupt ranges of a log with the batches that it has had.
 func (s stoppedLog) mend(l *Log) error {
 	var all []byte
 	for _, f := range s.batches {
@@ -109,7 +109,7 @@ func TestScrubAndRefillOfOpenLog(t *testing.T) {
 	for name, harm := range batchHarms {
 		for _, f := range stopped.batches {
 			disk := fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
-			_, l := openLog(t, disk, holesConfig)
+			_, l := openLog(t, disk, corruptLogConfig)
 			stopped.wantWhole(t, "at first", l)
 			path := l.filePath(logfiles.FileName(f.segment, logfiles.LogSuffix))
 			content, _ := vfs.ReadFile(disk, path)
@@ -151,7 +151,7 @@ func TestRefillEndsTheDoubtOfTheStart(t *testing.T) {
 		closeStore(t, s)
 		disk := s.fs.(fixedBootIDFS)
 		watched := vfs.NewFaultFS(disk)
-		_, l := openLog(t, watched, holesConfig)
+		_, l := openLog(t, watched, corruptLogConfig)
 		var after []*vfs.MemFS
 		watched.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 			if c.IsMutation() && i%4 == 0 {
@@ -164,7 +164,7 @@ func TestRefillEndsTheDoubtOfTheStart(t *testing.T) {
 		watched.SetBeforeCallHook(nil)
 		stopped.wantWhole(t, fmt.Sprint("offset ", f.base), l)
 		for step, crashed := range append(after, disk.SimulateCrash(nil, vfs.CrashLoseAll)) {
-			_, l := openLog(t, crashed, holesConfig)
+			_, l := openLog(t, crashed, corruptLogConfig)
 			if scrubAll(t, l); l.Damage() != nil {
 				if err := stopped.mend(l); err != nil {
 					t.Fatal(err)
@@ -189,7 +189,7 @@ func TestScrubMendsOtherFiles(t *testing.T) {
 		}
 		for at := int64(-2); at < info.SizeBytes; at++ {
 			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
-			_, l := openLog(t, disk, holesConfig)
+			_, l := openLog(t, disk, corruptLogConfig)
 			path := l.filePath(name)
 			before, _ := vfs.ReadFile(disk, path)
 			modifyFile(t, disk, path, func(f vfs.File) (err error) {
@@ -253,7 +253,7 @@ func TestFilesOfApacheKafkaHaveNoFaults(t *testing.T) {
 		for i, base := range bases {
 			found, err := InspectSegment(vfs.OS, dir, base, append(bases, -1)[i+1], true, func(batch.Batch, int64) error { return nil })
 			found.Faults = slices.DeleteFunc(found.Faults, func(err error) bool { return strings.HasSuffix(err.Error(), "the file is missing") })
-			if err != nil || len(found.Holes)+len(found.Faults) > 0 {
+			if err != nil || len(found.CorruptRanges)+len(found.Faults) > 0 {
 				t.Errorf("%s, segment %d: %+v, %v", dir, base, found, err)
 			}
 		}
@@ -264,7 +264,7 @@ func TestRefillOnAFullDiskChangesNothing(t *testing.T) {
 	stopped := newStoppedLog(t, false)
 	damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
 	full := vfs.NewFaultFS(stopped.disk)
-	_, l := openLog(t, full, holesConfig)
+	_, l := openLog(t, full, corruptLogConfig)
 	full.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*" + logfiles.RepairSuffix, Times: -1, Err: syscall.ENOSPC})
 	if scrubAll(t, l); !errors.Is(stopped.mend(l), syscall.ENOSPC) || l.Damage() == nil || l.Err() != nil {
 		t.Errorf("the damage is %v, and the log's error %v", l.Damage(), l.Err())
@@ -279,7 +279,7 @@ func TestRefillOfAnExpiredSegmentIsStale(t *testing.T) {
 	s, l := stopped.open(t, 0, func(b []byte) []byte { b[70] ^= 1; return b })
 	scrubAll(t, l)
 	commitAll(l)
-	err := l.Refill(l.Holes()[0], func(yield func([]byte, error) bool) {
+	err := l.Refill(l.CorruptRanges()[0], func(yield func([]byte, error) bool) {
 		mustSucceed(t, errors.Join(l.AdvanceStartOffset(l.EndOffset()), s.ApplyRetention(s.now()), s.RunMaintenance(s.now().Add(time.Hour))))
 		yield([]byte(stopped.batches[0].bytes), nil)
 	})
@@ -307,7 +307,7 @@ func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
 func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
 	const start = 3
 	stopped := newStoppedLog(t, true)
-	s, l := openLog(t, stopped.disk, holesConfig)
+	s, l := openLog(t, stopped.disk, corruptLogConfig)
 	l.SetHighWatermark(math.MaxInt64)
 	if err := l.AdvanceStartOffset(start); err != nil {
 		t.Fatal(err)
@@ -316,7 +316,7 @@ func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
 	if err := stopped.disk.Remove(stopped.dir + "/" + logfiles.FileName(0, logfiles.LogSuffix)); err != nil {
 		t.Fatal(err)
 	}
-	s, l = openLog(t, stopped.disk, holesConfig)
+	s, l = openLog(t, stopped.disk, corruptLogConfig)
 	if l.Damage() == nil {
 		t.Fatal("the log has no hole")
 	}
@@ -324,10 +324,10 @@ func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if scrubAll(t, l); len(l.state.Load().segments[0].Holes()) > 0 || l.NeedsRewrite() || l.StartOffset() != start {
-			t.Fatalf("the log starts at %d, has the holes %v, and needs a rewrite: %t", l.StartOffset(), l.state.Load().segments[0].Holes(), l.NeedsRewrite())
+		if scrubAll(t, l); len(l.state.Load().segments[0].CorruptRanges()) > 0 || l.NeedsRewrite() || l.StartOffset() != start {
+			t.Fatalf("the log starts at %d, has the holes %v, and needs a rewrite: %t", l.StartOffset(), l.state.Load().segments[0].CorruptRanges(), l.NeedsRewrite())
 		}
 		closeStore(t, s)
-		s, l = openLog(t, stopped.disk, holesConfig)
+		s, l = openLog(t, stopped.disk, corruptLogConfig)
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/snapshots"
 )
 
-// afterHoleIsGoneLocked derives again what a hole has kept from being derived, once no other hole is in the way.
-func (l *Log) afterHoleIsGoneLocked() error {
+// afterRangeIsRepairedLocked derives again what a corrupt range has kept from being derived, once no other corrupt range is in the way.
+func (l *Log) afterRangeIsRepairedLocked() error {
 	if !l.verifier.NeedsRewrite() {
 		return nil
 	}
 	return l.reindexLocked()
 }
 
-// reindexLocked replays the segments whose indexes are wrong or in doubt. Call it after a hole has gone.
+// reindexLocked replays the segments whose indexes are wrong or in doubt. Call it after a corrupt range has gone.
 func (l *Log) reindexLocked() error {
 	st := l.state.Load()
 	if !l.verifier.HasSeenFault() {

@@ -25,9 +25,9 @@ type ScrubOptions struct {
 	Pace func(bytes int) error
 }
 
-// Scrub reads the segment with the given offset from the disk, past the page cache, and checks its batches and
-// indexes. It returns the base offset of the next segment, or -1 after the newest one. Log.Holes and NeedsRewrite then
-// report what it has found, and Refill and RebuildIndexes repair it.
+// Scrub reads the segment with the given offset from the disk, past the page cache, and checks its batches
+// and indexes. It returns the base offset of the next segment, or -1 after the newest one. Log.CorruptRanges
+// and NeedsRewrite then report what it has found, and Refill and RebuildIndexes repair it.
 func (l *Log) Scrub(offset int64, o ScrubOptions) (next int64, err error) {
 	return repair.NewScrubber(scrubbedLog{logAccess{l}}, o.Pace).Scrub(offset)
 }
@@ -45,20 +45,20 @@ func (l *Log) RebuildIndexes() error {
 	return l.reindexLocked()
 }
 
-// ErrMismatch means that the batches of another replica are not those that a hole has lost. It is also the result if nothing has recorded
-// those batches.
+// ErrMismatch means that the batches of another replica are not those that a corrupt range has lost.
+// It is also the result if nothing has recorded those batches.
 var ErrMismatch = segment.ErrMismatch
 
-// Refill repairs a hole from Log.Holes or Chunks with the batches of another replica, if they match the recorded sums. Each element of batches
-// has stored batches in ascending order, as a fetch returns them. Refill skips those before the hole, and takes no more than it needs.
+// Refill repairs a corrupt range from Log.CorruptRanges or Chunks with the batches of another replica, if they match the recorded sums. Each element of
+// batches has stored batches in ascending order, as a fetch returns them. Refill skips those before the corrupt range, and takes no more than it needs.
 //
-// The log is unchanged after ErrMismatch, after an error of batches, and after ErrStale, which says that the hole has changed.
-func (l *Log) Refill(h Hole, batches iter.Seq2[[]byte, error]) error {
+// The log is unchanged after ErrMismatch, after an error of batches, and after ErrStale, which says that the corrupt range has changed.
+func (l *Log) Refill(h CorruptRange, batches iter.Seq2[[]byte, error]) error {
 	return l.refiller().Refill(h, batches)
 }
 
-// Chunks returns the parts of a hole that Refill can repair one by one.
-func (l *Log) Chunks(h Hole) []Hole { return l.refiller().Chunks(h) }
+// Chunks returns the parts of a corrupt range that Refill can repair one by one.
+func (l *Log) Chunks(h CorruptRange) []CorruptRange { return l.refiller().Chunks(h) }
 
 func (l *Log) refiller() repair.Refiller {
 	return repair.NewRefiller(refilledLog{logAccess{l}}, l.evidence())
@@ -130,7 +130,7 @@ func (l refilledLog) EndJob()        { l.jobs.end(repairJob) }
 
 // While the range was corrupt, the high watermark and the last stable offset may have got positions behind it, up to which
 // readers would get its batches. So ReopenLocked stops both before the range meanwhile.
-func (l refilledLog) ReopenLocked(seg *segment.Segment, h Hole, reopen func() error) error {
+func (l refilledLog) ReopenLocked(seg *segment.Segment, h CorruptRange, reopen func() error) error {
 	before := func(p logPosition) logPosition {
 		if p.Offset < h.To && (p.Segment > seg.BaseOffset() || p.Segment == seg.BaseOffset() && p.Position > h.Position) {
 			return logPosition{p.Offset, seg.BaseOffset(), h.Position}
@@ -154,7 +154,7 @@ func (l refilledLog) ReopenLocked(seg *segment.Segment, h Hole, reopen func() er
 	return cmp.Or(err, lookUpErr)
 }
 
-func (l refilledLog) OverwriteLocked(seg *segment.Segment, h Hole, write func() error) error {
+func (l refilledLog) OverwriteLocked(seg *segment.Segment, h CorruptRange, write func() error) error {
 	l.writer.touched = true
 	err := l.ReopenLocked(seg, h, write)
 	l.sync.names.recordChange()
@@ -162,7 +162,7 @@ func (l refilledLog) OverwriteLocked(seg *segment.Segment, h Hole, write func() 
 		return l.wrapIOError("refill", err)
 	}
 	defer sealer{l.Log}.record(seg)
-	return l.afterHoleIsGoneLocked()
+	return l.afterRangeIsRepairedLocked()
 }
 
 // salvagedLog implements repair.SalvageLog.
@@ -172,7 +172,7 @@ func (l salvagedLog) Snapshot() repair.SalvageSnapshot { return salvagedSnapshot
 func (l salvagedLog) IndexIntervalBytes() int64        { return l.config.Load().IndexIntervalBytes }
 func (l salvagedLog) BeginJob() bool                   { return l.jobs.begin(compactionJob) }
 func (l salvagedLog) EndJob()                          { l.jobs.end(compactionJob) }
-func (l salvagedLog) RollLocked() error                { return l.rollPastHolesLocked() }
+func (l salvagedLog) RollLocked() error                { return l.rollPastCorruptRangesLocked() }
 func (l salvagedLog) FlushClosedSegments() error       { return l.flushSealedSegments() }
 
 func (l salvagedLog) SealedAborts(seg *segment.Segment) (aborts []producer.AbortedTxn, upTo int64, err error) {
@@ -185,7 +185,7 @@ func (l salvagedLog) SealedAborts(seg *segment.Segment) (aborts []producer.Abort
 	return aborts, known.End, nil
 }
 
-func (l salvagedLog) QuarantineLocked(seg *segment.Segment, h Hole) (*quarantine.Keeper, error) {
+func (l salvagedLog) QuarantineLocked(seg *segment.Segment, h CorruptRange) (*quarantine.Keeper, error) {
 	source := quarantine.Source{
 		Base: h.From, End: h.To, LastEpoch: l.EpochForOffset(h.To - 1),
 		Segment: seg, Position: h.Position, Stop: h.Position + h.SizeBytes, StoredEnd: h.To,
@@ -201,7 +201,7 @@ func (l salvagedLog) FinishLocked() error {
 	// A startup would delete a .swap file if it found a .cleaned one of the next, earlier segment.
 	err := l.dir.Sync()
 	if err == nil {
-		err = l.afterHoleIsGoneLocked()
+		err = l.afterRangeIsRepairedLocked()
 	}
 	return l.failIf("salvage", err)
 }

@@ -112,7 +112,7 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]retention.Segment, error)
 	list := make([]retention.Segment, len(st.segments))
 	for i, s := range st.segments {
 		r := retention.Segment{End: st.end.Offset, IsActive: true, SizeBytes: s.Size()}
-		for _, h := range s.Holes() { // Damage can make a file larger, and the other replicas delete what this one deletes.
+		for _, h := range s.CorruptRanges() { // Damage can make a file larger, and the other replicas delete what this one deletes.
 			if h.From == h.To {
 				r.SizeBytes -= h.SizeBytes
 			}
@@ -148,11 +148,11 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]retention.Segment, error)
 	return list, nil
 }
 
-// newestLostTime dates a hole at the end of a segment, or returns the zero time. The hole may stand for whole files, which
-// were written after that segment and before the next one.
+// newestLostTime dates a corrupt range at the end of a segment, or returns the zero time. The corrupt
+// range may stand for whole files, which were written after that segment and before the next one.
 func newestLostTime(seg, next *segment.Segment, newestOfNext time.Time) (time.Time, error) {
-	holes := seg.Holes()
-	i := slices.IndexFunc(holes, func(h Hole) bool { return h.From < h.To && h.To >= next.BaseOffset() })
+	ranges := seg.CorruptRanges()
+	i := slices.IndexFunc(ranges, func(h CorruptRange) bool { return h.From < h.To && h.To >= next.BaseOffset() })
 	if i < 0 {
 		return time.Time{}, nil
 	}
@@ -234,7 +234,7 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	if err := l.applyLocked(edit{kind: retentionEdit, drop: st.segments[:n]}); err != nil {
 		return err
 	}
-	return l.afterHoleIsGoneLocked()
+	return l.afterRangeIsRepairedLocked()
 }
 
 // deleteFilesOfRemovedSegments deletes the files of segments that retention has removed from the log.

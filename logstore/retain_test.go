@@ -94,10 +94,10 @@ func TestFirstRetention(t *testing.T) {
 	}
 }
 
-// TestMetadataRetentionLeavesNoHole checks that a power cut during retention never leaves a missing
+// TestMetadataRetentionLeavesNoGap checks that a power cut during retention never leaves a missing
 // segment between two others in the metadata log. That log has no checkpoint of its start offset, so
 // recovery would truncate it at the missing segment.
-func TestMetadataRetentionLeavesNoHole(t *testing.T) {
+func TestMetadataRetentionLeavesNoGap(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	open := func(fs vfs.FS) (*Store, *Log) {

@@ -146,8 +146,8 @@ func (l *Log) preallocationBytes() int64 {
 	return 0
 }
 
-// rollPastHolesLocked begins a new segment, unless the active one is empty.
-func (l *Log) rollPastHolesLocked() error {
+// rollPastCorruptRangesLocked begins a new segment, unless the active one is empty.
+func (l *Log) rollPastCorruptRangesLocked() error {
 	active, base := l.state.Load().activeSegment(), l.writer.tail.Load()
 	if base <= active.BaseOffset() {
 		return nil

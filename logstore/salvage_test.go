@@ -88,14 +88,14 @@ func TestBadPageCostsOnlyItsRecordsInATail(t *testing.T) {
 }
 
 // Only the damaged bytes can tell how this transaction has ended, so a rewrite must not put zeros in their place.
-func TestReadErrorKeepsTheBytesOfAHole(t *testing.T) {
+func TestReadErrorKeepsTheBytesOfACorruptRange(t *testing.T) {
 	stopped := newStoppedStory(t, "rcp|p", true)
 	file, marker := path.Join(stopped.dir, logfiles.FileName(0, logfiles.LogSuffix)), stopped.batches[1]
 	for skip := range 30 {
 		disk := stopped.harmedDisk(t, "")
 		overwrite(t, disk, file, marker.position+30, []byte{marker.bytes[30] ^ 1})
 		want, _ := vfs.ReadFile(disk, file)
-		_, l := openLog(t, disk, holesConfig)
+		_, l := openLog(t, disk, corruptLogConfig)
 		scrubAll(t, l)
 		l.verifier.MarkForRewrite(l.state.Load().segments[0], errAbortSum)
 		disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Skip: skip, Err: syscall.EIO})
@@ -116,7 +116,7 @@ func TestAdviceForAnUnreadableFile(t *testing.T) {
 			for _, f := range files {
 				disk := stopped.harmedDisk(t, "")
 				disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Path: f.Name(), Times: -1, Err: syscall.EIO})
-				s, err := tryOpenStore(disk, holesConfig)
+				s, err := tryOpenStore(disk, corruptLogConfig)
 				if disk.ClearRules(); s != nil {
 					closeWithoutFlush(t, s)
 				}
@@ -130,7 +130,7 @@ func TestAdviceForAnUnreadableFile(t *testing.T) {
 					continue // TestDrawnHarms has zeros in segments.
 				}
 				damageFile(t, disk, path.Join(dir, f.Name()), func(b []byte) []byte { clear(b); return b })
-				_, l := openLog(t, disk, holesConfig)
+				_, l := openLog(t, disk, corruptLogConfig)
 				if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 6}) {
 					t.Errorf("with zeros in %s, a consumer gets %v", f.Name(), deliverAsConsumer(t, l))
 				}

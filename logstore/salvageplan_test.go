@@ -20,7 +20,7 @@ import (
 )
 
 // salvageAll gives up all corrupt ranges of a log, and returns them.
-func salvageAll(l *Log) (lost []Hole, _ error) {
+func salvageAll(l *Log) (lost []CorruptRange, _ error) {
 	for range 100 {
 		s, err := l.PlanSalvage()
 		if s == nil && !errors.Is(err, ErrStale) {
@@ -28,7 +28,7 @@ func salvageAll(l *Log) (lost []Hole, _ error) {
 		} else if s == nil {
 			continue
 		}
-		var more []Hole
+		var more []CorruptRange
 		if err = s.Prepare(); err == nil {
 			more, err = s.Install()
 		}
@@ -61,7 +61,7 @@ func newSalvageStory(t *testing.T, story string, clean bool) salvageStory {
 		switch epoch := int32(1 + l.EndOffset()/3); kind {
 		case '|':
 			l.writer.Lock()
-			err = l.rollPastHolesLocked()
+			err = l.rollPastCorruptRangesLocked()
 			l.writer.Unlock()
 		case 'p':
 			_, err = l.Append(t0, plainBatch(1, t0, "v"), epoch, 0)
@@ -187,14 +187,14 @@ func TestSalvageKeepsTheOutcomesOfTransactions(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/clean %t", name, clean), func(t *testing.T) {
 				story := newSalvageStory(t, c.story, clean)
 				s, l := openAndScrub(t, story.disk)
-				corrupt := l.Holes()
+				corrupt := l.CorruptRanges()
 				if lost, err := salvageAll(l); err != nil || len(lost) == 0 || !slices.Equal(lost, corrupt) || len(s.Quarantine().Tails()) != len(lost) {
 					t.Fatalf("it has lost %v of %v, and keeps %v: %v", lost, corrupt, s.Quarantine().Tails(), err)
 				}
 				wantSalvaged(t, "at once", l, c.want)
 				closeWithoutFlush(t, s)
 				if _, l = openAndScrub(t, s.fs); l.Damage() != nil || l.NeedsRewrite() || l.LostEnd() {
-					t.Errorf("after a restart, the corrupt ranges are %v, and an index is wrong: %t", l.Holes(), l.NeedsRewrite())
+					t.Errorf("after a restart, the corrupt ranges are %v, and an index is wrong: %t", l.CorruptRanges(), l.NeedsRewrite())
 				}
 				wantSalvaged(t, "after a restart", l, c.want)
 			})

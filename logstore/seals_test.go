@@ -52,7 +52,7 @@ func joinBatches(batches []fetchedBatch) (all []byte) {
 }
 
 // A sum covers only the headers, and a batch's own checksum only the rest. A chunk needs both.
-func TestHoleHasExactOffsets(t *testing.T) {
+func TestCorruptRangeHasExactOffsets(t *testing.T) {
 	flip := func(at int64) func([]byte, fetchedBatch) []byte {
 		return func(b []byte, f fetchedBatch) []byte { b[f.position+at] ^= 1; return b }
 	}
@@ -74,19 +74,19 @@ func TestHoleHasExactOffsets(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", clean ", isClean), func(t *testing.T) {
 				stopped := newChunkedLog(t, isClean)
 				s, l := stopped.open(t, 0, func(b []byte) []byte { return c.harm(b, stopped.batches[5]) }, c.deleted...)
-				for range 2 { // A reader finds the hole, and the next start knows it.
+				for range 2 { // A reader finds the corrupt range, and the next start knows it.
 					got := readValidBatches(t, l)
-					if holes := offsetsOfHoles(l.Holes()); len(holes) != 1 || holes[0] != c.want || len(got) != chunkedBatches-int(c.want[1]-c.want[0]) {
-						t.Fatalf("a reader gets %d batches, and the holes are %v, want %v", len(got), holes, c.want)
+					if ranges := offsetsOfCorruptRanges(l.CorruptRanges()); len(ranges) != 1 || ranges[0] != c.want || len(got) != chunkedBatches-int(c.want[1]-c.want[0]) {
+						t.Fatalf("a reader gets %d batches, and the holes are %v, want %v", len(got), ranges, c.want)
 					}
 					closeStore(t, s)
-					if s, l = openLog(t, s.fs, holesConfig); l.Damage() == nil {
+					if s, l = openLog(t, s.fs, corruptLogConfig); l.Damage() == nil {
 						t.Fatal("the start has forgotten the hole")
 					}
 				}
 				mustSucceed(t, stopped.mend(l))
 				if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || !bytes.Equal(readToEnd(t, l, 0, 1<<20), joinBatches(stopped.batches)) {
-					t.Errorf("after the refill, the holes are %v, and an index is wrong: %t", l.Holes(), l.NeedsRewrite())
+					t.Errorf("after the refill, the holes are %v, and an index is wrong: %t", l.CorruptRanges(), l.NeedsRewrite())
 				}
 			})
 		}
@@ -106,7 +106,7 @@ func TestRefillTakesOnlyTheSealedBytes(t *testing.T) {
 	} {
 		other := slices.Clone(stopped.batches)
 		other[6].bytes = string(change(batch.Batch(other[6].bytes)))
-		err := l.Refill(l.Holes()[0], func(yield func([]byte, error) bool) { yield(joinBatches(other), nil) })
+		err := l.Refill(l.CorruptRanges()[0], func(yield func([]byte, error) bool) { yield(joinBatches(other), nil) })
 		if after, _ := vfs.ReadFile(l.store.fs, dataFileOf(l, 0)); !errors.Is(err, ErrMismatch) || !bytes.Equal(before, after) {
 			t.Fatalf("with %s, the refill gives %v", name, err)
 		}
@@ -114,7 +114,7 @@ func TestRefillTakesOnlyTheSealedBytes(t *testing.T) {
 	// Each of two replicas has only one of the two chunks.
 	for i, part := range [][]fetchedBatch{stopped.batches[8:], stopped.batches[:8]} {
 		mustSucceed(t, refillFrom(l, joinBatches(part)))
-		if got := fmt.Sprint(offsetsOfHoles(l.Holes())); got != []string{"[[4 8]]", "[]"}[i] {
+		if got := fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())); got != []string{"[[4 8]]", "[]"}[i] {
 			t.Fatalf("after replica %d, the holes are %s", i, got)
 		}
 	}
@@ -140,28 +140,28 @@ func TestCorruptSumsAreNoEvidence(t *testing.T) {
 		damageFile(t, disk, name, harm)
 		s, l := openLog(t, disk, Config{})
 		if got := readValidBatches(t, l); len(got) != chunkedBatches {
-			t.Fatalf("harm %d: a reader gets %d batches, and the holes are %v", i, len(got), l.Holes())
+			t.Fatalf("harm %d: a reader gets %d batches, and the holes are %v", i, len(got), l.CorruptRanges())
 		}
 		scrubAll(t, l)
 		mustSucceed(t, l.RebuildIndexes())
 		closeStore(t, s)
 		if got, _ := vfs.ReadFile(disk, name); !bytes.Equal(got, want) || l.Damage() != nil {
-			t.Fatalf("harm %d: the sums are %x, want %x; the holes are %v", i, got, want, l.Holes())
+			t.Fatalf("harm %d: the sums are %x, want %x; the holes are %v", i, got, want, l.CorruptRanges())
 		}
 	}
 }
 
-// Otherwise the old seal would make a hole of the removed batches, and a refill would fetch them back.
+// Otherwise the old seal would make a corrupt range of the removed batches, and a refill would fetch them back.
 func TestTruncationGoesIntoTheJournalFirst(t *testing.T) {
 	stopped := newStoppedLog(t, true)
 	for _, to := range []int64{0, 7, 20, 21, 47} {
 		mem := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		faults := vfs.NewFaultFS(fixedBootIDFS{mem})
-		_, l := openLog(t, faults, holesConfig)
+		_, l := openLog(t, faults, corruptLogConfig)
 		for i, after := range crashAtEachChange(mem, faults, func() { mustSucceed(t, l.Truncate(to)) }) {
-			s, l := openLog(t, afterCrash(i, after), holesConfig)
+			s, l := openLog(t, afterCrash(i, after), corruptLogConfig)
 			if scrubAll(t, l); l.Damage() != nil || l.EndOffset() < to-1 {
-				t.Fatalf("truncation to %d, crash %d: the log ends at %d, and has the holes %v", to, i, l.EndOffset(), l.Holes())
+				t.Fatalf("truncation to %d, crash %d: the log ends at %d, and has the holes %v", to, i, l.EndOffset(), l.CorruptRanges())
 			}
 			closeWithoutFlush(t, s)
 		}
@@ -176,18 +176,18 @@ func afterCrash(i int, disk *vfs.MemFS) vfs.FS {
 	return disk
 }
 
-func TestTruncationIntoAHoleLeavesAHole(t *testing.T) {
+func TestTruncationIntoACorruptRangeLeavesACorruptRange(t *testing.T) {
 	stopped := newChunkedLog(t, true)
 	s, l := stopped.open(t, 0, func(b []byte) []byte { b[stopped.batches[4].position+15] ^= 1; return b })
 	mustSucceed(t, l.Truncate(6))
 	mustAppend(t, l, plainBatch(1, t0, "new"))
 	for range 2 {
 		mustSucceed(t, stopped.mend(l))
-		if got := fmt.Sprint(offsetsOfHoles(l.Holes())); got != "[[4 6]]" || len(readValidBatches(t, l)) != 5 {
+		if got := fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())); got != "[[4 6]]" || len(readValidBatches(t, l)) != 5 {
 			t.Fatalf("the holes are %s, and a reader gets %d batches", got, len(readValidBatches(t, l)))
 		}
 		closeWithoutFlush(t, s)
-		s, l = openLog(t, s.fs, holesConfig)
+		s, l = openLog(t, s.fs, corruptLogConfig)
 	}
 }
 
@@ -227,7 +227,7 @@ func TestStaleJournalDestroysNoBatch(t *testing.T) {
 			s, l = openLog(t, disk, compacted)
 			scrubAll(t, l)
 			if got := readValidBatches(t, l); c.isServed && len(got) != len(want) || !c.isServed && l.Damage() == nil {
-				t.Errorf("a reader gets %d of %d batches, and the holes are %v", len(got), len(want), l.Holes())
+				t.Errorf("a reader gets %d of %d batches, and the holes are %v", len(got), len(want), l.CorruptRanges())
 			}
 			compactNow(s)
 			closeStore(t, s)
@@ -274,7 +274,7 @@ func TestCorruptResultOfAnInterruptedCompactionDestroysNothing(t *testing.T) {
 		}
 		_, l := openLog(t, afterCrash(i, after), compacted)
 		if scrubAll(t, l); sourceErr != nil && l.Damage() == nil || sourceErr == nil && (l.Damage() != nil || !maps.Equal(readLatestValues(t, l), want)) {
-			t.Fatalf("crash %d: the source was there: %t; the holes are %v", i, sourceErr == nil, l.Holes())
+			t.Fatalf("crash %d: the source was there: %t; the holes are %v", i, sourceErr == nil, l.CorruptRanges())
 		}
 	}
 	if hits == 0 {
@@ -290,7 +290,7 @@ func TestAdoptionKeepsTheSegmentsBehindACorruptOne(t *testing.T) {
 		mem := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		mustSucceed(t, errors.Join(mem.Remove(path.Join(dataDir, JournalFile)), mem.Remove(path.Join(dataDir, checkpoint.RecoveryPoints))))
 		overwrite(t, mem, path.Join(stopped.dir, logfiles.FileName(0, logfiles.LogSuffix)), harmed.position+70, []byte("?"))
-		_, l := openLog(t, map[bool]vfs.FS{false: fixedBootIDFS{mem}, true: mem}[isPowerCut], holesConfig)
+		_, l := openLog(t, map[bool]vfs.FS{false: fixedBootIDFS{mem}, true: mem}[isPowerCut], corruptLogConfig)
 		if got := len(readValidBatches(t, l)); got != map[bool]int{false: len(stopped.batches) - 1, true: 3}[isPowerCut] {
 			t.Errorf("power cut %t: a reader gets %d batches", isPowerCut, got)
 		}
@@ -317,8 +317,8 @@ func TestAdoptionSealsInTheBackground(t *testing.T) {
 	mustAppend(t, l, plainBatch(1, t0, "after the seal"))
 	closeStore(t, s)
 	_, l = stopped.open(t, 0, func(b []byte) []byte { b[stopped.batches[5].position+15] ^= 2; return b })
-	if scrubAll(t, l); fmt.Sprint(offsetsOfHoles(l.Holes())) != "[[4 8]]" {
-		t.Errorf("the holes are %v", l.Holes())
+	if scrubAll(t, l); fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())) != "[[4 8]]" {
+		t.Errorf("the holes are %v", l.CorruptRanges())
 	}
 }
 
@@ -334,14 +334,14 @@ func TestAppendsDoNotSync(t *testing.T) {
 // An idle log is not read after a kill, either.
 func TestStartOpensNoFileOfAnIdleLog(t *testing.T) {
 	disk := fixedBootIDFS{vfs.NewMemFS()}
-	s, l := openLog(t, disk, holesConfig)
+	s, l := openLog(t, disk, corruptLogConfig)
 	fillSegments(t, l, 3)
 	commitAll(l)
 	closeStore(t, s)
 	for range 2 {
 		faults := vfs.NewFaultFS(disk)
 		faults.StartTrace(dataDir, vfs.OpOpen)
-		s, _ := openLog(t, faults, holesConfig)
+		s, _ := openLog(t, faults, corruptLogConfig)
 		mustSucceed(t, errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()))
 		if trace := faults.DrainTrace(); strings.Contains(trace, "t-0/0") && strings.Count(trace, "t-0/") > strings.Count(trace, "index") {
 			t.Errorf("the start has opened\n%s", trace)
@@ -403,7 +403,7 @@ func TestEachFlippedBitOfADirectory(t *testing.T) {
 
 func checkFlippedDirectory(t *testing.T, when string, stopped stoppedLog, disk vfs.FS, isInData bool) {
 	t.Helper()
-	s, err := tryOpenStore(disk, holesConfig)
+	s, err := tryOpenStore(disk, corruptLogConfig)
 	if isErrorOfType[*FormatTooNewError](err) { // It stops and names the file.
 		return
 	} else if err != nil {
@@ -419,15 +419,15 @@ func checkFlippedDirectory(t *testing.T, when string, stopped stoppedLog, disk v
 		}
 	}
 	if (l.Damage() != nil) != isInData || (len(got) < len(stopped.batches)) != isInData {
-		t.Fatalf("%s: a reader gets %d batches, and the holes are %v", when, len(got), l.Holes())
+		t.Fatalf("%s: a reader gets %d batches, and the holes are %v", when, len(got), l.CorruptRanges())
 	}
 	if err := stopped.mend(l); err != nil || l.Damage() != nil || !slices.Equal(deliverAsConsumer(t, l), []int64{2, 6, 7}) {
-		t.Fatalf("%s: in the end a consumer gets %v, and the holes are %v: %v", when, deliverAsConsumer(t, l), l.Holes(), err)
+		t.Fatalf("%s: in the end a consumer gets %v, and the holes are %v: %v", when, deliverAsConsumer(t, l), l.CorruptRanges(), err)
 	}
 }
 
-// TestPowerCutAtEachCallLeavesNoHole plays all that writes to the journal. No crash may look like corruption, or lose what was flushed.
-func TestPowerCutAtEachCallLeavesNoHole(t *testing.T) {
+// TestPowerCutAtEachCallLeavesNoCorruptRange plays all that writes to the journal. No crash may look like corruption, or lose what was flushed.
+func TestPowerCutAtEachCallLeavesNoCorruptRange(t *testing.T) {
 	slow.Test(t)
 	config := compacted
 	config.SegmentBytes, config.Delete = 3*segment.ChunkBytes, true
@@ -443,7 +443,7 @@ func TestPowerCutAtEachCallLeavesNoHole(t *testing.T) {
 		for i, mode := range vfs.CrashModes() {
 			s, l := openLog(t, afterCrash(i, mem.SimulateCrash(random, mode)), config)
 			if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || l.EndOffset() < flushed {
-				t.Fatalf("%v before %v: the log ends at %d, want %d; the holes are %v; an index is wrong: %t", mode, c, l.EndOffset(), flushed, l.Holes(), l.NeedsRewrite())
+				t.Fatalf("%v before %v: the log ends at %d, want %d; the holes are %v; an index is wrong: %t", mode, c, l.EndOffset(), flushed, l.CorruptRanges(), l.NeedsRewrite())
 			}
 			closeWithoutFlush(t, s)
 			crashes++
@@ -495,27 +495,27 @@ func TestPowerCutAtEachCallLeavesNoHole(t *testing.T) {
 func TestSealsOfAnUndeletedDirectoryApplyToNoLaterLog(t *testing.T) {
 	mem := vfs.NewMemFS()
 	faults := vfs.NewFaultFS(fixedBootIDFS{mem})
-	s, l := openLog(t, faults, holesConfig)
+	s, l := openLog(t, faults, corruptLogConfig)
 	fillSegments(t, l, 3)
 	faults.AddRule(vfs.FaultRule{Op: vfs.OpRename, Times: 1, Err: syscall.EBUSY})
 	if s.DeleteLog(l) == nil {
 		t.Fatal("the directory is renamed")
 	}
-	mustAppend(t, createLog(t, s, "t", 0, testID, holesConfig), plainBatch(1, t0, "new"))
+	mustAppend(t, createLog(t, s, "t", 0, testID, corruptLogConfig), plainBatch(1, t0, "new"))
 	closeWithoutFlush(t, s)
-	if _, l = openLog(t, fixedBootIDFS{mem}, holesConfig); l.EndOffset() != 1 || l.Damage() != nil {
-		t.Errorf("the log ends at %d, and has the holes %v", l.EndOffset(), l.Holes())
+	if _, l = openLog(t, fixedBootIDFS{mem}, corruptLogConfig); l.EndOffset() != 1 || l.Damage() != nil {
+		t.Errorf("the log ends at %d, and has the holes %v", l.EndOffset(), l.CorruptRanges())
 	}
 }
 
 // No flush would follow, and a tiered log uploads only flushed segments.
 func TestSegmentsWithFinalSealsCountAsFlushed(t *testing.T) {
 	disk := vfs.NewMemFS()
-	s, l := openLog(t, disk, holesConfig)
+	s, l := openLog(t, disk, corruptLogConfig)
 	mustSucceed(t, s.RunMaintenance(t0)) // It writes the recovery points.
 	fillSegments(t, l, 3)
 	mustSucceed(t, errors.Join(s.RunMaintenance(t0.Add(10*time.Second)), s.CloseWithoutFlush()))
-	if _, l = openLog(t, disk, holesConfig); l.FlushedOffset() != l.ActiveBaseOffset() {
+	if _, l = openLog(t, disk, corruptLogConfig); l.FlushedOffset() != l.ActiveBaseOffset() {
 		t.Errorf("the flushed offset is %d, want %d", l.FlushedOffset(), l.ActiveBaseOffset())
 	}
 }
@@ -524,7 +524,7 @@ func TestSegmentsWithFinalSealsCountAsFlushed(t *testing.T) {
 func TestEpochFileFromBeforeATruncationIsNoEvidenceAgainstABatch(t *testing.T) {
 	for name, disk := range map[string]vfs.FS{"kill": fixedBootIDFS{vfs.NewMemFS()}, "reboot": vfs.NewMemFS()} {
 		t.Run(name, func(t *testing.T) {
-			s, l := openLog(t, disk, holesConfig)
+			s, l := openLog(t, disk, corruptLogConfig)
 			write := func(epoch int32) {
 				b := plainBatch(1, t0, "v")
 				b.SetBaseOffset(l.EndOffset())
@@ -535,12 +535,12 @@ func TestEpochFileFromBeforeATruncationIsNoEvidenceAgainstABatch(t *testing.T) {
 			mustSucceed(t, l.rollUnlessEmpty(t0))
 			write(1)
 			closeStore(t, s)
-			s, l = openLog(t, disk, holesConfig)
+			s, l = openLog(t, disk, corruptLogConfig)
 			mustSucceed(t, l.Truncate(1))
 			write(0)
 			closeWithoutFlush(t, s)
-			if _, l = openLog(t, disk, holesConfig); l.EndOffset() != 2 || l.Damage() != nil || l.EpochForOffset(1) != 0 {
-				t.Errorf("the log ends at %d with epoch %d, and has the holes %v", l.EndOffset(), l.EpochForOffset(1), l.Holes())
+			if _, l = openLog(t, disk, corruptLogConfig); l.EndOffset() != 2 || l.Damage() != nil || l.EpochForOffset(1) != 0 {
+				t.Errorf("the log ends at %d with epoch %d, and has the holes %v", l.EndOffset(), l.EpochForOffset(1), l.CorruptRanges())
 			}
 		})
 	}

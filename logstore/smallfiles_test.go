@@ -23,7 +23,7 @@ func mustRoll(t *testing.T, l *Log) {
 	t.Helper()
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.rollPastHolesLocked(); err != nil {
+	if err := l.rollPastCorruptRangesLocked(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -90,7 +90,7 @@ func TestJournalStandsInForLostFiles(t *testing.T) {
 func TestFailedSealIsWrittenLater(t *testing.T) {
 	disk := vfs.NewMemFS()
 	faulty := vfs.NewFaultFS(disk)
-	s, l := openLog(t, faulty, holesConfig)
+	s, l := openLog(t, faulty, corruptLogConfig)
 	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
 	if _, err := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 1, 0); err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestFailedSealIsWrittenLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = disk.Remove(l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)))
-	_, l = openLog(t, disk, holesConfig)
+	_, l = openLog(t, disk, corruptLogConfig)
 	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2}) {
 		t.Errorf("the batches %v are delivered", deliverAsConsumer(t, l))
 	}
@@ -145,10 +145,10 @@ func TestInterruptedRebuildOfAnUnsealedIndexIsRepeated(t *testing.T) {
 			cuts = append(cuts, stopped.disk.SimulateCrash(rng, mode))
 		}
 	})
-	openLog(t, faulty, holesConfig)
+	openLog(t, faulty, corruptLogConfig)
 	faulty.SetBeforeSyncHook(nil)
 	for i, disk := range cuts {
-		_, l := openLog(t, disk, holesConfig)
+		_, l := openLog(t, disk, corruptLogConfig)
 		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
 			t.Fatalf("after the power cut %d of %d, the batches %v are delivered", i, len(cuts), deliverAsConsumer(t, l))
 		}

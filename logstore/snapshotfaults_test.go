@@ -29,11 +29,11 @@ func TestSnapshotOfAKilledStartIsSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	stopped.disk.SetClock(time.Now)
-	s, _ := openLog(t, stopped.disk, holesConfig)
+	s, _ := openLog(t, stopped.disk, corruptLogConfig)
 	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
-	s, _ = openLog(t, stopped.disk, holesConfig)
+	s, _ = openLog(t, stopped.disk, corruptLogConfig)
 	closeStore(t, s)
 	content, err := vfs.ReadFile(stopped.disk.SimulateCrash(nil, vfs.CrashLoseAll), file)
 	if _, invalid := producer.DecodeSnapshot(content); err != nil || invalid != nil {

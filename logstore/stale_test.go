@@ -37,7 +37,7 @@ func TestMoveWaitsForARepair(t *testing.T) {
 	scrubAll(t, l)
 
 	m := NewMove(l, away, nil)
-	err := l.Refill(l.Holes()[0], func(yield func([]byte, error) bool) {
+	err := l.Refill(l.CorruptRanges()[0], func(yield func([]byte, error) bool) {
 		_, _, err := m.Copy(1 << 20)
 		if done, failed := m.Finish(); done || errors.Join(err, failed) != nil {
 			t.Fatalf("during the repair, the move is done: %v, with the errors %v and %v", done, err, failed)

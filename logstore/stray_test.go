@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestStrayBlock writes a block of a segment to another place in it, too. The holes must cover the records that were overwritten,
-// whether a scrub or a start finds them.
+// TestStrayBlock writes a block of a segment to another place in it, too. The corrupt ranges must
+// cover the records that were overwritten, whether a scrub or a start finds them.
 func TestStrayBlock(t *testing.T) {
 	const batches, block = 24, 4
 	config := Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 150, RetentionAge: -1}
@@ -45,9 +45,9 @@ func TestStrayBlock(t *testing.T) {
 						if _, err := l.Scrub(0, ScrubOptions{}); err != nil {
 							t.Fatal(err)
 						}
-						holes, end := l.Holes(), int64(to+block+min(shift, 1))
-						if len(holes) != 1 || holes[0].From > int64(to) || holes[0].To < end {
-							t.Errorf("holes %+v, want one over %d to %d", holes, to, end)
+						ranges, end := l.CorruptRanges(), int64(to+block+min(shift, 1))
+						if len(ranges) != 1 || ranges[0].From > int64(to) || ranges[0].To < end {
+							t.Errorf("holes %+v, want one over %d to %d", ranges, to, end)
 						}
 					})
 				}
@@ -77,8 +77,8 @@ func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	_, err := l.Scrub(0, ScrubOptions{})
-	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 0 || holes[0].To != 18 {
-		t.Errorf("holes %+v, want the chunk from 0 to 18: %v", holes, err)
+	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 18 {
+		t.Errorf("holes %+v, want the chunk from 0 to 18: %v", ranges, err)
 	}
 }
 
@@ -105,8 +105,8 @@ func TestStrayCopyOfTheBatchBeforeAGap(t *testing.T) {
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	_, err := l.Scrub(0, ScrubOptions{})
-	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 0 || holes[0].To != 4 {
-		t.Errorf("holes %+v, want the chunk from 0 to 4: %v", holes, err)
+	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 4 {
+		t.Errorf("holes %+v, want the chunk from 0 to 4: %v", ranges, err)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestStrayCopyOfTheEndOfASegmentBeforeAGap(t *testing.T) {
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	_, err := l.Scrub(0, ScrubOptions{})
-	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 0 || holes[0].To != 6 {
-		t.Errorf("holes %+v, want the chunk from 0 to 6: %v", holes, err)
+	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 6 {
+		t.Errorf("holes %+v, want the chunk from 0 to 6: %v", ranges, err)
 	}
 }

@@ -156,7 +156,7 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 }
 
 func TestEmptiedTieredLogKeepsItsStartInACrash(t *testing.T) {
-	config := holesConfig
+	config := corruptLogConfig
 	config.Tiered = true
 	s, l := openLog(t, vfs.NewMemFS(), config)
 	if _, err := l.Append(t0, producerBatch(1, 0, 0, 1, false, t0), 1, 0); err != nil {
@@ -171,8 +171,8 @@ func TestEmptiedTieredLogKeepsItsStartInACrash(t *testing.T) {
 }
 
 // The scan cannot tell how the transactions have ended. The bucket has their markers.
-func TestNoTransactionStaysOpenAtAHoleThatIsUploaded(t *testing.T) {
-	config, disk := holesConfig, fixedBootIDFS{vfs.NewMemFS()}
+func TestNoTransactionStaysOpenAtACorruptRangeThatIsUploaded(t *testing.T) {
+	config, disk := corruptLogConfig, fixedBootIDFS{vfs.NewMemFS()}
 	config.Tiered, config.LocalRetentionAge, config.LocalRetentionBytes = true, -1, -1
 	s, l := openLog(t, disk, config)
 	for id := range int64(2) {
@@ -222,8 +222,8 @@ func TestManifestBringsTheOldestEpochsBack(t *testing.T) {
 }
 
 // Nobody has met the damaged commit marker when the producer state is rebuilt.
-func TestReplayAcrossADamagedMarkerFindsTheHole(t *testing.T) {
-	config := holesConfig
+func TestReplayAcrossADamagedMarkerFindsTheCorruptRange(t *testing.T) {
+	config := corruptLogConfig
 	config.SegmentBytes = 1 << 20
 	for name, replay := range map[string]func(*vfs.MemFS, *Store, *Log) *Log{
 		"after a truncation": func(_ *vfs.MemFS, _ *Store, l *Log) *Log {
@@ -258,8 +258,8 @@ func TestReplayAcrossADamagedMarkerFindsTheHole(t *testing.T) {
 }
 
 // The marker of a transaction is damaged. If the snapshots then had it open, a leader would abort it, in the bucket, too.
-func TestSecondCrashDoesNotForgetTheHoleInAnOpenTransaction(t *testing.T) {
-	config, disk := holesConfig, fixedBootIDFS{vfs.NewMemFS()}
+func TestSecondCrashDoesNotForgetTheCorruptRangeInAnOpenTransaction(t *testing.T) {
+	config, disk := corruptLogConfig, fixedBootIDFS{vfs.NewMemFS()}
 	config.Tiered, config.LocalRetentionAge, config.LocalRetentionBytes = true, -1, 0
 	s, l := openLog(t, disk, config)
 	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))

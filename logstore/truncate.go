@@ -131,7 +131,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64, cut s
 	if err := l.reloadProducerState(to); err != nil {
 		return err
 	}
-	if err := l.afterHoleIsGoneLocked(); l.Err() != nil { // After any other error, NeedsRewrite stays true.
+	if err := l.afterRangeIsRepairedLocked(); l.Err() != nil { // After any other error, NeedsRewrite stays true.
 		return err
 	}
 	return l.finishLocked(l.syncDirectories) // Snapshots of the truncated batches must not reappear after a crash.

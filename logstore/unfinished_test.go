@@ -155,7 +155,7 @@ func TestEmptiedFileOfARefillRepairsNothing(t *testing.T) {
 	all := readToEnd(t, l, 0, 1<<20)
 	overwrite(t, disk, dataFileOf(l, 0), 0, make([]byte, len(all)))
 	scrubAll(t, l)
-	err := l.Refill(l.Holes()[0], func(yield func([]byte, error) bool) {
+	err := l.Refill(l.CorruptRanges()[0], func(yield func([]byte, error) bool) {
 		yield(all[:len(large)], nil)
 		tidyUp(disk, l.Dir(), logfiles.RepairSuffix, true, func(string) bool { return true })
 		yield(all[len(large):], nil)

@@ -36,8 +36,8 @@ func (s stoppedLog) harmedDisk(t *testing.T, story string) *vfs.FaultFS {
 	return vfs.NewFaultFS(disk)
 }
 
-// settle starts a log, scrubs and rewrites it, and gives up its holes. It repeats each step that fails, and returns what a
-// consumer then gets. The faults of the disk end with the first failure, or after the scrub.
+// settle starts a log, scrubs and rewrites it, and gives up its corrupt ranges. It repeats each step that fails,
+// and returns what a consumer then gets. The faults of the disk end with the first failure, or after the scrub.
 func settle(t *testing.T, disk *vfs.FaultFS, mend func(*Log) error, isOutage bool) []int64 {
 	t.Helper()
 	repeat := func(step func() error) {
@@ -51,7 +51,7 @@ func settle(t *testing.T, disk *vfs.FaultFS, mend func(*Log) error, isOutage boo
 	}
 	var l *Log
 	repeat(func() error {
-		s, err := tryOpenStore(disk, holesConfig)
+		s, err := tryOpenStore(disk, corruptLogConfig)
 		if err == nil {
 			if l, _ = s.Log("t", 0); l == nil {
 				err = errors.New("the partition is offline")
@@ -125,14 +125,14 @@ func TestInterruptedScanKeepsTheEvidence(t *testing.T) {
 		stopped, alone := newStoppedStory(t, story, false), func(*Log) error { return nil }
 		disk, calls := stopped.harmedDisk(t, story), 0
 		disk.SetBeforeCallHook(func(vfs.FileSystemCall) { calls++ })
-		s, _ := openLog(t, disk, holesConfig)
+		s, _ := openLog(t, disk, corruptLogConfig)
 		disk.SetBeforeCallHook(nil)
 		closeWithoutFlush(t, s)
 		want := settle(t, stopped.harmedDisk(t, story), alone, false)
 		for n := range calls {
 			disk := stopped.harmedDisk(t, story)
 			disk.AddRule(vfs.FaultRule{Op: vfs.OpAny, Skip: n, Times: -1, Err: syscall.EIO})
-			s, _ := tryOpenStore(disk, holesConfig)
+			s, _ := tryOpenStore(disk, corruptLogConfig)
 			if disk.ClearRules(); s != nil {
 				_ = s.CloseWithoutFlush()
 			}
@@ -155,13 +155,13 @@ func TestKilledScanOfALogWithoutIndexes(t *testing.T) {
 	}
 	disk := vfs.NewFaultFS(mem)
 	disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
-		s, l := openLog(t, fixedBootIDFS{mem.SimulateCrash(nil, vfs.CrashKeepAll)}, holesConfig)
+		s, l := openLog(t, fixedBootIDFS{mem.SimulateCrash(nil, vfs.CrashKeepAll)}, corruptLogConfig)
 		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 4}) {
 			t.Errorf("after a kill before %v %s, a consumer gets %v", c.Op, c.Path, deliverAsConsumer(t, l))
 		}
 		closeWithoutFlush(t, s)
 	})
-	openLog(t, disk, holesConfig)
+	openLog(t, disk, corruptLogConfig)
 	disk.SetBeforeCallHook(nil)
 }
 
@@ -196,7 +196,7 @@ func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
 		stopped := newStoppedStory(t, strings.ToLower(story), true)
 		disk, index := stopped.harmedDisk(t, story), path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix))
 		bad := &badSectorFS{disk, index}
-		s, l := openLog(t, bad, holesConfig)
+		s, l := openLog(t, bad, corruptLogConfig)
 		bad.spoil()
 		if scrubAll(t, l); !l.NeedsRewrite() {
 			t.Fatal("the scrub has found nothing")
@@ -215,7 +215,7 @@ func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
 
 	stopped := newStoppedStory(t, "ra|rc|p", false)
 	bad := &badSectorFS{stopped.harmedDisk(t, ""), path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix))}
-	_, l := openLog(t, bad.spoil(), holesConfig)
+	_, l := openLog(t, bad.spoil(), corruptLogConfig)
 	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 4}) {
 		t.Errorf("after a start, a consumer gets %v", deliverAsConsumer(t, l))
 	}
@@ -224,7 +224,7 @@ func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
 func TestNothingIsGivenUpWhileTheDiskReadsNothing(t *testing.T) {
 	for name, mend := range map[string]func(*Log) error{"skip": giveUp, "repair": stoppedLog{}.mend} {
 		disk := newStoppedStory(t, "pp|p", true).harmedDisk(t, "")
-		_, l := openLog(t, disk, holesConfig)
+		_, l := openLog(t, disk, corruptLogConfig)
 		disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Times: -1, Err: syscall.EIO})
 		if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
 			t.Fatalf("no hole is found: %v", err)
@@ -234,7 +234,7 @@ func TestNothingIsGivenUpWhileTheDiskReadsNothing(t *testing.T) {
 		}
 		disk.ClearRules()
 		if err := mend(l); err != nil || len(readValidBatches(t, l)) != 3 {
-			t.Errorf("after a %s, the holes are %v: %v", name, l.Holes(), err)
+			t.Errorf("after a %s, the holes are %v: %v", name, l.CorruptRanges(), err)
 		}
 	}
 }

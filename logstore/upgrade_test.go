@@ -118,7 +118,7 @@ func TestUpgradeOfATieredLog(t *testing.T) {
 }
 
 func TestUpgradeOfUnfinishedWork(t *testing.T) {
-	compacted := holesConfig
+	compacted := corruptLogConfig
 	compacted.Compact = true
 	owner := fmt.Sprintf("t 0 %x\n", testID)
 	for name, c := range map[string]struct {
@@ -162,7 +162,7 @@ func TestUpgradeBelievesOnlyTheTransactionIndexesThatWereRight(t *testing.T) {
 			files = map[string]string{"t-0/.moldau_segments": listLine(), "t-0/.moldau_repair": "0"}
 		}
 		replaceJournal(t, stopped.disk, files)
-		_, l := openLog(t, stopped.disk, holesConfig)
+		_, l := openLog(t, stopped.disk, corruptLogConfig)
 		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
 			t.Errorf("%s: the batches %v are delivered", name, deliverAsConsumer(t, l))
 		}

@@ -202,8 +202,8 @@ func (p *partitionVerifier) verifySegment(i int) (stopped error) {
 		p.add(Unchecked, path, "%v", err)
 		p.end = math.MaxInt64
 	}
-	for _, h := range report.Holes {
-		p.addHole(path, h)
+	for _, h := range report.CorruptRanges {
+		p.addCorruptRange(path, h)
 	}
 	if p.clean || next >= 0 && p.isSynced(next) { // Otherwise a start writes the indexes again.
 		for _, fault := range report.Faults {
@@ -224,7 +224,7 @@ func (p *partitionVerifier) verifyBatch(b batch.Batch) {
 	}
 }
 
-func (p *partitionVerifier) addHole(path string, h Hole) {
+func (p *partitionVerifier) addCorruptRange(path string, h CorruptRange) {
 	text := fmt.Sprintf("%d bytes at position %d: %s", h.SizeBytes, h.Position, h.Reason)
 	isTail := h.To == math.MaxInt64
 	switch {

@@ -11,8 +11,8 @@ import (
 // View is a log at one moment: its segments and its offsets. All that a reader gets from one View fits together,
 // whatever appends, retention and compaction do meanwhile, because the files of its segments stay until Release.
 //
-// Some changes cannot leave the old bytes in place: a truncation, a repair, a skipped hole, and a move, which leaves
-// dropped segments behind. The methods that read then return ErrStale, and the caller begins again with a new View.
+// Some changes cannot leave the old bytes in place: a truncation, a repair, a skipped corrupt range, and a move, which
+// leaves dropped segments behind. The methods that read then return ErrStale, and the caller begins again with a new View.
 //
 // Any goroutine may use a View. Hold it for one request only, because it keeps disk space.
 type View struct {

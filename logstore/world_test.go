@@ -36,7 +36,7 @@ type world struct {
 	threads  scheduler
 	mem      *vfs.MemFS
 	scenario scenario
-	damaged  int64 // The offset of the hole in a holedLog.
+	damaged  int64 // The offset of the corrupt range in a corruptLog.
 	stores   [2]*Store
 	current  atomic.Pointer[Log]
 
@@ -79,14 +79,14 @@ func newWorld(t *testing.T, s scenario) *world {
 		l.SetConfig(w.cfg)
 		commitAll(l)
 	}
-	if s.kind == holedLog {
+	if s.kind == corruptLog {
 		w.damaged = l.state.Load().segments[1].BaseOffset()
 		path := l.filePath(logfiles.FileName(w.damaged, logfiles.LogSuffix))
 		damageFile(t, w.mem, path, func(b []byte) []byte { b[70] ^= 0x40; return b })
 		l.closeIdleFiles()
 		scrubAll(t, l)
 	}
-	if l.closeIdleFiles(); err != nil || (l.Damage() != nil) != (s.kind == holedLog) {
+	if l.closeIdleFiles(); err != nil || (l.Damage() != nil) != (s.kind == corruptLog) {
 		t.Fatal(err, l.Damage())
 	}
 	return w
@@ -202,7 +202,7 @@ func (w *world) keepAndTruncate() error {
 	w.epoch++
 	w.quarantine = maps.Clone(w.written)
 	maps.DeleteFunc(w.quarantine, func(offset int64, _ batch.Batch) bool { return w.kept[offset] == "" })
-	if w.scenario.kind == holedLog {
+	if w.scenario.kind == corruptLog {
 		delete(w.quarantine, w.damaged)
 	}
 	return w.beginAnew(func() error { return w.log().QuarantineAndTruncate(0) })
@@ -279,7 +279,7 @@ func (w *world) repair() error {
 	w.owner.Lock()
 	l, copies := w.log(), maps.Clone(w.written)
 	w.owner.Unlock()
-	for _, h := range l.Holes() {
+	for _, h := range l.CorruptRanges() {
 		err := l.Refill(h, func(yield func([]byte, error) bool) {
 			for offset := h.From; offset < h.To; offset++ {
 				if w.pause(); !yield(copies[offset], nil) {
@@ -307,7 +307,7 @@ func (w *world) salvage() error {
 	w.pause()
 	w.owner.Lock()
 	defer w.owner.Unlock()
-	if l == w.log() && slices.Equal(job.Ranges, l.Holes()) { // Before Install, because a consumer may see the gap at once.
+	if l == w.log() && slices.Equal(job.Ranges, l.CorruptRanges()) { // Before Install, because a consumer may see the gap at once.
 		w.mu.Lock()
 		for _, h := range job.Ranges {
 			maps.DeleteFunc(w.kept, func(offset int64, _ string) bool { return h.From <= offset && offset < h.To })

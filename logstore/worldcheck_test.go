@@ -132,7 +132,7 @@ func (w *world) checkAfterwards() {
 	if l.NeedsRewrite() {
 		w.report("a sound segment counts as faulty")
 	}
-	if l.Damage() != nil && w.scenario.kind == holedLog {
+	if l.Damage() != nil && w.scenario.kind == corruptLog {
 		if err := w.repair(); err != nil {
 			w.report("a later repair fails: %v", err)
 		}

@@ -102,7 +102,7 @@ func commonEnd(a, b *logreport.Log) int64 {
 	}
 	for x, y := withUnseenEpochs(a.Epochs, b.Epochs), withUnseenEpochs(b.Epochs, a.Epochs); len(x) > 0 && len(y) > 0; {
 		switch {
-		case x[0].Epoch == y[0].Epoch: // First, because a hole or a gap of compaction makes an epoch seem to begin later.
+		case x[0].Epoch == y[0].Epoch: // First, because a corrupt range or a gap of compaction makes an epoch seem to begin later.
 			return end
 		case x[0].Start >= end && (y[0].Start < end || x[0].Epoch > y[0].Epoch):
 			x = x[1:]

@@ -475,7 +475,7 @@ func withUnseen(l logreport.Log, offsets int64) logreport.Log {
 	return l
 }
 
-// The longest log has forgotten the hole that hides the epochs of the shortest one.
+// The longest log has forgotten the corrupt range that hides the epochs of the shortest one.
 func TestBestLogIsFoundThroughAnother(t *testing.T) {
 	var logs []reportedLog
 	for id, l := range []logreport.Log{logOf(5, 8, 4, 0, 0), logOf(16, 12, 8, 0, 0), logOf(12, 12, 8, 8, 4, 0, 0)} {

@@ -54,7 +54,7 @@ func (c *Cluster) FindHealthProblem(ctx context.Context) error {
 }
 
 // CheckLiveness checks that a cluster without faults has all its copies, and can use each of them. A
-// full ISR does not prove this: a replica in it may have a hole, or may never be elected.
+// full ISR does not prove this: a replica in it may have a corrupt range, or may never be elected.
 //
 // Every replica of every partition becomes leader in turn, and is read from the beginning. It must serve all
 // records that the load and the other histories have as acknowledged, and no aborted record. The

@@ -104,7 +104,7 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 	end = offset
 	for from, to := range taggedRanges(got, tagged.Losses) {
 		upTo := b.BaseOffset()
-		// An empty batch stands in for the last record of a log. If the metadata has missed that, only the hole before it shows it.
+		// An empty batch stands in for the last record of a log. If the metadata has missed that, only the gap before it shows it.
 		if b.RecordCount() == 0 && (to == b.NextOffset() || to > b.NextOffset() && offset < upTo && from < upTo && b.LastOffset() == upTo) {
 			upTo = b.NextOffset()
 		}

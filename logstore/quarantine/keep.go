@@ -28,16 +28,16 @@ type Source struct {
 	// Leaves says that the log will pass the segment to Keeper.Take. Otherwise its batches are copied.
 	Leaves bool
 
-	// NoteHoles sets these.
+	// NoteCorruptRanges sets these.
 	StoredEnd      int64 // The offsets from here to End are missing at the end of the file.
 	damagedOffsets int64
 }
 
-// NoteHoles must be called before Keep. It adds the known holes of the segment that reach above an offset. If one lies before
-// Position, the source then begins with it.
-func (s *Source) NoteHoles(from int64) {
+// NoteCorruptRanges must be called before Keep. It adds the known corrupt ranges of the segment that
+// reach above an offset. If one lies before Position, the source then begins with it.
+func (s *Source) NoteCorruptRanges(from int64) {
 	s.StoredEnd = s.End
-	for _, h := range s.Segment.Holes() {
+	for _, h := range s.Segment.CorruptRanges() {
 		first := max(h.From, from)
 		if first >= h.To {
 			continue
@@ -225,12 +225,12 @@ func (k *Keeper) copyPiece(p *Piece, seg *segment.Segment, position int64) (err 
 func (k *Keeper) countDamage(p *Piece) error {
 	seg := k.shelf.openPiece(&k.tail, p)
 	defer seg.Files().Close()
-	holes, err := seg.ReadHoles(p.Bytes, p.KeptEnd)
+	ranges, err := seg.ReadCorruptRanges(p.Bytes, p.KeptEnd)
 	if err != nil {
-		holes = []segment.Hole{{From: p.Base, To: p.KeptEnd}}
+		ranges = []segment.CorruptRange{{From: p.Base, To: p.KeptEnd}}
 	}
 	p.DamagedOffsets = 0
-	for _, h := range holes {
+	for _, h := range ranges {
 		p.DamagedOffsets += max(h.To-max(h.From, k.tail.From), 0)
 	}
 	return err

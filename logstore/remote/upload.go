@@ -57,7 +57,7 @@ const proofBytes = 4096
 
 // Upload stores the batches from the offset "from" to the end of their segment, with their Aux. upTo is the base
 // offset of a later segment, and must not be above the last stable offset. If the batches are damaged, the error
-// is a *logstore.DamagedError, and the log knows of the hole.
+// is a *logstore.DamagedError, and the log knows of the corrupt range.
 func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id manifest.ObjectID, now time.Time) (manifest.Entry, error) {
 	// The Aux tells the outcome of each transaction for good, and the markers may be in the active segment.
 	if err := log.FlushCommitted(); err != nil {
@@ -90,15 +90,15 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 		return span, nil, ctx.Err()
 	}
 	if err != nil || isOdd {
-		// The log must find the damage itself, so that another replica takes over or the hole is skipped.
+		// The log must find the damage itself, so that another replica takes over or the corrupt range is skipped.
 		q.Check = true
 		checked, _ := view.Read(q) // Damage has the result.
 		checked.Release()
 		if err == nil && log.Damage() == nil {
 			_, err = log.Scrub(from, logstore.ScrubOptions{Pace: func(int) error { return ctx.Err() }})
 		}
-		if hole := log.Damage(); hole != nil {
-			return span, nil, hole
+		if corrupt := log.Damage(); corrupt != nil {
+			return span, nil, corrupt
 		}
 	}
 	if err != nil {

@@ -449,7 +449,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 	if f.mustCheck {
 		r.out.losses = reads.Losses(r.partition)
 		if end := r.partition.Log().CompactedOffset(); end > 0 {
-			r.out.compacted = []logstore.Hole{{To: end}}
+			r.out.compacted = []logstore.CorruptRange{{To: end}}
 		}
 	}
 	if res.Diverging != nil {

@@ -40,12 +40,12 @@ type fetchPartitionResult struct {
 	preferred     int32
 	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
-	epochs        []logstore.EpochEntry // See tagged.LeaderEpochs.
-	horizon       *compact.Horizon      // See tagged.CompactionHorizon.
-	writeAgeMs    int64                 // See tagged.WriteAge.
-	losses        []logstore.Hole       // See tagged.Losses.
-	compacted     []logstore.Hole       // See tagged.Compacted.
-	records       rpc.FileRange         // Nil if there are no records.
+	epochs        []logstore.EpochEntry   // See tagged.LeaderEpochs.
+	horizon       *compact.Horizon        // See tagged.CompactionHorizon.
+	writeAgeMs    int64                   // See tagged.WriteAge.
+	losses        []logstore.CorruptRange // See tagged.Losses.
+	compacted     []logstore.CorruptRange // See tagged.Compacted.
+	records       rpc.FileRange           // Nil if there are no records.
 }
 
 // copiedRecords are records in memory. They become a part with bytes, which counts toward the memory of unread responses.
@@ -214,7 +214,7 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 }
 
 // writeTaggedRanges writes no field if there are no ranges.
-func (w *wireWriter) writeTaggedRanges(number int, ranges []logstore.Hole) {
+func (w *wireWriter) writeTaggedRanges(number int, ranges []logstore.CorruptRange) {
 	if len(ranges) > 0 {
 		w.beginTaggedField(number, 16*len(ranges))
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// This file tells the replication state of holes in the log, and does what state/damage.go decides.
+// This file tells the replication state of corrupt ranges in the log, and does what state/damage.go decides.
 
-// ReportDamage tells the replication state whether the log has a hole.
+// ReportDamage tells the replication state whether the log has a corrupt range.
 func (p *Partition) ReportDamage(now time.Time) {
 	if !p.Condition().IsCorrupt && p.log.Damage() == nil {
 		return
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if !p.owner.closed { // Look again under the lock, because the hole may have been repaired meanwhile.
+	if !p.owner.closed { // Look again under the lock, because the corrupt range may have been repaired meanwhile.
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 	}
 }
@@ -39,12 +39,12 @@ func (p *Partition) HandleReadError(now time.Time, err error) {
 	}
 }
 
-// CheckNotCorrupt returns a *logstore.DamagedError if the log has a hole. It is for requests whose answer
-// can be wrong although they do not read the hole: it may have had a marker or the first record of a time.
+// CheckNotCorrupt returns a *logstore.DamagedError if the log has a corrupt range. It is for requests whose answer
+// can be wrong although they do not read the corrupt range: it may have had a marker or the first record of a time.
 func (p *Partition) CheckNotCorrupt() error {
 	if p.Condition().IsCorrupt {
-		if hole := p.log.Damage(); hole != nil {
-			return hole
+		if corrupt := p.log.Damage(); corrupt != nil {
+			return corrupt
 		}
 	}
 	return nil

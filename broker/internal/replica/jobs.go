@@ -21,7 +21,7 @@ func (p *Partition) BeginRepair() (view *state.LeaderAndISR, ok bool) {
 }
 
 // FinishRepair tells the replication state the result, and returns state.Effects.OfferSalvage.
-func (p *Partition) FinishRepair(view *state.LeaderAndISR, holes []logstore.Hole, result repair.Result) (offerSalvage bool) {
+func (p *Partition) FinishRepair(view *state.LeaderAndISR, ranges []logstore.CorruptRange, result repair.Result) (offerSalvage bool) {
 	now := time.Now()
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -33,13 +33,13 @@ func (p *Partition) FinishRepair(view *state.LeaderAndISR, holes []logstore.Hole
 		p.abortSourceTxnsLocked(now) // One may have come back.
 	}
 	return p.stepStateMachineLocked(now, state.RepairAttempted{
-		LeaderEpoch: view.LeaderEpoch, Replicas: view.Replicas, Hole: state.OffsetRange{From: holes[0].From, To: holes[0].To}, Result: result,
+		LeaderEpoch: view.LeaderEpoch, Replicas: view.Replicas, FirstRange: state.OffsetRange{From: ranges[0].From, To: ranges[0].To}, Result: result,
 	}).OfferSalvage
 }
 
 // InstallSalvage installs a prepared salvage if the replica still leads in the epoch, and returns the ranges that are
 // lost now. The metadata must already have them.
-func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logstore.Hole, error) {
+func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logstore.CorruptRange, error) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if v := p.view.Load(); p.owner.closed || v.Role != state.Leader || v.LeaderEpoch != epoch {

@@ -76,7 +76,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		Damaged: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
 		Lacking: c.LacksRecords(), Purged: p.log.StartOffset() == p.log.EndOffset() && p.log.Size() > 0,
 	}
-	holes := append(p.log.Holes(), p.opt.losses.recentFrom(p.ID(), p.log.StartOffset())...)
+	ranges := append(p.log.CorruptRanges(), p.opt.losses.recentFrom(p.ID(), p.log.StartOffset())...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
 	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
 		epoch := p.log.EpochForOffset(end - 1)
@@ -85,7 +85,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		}
 		_, start := p.log.EndOffsetForEpoch(epoch - 1)
 		start = max(min(start, end-1), 0)
-		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: start, Unseen: end - p.log.EndOfSeenBatches(start, end, holes)})
+		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: start, Unseen: end - p.log.EndOfSeenBatches(start, end, ranges)})
 		end = start
 	}
 	return true

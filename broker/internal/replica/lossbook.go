@@ -16,27 +16,27 @@ type lossBook struct {
 	mu struct {
 		sync.Mutex
 
-		recent map[logreport.PartitionID][]logstore.Hole // Given up here since the broker has started.
+		recent map[logreport.PartitionID][]logstore.CorruptRange // Given up here since the broker has started.
 	}
 }
 
 func newLossBook() *lossBook {
 	b := new(lossBook)
 	b.stored.Store(new(map[logreport.PartitionID][]logreport.Loss))
-	b.mu.recent = map[logreport.PartitionID][]logstore.Hole{}
+	b.mu.recent = map[logreport.PartitionID][]logstore.CorruptRange{}
 	return b
 }
 
-func (b *lossBook) addRecent(id logreport.PartitionID, lost []logstore.Hole) {
+func (b *lossBook) addRecent(id logreport.PartitionID, lost []logstore.CorruptRange) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.recent[id] = append(b.mu.recent[id], lost...)
 }
 
-func (b *lossBook) recentFrom(id logreport.PartitionID, start int64) []logstore.Hole {
+func (b *lossBook) recentFrom(id logreport.PartitionID, start int64) []logstore.CorruptRange {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(b.mu.recent[id]), func(h logstore.Hole) bool { return h.To <= start })
+	return slices.DeleteFunc(slices.Clone(b.mu.recent[id]), func(h logstore.CorruptRange) bool { return h.To <= start })
 }
 
 // StoredLosses are ranges of offsets that leaders have given up, as the metadata has them.

@@ -38,8 +38,8 @@ func (m *Manager) HasUnreportedLoss() bool {
 	return slices.ContainsFunc(m.assignments(true), func(a assignment) bool { return a.dir == controller.LostDirID() })
 }
 
-// wouldForgetLoss reports whether a clean stop would hide a loss that the metadata does not show yet. A replica with a
-// hole needs the clean stop: the journal keeps the hole, which after a reboot could pass for the end of the synced bytes.
+// wouldForgetLoss reports whether a clean stop would hide a loss that the metadata does not show yet. A replica with a corrupt
+// range needs the clean stop: the journal keeps the corrupt range, which after a reboot could pass for the end of the synced bytes.
 func (m *Manager) wouldForgetLoss() bool {
 	return slices.ContainsFunc(m.assignments(true), func(a assignment) bool {
 		p, err := m.Partition(a.topic, a.number)

@@ -114,7 +114,7 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 }
 
 // LostSinceStartup returns the ranges that the replica has given up in this process, unless the log start offset has passed them.
-func (m *Manager) LostSinceStartup(p *Partition) []logstore.Hole {
+func (m *Manager) LostSinceStartup(p *Partition) []logstore.CorruptRange {
 	return m.opt.losses.recentFrom(p.ID(), p.log.StartOffset())
 }
 

@@ -255,8 +255,8 @@ func (m MirrorLog) CompactedEnd() int64 {
 	return m.Partition.log.CompactedOffset()
 }
 
-// HasHole reports whether damage has taken records that no replica has brought back so far.
-func (m MirrorLog) HasHole() bool { return m.Partition.CheckNotCorrupt() != nil }
+// HasCorruptRange reports whether damage has taken records that no replica has brought back so far.
+func (m MirrorLog) HasCorruptRange() bool { return m.Partition.CheckNotCorrupt() != nil }
 
 // LostEnd returns the offset after the last record that was given up as damaged under this link, or 0. A comparison
 // decides about earlier losses, because the source may lack the same records.

@@ -87,8 +87,8 @@ func TestRemovedReplicaKeepsWhatAnUncleanElectionHasDiscarded(t *testing.T) {
 }
 
 // The leader cannot tell whether epoch 1 has begun at offset 1 or 2.
-// No read has found the hole yet. The follower must not cut off its copy before the leader knows that it needs it.
-func TestLeaderLooksForAHoleBeforeItJudgesAFollower(t *testing.T) {
+// No read has found the corrupt range yet. The follower must not cut off its copy before the leader knows that it needs it.
+func TestLeaderLooksForACorruptRangeBeforeItJudgesAFollower(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a := c.homes[0]
 		mustProduce(t, a.partition(), "a")
@@ -115,8 +115,8 @@ func TestLeaderLooksForAHoleBeforeItJudgesAFollower(t *testing.T) {
 	})
 }
 
-// The second hole is in another segment. The follower ends before it, with an epoch that may have begun in the first.
-func TestLeaderJudgesNoFollowerByTheEpochsOfTwoHoles(t *testing.T) {
+// The second corrupt range is in another segment. The follower ends before it, with an epoch that may have begun in the first.
+func TestLeaderJudgesNoFollowerByTheEpochsOfTwoCorruptRanges(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a := c.homes[0]
 		p := a.partition()
@@ -146,13 +146,13 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfTwoHoles(t *testing.T) {
 		}
 		p.ReportDamage(time.Now())
 		res, err := reads.Fetch(p, time.Now(), reads.Request{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11}})
-		if res.Span.Release(); len(p.Log().Holes()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
-			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.Log().Holes(), err, res.Diverging)
+		if res.Span.Release(); len(p.Log().CorruptRanges()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
+			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.Log().CorruptRanges(), err, res.Diverging)
 		}
 	})
 }
 
-func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
+func TestLeaderJudgesNoFollowerByTheEpochsOfACorruptRange(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a := c.homes[0]
 		mustProduce(t, a.partition(), "a")

@@ -136,8 +136,8 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	case start <= end: // It has copied more than the leader that asked, or a crash has come before the checkpoint of its start.
 		return p.advanceLeaderStartLocked(now, min(start, p.log.HighWatermark()))
 	}
-	if hole := p.log.DamageFrom(end - 1); hole != nil { // It may have taken later records, and an empty log would not show that.
-		return hole
+	if corrupt := p.log.DamageFrom(end - 1); corrupt != nil { // It may have taken later records, and an empty log would not show that.
+		return corrupt
 	}
 	if err := p.Err(); err != nil {
 		return err

@@ -17,8 +17,8 @@ func (c *cluster) storeRestart() {
 	c.commitMetadata(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), ResourceName: fmt.Sprintf("-4.%x.0", id1), Name: "0", Value: new(`{"to":100}`)})
 }
 
-// The other replica is away, so the hole cannot be given up.
-func TestLeaderWithAHoleTakesTheRestart(t *testing.T) {
+// The other replica is away, so the corrupt range cannot be given up.
+func TestLeaderWithACorruptRangeTakesTheRestart(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		mustProduce(t, p, "damaged")

@@ -138,10 +138,10 @@ func (l *coordinatorLog) OnCommit(f func()) {
 	l.p.onCommit.Store(&l.onCommit)
 }
 
-// damageRetry is how often a coordinator tries to load a log whose hole another replica may fill.
+// damageRetry is how often a coordinator tries to load a log whose corrupt range another replica may fill.
 const damageRetry = time.Second
 
-// Replay implements coordinator.Log. At a hole it waits for a repair or a salvage, or until the coordinator
+// Replay implements coordinator.Log. At a corrupt range it waits for a repair or a salvage, or until the coordinator
 // resigns because another replica leads.
 func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	next, end := l.p.log.StartOffset(), l.p.log.EndOffset()

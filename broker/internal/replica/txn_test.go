@@ -98,8 +98,8 @@ func isAppendRejected(err error) bool {
 	return ok
 }
 
-// A hole in an open transaction may have been its abort marker. A commit marker would then bring the aborted records back.
-// It may also have been its commit marker, and the bucket would keep an abort for good.
+// A corrupt range in an open transaction may have been its abort marker. A commit marker would then bring the
+// aborted records back. It may also have been its commit marker, and the bucket would keep an abort for good.
 func TestMarkerWaitsForTheRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
@@ -130,7 +130,7 @@ func TestMarkerWaitsForTheRepair(t *testing.T) {
 	})
 }
 
-// A promoted topic has an open transaction of its source, with a hole.
+// A promoted topic has an open transaction of its source, with a corrupt range.
 func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)

@@ -8,7 +8,7 @@ const (
 	// Reports is a field of an AssignReplicasToDirs request. A broker describes its logs with it.
 	Reports tagged.Field[[]Report] = tagged.LogReport
 	// StepsAside is a field of a partition that an AssignReplicasToDirs request assigns to the lost directory. It says that the
-	// replica has not lost the end of its log. It has only a hole or a full disk.
+	// replica has not lost the end of its log. It has only a corrupt range or a full disk.
 	StepsAside tagged.Field[bool] = tagged.LogReport
 	// AskOffline is a field of a ListPartitionReassignments request. It asks for Offline.
 	AskOffline tagged.Field[Question] = tagged.LogReport
@@ -31,7 +31,7 @@ type Log struct {
 	HighWatermark int64 `json:"high_watermark,omitempty"`
 	// Epochs lists the newest leader epochs that have records in the log, the newest first.
 	Epochs []Epoch `json:"epochs,omitempty"`
-	// Damaged says that the log has a hole that waits for a repair, ends below the records that compaction has seen, or is Unverified.
+	// Damaged says that the log has a corrupt range that waits for a repair, ends below the records that compaction has seen, or is Unverified.
 	Damaged bool `json:"damaged,omitempty"`
 	// Unverified says that the disk has lost its journal, or a tiered log its producer snapshots. Nothing shows a loss of
 	// records, but the log counts as Damaged and Lacking.

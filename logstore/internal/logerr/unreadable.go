@@ -9,9 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
-// A file that cannot be read is not yet missing or damaged. The disk may come back, or the process may only lack a right or
-// a descriptor. So nothing is decided without such a file. Only the bytes of a data file become a hole, because other
-// replicas can fill that, and they are read once more before they are given up.
+// A file that cannot be read is not yet missing or damaged. The disk may come back, or the process may only
+// lack a right or a descriptor. So nothing is decided without such a file. Only the bytes of a data file become
+// a corrupt range, because other replicas can fill that, and they are read once more before they are given up.
 
 // IfUnreadable returns an error if the system has refused to read an existing file. It returns nil for a missing file,
 // and for an error about the content.

@@ -40,13 +40,13 @@ type Loader struct {
 	MayBeCompacted    bool
 	// NeedsReindex reports whether the indexes of a segment without a seal must be derived again. It may be nil.
 	NeedsReindex func(*segment.Segment) bool
-	// AllowsNoHoles makes any invalid batch end the log. It is for the metadata log, whose owner keeps copies itself.
-	AllowsNoHoles bool
+	// AllowsNoCorruption makes any invalid batch end the log. It is for the metadata log, whose owner keeps copies itself.
+	AllowsNoCorruption bool
 	// Rules has what the journal has announced about batches behind the seals. Recover sets the other fields.
 	Rules segment.Rules
 
 	// Keep copies bytes that are about to be removed, and returns the path of the copy or "".
-	Keep func(*segment.Segment, segment.Hole) string
+	Keep func(*segment.Segment, segment.CorruptRange) string
 	// OnKept is told the name of a whole file that was quarantined.
 	OnKept func(name string)
 	// Drop durably removes the given segments from the end of the log.
@@ -91,7 +91,7 @@ func (ld *Loader) Recover(segs []*segment.Segment) (_ []*segment.Segment, scanne
 			return nil, nil, err
 		}
 		// An adoption believes a durable transaction index, unless that of a missing file would be needed, too.
-		if errors.Is(reason, errInvalidEnd) && end.Reason == "" && !slices.ContainsFunc(seg.Holes(), func(h segment.Hole) bool { return h.SizeBytes == 0 }) {
+		if errors.Is(reason, errInvalidEnd) && end.Reason == "" && !slices.ContainsFunc(seg.CorruptRanges(), func(h segment.CorruptRange) bool { return h.SizeBytes == 0 }) {
 			seal.Txns = seg.KnownTxns(rules.End)
 		}
 		scanned = append(scanned, Scanned{seg, seal.Txns})
@@ -126,7 +126,7 @@ func (ld *Loader) sealOf(base int64) segment.Seal {
 
 // tornFrom returns the value of segment.Rules.TornFrom.
 func (ld *Loader) tornFrom() int64 {
-	if ld.AllowsNoHoles {
+	if ld.AllowsNoCorruption {
 		return 0
 	} else if !ld.MayHaveLostWrites {
 		return math.MaxInt64
@@ -142,7 +142,7 @@ func (ld *Loader) tornFrom() int64 {
 
 func (ld *Loader) rulesFor(segs []*segment.Segment, i int, tornFrom int64) segment.Rules {
 	rules := ld.Rules
-	rules.End, rules.TornFrom, rules.IgnoresNext = math.MaxInt64, tornFrom, ld.AllowsNoHoles
+	rules.End, rules.TornFrom, rules.IgnoresNext = math.MaxInt64, tornFrom, ld.AllowsNoCorruption
 	if i+1 == len(segs) {
 		return rules
 	}
@@ -201,7 +201,7 @@ func (ld *Loader) check(segs []*segment.Segment, i int, rules segment.Rules) (is
 		return false, errInvalidEnd, err
 	}
 	seg.TrustUnsealed()
-	return seg.Size() == 0 && !ld.AllowsNoHoles, nil, nil
+	return seg.Size() == 0 && !ld.AllowsNoCorruption, nil, nil
 }
 
 func endsEarly(end int64, rules segment.Rules) (bool, error) {
@@ -216,7 +216,7 @@ func (ld *Loader) cut(segs []*segment.Segment, end segment.InvalidEnd) error {
 	seg, later := segs[0], segs[1:]
 	ld.Logger.Warn("log truncated at the first invalid batch", slog.String("dir", ld.Dir.Path()),
 		slog.Int64("cut_bytes", end.SizeBytes), slog.Int("segments_removed", len(later)), slog.String("reason", end.Reason))
-	if !ld.AllowsNoHoles {
+	if !ld.AllowsNoCorruption {
 		if !end.IsTorn && !ld.IsClean && !ld.MayHaveLostWrites {
 			ld.OnLostEnd()
 		}
@@ -233,12 +233,12 @@ func (ld *Loader) cut(segs []*segment.Segment, end segment.InvalidEnd) error {
 
 // keepEnd keeps what cut removes. It was not known to be synced, but it may be old, and the invalid bytes may be a bad sector.
 func (ld *Loader) keepEnd(segs []*segment.Segment, end segment.InvalidEnd) error {
-	hasBatches, err := segs[0].HasBatchesIn(end.Hole)
+	hasBatches, err := segs[0].HasBatchesIn(end.CorruptRange)
 	if err != nil {
 		return err
 	}
 	if hasBatches || !end.IsTorn && !ld.MayHaveLostWrites {
-		ld.logKept(ld.Keep(segs[0], end.Hole))
+		ld.logKept(ld.Keep(segs[0], end.CorruptRange))
 	}
 	for i := len(segs) - 1; i > 0; i-- {
 		if segs[i].Size() > 0 {

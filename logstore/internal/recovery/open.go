@@ -77,8 +77,8 @@ func (ld *Loader) quarantineForeignSegments() (changed bool, _ error) {
 	return changed, nil
 }
 
-// createMissingSegments puts an empty file in the place of each missing one. Recover then finds its hole. Without it, the log start
-// offset would rise, or a gap would pass for the work of compaction.
+// createMissingSegments puts an empty file in the place of each missing one. Recover then finds its corrupt
+// range. Without it, the log start offset would rise, or a gap would pass for the work of compaction.
 func (ld *Loader) createMissingSegments() (changed bool, _ error) {
 	if bases := ld.Listing.Bases; len(ld.Seals) == 0 && len(bases) > 0 {
 		if start := max(ld.Start, ld.FirstEpochStart); start < bases[0] {

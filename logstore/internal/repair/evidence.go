@@ -34,7 +34,7 @@ const (
 )
 
 // Keep copies the bytes of a corrupt range to a file of their own, and returns its path. It only logs a failure, and returns "".
-func (e Evidence) Keep(seg *segment.Segment, h segment.Hole) (path string) {
+func (e Evidence) Keep(seg *segment.Segment, h segment.CorruptRange) (path string) {
 	name := recovery.KeptName(seg.BaseOffset(), h.Position)
 	f, err := e.log.SegmentDir().Open(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY)
 	if err == nil {

@@ -25,10 +25,10 @@ type RefillLog interface {
 	BeginJob() bool
 	EndJob()
 	// ReopenLocked runs a function that takes h out of the corrupt ranges of a segment, and keeps readers away meanwhile.
-	ReopenLocked(seg *segment.Segment, h segment.Hole, reopen func() error) error
+	ReopenLocked(seg *segment.Segment, h segment.CorruptRange, reopen func() error) error
 	// OverwriteLocked is ReopenLocked for a function that writes the batches of h. It also derives again what the range
 	// has kept from being derived.
-	OverwriteLocked(seg *segment.Segment, h segment.Hole, write func() error) error
+	OverwriteLocked(seg *segment.Segment, h segment.CorruptRange, write func() error) error
 }
 
 // Refiller brings back the batches of corrupt ranges. Any goroutine may use it.
@@ -41,7 +41,7 @@ type Refiller struct {
 func NewRefiller(log RefillLog, evidence Evidence) Refiller { return Refiller{log, evidence} }
 
 // Refill repairs a range with the batches of another replica, if they match the recorded sums; see logstore.Log.Refill.
-func (r Refiller) Refill(h segment.Hole, batches iter.Seq2[[]byte, error]) error {
+func (r Refiller) Refill(h segment.CorruptRange, batches iter.Seq2[[]byte, error]) error {
 	if !r.log.BeginJob() {
 		return logerr.ErrStale
 	}
@@ -80,7 +80,7 @@ func (r Refiller) Refill(h segment.Hole, batches iter.Seq2[[]byte, error]) error
 }
 
 // Chunks returns the parts of a corrupt range that Refill can repair one by one.
-func (r Refiller) Chunks(h segment.Hole) []segment.Hole {
+func (r Refiller) Chunks(h segment.CorruptRange) []segment.CorruptRange {
 	seg, h := r.find(h)
 	if seg == nil {
 		return nil
@@ -89,15 +89,15 @@ func (r Refiller) Chunks(h segment.Hole) []segment.Hole {
 }
 
 // find returns the segment that has a range from Verifier.Ranges or Chunks, or nil. It also returns the range as it was before verify.Clip.
-func (r Refiller) find(h segment.Hole) (*segment.Segment, segment.Hole) {
+func (r Refiller) find(h segment.CorruptRange) (*segment.Segment, segment.CorruptRange) {
 	list := r.log.List()
 	seg := list.Segments[list.IndexOf(h.From)]
-	i := slices.IndexFunc(seg.Holes(), h.IsWithin)
+	i := slices.IndexFunc(seg.CorruptRanges(), h.IsWithin)
 	if i < 0 {
 		return nil, h
 	}
 	if h.From == list.Start {
-		for _, chunk := range seg.Chunks(seg.Holes()[i]) {
+		for _, chunk := range seg.Chunks(seg.CorruptRanges()[i]) {
 			if chunk.Position == h.Position {
 				h.From = min(h.From, chunk.From)
 			}
@@ -110,7 +110,7 @@ func (r Refiller) find(h segment.Hole) (*segment.Segment, segment.Hole) {
 // the whole disk is away.
 func (r Refiller) Reread() error {
 	for _, seg := range r.log.List().Segments {
-		for _, h := range seg.Holes() {
+		for _, h := range seg.CorruptRanges() {
 			if !h.Unreadable {
 				continue
 			}
@@ -127,7 +127,7 @@ func (r Refiller) Reread() error {
 	return nil
 }
 
-func (r Refiller) rereadChunk(seg *segment.Segment, chunk segment.Hole) error {
+func (r Refiller) rereadChunk(seg *segment.Segment, chunk segment.CorruptRange) error {
 	version := seg.Version()
 	left, err := seg.Reread(chunk)
 	if errors.Is(err, syscall.EIO) {
@@ -143,5 +143,5 @@ func (r Refiller) rereadChunk(seg *segment.Segment, chunk segment.Hole) error {
 	if len(left) == 0 {
 		r.log.Logger().LogAttrs(context.Background(), slog.LevelWarn, "records can be read again; check the disk", verify.Attrs(seg, chunk)...)
 	}
-	return r.log.ReopenLocked(seg, chunk, func() error { seg.ReplaceHole(chunk, left); return nil })
+	return r.log.ReopenLocked(seg, chunk, func() error { seg.ReplaceCorruptRange(chunk, left); return nil })
 }

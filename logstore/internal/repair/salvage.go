@@ -41,7 +41,7 @@ type SalvageLog interface {
 	RollLocked() error
 	FlushClosedSegments() error
 	// QuarantineLocked durably copies the bytes of a corrupt range. Most of its batches are usually valid.
-	QuarantineLocked(*segment.Segment, segment.Hole) (*quarantine.Keeper, error)
+	QuarantineLocked(*segment.Segment, segment.CorruptRange) (*quarantine.Keeper, error)
 	// FinishLocked makes a replacement durable, and derives again what its corrupt ranges have kept from being derived.
 	// An error fails the log.
 	FinishLocked() error
@@ -71,14 +71,14 @@ type SalvageSnapshot interface {
 // Only one goroutine may use a Salvage. The log serves readers and its writer meanwhile.
 type Salvage struct {
 	// Ranges has all corrupt ranges of the log, ascending.
-	Ranges []segment.Hole
+	Ranges []segment.CorruptRange
 
 	log       SalvageLog
 	snapshot  SalvageSnapshot
 	list      segment.List // Of the snapshot.
 	plan      salvage.Plan
 	old       *segment.Segment
-	oldRanges []segment.Hole
+	oldRanges []segment.CorruptRange
 	fresh     *segment.Segment // Nil unless Prepare has begun, and Install has not taken it.
 	hasJob    bool
 }
@@ -142,7 +142,7 @@ func (s *Salvage) captureState(f *salvage.Facts) (first int, _ error) {
 		return 0, nil
 	}
 	s.old = s.list.Segments[s.list.IndexOf(s.Ranges[len(s.Ranges)-1].From)]
-	s.oldRanges = s.old.Holes()
+	s.oldRanges = s.old.CorruptRanges()
 	if !l.MayBeCompacted() { // Otherwise a later snapshot may have a transaction whose records and marker are removed.
 		first = s.list.IndexOf(s.Ranges[0].From)
 	}
@@ -264,17 +264,17 @@ func (s *Salvage) substitutes(base, end int64) (batches []batch.Batch) {
 // Install replaces the segment, and returns the ranges that are now lost. It does so in the way of a compaction, so that
 // after a crash both Moldau and Apache Kafka find the old segment or the new one. After an error other than a
 // *LogFailedError the log is unchanged.
-func (s *Salvage) Install() (lost []segment.Hole, err error) {
+func (s *Salvage) Install() (lost []segment.CorruptRange, err error) {
 	l := s.log
 	l.Lock()
 	defer l.Unlock()
 	if err := l.CheckWritableLocked(); err != nil {
 		return nil, err
 	}
-	if s.snapshot.IsOvertaken(s.old) || !slices.Equal(s.oldRanges, s.old.Holes()) || s.fresh.CheckFileSizes() != nil {
+	if s.snapshot.IsOvertaken(s.old) || !slices.Equal(s.oldRanges, s.old.CorruptRanges()) || s.fresh.CheckFileSizes() != nil {
 		return nil, logerr.ErrStale
 	}
-	lost = slices.DeleteFunc(slices.Clone(s.Ranges), func(h segment.Hole) bool { return h.From < s.old.BaseOffset() })
+	lost = slices.DeleteFunc(slices.Clone(s.Ranges), func(h segment.CorruptRange) bool { return h.From < s.old.BaseOffset() })
 	for _, h := range lost {
 		if h.SizeBytes == 0 {
 			continue

@@ -98,8 +98,8 @@ func (s Scrubber) scrubSegment(snapshot ScrubSnapshot, i int) error {
 	case len(found.Faults) > 0:
 		s.log.Verifier().MarkForRewrite(seg, errors.Join(found.Faults...))
 	}
-	if len(found.Holes) > 0 {
-		return s.confirm(snapshot, i, found.Holes, version)
+	if len(found.CorruptRanges) > 0 {
+		return s.confirm(snapshot, i, found.CorruptRanges, version)
 	}
 	if wrongEpochAt >= 0 { // The sums prove the batches, so an adoption has believed a wrong list.
 		_, err = s.log.CorrectEpochsAt(wrongEpochAt)
@@ -109,19 +109,19 @@ func (s Scrubber) scrubSegment(snapshot ScrubSnapshot, i int) error {
 
 // confirm looks at what the scrub has found on the disk through the page cache. If that still has the batches, they are written
 // back, and need not be copied or given up.
-func (s Scrubber) confirm(snapshot ScrubSnapshot, i int, ranges []segment.Hole, version uint32) error {
+func (s Scrubber) confirm(snapshot ScrubSnapshot, i int, ranges []segment.CorruptRange, version uint32) error {
 	list := snapshot.List()
 	seg := list.Segments[i]
 	switch err := s.log.Verifier().At(list).Segment(i, seg.BaseOffset(), list.SizeOf(i)); {
 	case errors.Is(err, syscall.EIO):
-		s.log.Verifier().Report(seg, seg.RecordHoles(asUnreadable(ranges), version))
+		s.log.Verifier().Report(seg, seg.RecordCorruptRanges(asUnreadable(ranges), version))
 	case err != nil && !errors.Is(err, verify.ErrNewRange):
 		return err
 	}
 	s.log.Lock()
 	defer s.log.Unlock()
 	for _, h := range ranges {
-		if !snapshot.IsCurrent(seg) || h.SizeBytes == 0 || slices.ContainsFunc(seg.Holes(), h.IsWithin) {
+		if !snapshot.IsCurrent(seg) || h.SizeBytes == 0 || slices.ContainsFunc(seg.CorruptRanges(), h.IsWithin) {
 			continue
 		}
 		s.log.Logger().LogAttrs(context.Background(), slog.LevelWarn, "a segment has a fault that costs no records, and is written again; check the disk", verify.Attrs(seg, h)...)
@@ -179,7 +179,7 @@ func (s Scrubber) scrubSnapshots() error {
 	})
 }
 
-func asUnreadable(ranges []segment.Hole) []segment.Hole {
+func asUnreadable(ranges []segment.CorruptRange) []segment.CorruptRange {
 	ranges = slices.Clone(ranges)
 	for i := range ranges {
 		ranges[i].Reason, ranges[i].Unreadable = "the disk could not read these bytes", true

@@ -15,11 +15,11 @@ import (
 // batches without looking at them, so the other bytes get one check before they are first sent.
 type checkedBytes struct {
 	trustedFrom  atomic.Int64 // The bytes from this position on need no check.
-	lacksEntries atomic.Bool  // The indexes were built while the segment had holes.
+	lacksEntries atomic.Bool  // The indexes were built while the segment had corrupt ranges.
 	rewrite      atomic.Bool  // See MarkForRewrite.
 	newestFits   atomic.Bool  // See IsOlderThan.
 
-	sync.Mutex                // Also orders the changes of the holes.
+	sync.Mutex                // Also orders the changes of the corrupt ranges.
 	ranges      []byteRange   // Checked bytes below trustedFrom; ascending and apart.
 	truncations atomic.Uint32 // Counts truncations.
 }
@@ -73,9 +73,9 @@ func (s *Segment) Version() uint32 {
 	return s.mu.version
 }
 
-// Verify checks the chunks from the one with an offset to the one that has the byte before the position stop. It records and returns
-// the holes that were not known. size is the size of the data to which the rules apply; they matter only for batches without sums.
-func (s *Segment) Verify(offset, stop, size int64, rules Rules) (found []Hole, err error) {
+// Verify checks the chunks from the one with an offset to the one that has the byte before the position stop. It records and returns the
+// corrupt ranges that were not known. size is the size of the data to which the rules apply; they matter only for batches without sums.
+func (s *Segment) Verify(offset, stop, size int64, rules Rules) (found []CorruptRange, err error) {
 	version, end := s.Version(), s.summed()
 	if s.NeedsAdoption() && stop >= end.Position {
 		if isValid, err := s.surveyFrom(offset, end, stop, size, rules); err != nil {
@@ -90,10 +90,10 @@ func (s *Segment) Verify(offset, stop, size int64, rules Rules) (found []Hole, e
 		return nil, nil
 	}
 	marks := s.marksAround(offset, stop, end)
-	holes, missed, err := s.compare(marks, s.Holes())
-	if len(holes) > 0 { // Only the whole segment shows whether the batches are wrong, or the marks.
+	ranges, missed, err := s.compare(marks, s.CorruptRanges())
+	if len(ranges) > 0 { // Only the whole segment shows whether the batches are wrong, or the marks.
 		marks = s.marksAround(s.BaseOffset(), end.Position, end)
-		holes, missed, err = s.compare(marks, s.Holes())
+		ranges, missed, err = s.compare(marks, s.CorruptRanges())
 	}
 	if err != nil || s.Version() != version {
 		return nil, err
@@ -101,13 +101,13 @@ func (s *Segment) Verify(offset, stop, size int64, rules Rules) (found []Hole, e
 	if missed {
 		s.MarkForRewrite()
 	}
-	found = s.RecordHoles(holes, version)
+	found = s.RecordCorruptRanges(ranges, version)
 	s.checks.add(byteRange{marks[0].Position, marks[len(marks)-1].Position})
 	return found, nil
 }
 
-// compare returns the holes between the first and the last of some marks, apart from the known ones; see scanner.compare.
-func (s *Segment) compare(marks []Mark, known []Hole) (holes []Hole, missed bool, err error) {
+// compare returns the corrupt ranges between the first and the last of some marks, apart from the known ones; see scanner.compare.
+func (s *Segment) compare(marks []Mark, known []CorruptRange) (ranges []CorruptRange, missed bool, err error) {
 	f, err := s.data().Pin(false)
 	if err != nil {
 		return nil, false, err
@@ -117,7 +117,7 @@ func (s *Segment) compare(marks []Mark, known []Hole) (holes []Hole, missed bool
 	defer c.close()
 	c.known = known
 	missed, err = c.compare(marks[1:])
-	return c.holes, missed, err
+	return c.corruptRanges, missed, err
 }
 
 // surveyFrom reports whether the batches without sums are valid, from the one with an offset up to the position stop. They begin at the
@@ -137,7 +137,7 @@ func (s *Segment) surveyFrom(offset int64, summed Mark, stop, size int64, rules 
 	c.at.Position, c.r.ahead = max(start, summed.Position), stop+batch.HeaderLen
 	start = c.at.Position
 	invalid, err := c.survey(stop, size, rules)
-	if isValid = invalid == nil && err == nil && len(c.holes) == 0; isValid {
+	if isValid = invalid == nil && err == nil && len(c.corruptRanges) == 0; isValid {
 		s.checks.add(byteRange{start, stop})
 	}
 	return isValid, err
@@ -148,18 +148,18 @@ func (s *Segment) HasValidEnd(rules Rules) (bool, error) {
 	return s.surveyFrom(math.MaxInt64, s.origin(), s.Size(), s.Size(), rules)
 }
 
-// Reread returns what is left of a hole if its bytes are read again. It records nothing.
-func (s *Segment) Reread(h Hole) ([]Hole, error) {
+// Reread returns what is left of a corrupt range if its bytes are read again. It records nothing.
+func (s *Segment) Reread(h CorruptRange) ([]CorruptRange, error) {
 	marks := []Mark{h.start()}
 	for _, chunk := range s.Chunks(h) {
 		marks = append(marks, chunk.end())
 	}
-	holes, _, err := s.compare(marks, nil)
-	return holes, err
+	ranges, _, err := s.compare(marks, nil)
+	return ranges, err
 }
 
-// ReadHoles returns the holes in the first size bytes of a file without sums, whose offsets are below end. It records nothing.
-func (s *Segment) ReadHoles(size, end int64) ([]Hole, error) {
+// ReadCorruptRanges returns the corrupt ranges in the first size bytes of a file without sums, whose offsets are below end. It records nothing.
+func (s *Segment) ReadCorruptRanges(size, end int64) ([]CorruptRange, error) {
 	f, err := s.data().Pin(false)
 	if err != nil {
 		return nil, err
@@ -168,33 +168,35 @@ func (s *Segment) ReadHoles(size, end int64) ([]Hole, error) {
 	c := s.newScanner(f, s.origin(), size)
 	defer c.close()
 	_, err = c.survey(size, size, RulesUpTo(end))
-	return c.holes, err
+	return c.corruptRanges, err
 }
 
-// RecordHoles records the holes that a scan has found, and returns those that were not known. It records nothing if
-// the result of Version is no longer version.
-func (s *Segment) RecordHoles(scanned []Hole, version uint32) (found []Hole) {
+// RecordCorruptRanges records the corrupt ranges that a scan has found, and returns those that were
+// not known. It records nothing if the result of Version is no longer version.
+func (s *Segment) RecordCorruptRanges(scanned []CorruptRange, version uint32) (found []CorruptRange) {
 	s.checks.Lock()
 	defer s.checks.Unlock()
 	if s.Version() != version {
 		return nil
 	}
-	holes := slices.Clone(s.Holes())
+	ranges := slices.Clone(s.CorruptRanges())
 	for _, h := range scanned {
-		if !slices.ContainsFunc(holes, h.IsWithin) {
-			holes = append(slices.DeleteFunc(holes, func(known Hole) bool { return known.IsWithin(h) }), h)
+		if !slices.ContainsFunc(ranges, h.IsWithin) {
+			ranges = append(slices.DeleteFunc(ranges, func(known CorruptRange) bool { return known.IsWithin(h) }), h)
 			found = append(found, h)
 		}
 	}
-	slices.SortFunc(holes, func(a, b Hole) int { return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.From, b.From)) })
-	s.setHoles(holes)
+	slices.SortFunc(ranges, func(a, b CorruptRange) int {
+		return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.From, b.From))
+	})
+	s.setCorruptRanges(ranges)
 	return found
 }
 
 // Matches reports whether the data file has exactly the batches that lead to a mark.
 func (s *Segment) Matches(end Mark) (bool, error) {
-	holes, _, err := s.compare([]Mark{s.origin(), end}, nil)
-	return s.Size() == end.Position && len(holes) == 0 && err == nil, err
+	ranges, _, err := s.compare([]Mark{s.origin(), end}, nil)
+	return s.Size() == end.Position && len(ranges) == 0 && err == nil, err
 }
 
 // IsValid reports whether a data file without sums has only valid batches. end is the offset after the last valid one.
@@ -207,11 +209,11 @@ func (s *Segment) IsValid() (end int64, isValid bool, _ error) {
 	c := s.newScanner(f, s.origin(), s.Size())
 	defer c.close()
 	invalid, err := c.survey(s.Size(), s.Size(), RulesUpTo(math.MaxInt64))
-	return c.at.Offset, invalid == nil && len(c.holes) == 0, err
+	return c.at.Offset, invalid == nil && len(c.corruptRanges) == 0, err
 }
 
-// HasBatchesIn reports whether a batch with a valid checksum is among the bytes of a hole.
-func (s *Segment) HasBatchesIn(h Hole) (bool, error) {
+// HasBatchesIn reports whether a batch with a valid checksum is among the bytes of a corrupt range.
+func (s *Segment) HasBatchesIn(h CorruptRange) (bool, error) {
 	f, err := s.data().Pin(false)
 	if err != nil {
 		return false, err

@@ -96,7 +96,7 @@ func FuzzRecoverSegment(f *testing.F) {
 			}
 		}
 		again, err := s.Recover(s.summed(), s.origin(), rules)
-		if again.SizeBytes != 0 || len(s.Holes()) > 0 || err != nil {
+		if again.SizeBytes != 0 || len(s.CorruptRanges()) > 0 || err != nil {
 			t.Fatalf("a second scan found %+v, %v", again, err)
 		}
 	})

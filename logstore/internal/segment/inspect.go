@@ -30,9 +30,9 @@ func (s *Segment) Expect(sealed Mark) { s.mu.summed = sealed }
 
 // Inspection is what an Inspector has found.
 type Inspection struct {
-	Holes []Hole // Apart from those that the segment knows. The To of a hole at the end of the file may be Rules.End.
-	End   int64  // Offset after the last valid batch.
-	// Faults describe wrong offset and time indexes. They are not judged if there are holes.
+	CorruptRanges []CorruptRange // Apart from those that the segment knows. The To of a corrupt range at the end of the file may be Rules.End.
+	End           int64          // Offset after the last valid batch.
+	// Faults describe wrong offset and time indexes. They are not judged if there are corrupt ranges.
 	Faults []error
 }
 
@@ -55,7 +55,7 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	c := s.newScanner(f, s.origin(), max(in.Size, summed.Position))
 	defer c.close()
 	end := s.BaseOffset()
-	c.known, c.visit = s.Holes(), func(b batch.Batch, pos int64) error {
+	c.known, c.visit = s.CorruptRanges(), func(b batch.Batch, pos int64) error {
 		if pos >= in.Size { // It was appended after the indexes were read.
 			return nil
 		}
@@ -69,11 +69,11 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	if err == nil && s.NeedsAdoption() {
 		var invalid error
 		if invalid, err = c.survey(in.Size, in.Size, in.Rules); invalid != nil {
-			c.holes = append(c.holes, newHole(c.at, c.at.SkipTo(in.Size, in.Rules.End), describe(invalid)))
+			c.corruptRanges = append(c.corruptRanges, newCorruptRange(c.at, c.at.SkipTo(in.Size, in.Rules.End), describe(invalid)))
 		}
 	}
-	found := Inspection{Holes: c.holes, End: end}
-	if err != nil || len(c.holes)+len(c.known) > 0 {
+	found := Inspection{CorruptRanges: c.corruptRanges, End: end}
+	if err != nil || len(c.corruptRanges)+len(c.known) > 0 {
 		return found, err
 	}
 	if !s.NeedsAdoption() && (missed || max(len(marks)-1, 0) < len(c.marks)) {

@@ -273,7 +273,7 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err
 	}
-	if w.s.endOfHoleAt(pos) != pos {
+	if w.s.endOfCorruptRangeAt(pos) != pos {
 		return nil, &CorruptBatchError{w.s.DataFilePath(), pos, "found damaged by a scan"}
 	}
 	h, err := w.s.headerAt(w, pos, w.limit)
@@ -291,7 +291,7 @@ func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next i
 		return 0, w.err
 	}
 	// A wrong length of the last batch may have led here, past the start of an intact one.
-	if w.lastAt < pos && w.lastAt+w.lastBatchBytes == pos && w.s.endOfHoleAt(pos) == pos {
+	if w.lastAt < pos && w.lastAt+w.lastBatchBytes == pos && w.s.endOfCorruptRangeAt(pos) == pos {
 		if next, err := w.s.skipDamagedRange(w.f, w.lastAt, w.limit, from, why); err == nil && next < pos {
 			return next, nil
 		}

@@ -10,15 +10,15 @@ import (
 
 // InvalidEnd describes the bytes with which a recovered segment ends the log. The zero value means that there are none.
 type InvalidEnd struct {
-	Hole // Its To is unknown. It has no bytes if only batches are missing.
+	CorruptRange // Its To is unknown. It has no bytes if only batches are missing.
 
 	// IsTorn says that the bytes are the beginning of one batch, which is all that a killed process can leave.
 	IsTorn bool
 }
 
-// Recover reads a segment that Open has returned. It compares the batches up to the mark "sealed" with their sums, and checks the later
-// ones by the rules. The segment then has its holes and its sums, and ends before any invalid end. synced is the end of the batches
-// that are known to be durable.
+// Recover reads a segment that Open has returned. It compares the batches up to the mark "sealed" with
+// their sums, and checks the later ones by the rules. The segment then has its corrupt ranges and its
+// sums, and ends before any invalid end. synced is the end of the batches that are known to be durable.
 //
 // Recover changes no batch. The caller must call CutInvalidEnd if there is one, and then Reindex.
 func (s *Segment) Recover(sealed, synced Mark, rules Rules) (end InvalidEnd, _ error) {
@@ -38,14 +38,14 @@ func (s *Segment) Recover(sealed, synced Mark, rules Rules) (end InvalidEnd, _ e
 		return end, err
 	}
 	if invalid != nil {
-		end.Hole = newHole(c.at, Mark{Position: size, Offset: c.at.Offset}, describe(invalid))
+		end.CorruptRange = newCorruptRange(c.at, Mark{Position: size, Offset: c.at.Offset}, describe(invalid))
 		head, _ := c.r.bytesAt(end.Position, min(batch.HeaderLen, end.SizeBytes))
 		b := batch.Batch(head)
 		end.IsTorn = len(b) < batch.HeaderLen || (b.Magic() == batch.Magic || batch.IsOldMessage(b)) && int64(b.Size()) > end.SizeBytes
 	}
 	s.size.Store(c.at.Position)
 	s.checks.trustedFrom.Store(0)
-	s.setHoles(c.holes)
+	s.setCorruptRanges(c.corruptRanges)
 	s.mu.summed, s.mu.synced, s.mu.needsAdoption = c.at, synced, false
 	return end, s.replaceSums(c.marks)
 }
@@ -79,14 +79,14 @@ func (s *Segment) replaceSums(marks []Mark) error {
 	return x.file.Delete()
 }
 
-// Reindex builds the offset index and the time index again, in memory. It passes each batch outside the holes to visit: a control
-// batch whole, and of the others only the header. The caller must then make its readers stale, and call StoreIndexes.
+// Reindex builds the offset index and the time index again, in memory. It passes each batch outside the corrupt ranges to visit:
+// a control batch whole, and of the others only the header. The caller must then make its readers stale, and call StoreIndexes.
 func (s *Segment) Reindex(visit func(batch.Batch) error) error {
 	fresh, size := New(s.dir, s.BaseOffset(), "", int64(s.interval), time.Time{}), s.Size()
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
 	for pos := int64(0); pos < size; {
-		if next := s.endOfHoleAt(pos); next != pos {
+		if next := s.endOfCorruptRangeAt(pos); next != pos {
 			pos = next
 			continue
 		}
@@ -111,7 +111,7 @@ func (s *Segment) Reindex(visit func(batch.Batch) error) error {
 	s.sinceEntry, s.lastTime, s.knowsLastTime, s.knowsFirstTime = fresh.sinceEntry, fresh.lastTime, true, false
 	s.setMaxTimestamp(fresh.mu.maxTS, fresh.mu.maxOff)
 	s.setState(filesOpen)
-	s.checks.lacksEntries.Store(len(s.Holes()) > 0)
+	s.checks.lacksEntries.Store(len(s.CorruptRanges()) > 0)
 	s.checks.rewrite.Store(false)
 	return nil
 }
@@ -124,9 +124,9 @@ func (s *Segment) StoreIndexes() error {
 	return s.FinalizeIndexes()
 }
 
-// Adopt makes the sums of the next maxBytes of a segment that needs adoption, and returns the holes among them. size is the size of
-// the data to which the rules apply. Any goroutine may call it.
-func (s *Segment) Adopt(maxBytes, size int64, rules Rules) ([]Hole, error) {
+// Adopt makes the sums of the next maxBytes of a segment that needs adoption, and returns the corrupt
+// ranges among them. size is the size of the data to which the rules apply. Any goroutine may call it.
+func (s *Segment) Adopt(maxBytes, size int64, rules Rules) ([]CorruptRange, error) {
 	s.mu.Lock()
 	from, version, isNeeded := s.mu.summed, s.mu.version, s.mu.needsAdoption
 	s.mu.Unlock()
@@ -150,7 +150,7 @@ func (s *Segment) Adopt(maxBytes, size int64, rules Rules) ([]Hole, error) {
 }
 
 // commitAdoption takes the result of a scan that began at a mark, unless the segment has changed meanwhile.
-func (s *Segment) commitAdoption(c *scanner, from Mark, version uint32) ([]Hole, error) {
+func (s *Segment) commitAdoption(c *scanner, from Mark, version uint32) ([]CorruptRange, error) {
 	x := &s.sums
 	x.turn.Lock()
 	defer x.turn.Unlock()
@@ -169,7 +169,7 @@ func (s *Segment) commitAdoption(c *scanner, from Mark, version uint32) ([]Hole,
 			x.addMark(m)
 		}
 	}
-	found := s.RecordHoles(c.holes, version)
+	found := s.RecordCorruptRanges(c.corruptRanges, version)
 	s.checks.add(byteRange{from.Position, c.at.Position})
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,12 +9,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// ErrMismatch means that the batches for a hole are not those that were lost there.
+// ErrMismatch means that the batches for a corrupt range are not those that were lost there.
 var ErrMismatch = errors.New("the batches do not match the recorded checksum of the corrupt range")
 
-// Collect writes the batches for a hole to w. It returns ErrMismatch unless they are exactly the lost ones. Each element of batches has
-// stored batches in ascending order, of which the last may be cut off. Batches that end before the hole are skipped.
-func (h Hole) Collect(w io.Writer, batches iter.Seq2[[]byte, error]) error {
+// Collect writes the batches for a corrupt range to w. It returns ErrMismatch unless they are exactly the lost ones. Each element of
+// batches has stored batches in ascending order, of which the last may be cut off. Batches that end before the corrupt range are skipped.
+func (h CorruptRange) Collect(w io.Writer, batches iter.Seq2[[]byte, error]) error {
 	at, end := h.start(), h.end()
 	for rest, err := range batches {
 		if err != nil {
@@ -43,9 +43,9 @@ func (h Hole) Collect(w io.Writer, batches iter.Seq2[[]byte, error]) error {
 	return ErrMismatch
 }
 
-// Refill durably writes the bytes that Collect has accepted to their place, and removes them from the holes. Only the goroutine that
-// writes the log may call it.
-func (s *Segment) Refill(h Hole, collected io.Reader) error {
+// Refill durably writes the bytes that Collect has accepted to their place, and removes them from the
+// corrupt ranges. Only the goroutine that writes the log may call it.
+func (s *Segment) Refill(h CorruptRange, collected io.Reader) error {
 	if paths, err := s.RestoreFiles(); err != nil { // The open file may be a deleted one.
 		return err
 	} else if len(paths) > 0 {
@@ -66,14 +66,14 @@ func (s *Segment) Refill(h Hole, collected io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if s.ReplaceHole(h, left); len(left) > 0 {
+	if s.ReplaceCorruptRange(h, left); len(left) > 0 {
 		return &CorruptBatchError{s.DataFilePath(), left[0].Position, left[0].Reason}
 	}
 	return nil
 }
 
 // WriteBack durably writes a range of the data file again, as the page cache has it. Only the goroutine that writes the log may call it.
-func (s *Segment) WriteBack(h Hole) error {
+func (s *Segment) WriteBack(h CorruptRange) error {
 	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
@@ -85,12 +85,12 @@ func (s *Segment) WriteBack(h Hole) error {
 	return f.Sync()
 }
 
-// Chunks returns the single chunks of a hole.
-func (s *Segment) Chunks(h Hole) (chunks []Hole) {
+// Chunks returns the single chunks of a corrupt range.
+func (s *Segment) Chunks(h CorruptRange) (chunks []CorruptRange) {
 	from := h.start()
 	for _, m := range append(s.marksAround(h.From, h.end().Position, s.summed()), h.end()) {
 		if from.isBefore(m) && !h.end().isBefore(m) {
-			chunk := newHole(from, m, h.Reason)
+			chunk := newCorruptRange(from, m, h.Reason)
 			chunk.Unreadable = h.Unreadable
 			chunks, from = append(chunks, chunk), m
 		}
@@ -98,24 +98,24 @@ func (s *Segment) Chunks(h Hole) (chunks []Hole) {
 	return chunks
 }
 
-// ReplaceHole takes a part of a known hole whose bytes have come back. The holes in left, which may be none, lie within that part and ascend.
-func (s *Segment) ReplaceHole(part Hole, left []Hole) {
+// ReplaceCorruptRange takes a part of a known corrupt range whose bytes have come back. The corrupt ranges in left, which may be none, lie within that part and ascend.
+func (s *Segment) ReplaceCorruptRange(part CorruptRange, left []CorruptRange) {
 	s.checks.Lock()
 	defer s.checks.Unlock()
-	i := slices.IndexFunc(s.Holes(), part.IsWithin)
+	i := slices.IndexFunc(s.CorruptRanges(), part.IsWithin)
 	if i < 0 {
 		return
 	}
-	h := s.Holes()[i]
-	rest := func(from, to Mark) []Hole {
+	h := s.CorruptRanges()[i]
+	rest := func(from, to Mark) []CorruptRange {
 		if from == to {
 			return nil
 		}
-		r := newHole(from, to, h.Reason)
+		r := newCorruptRange(from, to, h.Reason)
 		r.Unreadable = h.Unreadable
-		return []Hole{r}
+		return []CorruptRange{r}
 	}
-	s.setHoles(slices.Replace(slices.Clone(s.Holes()), i, i+1, slices.Concat(rest(h.start(), part.start()), left, rest(part.end(), h.end()))...))
+	s.setCorruptRanges(slices.Replace(slices.Clone(s.CorruptRanges()), i, i+1, slices.Concat(rest(h.start(), part.start()), left, rest(part.end(), h.end()))...))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.version++

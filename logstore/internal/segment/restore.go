@@ -11,14 +11,14 @@ import (
 // reports whether that is news.
 func (s *Segment) MarkForRewrite() bool { return !s.checks.rewrite.Swap(true) }
 
-// NeedsRewrite reports whether MarkForRewrite was called, or the indexes lack the batches of holes that are refilled. Reindex ends that.
+// NeedsRewrite reports whether MarkForRewrite was called, or the indexes lack the batches of corrupt ranges that are refilled. Reindex ends that.
 func (s *Segment) NeedsRewrite() bool {
-	return s.checks.rewrite.Load() || s.checks.lacksEntries.Load() && len(s.Holes()) == 0
+	return s.checks.rewrite.Load() || s.checks.lacksEntries.Load() && len(s.CorruptRanges()) == 0
 }
 
-// RestoreSums writes the sums file again, from the batches of a segment that needs no adoption. It returns the holes that were not known.
-// Only the goroutine that writes the log may call it.
-func (s *Segment) RestoreSums() ([]Hole, error) {
+// RestoreSums writes the sums file again, from the batches of a segment that needs no adoption. It
+// returns the corrupt ranges that were not known. Only the goroutine that writes the log may call it.
+func (s *Segment) RestoreSums() ([]CorruptRange, error) {
 	version, end := s.Version(), s.summed()
 	f, err := s.data().Pin(false)
 	if err != nil {
@@ -27,11 +27,11 @@ func (s *Segment) RestoreSums() ([]Hole, error) {
 	defer f.Unpin()
 	c := s.newScanner(f, s.origin(), end.Position)
 	defer c.close()
-	c.known = s.Holes()
+	c.known = s.CorruptRanges()
 	if _, err := c.compare(s.marksAround(s.BaseOffset(), end.Position, end)[1:]); err != nil {
 		return nil, err
 	}
-	return s.RecordHoles(c.holes, version), s.replaceSums(c.marks)
+	return s.RecordCorruptRanges(c.corruptRanges, version), s.replaceSums(c.marks)
 }
 
 // isShort reports whether a file is missing or has fewer than size bytes.

@@ -15,13 +15,13 @@ type scanner struct {
 	s     *Segment
 	r     *readAheadReader
 	visit func(b batch.Batch, pos int64) error // Gets each batch that has a valid checksum. It may be nil.
-	known []Hole                               // These are not read again.
+	known []CorruptRange                       // These are not read again.
 
-	at         Mark   // All before this mark is checked.
-	epoch      int32  // The highest leader epoch so far.
-	marks      []Mark // The ends of the chunks that the scan has passed.
-	chunkStart int64
-	holes      []Hole
+	at            Mark   // All before this mark is checked.
+	epoch         int32  // The highest leader epoch so far.
+	marks         []Mark // The ends of the chunks that the scan has passed.
+	chunkStart    int64
+	corruptRanges []CorruptRange
 
 	header [batch.HeaderLen]byte
 }
@@ -72,10 +72,10 @@ func (c *scanner) skip(to Mark, reason error) {
 	c.endChunk()
 	c.at = to
 	c.endChunk()
-	if n := len(c.holes); reason != nil && n > 0 && c.holes[n-1].end() == from {
-		c.holes[n-1] = newHole(c.holes[n-1].start(), to, c.holes[n-1].Reason)
+	if n := len(c.corruptRanges); reason != nil && n > 0 && c.corruptRanges[n-1].end() == from {
+		c.corruptRanges[n-1] = newCorruptRange(c.corruptRanges[n-1].start(), to, c.corruptRanges[n-1].Reason)
 	} else if reason != nil {
-		c.holes = append(c.holes, newHole(from, to, describe(reason)))
+		c.corruptRanges = append(c.corruptRanges, newCorruptRange(from, to, describe(reason)))
 	}
 }
 
@@ -83,8 +83,8 @@ var errWrongSum = errors.New("the batches do not match their recorded checksum")
 
 // compare checks the chunks that end at the given marks.
 //
-// A mark may be out of date, and is then no evidence against a batch. So up to the first hole, batches that miss one mark are
-// whole if they lead to a later one. missed says that this has happened.
+// A mark may be out of date, and is then no evidence against a batch. So up to the first corrupt range,
+// batches that miss one mark are whole if they lead to a later one. missed says that this has happened.
 func (c *scanner) compare(marks []Mark) (missed bool, _ error) {
 	for len(marks) > 0 {
 		if c.isKnown(marks[0]) {
@@ -93,7 +93,7 @@ func (c *scanner) compare(marks []Mark) (missed bool, _ error) {
 			continue
 		}
 		candidates, before := marks, *c
-		if len(c.holes) > 0 {
+		if len(c.corruptRanges) > 0 {
 			candidates = marks[:1]
 		}
 		i, why, err := c.reach(candidates)
@@ -112,7 +112,7 @@ func (c *scanner) compare(marks []Mark) (missed bool, _ error) {
 }
 
 // narrow moves over a chunk that is not whole. If the sum of its headers still matches, each batch with a valid checksum is proven
-// right, and only the others become holes.
+// right, and only the others become corrupt ranges.
 func (c *scanner) narrow(end Mark, why error) error {
 	var starts []Mark // Their offsets are unknown.
 	m := c.at
@@ -149,9 +149,9 @@ func (c *scanner) narrow(end Mark, why error) error {
 	return nil
 }
 
-// isKnown reports whether the bytes from the present place to a mark are in a known hole.
+// isKnown reports whether the bytes from the present place to a mark are in a known corrupt range.
 func (c *scanner) isKnown(to Mark) bool {
-	return slices.ContainsFunc(c.known, newHole(c.at, to, "").IsWithin)
+	return slices.ContainsFunc(c.known, newCorruptRange(c.at, to, "").IsWithin)
 }
 
 // reach moves over valid batches until it is at one of the marks, and returns its index. Otherwise it returns 0 and the reason.
@@ -187,7 +187,7 @@ type Rules struct {
 	End int64
 	// IsLoss reports whether batches are missing if the segment ends at an offset below End. Nil means that they never are.
 	IsLoss func(end int64) (bool, error)
-	// TornFrom is the offset from which on invalid bytes may come from a power failure. They end the log, and are no hole.
+	// TornFrom is the offset from which on invalid bytes may come from a power failure. They end the log, and are no corrupt range.
 	TornFrom int64
 	// HasEpoch reports whether a leader epoch is recorded for an offset. It may be nil.
 	HasEpoch func(offset int64, epoch int32) bool
@@ -225,7 +225,7 @@ func (c *scanner) survey(stop, size int64, rules Rules) (invalid, _ error) {
 		if c.at.Offset >= rules.TornFrom {
 			return why, nil
 		}
-		to, err := c.findEndOfHole(resume, size, rules)
+		to, err := c.findEndOfCorruptRange(resume, size, rules)
 		if err != nil || to.Offset == math.MaxInt64 {
 			return why, err
 		}
@@ -286,8 +286,8 @@ func (c *scanner) checkOrder(b batch.Batch, next Mark, size int64, rules Rules) 
 	return 0, nil
 }
 
-// findEndOfHole returns the mark before the first believable batch after the position pos, or that at the end of the segment.
-func (c *scanner) findEndOfHole(pos, size int64, rules Rules) (Mark, error) {
+// findEndOfCorruptRange returns the mark before the first believable batch after the position pos, or that at the end of the segment.
+func (c *scanner) findEndOfCorruptRange(pos, size int64, rules Rules) (Mark, error) {
 	for {
 		var ok bool
 		var err error
@@ -301,7 +301,7 @@ func (c *scanner) findEndOfHole(pos, size int64, rules Rules) (Mark, error) {
 			continue
 		}
 		b = append(c.header[:0], b[:batch.HeaderLen]...)
-		rules.GapEnd = math.MaxInt64 // The hole explains the gap.
+		rules.GapEnd = math.MaxInt64 // The corrupt range explains the gap.
 		if _, why := c.checkOrder(b, next, size, rules); why == nil {
 			return c.at.SkipTo(pos, b.BaseOffset()), nil
 		}

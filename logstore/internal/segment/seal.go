@@ -14,7 +14,7 @@ type Seal struct {
 	Txns   TxnSeal
 	// The sizes of the offset index, the time index and the sums file. They are 0 unless IsFinal is true.
 	IndexBytes, TimeIndexBytes, SumsBytes int64
-	// IsFinal says that all files are complete and durable, and that no hole is known. A startup does not read such a segment.
+	// IsFinal says that all files are complete and durable, and that no corrupt range is known. A startup does not read such a segment.
 	IsFinal bool
 }
 
@@ -78,7 +78,7 @@ func (s *Segment) Seal() (seal Seal, ok bool) {
 	}
 	seal.Txns = s.KnownTxns(seal.Written.Offset)
 	seal.IsFinal = seal.IsFinal && isStored && seal.Txns.End == seal.Written.Offset && s.doubt.Load() == nil
-	for _, h := range s.Holes() { // A startup would stop at an unreadable one.
+	for _, h := range s.CorruptRanges() { // A startup would stop at an unreadable one.
 		seal.IsFinal = seal.IsFinal && h.Unreadable
 	}
 	if seal.IsFinal {

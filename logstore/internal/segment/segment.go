@@ -21,7 +21,7 @@ type Dir struct {
 	// KeepsNoSums is for the metadata log, which is read completely at each startup. Set it before the first segment is used.
 	KeepsNoSums bool
 
-	seenHoles atomic.Bool
+	seenCorruption atomic.Bool
 }
 
 // NewDir returns the directory at a path. It touches no file.
@@ -34,8 +34,8 @@ func NewDirAt(pool *logfiles.Pool, path logfiles.PathSource) *Dir {
 	return d
 }
 
-// HasSeenHoles reports whether any segment ever had a hole. While it is false, readers need not look for holes.
-func (d *Dir) HasSeenHoles() bool { return d.seenHoles.Load() }
+// HasSeenCorruption reports whether any segment ever had a corrupt range. While it is false, readers need not look for corrupt ranges.
+func (d *Dir) HasSeenCorruption() bool { return d.seenCorruption.Load() }
 
 // Segment is one segment of a log. Only the goroutine that writes the log may call the methods that
 // modify the segment. Any goroutine may call the read-only methods.
@@ -52,9 +52,9 @@ type Segment struct {
 	dirty  atomic.Bool  // The index files have changes that are not synced.
 	sawOld atomic.Bool  // See HasSeenOldMessages.
 
-	holes  atomic.Pointer[[]Hole] // Changed under checks.
-	doubt  atomic.Pointer[TxnDoubt]
-	checks checkedBytes
+	corruptRanges atomic.Pointer[[]CorruptRange] // Changed under checks.
+	doubt         atomic.Pointer[TxnDoubt]
+	checks        checkedBytes
 
 	// Only the goroutine that writes the log uses the following fields.
 	interval                      int32 // index.interval.bytes.

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// ChunkBytes is the size at which a chunk ends. It ends earlier at a hole, at a restart, and with its segment.
+	// ChunkBytes is the size at which a chunk ends. It ends earlier at a corrupt range, at a restart, and with its segment.
 	// A chunk ends with a batch.
 	ChunkBytes = 64 << 10
 	// summedBytes is how much of each batch a sum covers: its offset, length, leader epoch, format and checksum.
@@ -33,10 +33,10 @@ func (m Mark) after(stored []byte, sizeBytes int, nextOffset int64) Mark {
 	return Mark{m.Position + int64(sizeBytes), nextOffset, crc32.Update(m.Sum, castagnoli, stored[:summedBytes])}
 }
 
-// SkipTo returns the mark behind a hole that begins at m, and whose true batches are unknown. No bytes match such a chunk.
+// SkipTo returns the mark behind a corrupt range that begins at m, and whose true batches are unknown. No bytes match such a chunk.
 func (m Mark) SkipTo(position, offset int64) Mark { return Mark{position, offset, ^m.Sum} }
 
-// matches ignores the offsets, which the sums cover. A mark behind a hole may have any offset of a gap.
+// matches ignores the offsets, which the sums cover. A mark behind a corrupt range may have any offset of a gap.
 func (m Mark) matches(other Mark) bool { return m.Position == other.Position && m.Sum == other.Sum }
 
 func (m Mark) isBefore(other Mark) bool {
@@ -131,10 +131,10 @@ func (s *Segment) sumBatch(m Mark, stored []byte, sizeBytes int, nextOffset int6
 			x.chunkStart = last.Position
 		}
 	}
-	if holes := s.Holes(); len(holes) > 0 && holes[len(holes)-1].end() == m && x.chunkStart < m.Position {
-		x.addMark(m) // The new batch must not share the chunk of a hole.
+	if ranges := s.CorruptRanges(); len(ranges) > 0 && ranges[len(ranges)-1].end() == m && x.chunkStart < m.Position {
+		x.addMark(m) // The new batch must not share the chunk of a corrupt range.
 	}
-	// Bytes from an earlier process may hide a hole, which would take the new batch with it.
+	// Bytes from an earlier process may hide a corrupt range, which would take the new batch with it.
 	if (m.Position-x.chunkStart >= ChunkBytes || s.NeedsCheck(x.chunkStart, m.Position)) && !s.dir.KeepsNoSums {
 		x.addMark(m)
 	}
@@ -154,14 +154,14 @@ func (s *Segment) searchMarks(offset int64) (int64, Mark) {
 }
 
 // marksAround returns the marks of the chunks from the one with an offset to the one that has the byte before the position stop.
-// end is the last mark of the segment. The borders of the known holes count as marks.
+// end is the last mark of the segment. The borders of the known corrupt ranges count as marks.
 func (s *Segment) marksAround(offset, stop int64, end Mark) []Mark {
 	i, first := s.searchMarks(offset)
 	if offset <= s.BaseOffset() || end.isBefore(first) {
 		i, first = -1, s.origin()
 	}
 	marks, borders := []Mark{first}, []Mark(nil)
-	for _, h := range s.Holes() {
+	for _, h := range s.CorruptRanges() {
 		borders = append(borders, h.start(), h.end())
 	}
 	add := func(m Mark) {

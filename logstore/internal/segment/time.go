@@ -143,7 +143,7 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 	r := newReadAheadReader(f, start, limit)
 	defer r.close()
 	for pos := start; pos < limit; {
-		if pos = s.endOfHoleAt(pos); pos >= limit {
+		if pos = s.endOfCorruptRangeAt(pos); pos >= limit {
 			break
 		}
 		h, err := s.headerAt(r, pos, limit)

@@ -7,7 +7,7 @@ import (
 )
 
 // PlanTruncation returns the mark at which the segment ends without the batches whose last offset is at or above "to". The caller
-// has verified the chunk with that offset. If that is a hole, its rest stays one, and no refill can match it any more.
+// has verified the chunk with that offset. If that is a corrupt range, its rest stays one, and no refill can match it any more.
 func (s *Segment) PlanTruncation(to int64) (Mark, error) {
 	end, size := s.summed(), s.Size()
 	switch {
@@ -23,12 +23,12 @@ func (s *Segment) PlanTruncation(to int64) (Mark, error) {
 		return end, nil
 	}
 	_, at := s.searchMarks(to)
-	isInHole := false
-	for _, h := range s.Holes() {
+	isInCorruptRange := false
+	for _, h := range s.CorruptRanges() {
 		if h.To <= to && at.isBefore(h.end()) {
 			at = h.end()
 		}
-		isInHole = isInHole || h.From < to && to < h.To
+		isInCorruptRange = isInCorruptRange || h.From < to && to < h.To
 	}
 	f, err := s.data().Pin(false)
 	if err != nil {
@@ -41,11 +41,11 @@ func (s *Segment) PlanTruncation(to int64) (Mark, error) {
 	for at.Offset < to {
 		_, next, why, err := c.readBatch(at, size)
 		switch {
-		case err != nil || why != nil && !isInHole:
+		case err != nil || why != nil && !isInCorruptRange:
 			return Mark{}, cmp.Or(err, why)
-		case why == nil && next.Offset <= to && (!isInHole || next.Offset < to):
+		case why == nil && next.Offset <= to && (!isInCorruptRange || next.Offset < to):
 			at = next
-		case isInHole:
+		case isInCorruptRange:
 			return at.SkipTo(at.Position, to), nil
 		default:
 			return at, nil
@@ -75,22 +75,22 @@ func (s *Segment) Truncate(to int64, cut Mark, now time.Time) error {
 	return s.reloadMaxTimestamp()
 }
 
-// shorten lowers the size, the sums and the holes before the data file is truncated, so that no new reader goes beyond its end.
+// shorten lowers the size, the sums and the corrupt ranges before the data file is truncated, so that no new reader goes beyond its end.
 func (s *Segment) shorten(cut Mark) error {
 	x := &s.sums
 	x.turn.Lock()
 	defer x.turn.Unlock()
 	hasSum := !s.NeedsAdoption() || cut.Position < s.summed().Position || cut.Position == 0
 	s.checks.Lock()
-	var holes []Hole
-	for _, h := range s.Holes() {
+	var ranges []CorruptRange
+	for _, h := range s.CorruptRanges() {
 		if cut.isBefore(h.end()) && h.start().isBefore(cut) {
-			holes = append(holes, newHole(h.start(), cut, h.Reason))
+			ranges = append(ranges, newCorruptRange(h.start(), cut, h.Reason))
 		} else if h.start().isBefore(cut) {
-			holes = append(holes, h)
+			ranges = append(ranges, h)
 		}
 	}
-	s.setHoles(holes)
+	s.setCorruptRanges(ranges)
 	if cut.Position < s.Size() {
 		s.checks.truncations.Add(1)
 	}
@@ -116,7 +116,7 @@ func (s *Segment) shorten(cut Mark) error {
 	if err := x.truncate(keep + 1); err != nil {
 		return err
 	}
-	if x.chunkStart = last.Position; len(holes) > 0 && holes[len(holes)-1].end() == cut && last != cut {
+	if x.chunkStart = last.Position; len(ranges) > 0 && ranges[len(ranges)-1].end() == cut && last != cut {
 		x.addMark(cut)
 	}
 	return nil

@@ -160,7 +160,7 @@ func (x *txnIndex) validate(base int64, thorough bool) error {
 	var bad error
 	last := base
 	err := x.forEachAbortedTxn(0, func(a producer.AbortedTxn) bool {
-		if a.Last < last || a.First > a.Last { // Transactions that ended in a hole can share an offset.
+		if a.Last < last || a.First > a.Last { // Transactions that ended in a corrupt range can share an offset.
 			bad = fmt.Errorf("transaction index has marker %d after %d", a.Last, last)
 			return false
 		}

@@ -87,7 +87,7 @@ func (s *Segment) DoubtTxnIndex() {
 }
 
 // TxnDoubt says that the transaction index of a segment may lack entries or have wrong ones, because the producer state from which
-// they were derived has passed a hole.
+// they were derived has passed a corrupt range.
 type TxnDoubt struct {
 	From  int64   // No transaction that begins below this offset is concerned.
 	Known TxnSeal // The entries that are right all the same, if the file has them.

@@ -141,12 +141,12 @@ func (m Manager) ApplyLocalRetention(now time.Time) (removed int, err error) {
 // countUploadedUpToDamage counts the oldest segments, up to the last one that has a corrupt range and is uploaded.
 func (m Manager) countUploadedUpToDamage() (n int) {
 	l := m.log
-	if !l.SegmentDir().HasSeenHoles() {
+	if !l.SegmentDir().HasSeenCorruption() {
 		return 0
 	}
 	segs, uploaded := l.List().Segments, m.UploadedEnd()
 	for i := 1; i < len(segs) && segs[i].BaseOffset() <= uploaded; i++ {
-		if len(segs[i-1].Holes()) > 0 {
+		if len(segs[i-1].CorruptRanges()) > 0 {
 			n = i
 		}
 	}

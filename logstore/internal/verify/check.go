@@ -24,10 +24,10 @@ type Check struct {
 func (c Check) isOff() bool { return c.verifier.log.SegmentDir().KeepsNoSums }
 
 // KnownRanges returns the corrupt ranges, including those that cost no records.
-func (c Check) KnownRanges() (ranges []segment.Hole) {
-	if c.verifier.log.SegmentDir().HasSeenHoles() {
+func (c Check) KnownRanges() (ranges []segment.CorruptRange) {
+	if c.verifier.log.SegmentDir().HasSeenCorruption() {
 		for _, seg := range c.list.Segments {
-			ranges = append(ranges, seg.Holes()...)
+			ranges = append(ranges, seg.CorruptRanges()...)
 		}
 	}
 	return ranges
@@ -36,7 +36,7 @@ func (c Check) KnownRanges() (ranges []segment.Hole) {
 // DamageIn returns the first known corrupt range that overlaps the offsets [from, to), or nil.
 func (c Check) DamageIn(from, to int64) *logerr.DamagedError {
 	dir := c.verifier.log.SegmentDir()
-	if !dir.HasSeenHoles() {
+	if !dir.HasSeenCorruption() {
 		return nil
 	}
 	from = max(from, c.list.Start)
@@ -44,7 +44,7 @@ func (c Check) DamageIn(from, to int64) *logerr.DamagedError {
 		if seg.BaseOffset() >= to {
 			break
 		}
-		for _, r := range seg.Holes() {
+		for _, r := range seg.CorruptRanges() {
 			if max(r.From, from) < min(r.To, to) {
 				return &logerr.DamagedError{Dir: dir.Path(), From: r.From, To: r.To}
 			}
@@ -122,7 +122,7 @@ func (c Check) offsetOf(i int, p segment.BatchPosition) error {
 	}
 	// The offset cannot tell in which chunk the batch lies, and the next batch may be the corrupt one.
 	err := c.Segment(i, seg.BaseOffset(), min(p.Position+p.SizeBytes+1, c.list.SizeOf(i)))
-	if err == nil && seg.HasHoleIn(p.Position, p.Position+p.SizeBytes) { // Another reader has recorded it.
+	if err == nil && seg.HasCorruptRangeIn(p.Position, p.Position+p.SizeBytes) { // Another reader has recorded it.
 		return ErrNewRange
 	}
 	return err
@@ -142,7 +142,7 @@ func (c Check) endsBeforeNext(i int, p segment.BatchPosition) bool {
 // also if another one has been the first to record it.
 func (c Check) Located(i int, from, position, n int64) error {
 	err := c.Segment(i, from, position+n)
-	if err == nil && c.list.Segments[i].HasHoleIn(position, position+n) {
+	if err == nil && c.list.Segments[i].HasCorruptRangeIn(position, position+n) {
 		return ErrNewRange
 	}
 	return err
@@ -162,7 +162,7 @@ func (c Check) Gap(from, to int64) error {
 
 // OffsetsSince checks the batches from one offset up to the one at another, for a walk that has begun with the given result of
 // KnownRanges. Any other range is new to the walk, whoever has found it.
-func (c Check) OffsetsSince(known []segment.Hole, from, to int64) error {
+func (c Check) OffsetsSince(known []segment.CorruptRange, from, to int64) error {
 	err := c.offsets(from, to, true)
 	if err == nil && !slices.Equal(known, c.KnownRanges()) {
 		return ErrNewRange

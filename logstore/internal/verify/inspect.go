@@ -18,9 +18,9 @@ import (
 
 // SegmentReport is what an inspection has found.
 type SegmentReport struct {
-	// Holes are the damaged parts of the data file. In the newest segment, the To of a hole at the end of the file
-	// is math.MaxInt64. A missing end is no hole: compare End with the next segment.
-	Holes []segment.Hole
+	// CorruptRanges are the damaged parts of the data file. In the newest segment, the To of a corrupt range at
+	// the end of the file is math.MaxInt64. A missing end is no corrupt range: compare End with the next segment.
+	CorruptRanges []segment.CorruptRange
 	// Faults describe wrong indexes; each begins with its path. They are compared only with intact batches.
 	Faults    []error
 	End       int64 // Offset after the last valid batch.
@@ -71,13 +71,13 @@ func Inspect(seg *segment.Segment, in segment.Inspector, compacted bool, visit f
 	if len(aborts.entries) > 0 && (in.Sealed || aborts.entries[0].Last < found.End) {
 		aborts.fault = cmp.Or(aborts.fault, fmt.Errorf("offset %d is no abort marker of its producer", aborts.entries[0].Last))
 	}
-	if len(found.Holes) == 0 && len(seg.Holes()) == 0 && seg.TxnDoubt() == nil {
+	if len(found.CorruptRanges) == 0 && len(seg.CorruptRanges()) == 0 && seg.TxnDoubt() == nil {
 		fault = cmp.Or(fault, aborts.fault)
 	}
 	if fault != nil {
 		found.Faults = append(found.Faults, fmt.Errorf("%s: %w", seg.Files().File(logfiles.TxnIndex).Path(), fault))
 	}
-	return SegmentReport{found.Holes, found.Faults, found.End, in.Size}, err
+	return SegmentReport{found.CorruptRanges, found.Faults, found.End, in.Size}, err
 }
 
 // abortCheck compares a transaction index with the batches of its segment.

@@ -47,8 +47,8 @@ func (v *Verifier) Init(log Log) { v.log = log }
 func (v *Verifier) At(list segment.List) Check { return Check{v, list} }
 
 // Ranges returns the corrupt ranges that cost records, in ascending order. None reaches below the log start offset.
-func (v *Verifier) Ranges() []segment.Hole {
-	if !v.log.SegmentDir().HasSeenHoles() {
+func (v *Verifier) Ranges() []segment.CorruptRange {
+	if !v.log.SegmentDir().HasSeenCorruption() {
 		return nil
 	}
 	list := v.log.List()
@@ -56,15 +56,15 @@ func (v *Verifier) Ranges() []segment.Hole {
 }
 
 // RangesOf returns the corrupt ranges of some segments, cut as by Clip.
-func RangesOf(segs []*segment.Segment, start int64) (ranges []segment.Hole) {
+func RangesOf(segs []*segment.Segment, start int64) (ranges []segment.CorruptRange) {
 	for _, seg := range segs {
-		ranges = append(ranges, Clip(seg.Holes(), start)...)
+		ranges = append(ranges, Clip(seg.CorruptRanges(), start)...)
 	}
 	return ranges
 }
 
 // Clip returns the ranges that have offsets from start on, without their lower ones.
-func Clip(all []segment.Hole, start int64) (ranges []segment.Hole) {
+func Clip(all []segment.CorruptRange, start int64) (ranges []segment.CorruptRange) {
 	for _, r := range all {
 		if r.From = max(r.From, start); r.From < r.To {
 			ranges = append(ranges, r)
@@ -79,7 +79,7 @@ func (v *Verifier) DamageFrom(offset int64) *logerr.DamagedError {
 }
 
 // Report logs the new corrupt ranges of a segment.
-func (v *Verifier) Report(seg *segment.Segment, ranges []segment.Hole) {
+func (v *Verifier) Report(seg *segment.Segment, ranges []segment.CorruptRange) {
 	for _, r := range ranges {
 		v.log.OnCorruption()
 		if r.From < r.To {
@@ -91,7 +91,7 @@ func (v *Verifier) Report(seg *segment.Segment, ranges []segment.Hole) {
 }
 
 // Attrs describes a corrupt range in a log message.
-func Attrs(seg *segment.Segment, r segment.Hole) []slog.Attr {
+func Attrs(seg *segment.Segment, r segment.CorruptRange) []slog.Attr {
 	return []slog.Attr{
 		slog.String("path", seg.DataFilePath()), slog.Int64("position", r.Position), slog.Int64("bytes", r.SizeBytes),
 		slog.Int64("from_offset", r.From), slog.Int64("to_offset", r.To), slog.String("reason", r.Reason),
@@ -111,7 +111,7 @@ func (v *Verifier) NoteFault() { v.needsRewrite.Store(true) }
 
 // HasSeenFault reports whether a segment has had a corrupt range or another fault since the log was opened.
 func (v *Verifier) HasSeenFault() bool {
-	return v.needsRewrite.Load() || v.log.SegmentDir().HasSeenHoles()
+	return v.needsRewrite.Load() || v.log.SegmentDir().HasSeenCorruption()
 }
 
 // NeedsRewrite reports whether a segment has a fault that the log can mend now.

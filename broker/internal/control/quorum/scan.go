@@ -255,8 +255,8 @@ func (s *logScanner) conclude(clean bool) {
 	case s.wrongEpoch, clean && s.SyncedEnd != s.End: // A clean shutdown leaves no unsynced end.
 		s.Damage = s.defect
 	case s.SyncedEnd < 0 && (s.Highest > s.End || len(s.Lost) > 0):
-		// A power failure can leave a hole in the unsynced end, too. Without the synced end, it is
-		// safer to call every hole damage.
+		// A power failure can leave a gap in the unsynced end, too. Without the synced end, it is
+		// safer to call every such gap corruption.
 		s.Damage = s.defect
 	}
 	s.Highest = max(s.Highest, synced)

@@ -54,7 +54,7 @@ func (r *Repair) Run(ctx context.Context) error {
 	}
 	p.ReportDamage(time.Now())
 	if r.Repaired > 0 {
-		r.replicas.logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.LogAttrs(slog.Int("corrupt_ranges_left", len(p.Log().Holes())))...)
+		r.replicas.logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.LogAttrs(slog.Int("corrupt_ranges_left", len(p.Log().CorruptRanges())))...)
 	}
 	_, isCorrupt := errors.AsType[*logstore.DamagedError](err)
 	_, isClosed := errors.AsType[*logstore.ClosedError](err)
@@ -66,12 +66,12 @@ func (r *Repair) Run(ctx context.Context) error {
 
 func (r *Repair) refill(ctx context.Context, view *state.LeaderAndISR) error {
 	p, began := r.p, time.Now()
-	holes := p.Log().Holes()
-	if len(holes) == 0 {
+	ranges := p.Log().CorruptRanges()
+	if len(ranges) == 0 {
 		return nil
 	}
 	result, err := repair.Refill(repair.Job{
-		Gaps:   r.gapsOf(holes, false),
+		Gaps:   r.gapsOf(ranges, false),
 		Others: slices.DeleteFunc(slices.Clone(view.Replicas), func(id int32) bool { return id == r.replicas.node }),
 		Leader: view.Leader,
 		Ask:    func(q repair.Request) repair.Response { return r.ask(ctx, p, q) },
@@ -79,16 +79,16 @@ func (r *Repair) refill(ctx context.Context, view *state.LeaderAndISR) error {
 	if result.Filled == 0 {
 		r.Wasted = time.Since(began)
 	}
-	if err != nil || ctx.Err() != nil || !p.FinishRepair(view, holes, result) {
+	if err != nil || ctx.Err() != nil || !p.FinishRepair(view, ranges, result) {
 		r.replicas.Withdraw(p)
 		return err
 	}
-	return r.replicas.Offer(p, holes, result)
+	return r.replicas.Offer(p, ranges, result)
 }
 
-func (r *Repair) gapsOf(holes []logstore.Hole, areChunks bool) (gaps []repair.Gap) {
+func (r *Repair) gapsOf(ranges []logstore.CorruptRange, areChunks bool) (gaps []repair.Gap) {
 	log := r.p.Log()
-	for _, h := range holes {
+	for _, h := range ranges {
 		g := repair.Gap{From: h.From, To: h.To}
 		g.Fill = func(records iter.Seq2[[]byte, error]) (bool, error) {
 			switch err := log.Refill(h, records); {

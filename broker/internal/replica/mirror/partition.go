@@ -351,7 +351,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	log = p.localLog()
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: log.Start, End: log.End,
-		Committed: log.HighWatermark, Stable: min(reads.LastStableOffset(p.log.Partition), log.HighWatermark), HasCorruptRange: p.log.HasHole(), LostEnd: p.log.LostEnd(),
+		Committed: log.HighWatermark, Stable: min(reads.LastStableOffset(p.log.Partition), log.HighWatermark), HasCorruptRange: p.log.HasCorruptRange(), LostEnd: p.log.LostEnd(),
 		CompactedEnd: p.log.CompactedEnd(),
 	}
 	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()

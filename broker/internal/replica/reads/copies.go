@@ -58,9 +58,9 @@ func endOfBatches(p *replica.Partition, from, to int64) (int64, error) {
 // checkEpochsAreKnown returns a *logstore.DamagedError if only a damaged batch could tell whether a follower's log has diverged.
 // repair/epochs.go has the reasons. byEpochs is the result of state.CheckLogDivergence.
 func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, byEpochs *state.EpochEndOffset) error {
-	// A second crash makes the log forget a hole, but not the epochs that it has guessed for it.
+	// A second crash makes the log forget a corrupt range, but not the epochs that it has guessed for it.
 	if byEpochs != nil {
-		// The read also records any hole. With a wrong list, the follower would cut off committed records.
+		// The read also records any corrupt range. With a wrong list, the follower would cut off committed records.
 		if isCorrected, err := p.Log().CorrectEpochsAt(byEpochs.End); err != nil {
 			return err
 		} else if isCorrected {
@@ -69,15 +69,15 @@ func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, by
 	} else if !p.Condition().IsCorrupt {
 		return nil
 	}
-	var holes []repair.Range
-	for _, h := range p.Log().Holes() {
-		holes = append(holes, repair.Range{From: h.From, To: h.To})
+	var ranges []repair.Range
+	for _, h := range p.Log().CorruptRanges() {
+		ranges = append(ranges, repair.Range{From: h.From, To: h.To})
 	}
-	for i, h := range holes {
+	for i, h := range ranges {
 		if offset <= h.From {
 			break
 		}
-		if repair.MayHideEndOfEpoch(p.Log(), holes[i:], p.Log().EndOffset(), lastEpoch) {
+		if repair.MayHideEndOfEpoch(p.Log(), ranges[i:], p.Log().EndOffset(), lastEpoch) {
 			return &logstore.DamagedError{Dir: p.Log().Dir(), From: h.From, To: h.To}
 		}
 	}

@@ -120,12 +120,12 @@ func EndOffsetForEpoch(p *replica.Partition, currentEpoch, epoch int32, anyRepli
 
 // Losses returns the ranges in which compaction does not explain an offset without a batch. Without compaction that is
 // everywhere, because a repair of the metadata can take a stored loss.
-func Losses(p *replica.Partition) (gaps []logstore.Hole) {
+func Losses(p *replica.Partition) (gaps []logstore.CorruptRange) {
 	for _, l := range p.StoredLosses() {
-		gaps = append(gaps, logstore.Hole{From: l.From, To: l.To})
+		gaps = append(gaps, logstore.CorruptRange{From: l.From, To: l.To})
 	}
 	if !p.Log().MayBeCompacted() {
-		gaps = append(gaps, logstore.Hole{To: math.MaxInt64})
+		gaps = append(gaps, logstore.CorruptRange{To: math.MaxInt64})
 	}
 	return gaps
 }

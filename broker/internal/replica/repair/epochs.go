@@ -17,9 +17,9 @@ type Log interface {
 	EpochForOffset(offset int64) int32
 }
 
-// MayHideEndOfEpoch reports whether a leader epoch may end in holes[0]. holes are ascending, and end is that of the log.
-func MayHideEndOfEpoch(log Log, holes []Range, end int64, epoch int32) bool {
-	next, err := nextIntact(log, holes, end)
+// MayHideEndOfEpoch reports whether a leader epoch may end in corrupt ranges[0]. corrupt ranges are ascending, and end is that of the log.
+func MayHideEndOfEpoch(log Log, ranges []Range, end int64, epoch int32) bool {
+	next, err := nextIntact(log, ranges, end)
 	latest := next
 	if err != nil {
 		latest = end
@@ -27,12 +27,12 @@ func MayHideEndOfEpoch(log Log, holes []Range, end int64, epoch int32) bool {
 	return log.EpochForOffset(next-1) <= epoch && epoch < log.EpochForOffset(latest)
 }
 
-// nextIntact returns the offset of the first intact batch after holes[0], or end if there is none. With an error, that batch may be later.
-func nextIntact(log Log, holes []Range, end int64) (int64, error) {
-	for i, h := range holes {
+// nextIntact returns the offset of the first intact batch after corrupt ranges[0], or end if there is none. With an error, that batch may be later.
+func nextIntact(log Log, ranges []Range, end int64) (int64, error) {
+	for i, h := range ranges {
 		to := end
-		if i+1 < len(holes) {
-			to = holes[i+1].From
+		if i+1 < len(ranges) {
+			to = ranges[i+1].From
 		}
 		if h.To >= to {
 			continue

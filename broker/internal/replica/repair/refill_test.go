@@ -144,8 +144,8 @@ func (r testReplica) respond(q Request) Response {
 	return Response{Served, records}
 }
 
-func (r testReplica) gapsOf(holes []logstore.Hole) (gaps []Gap) {
-	for _, h := range holes {
+func (r testReplica) gapsOf(ranges []logstore.CorruptRange) (gaps []Gap) {
+	for _, h := range ranges {
 		gaps = append(gaps, Gap{
 			Range: Range{h.From, h.To},
 			Fill: func(records iter.Seq2[[]byte, error]) (bool, error) {
@@ -163,7 +163,7 @@ func (r testReplica) gapsOf(holes []logstore.Hole) (gaps []Gap) {
 
 // repairFrom makes one attempt. The others have their indexes as ids, and the first one leads.
 func (r testReplica) repairFrom(others ...testReplica) Result {
-	job := Job{Gaps: r.gapsOf(r.Holes()), Ask: func(q Request) Response { return others[q.Replica].respond(q) }}
+	job := Job{Gaps: r.gapsOf(r.CorruptRanges()), Ask: func(q Request) Response { return others[q.Replica].respond(q) }}
 	for i := range others {
 		job.Others = append(job.Others, int32(i))
 	}
@@ -224,16 +224,16 @@ func TestReplicasRepairEachOther(t *testing.T) {
 				time.Sleep(20 * time.Second)
 			}
 			want, third := all[0].table(), all[0].EndOffset()/3
-			var holes []logstore.Hole
+			var ranges []logstore.CorruptRange
 			for i, place := range random.Perm(3) {
 				from := int64(place)*third + random.Int64N(third)
 				all[i].harm(Range{from, from + 1 + random.Int64N(12)})
-				for _, h := range all[i].Holes() {
-					if slices.ContainsFunc(holes, func(o logstore.Hole) bool { return o.From < h.To && h.From < o.To }) {
+				for _, h := range all[i].CorruptRanges() {
+					if slices.ContainsFunc(ranges, func(o logstore.CorruptRange) bool { return o.From < h.To && h.From < o.To }) {
 						return // Another test has that case.
 					}
 				}
-				holes = append(holes, all[i].Holes()...)
+				ranges = append(ranges, all[i].CorruptRanges()...)
 			}
 			for i, r := range all {
 				result := r.repairFrom(all[(i+1)%3], all[(i+2)%3])
@@ -294,7 +294,7 @@ func TestSources(t *testing.T) {
 			all := newReplicas(t, 3, false)
 			got := harmed(all[0], Range{3, 9}).repairFrom(c.others(all[1], all[2])...)
 			if diff := cmp.Diff(c.want, got); diff != "" || (all[0].Damage() == nil) != (got.Filled == 6) {
-				t.Errorf("the corrupt ranges are %v: %s", all[0].Holes(), diff)
+				t.Errorf("the corrupt ranges are %v: %s", all[0].CorruptRanges(), diff)
 			}
 		})
 	}
@@ -331,11 +331,11 @@ func TestCorruptRangeMayHideTheEndOfAnEpoch(t *testing.T) {
 		r.add(epoch, false, "k=v")
 	}
 	for _, c := range []struct {
-		hole  Range
-		epoch int32
-		want  bool
+		corruptRange Range
+		epoch        int32
+		want         bool
 	}{{Range{1, 2}, 1, true}, {Range{1, 2}, 2, true}, {Range{1, 2}, 3, false}, {Range{0, 1}, 1, false}} {
-		if got := MayHideEndOfEpoch(r, []Range{c.hole}, r.EndOffset(), c.epoch); got != c.want {
+		if got := MayHideEndOfEpoch(r, []Range{c.corruptRange}, r.EndOffset(), c.epoch); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}

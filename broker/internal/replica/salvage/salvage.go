@@ -47,7 +47,7 @@ func New(replicas *replica.Manager, logger *slog.Logger, report func()) *Salvage
 
 // offer is about all corrupt ranges of one leader.
 type offer struct {
-	ranges       []logstore.Hole
+	ranges       []logstore.CorruptRange
 	leaderEpoch  int32
 	logStart     int64
 	replicas     repair.Result
@@ -64,7 +64,7 @@ func (s *Salvager) offerOf(p *replica.Partition) (offer, bool) {
 
 func (s *Salvager) offerOfLocked(p *replica.Partition) (offer, bool) {
 	o, ok := s.mu.offers[p]
-	if !ok || o.leaderEpoch != p.LeaderAndISR().LeaderEpoch || !slices.Equal(o.ranges, p.Log().Holes()) ||
+	if !ok || o.leaderEpoch != p.LeaderAndISR().LeaderEpoch || !slices.Equal(o.ranges, p.Log().CorruptRanges()) ||
 		o.deleteBefore > 0 && o.logStart != p.Log().StartOffset() {
 		return offer{}, false
 	}
@@ -79,7 +79,7 @@ func (s *Salvager) Withdraw(p *replica.Partition) {
 }
 
 // Offer takes the next step for a leader whose repair has just failed for the given ranges.
-func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.Hole, replicas repair.Result) error {
+func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, replicas repair.Result) error {
 	if p.Tiered().AwaitsManifest() { // The bucket may have the records.
 		return nil
 	}
@@ -96,7 +96,7 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.Hole, replicas 
 		} else if err != nil {
 			return err
 		}
-		if !slices.Equal(ranges, p.Log().Holes()) {
+		if !slices.Equal(ranges, p.Log().CorruptRanges()) {
 			return logstore.ErrStale
 		}
 		if err != nil || !isAutomatic {
@@ -130,7 +130,7 @@ func (s *Salvager) AcceptLosses(accepted []scrubstate.Damage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, o := range s.mu.offers {
-		isLeftOut := func(h logstore.Hole) bool {
+		isLeftOut := func(h logstore.CorruptRange) bool {
 			return !slices.ContainsFunc(accepted, func(d scrubstate.Damage) bool {
 				return d.Topic == p.Topic() && d.Partition == p.Index() && d.First <= h.From && h.To-1 <= d.Last
 			})
@@ -172,7 +172,7 @@ func (s *Salvager) rewrite(p *replica.Partition, o offer) error {
 		if job == nil {
 			return err
 		}
-		if slices.ContainsFunc(job.Ranges, func(h logstore.Hole) bool { return !slices.Contains(o.ranges, h) }) {
+		if slices.ContainsFunc(job.Ranges, func(h logstore.CorruptRange) bool { return !slices.Contains(o.ranges, h) }) {
 			return logstore.ErrStale
 		}
 		active := p.Log().ActiveBaseOffset()
@@ -206,12 +206,12 @@ const maxListedRanges = 10
 
 // DescribeRanges returns the corrupt and the lost ranges of a replica.
 func (s *Salvager) DescribeRanges(p *replica.Partition) (list []scrubstate.Damage) {
-	holes := p.Log().Holes()
-	if len(holes) > maxListedRanges {
-		holes[maxListedRanges-1].To = holes[len(holes)-1].To
-		holes = holes[:maxListedRanges]
+	ranges := p.Log().CorruptRanges()
+	if len(ranges) > maxListedRanges {
+		ranges[maxListedRanges-1].To = ranges[len(ranges)-1].To
+		ranges = ranges[:maxListedRanges]
 	}
-	for _, h := range holes {
+	for _, h := range ranges {
 		d := scrubstate.Damage{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1}
 		if o, ok := s.offerOf(p); ok {
 			d.Salvage = &scrubstate.Salvage{

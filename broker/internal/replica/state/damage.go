@@ -29,7 +29,7 @@ type RepairAttempted struct {
 	// LeaderEpoch and Replicas are those of the partition when the attempt began.
 	LeaderEpoch int32
 	Replicas    []int32
-	Hole        OffsetRange // The first one.
+	FirstRange  OffsetRange // The first one.
 }
 
 // awaitsRepair reports whether another replica may be able to repair the log.
@@ -88,7 +88,7 @@ func (s *ReplicaStateMachine) onRepairAttempted(ev RepairAttempted) Effects {
 		// An ordinary fetch must first quarantine what an unclean election has discarded. A rebuild would drop it.
 		s.sharesDamage, s.fetch.compare, eff.Fetch = false, true, true
 	default:
-		s.sharesDamage, s.unrepairable = false, new(ev.Hole)
+		s.sharesDamage, s.unrepairable = false, new(ev.FirstRange)
 	}
 	return eff
 }

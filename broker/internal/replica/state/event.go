@@ -71,7 +71,7 @@ type RecordsLost struct {
 	All bool
 }
 
-// DamageChanged reports whether the log has a hole that is not skipped. See damage.go.
+// DamageChanged reports whether the log has a corrupt range that is not skipped. See damage.go.
 type DamageChanged struct{ Damaged bool }
 
 // LeaderLogAppended reports the leader's new log end after an append.

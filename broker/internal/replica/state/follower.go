@@ -246,7 +246,7 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	}
 	eff := newEmptyEffects()
 	if s.cond.IsCorrupt && ev.End < s.end {
-		s.cond.loss = lacking // A start cannot tell the epochs in a hole, so it may only have looked diverged.
+		s.cond.loss = lacking // A start cannot tell the epochs in a corrupt range, so it may only have looked diverged.
 	}
 	if ev.End == ev.LocalStart {
 		s.stale, s.cond.IsUnverified, eff.View = NoRebuild, false, s.cond.IsUnverified

@@ -126,20 +126,20 @@ func (p *Partition) ForgetManifest() {
 }
 
 // AwaitsManifest reports whether the replica leads or is the only one, and does not know yet whether the bucket has
-// the segment of its first hole.
+// the segment of its first corrupt range.
 func (p *Partition) AwaitsManifest() bool {
 	v := p.replica.LeaderAndISR()
 	if p.service == nil || !p.replica.LogConfig().Tiered || v.Role != state.Leader && len(v.Replicas) > 1 || p.service.opt.ReadOnly() {
 		return false
 	}
-	if hole := p.log.Damage(); hole == nil || hole.From >= p.log.ActiveBaseOffset() {
+	if corrupt := p.log.Damage(); corrupt == nil || corrupt.From >= p.log.ActiveBaseOffset() {
 		return false
 	}
 	epoch := p.bucket().knownIn.Load()
 	return epoch == nil || *epoch != v.LeaderEpoch
 }
 
-// DropUploadedDamage mends a tiered log whose holes are in uploaded segments. Service.Run calls it each second.
+// DropUploadedDamage mends a tiered log whose corrupt ranges are in uploaded segments. Service.Run calls it each second.
 func (p *Partition) DropUploadedDamage(now time.Time) {
 	if p.log.UploadedEnd() == 0 || p.replica.IsStalled() {
 		return

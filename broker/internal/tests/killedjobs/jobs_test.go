@@ -211,8 +211,8 @@ func (j *jobLog) compact() {
 func (j *jobLog) refill() {
 	j.repaired = j.corrupt()
 	j.beginCopying()
-	for _, hole := range j.log.Holes() {
-		must(j.T, j.log.Refill(hole, func(yield func([]byte, error) bool) { yield(j.batches, nil) }))
+	for _, gap := range j.log.CorruptRanges() {
+		must(j.T, j.log.Refill(gap, func(yield func([]byte, error) bool) { yield(j.batches, nil) }))
 	}
 }
 

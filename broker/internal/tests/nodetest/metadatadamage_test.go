@@ -153,9 +153,9 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 	})
 }
 
-// TestHoleInMetadataLogOfVoter deletes a middle segment of a voter's log, or flips a bit after a kill.
+// TestGapInMetadataLogOfVoter deletes a middle segment of a voter's log, or flips a bit after a kill.
 // The voter must not help to elect a leader until it has copied the records again.
-func TestHoleInMetadataLogOfVoter(t *testing.T) {
+func TestGapInMetadataLogOfVoter(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newTestCluster(t)
@@ -181,11 +181,11 @@ func TestHoleInMetadataLogOfVoter(t *testing.T) {
 					mustSucceed(t, n.disks[2].Remove(metadataPath+"/"+name))
 				}
 			}
-			holed := n.launch(2, "broker,controller")
+			withGap := n.launch(2, "broker,controller")
 			n.launch(3, "broker,controller")
 			time.Sleep(30 * time.Second)
-			if holed.Waiting() == "" || !strings.Contains(holed.log.String(), "cannot vote") {
-				t.Fatalf("killed %v: the node serves, or does not say why it waits:\n%s", killed, holed.log)
+			if withGap.Waiting() == "" || !strings.Contains(withGap.log.String(), "cannot vote") {
+				t.Fatalf("killed %v: the node serves, or does not say why it waits:\n%s", killed, withGap.log)
 			}
 			n.launch(1, "broker,controller")
 			n.awaitReady(1, 2, 3)

@@ -121,8 +121,8 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, from int64) {
 func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate.Salvage) {
 	l, log := &w.history.parts[k], p.replica(k).Log()
 	w.countCoverage(salvaged)
-	for _, hole := range log.Holes() {
-		for _, chunk := range log.Chunks(hole) {
+	for _, gap := range log.CorruptRanges() {
+		for _, chunk := range log.Chunks(gap) {
 			for _, id := range w.history.assigned[k].Replicas {
 				hasOtherBytes := w.isCleaned(k) && slices.Contains(preview.Different, id)
 				if !w.history.hasLoss && !hasOtherBytes && w.nodes[id-1].hasStored(k, l, chunk) {
@@ -132,7 +132,7 @@ func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate
 		}
 	}
 	if !w.history.hasLoss {
-		l.salvaged = log.Holes()
+		l.salvaged = log.CorruptRanges()
 	}
 	w.endHistory(k, log.Damage().From)
 }
@@ -146,7 +146,7 @@ func (n *node) salvagedBatches(k partitionIndex, l *committedLog) (found []batch
 }
 
 // hasStored reports whether the node's files have the committed batches of all offsets of a range.
-func (n *node) hasStored(k partitionIndex, l *committedLog, r logstore.Hole) bool {
+func (n *node) hasStored(k partitionIndex, l *committedLog, r logstore.CorruptRange) bool {
 	next := r.From
 	for _, b := range n.storedBatches(k, l, r.From, r.To) {
 		if b.BaseOffset() == next {

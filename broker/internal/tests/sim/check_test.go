@@ -61,7 +61,7 @@ type committedLog struct {
 	// Only an election beyond the model can choose a replica that ends below its compaction horizon, or has lost its journal.
 	hadIncompleteLeader, hadUnverifiedLeader bool
 
-	salvaged []logstore.Hole // The ranges that were given up, if that was the first loss of the run.
+	salvaged []logstore.CorruptRange // The ranges that were given up, if that was the first loss of the run.
 }
 
 // batchKey identifies a batch of a partition.
@@ -496,7 +496,7 @@ func (w *simulation) traceReplicas() {
 		for _, n := range w.nodes {
 			if r := n.running.replica(partitionIndex(k)); r != nil && len(a.ISR) < len(a.Replicas) {
 				w.tracef("node %d has %s from %d to %d: high watermark %d, epochs %v, holes %v, rebuilding %v", n.id, parts[k],
-					r.Log().StartOffset(), r.Log().EndOffset(), r.Log().HighWatermark(), r.Log().LocalEpochs(), r.Log().Holes(), r.NeedsRebuild())
+					r.Log().StartOffset(), r.Log().EndOffset(), r.Log().HighWatermark(), r.Log().LocalEpochs(), r.Log().CorruptRanges(), r.NeedsRebuild())
 			}
 		}
 	}

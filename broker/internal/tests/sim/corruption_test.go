@@ -338,17 +338,17 @@ func (p *process) readLocalRecords(k partitionIndex) {
 		res := readReplica(r, reads.Request{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 12, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
 		})
-		if hole, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
-			p.w.onReadRefused(p, hole)
+		if gap, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
+			p.w.onReadRefused(p, gap)
 		}
 		last, offset = offset, p.w.checkRead(k, offset, replica.Committed, res)
 	}
 }
 
 // onReadRefused checks that a fault explains the corruption.
-func (w *simulation) onReadRefused(p *process, hole *logstore.DamagedError) {
+func (w *simulation) onReadRefused(p *process, gap *logstore.DamagedError) {
 	w.countCoverage(readRefused)
 	if !p.isCorrupted() && !w.history.hasLoss {
-		failInvariant("no failure", "no file of node %d is corrupted, but %v", p.id, hole)
+		failInvariant("no failure", "no file of node %d is corrupted, but %v", p.id, gap)
 	}
 }

@@ -247,7 +247,7 @@ var faults = []injectedBug{
 		{replicaDir + "reads/fetch.go", "if q.Repair {", "CODE if err := p.CheckNotCorrupt(); FAULT && err != nil { return Result{}, err }"},
 	}},
 	{"a refill is not synced", []sourceEdit{
-		{"logstore/internal/segment/refill.go", "if err := f.Sync(); err != nil {", "if FAULT { s.ReplaceHole(h, nil); return nil }; CODE"},
+		{"logstore/internal/segment/refill.go", "if err := f.Sync(); err != nil {", "if FAULT { s.ReplaceCorruptRange(h, nil); return nil }; CODE"},
 	}},
 	{"a damaged leader does not hand over", []sourceEdit{
 		{stateDir + "damage.go", "s.awaitsRepair() && (s.known.Substitute", "!FAULT && CODE"},

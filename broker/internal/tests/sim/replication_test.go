@@ -143,8 +143,8 @@ func (p *process) serveFetch(k partitionIndex, req reads.Request, reply func(*re
 	} else {
 		res, wait = p.readForFollower(r, req)
 	}
-	if hole, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
-		p.w.onReadRefused(p, hole)
+	if gap, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
+		p.w.onReadRefused(p, gap)
 	}
 	if req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {
 		reply(res)

@@ -925,7 +925,7 @@ func TestAnEmptyRangeChecksTheHistory(t *testing.T) {
 		r.options.After = r.store
 		r.moveTo(objectstore.NewMem())
 		r.fails("another history from offset 1")
-		binary.BigEndian.PutUint64(batches[0], 2) // Now the batch only follows a hole.
+		binary.BigEndian.PutUint64(batches[0], 2) // Now the batch only follows a gap.
 		r.moveTo(objectstore.NewMem())
 		r.gives()
 	})

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Hole is a corrupt range of a segment: adjacent chunks that are not whole, or only their corrupt batches if the sums prove the others right.
-type Hole struct {
+// CorruptRange is a corrupt range of a segment: adjacent chunks that are not whole, or only their corrupt batches if the sums prove the others right.
+type CorruptRange struct {
 	// Position and SizeBytes locate the chunks in the data file, which may end before them.
 	Position, SizeBytes int64
 	From, To            int64 // Their offsets: [From, To). Empty if the bytes only do not belong there.
@@ -20,55 +20,55 @@ type Hole struct {
 	startSum, endSum uint32
 }
 
-func newHole(from, to Mark, reason string) Hole {
-	return Hole{Position: from.Position, SizeBytes: to.Position - from.Position, From: from.Offset, To: to.Offset, Reason: reason, startSum: from.Sum, endSum: to.Sum}
+func newCorruptRange(from, to Mark, reason string) CorruptRange {
+	return CorruptRange{Position: from.Position, SizeBytes: to.Position - from.Position, From: from.Offset, To: to.Offset, Reason: reason, startSum: from.Sum, endSum: to.Sum}
 }
 
-func (h Hole) start() Mark { return Mark{h.Position, h.From, h.startSum} }
-func (h Hole) end() Mark   { return Mark{h.Position + h.SizeBytes, h.To, h.endSum} }
+func (h CorruptRange) start() Mark { return Mark{h.Position, h.From, h.startSum} }
+func (h CorruptRange) end() Mark   { return Mark{h.Position + h.SizeBytes, h.To, h.endSum} }
 
 // IsWithin reports whether h is a part of other.
-func (h Hole) IsWithin(other Hole) bool {
+func (h CorruptRange) IsWithin(other CorruptRange) bool {
 	return !h.start().isBefore(other.start()) && !other.end().isBefore(h.end())
 }
 
-// Holes returns the holes that scans have found, in ascending order. The caller must not change them.
-func (s *Segment) Holes() []Hole {
-	if h := s.holes.Load(); h != nil {
+// CorruptRanges returns the corrupt ranges that scans have found, in ascending order. The caller must not change them.
+func (s *Segment) CorruptRanges() []CorruptRange {
+	if h := s.corruptRanges.Load(); h != nil {
 		return *h
 	}
 	return nil
 }
 
-func (s *Segment) setHoles(holes []Hole) {
-	if len(holes) > 0 {
-		s.dir.seenHoles.Store(true)
+func (s *Segment) setCorruptRanges(ranges []CorruptRange) {
+	if len(ranges) > 0 {
+		s.dir.seenCorruption.Store(true)
 	}
-	if len(holes) > 0 || s.holes.Load() != nil {
-		s.holes.Store(&holes)
+	if len(ranges) > 0 || s.corruptRanges.Load() != nil {
+		s.corruptRanges.Store(&ranges)
 	}
 }
 
-// endOfHoleAt returns the end of the known hole that contains pos. If there is none, it returns pos. An index entry
-// may point into a hole, at a header that looks valid.
-func (s *Segment) endOfHoleAt(pos int64) int64 {
-	for _, h := range s.Holes() {
+// endOfCorruptRangeAt returns the end of the known corrupt range that contains pos. If there is none,
+// it returns pos. An index entry may point into a corrupt range, at a header that looks valid.
+func (s *Segment) endOfCorruptRangeAt(pos int64) int64 {
+	for _, h := range s.CorruptRanges() {
 		if end := h.Position + h.SizeBytes; h.Position <= pos && pos < end {
-			pos = end // The next hole may begin there.
+			pos = end // The next corrupt range may begin there.
 		}
 	}
 	return pos
 }
 
-// HasHoleIn reports whether a read of the file range [from, to) would now meet a hole.
-func (s *Segment) HasHoleIn(from, to int64) bool {
-	return s.endOfHoleAt(from) != from || s.NextHolePosition(from, to) < to
+// HasCorruptRangeIn reports whether a read of the file range [from, to) would now meet a corrupt range.
+func (s *Segment) HasCorruptRangeIn(from, to int64) bool {
+	return s.endOfCorruptRangeAt(from) != from || s.NextCorruptRangePosition(from, to) < to
 }
 
-// NextHolePosition returns the file position of the first hole after pos. It returns limit if no hole
-// begins before limit.
-func (s *Segment) NextHolePosition(pos, limit int64) int64 {
-	for _, h := range s.Holes() {
+// NextCorruptRangePosition returns the file position of the first corrupt range after pos. It returns
+// limit if no corrupt range begins before limit.
+func (s *Segment) NextCorruptRangePosition(pos, limit int64) int64 {
+	for _, h := range s.CorruptRanges() {
 		if h.Position > pos {
 			return min(h.Position, limit)
 		}
@@ -123,7 +123,7 @@ func (s *Segment) skipDamagedRange(f *logfiles.Handle, pos, limit, from int64, w
 	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt {
 		return 0, why
 	}
-	if next := s.endOfHoleAt(pos); next != pos {
+	if next := s.endOfCorruptRangeAt(pos); next != pos {
 		return next, nil
 	}
 	size := max(s.Size(), limit)

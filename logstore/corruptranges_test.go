@@ -19,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-var holesConfig = Config{SegmentBytes: 700, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
+var corruptLogConfig = Config{SegmentBytes: 700, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 
 // stoppedLog is a log with transactions of two producers that overlap, after its process has ended.
 type stoppedLog struct {
@@ -33,7 +33,7 @@ func newStoppedLog(t *testing.T, clean bool) stoppedLog {
 	t.Helper()
 	disk := fixedBootIDFS{vfs.NewMemFS()}
 	disk.SetClock(func() time.Time { return t0 })
-	s, l := openLog(t, disk, holesConfig)
+	s, l := openLog(t, disk, corruptLogConfig)
 	out := stoppedLog{disk: disk, dir: l.Dir(), aborted: map[int64]bool{}}
 	var sequence [2]int32
 	for round := range int32(5) {
@@ -74,7 +74,7 @@ func (s stoppedLog) open(t *testing.T, base int64, harm func([]byte) []byte, del
 	for _, suffix := range deleted {
 		_ = disk.Remove(s.dir + "/" + logfiles.FileName(base, suffix))
 	}
-	return openLog(t, disk, holesConfig)
+	return openLog(t, disk, corruptLogConfig)
 }
 
 // copyLog appends what a follower would fetch from the leader, until the leader's end or an error.
@@ -132,13 +132,13 @@ func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
 	last := stopped.batches[len(stopped.batches)-1]
 	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(last.segment, logfiles.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
-	_, l := openLog(t, disk, holesConfig)
-	wantHoleOrKeptEnd(t, "the last batch", l, stopped, last)
+	_, l := openLog(t, disk, corruptLogConfig)
+	wantCorruptRangeOrKeptEnd(t, "the last batch", l, stopped, last)
 }
 
-// wantHoleOrKeptEnd checks a log after a power cut and damage of one batch. If a seal knows that batch as synced, it is in a hole.
-// Otherwise it ends the log, and a file keeps it with the later batches.
-func wantHoleOrKeptEnd(t *testing.T, when string, l *Log, s stoppedLog, harmed fetchedBatch) {
+// wantCorruptRangeOrKeptEnd checks a log after a power cut and damage of one batch. If a seal knows that batch
+// as synced, it is in a corrupt range. Otherwise it ends the log, and a file keeps it with the later batches.
+func wantCorruptRangeOrKeptEnd(t *testing.T, when string, l *Log, s stoppedLog, harmed fetchedBatch) {
 	t.Helper()
 	last, got := s.batches[len(s.batches)-1], readValidBatches(t, l)
 	isServed := slices.ContainsFunc(got, func(f fetchedBatch) bool { return f.base == harmed.base })
@@ -149,8 +149,8 @@ func wantHoleOrKeptEnd(t *testing.T, when string, l *Log, s stoppedLog, harmed f
 		t.Errorf("%s: a reader gets other batches than were written", when)
 	}
 	if harmed.segment != last.segment {
-		if holes := l.Holes(); len(holes) != 1 || holes[0].From < harmed.segment || l.EndOffset() != last.base+1 || l.LastEpoch() != last.epoch {
-			t.Errorf("%s: the log ends at %d in epoch %d, and has the holes %v", when, l.EndOffset(), l.LastEpoch(), holes)
+		if ranges := l.CorruptRanges(); len(ranges) != 1 || ranges[0].From < harmed.segment || l.EndOffset() != last.base+1 || l.LastEpoch() != last.epoch {
+			t.Errorf("%s: the log ends at %d in epoch %d, and has the holes %v", when, l.EndOffset(), l.LastEpoch(), ranges)
 		}
 		return
 	}
@@ -161,7 +161,7 @@ func wantHoleOrKeptEnd(t *testing.T, when string, l *Log, s stoppedLog, harmed f
 }
 
 // TestBadSectorAndPowerCut damages an old batch of the active segment. It must not pass for a torn write if the log was
-// synced there, or if the hole was known. Otherwise the batches after it are cut off, but a file keeps them.
+// synced there, or if the corrupt range was known. Otherwise the batches after it are cut off, but a file keeps them.
 func TestBadSectorAndPowerCut(t *testing.T) {
 	const batches = 10
 	for name, tc := range map[string]struct {
@@ -232,7 +232,7 @@ func TestPowerCutExplainsNoMissingDirectory(t *testing.T) {
 	}
 }
 
-// The start once cut the later segments off, and kept the hole beyond the end of the log, where no repair could reach it.
+// The start once cut the later segments off, and kept the corrupt range beyond the end of the log, where no repair could reach it.
 func TestLostFirstSegmentAndPowerCutKeepLaterSegments(t *testing.T) {
 	stopped := newStoppedLog(t, false)
 	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
@@ -240,7 +240,7 @@ func TestLostFirstSegmentAndPowerCutKeepLaterSegments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, l := openLog(t, disk, holesConfig)
+	_, l := openLog(t, disk, corruptLogConfig)
 	if end := stopped.batches[len(stopped.batches)-1].base + 1; l.EndOffset() != end || l.Damage() == nil || l.Damage().From != 0 {
 		t.Errorf("the log ends at %d with the hole %+v, want %d and a hole at 0", l.EndOffset(), l.Damage(), end)
 	}
@@ -258,8 +258,8 @@ func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {
 			if err := disk.Remove(stopped.dir[:strings.LastIndex(stopped.dir, "/")] + "/recovery-point-offset-checkpoint"); err != nil {
 				t.Fatal(err)
 			}
-			_, l := openLog(t, disk, holesConfig)
-			wantHoleOrKeptEnd(t, fmt.Sprintf("batch %d, byte %d, bit %#x", harmed.base, at, bit), l, stopped, harmed)
+			_, l := openLog(t, disk, corruptLogConfig)
+			wantCorruptRangeOrKeptEnd(t, fmt.Sprintf("batch %d, byte %d, bit %#x", harmed.base, at, bit), l, stopped, harmed)
 		}
 	}
 }
@@ -280,7 +280,7 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 				if err := l.CheckEnd(); err != nil {
 					t.Fatal(err)
 				}
-				_, follower := openLog(t, vfs.NewMemFS(), holesConfig)
+				_, follower := openLog(t, vfs.NewMemFS(), corruptLogConfig)
 				err := copyLog(t, l, follower)
 				got := readValidBatches(t, follower)
 				d, _ := errors.AsType[*DamagedError](err)
@@ -331,17 +331,17 @@ func TestLostMarkers(t *testing.T) {
 				for _, harmed := range stopped.batches {
 					s, l := stopped.open(t, harmed.segment, c.harm(harmed), c.deleted...)
 					scrubAll(t, l)
-					holes, end := l.Holes(), l.EndOffset()
+					ranges, end := l.CorruptRanges(), l.EndOffset()
 					if unknown, ok := errors.AsType[*UnknownOutcomeError](giveUp(l)); ok && c.deleted != nil { // It stops and names the way out.
 						l.SetHighWatermark(math.MaxInt64)
 						mustSucceed(t, errors.Join(l.AdvanceStartOffset(unknown.DeleteBefore), giveUp(l), l.RebuildIndexes()))
 					}
-					if len(holes) == 0 || l.Damage() != nil {
-						t.Fatalf("damage at offset %d: of the holes %v, %v are left", harmed.base, holes, l.Holes())
+					if len(ranges) == 0 || l.Damage() != nil {
+						t.Fatalf("damage at offset %d: of the holes %v, %v are left", harmed.base, ranges, l.CorruptRanges())
 					}
 					// The leader asks the coordinator about these transactions before it appends a commit marker.
 					for _, e := range l.OpenTransactions() {
-						if e.TxnFirst < holes[len(holes)-1].To {
+						if e.TxnFirst < ranges[len(ranges)-1].To {
 							if _, err := l.AppendMarker(t0, markerBatch(e.ProducerID, 0, !stopped.aborted[e.TxnFirst], t0), 9, 0); err != nil {
 								t.Fatal(err)
 							}
@@ -364,13 +364,13 @@ func TestLostMarkers(t *testing.T) {
 						}
 					}
 					check("at once", l)
-					_, follower := openLog(t, vfs.NewMemFS(), holesConfig)
+					_, follower := openLog(t, vfs.NewMemFS(), corruptLogConfig)
 					if err := errors.Join(follower.TruncateFully(l.LocalStartOffset()), copyLog(t, l, follower)); err != nil {
 						t.Fatal(err)
 					}
 					check("on a follower", follower)
 					closeWithoutFlush(t, s)
-					_, l = openLog(t, s.fs, holesConfig)
+					_, l = openLog(t, s.fs, corruptLogConfig)
 					check("after a restart", l)
 				}
 			})
@@ -417,11 +417,11 @@ func TestFlippedBitAfterReboot(t *testing.T) {
 		for _, at := range []int64{3, 10, 16, 18, 25, 70} {
 			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll) // It has no boot id.
 			damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[harmed.position+at] ^= 4; return b })
-			_, l := openLog(t, disk, holesConfig)
+			_, l := openLog(t, disk, corruptLogConfig)
 			if err := l.CheckEnd(); err != nil {
 				t.Fatal(err)
 			}
-			wantHoleOrKeptEnd(t, fmt.Sprintf("batch %d, byte %d", harmed.base, at), l, stopped, harmed)
+			wantCorruptRangeOrKeptEnd(t, fmt.Sprintf("batch %d, byte %d", harmed.base, at), l, stopped, harmed)
 		}
 	}
 }
@@ -447,7 +447,7 @@ func TestLostSegmentsAreNoticed(t *testing.T) {
 // The log start tells the bucket and the mirrors what to delete.
 func TestRetentionDoesNotPassALostSegmentEarly(t *testing.T) {
 	_, l := newStoppedLog(t, true).open(t, 0, nil)
-	c := holesConfig
+	c := corruptLogConfig
 	c.Delete, c.RetentionAge = true, time.Hour
 	l.SetHighWatermark(l.EndOffset())
 	if l.SetConfig(c); l.Damage() == nil || giveUp(l) != nil {
@@ -527,7 +527,7 @@ func TestReplayOfCompactedLog(t *testing.T) {
 }
 
 // TestKillDuringRecoveryFromPowerCut checks that a start that ends early does not make the next one take
-// the traces of a power cut for damage, and keep a log with a hole.
+// the traces of a power cut for damage, and keep a log with a corrupt range.
 func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
@@ -541,8 +541,8 @@ func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 	}
 }
 
-// TestHoleStaysKnownAfterATruncationAndARoll truncates to the end of a hole. The next segment must not cover its offsets.
-func TestHoleStaysKnownAfterATruncationAndARoll(t *testing.T) {
+// TestCorruptRangeStaysKnownAfterATruncationAndARoll truncates to the end of a corrupt range. The next segment must not cover its offsets.
+func TestCorruptRangeStaysKnownAfterATruncationAndARoll(t *testing.T) {
 	const damaged = 1
 	cfg := Config{SegmentBytes: 700, Delete: true, RetentionAge: -1, RetentionBytes: -1}
 	disk := vfs.NewMemFS()
@@ -615,9 +615,9 @@ func TestTxnIndexChangesAroundATruncation(t *testing.T) {
 	}
 }
 
-// A hole without bytes looks like the work of compaction.
-func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
-	config := holesConfig
+// A corrupt range without bytes looks like the work of compaction.
+func TestCompactedLogKeepsItsCorruptRangeThroughKills(t *testing.T) {
+	config := corruptLogConfig
 	config.Compact = true
 	for _, lost := range []int{0, 1} {
 		for _, also := range []string{"nothing", "a later start", "a lost checkpoint", "a truncation"} {

@@ -17,9 +17,9 @@ import (
 
 // These tests let readers meet damage.
 
-// TestKnownHoleIsNeverServed harms batches that this process has written, so a read does not check them. A reader
-// can get into the hole without passing its first byte: by the positions of the newest batches, or by the index.
-func TestKnownHoleIsNeverServed(t *testing.T) {
+// TestKnownCorruptRangeIsNeverServed harms batches that this process has written, so a read does not check them. A reader
+// can get into the corrupt range without passing its first byte: by the positions of the newest batches, or by the index.
+func TestKnownCorruptRangeIsNeverServed(t *testing.T) {
 	for _, shortcut := range []string{"recent batches", "index"} {
 		t.Run(shortcut, func(t *testing.T) {
 			disk := vfs.NewMemFS()
@@ -36,8 +36,8 @@ func TestKnownHoleIsNeverServed(t *testing.T) {
 					return err
 				})
 			}
-			if scrubAll(t, l); len(l.Holes()) != 1 {
-				t.Fatalf("the holes are %+v", l.Holes())
+			if scrubAll(t, l); len(l.CorruptRanges()) != 1 {
+				t.Fatalf("the holes are %+v", l.CorruptRanges())
 			}
 			if shortcut == "index" {
 				l.mu.recent.clear()
@@ -75,13 +75,13 @@ func TestReadLooksAtSealedSegment(t *testing.T) {
 	}
 }
 
-// After a gap, a batch that overlaps the next one may be right. The hole must cover the true offsets of what it takes,
-// or a repair would not bring them back.
+// After a gap, a batch that overlaps the next one may be right. The corrupt range must cover the true
+// offsets of what it takes, or a repair would not bring them back.
 func TestFlippedOffsetAfterAGap(t *testing.T) {
 	for _, c := range []struct {
-		bases []int64 // The third one loses a bit. The second batch has three records.
-		bit   byte
-		hole  [2]int64
+		bases        []int64 // The third one loses a bit. The second batch has three records.
+		bit          byte
+		corruptRange [2]int64
 	}{{[]int64{0, 2, 5, 6}, 4, [2]int64{0, 7}}, {[]int64{0, 10, 13, 14}, 8, [2]int64{0, 15}}} {
 		disk := vfs.NewMemFS()
 		_, l := openLog(t, disk, Config{Compact: true})
@@ -94,7 +94,7 @@ func TestFlippedOffsetAfterAGap(t *testing.T) {
 		at := readValidBatches(t, l)[2].position
 		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at+7, []byte{byte(c.bases[2]) ^ c.bit})
 		_, err := l.Scrub(0, ScrubOptions{})
-		if d := l.Damage(); err != nil || d == nil || [2]int64{d.From, d.To} != c.hole {
+		if d := l.Damage(); err != nil || d == nil || [2]int64{d.From, d.To} != c.corruptRange {
 			t.Errorf("with the offsets %v, the damage is %v: %v", c.bases, d, err)
 		}
 	}
@@ -116,7 +116,7 @@ func TestZeroedOffsetIsNotTheFirst(t *testing.T) {
 
 // The cleaner has not seen the segment, and this process has written it, so nothing has checked it.
 func TestFlippedOffsetIsNoGapOfCompaction(t *testing.T) {
-	disk, config := vfs.NewMemFS(), holesConfig
+	disk, config := vfs.NewMemFS(), corruptLogConfig
 	config.Compact = true
 	_, l := openLog(t, disk, config)
 	for range 3 {
@@ -136,7 +136,7 @@ func TestSearchByTimePassesNoDamage(t *testing.T) {
 		data []byte
 	}{"a lower time": {40, []byte{0}}, "zeros": {0, make([]byte, 30)}} {
 		disk := vfs.NewMemFS()
-		_, l := openLog(t, disk, holesConfig)
+		_, l := openLog(t, disk, corruptLogConfig)
 		for i := range 3 {
 			mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(i)*time.Hour), "v"))
 		}
@@ -152,7 +152,7 @@ func TestSearchByTimeGivesNoFlippedOffset(t *testing.T) {
 	for want := range int64(records) {
 		for bit := range 8 {
 			disk := vfs.NewMemFS()
-			_, l := openLog(t, disk, holesConfig)
+			_, l := openLog(t, disk, corruptLogConfig)
 			for i := range records {
 				mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(i)*time.Second), "v"))
 			}
@@ -210,7 +210,7 @@ func TestBatchesPassNoFlippedOffset(t *testing.T) {
 					overwrite(t, disk, seg.DataFilePath(), at+7, []byte{byte(damaged) ^ 1<<bit})
 					next := r[0]
 					for b, err := range l.Batches(r[0], r[1]) {
-						if _, isHole := errors.AsType[*DamagedError](err); isHole {
+						if _, isCorrupt := errors.AsType[*DamagedError](err); isCorrupt {
 							next = r[1]
 						} else if next++; err != nil || b.NextOffset() != next || !strings.Contains(string(b), fmt.Sprintf("<%02d>", next-1)) {
 							next = -1
@@ -300,10 +300,10 @@ func TestBatchesPassNoLoweredOffsetBehindAGap(t *testing.T) {
 	}
 }
 
-func TestCheckMeetsAHoleThatAnotherReaderHasRecorded(t *testing.T) {
+func TestCheckMeetsACorruptRangeThatAnotherReaderHasRecorded(t *testing.T) {
 	for damaged := range 2 {
 		disk := vfs.NewMemFS()
-		_, l := openLog(t, disk, holesConfig)
+		_, l := openLog(t, disk, corruptLogConfig)
 		for sequence := range int32(3) {
 			if _, err := l.Append(t0, producerBatch(1, 0, sequence, 1, false, t0), 1, 0); err != nil {
 				t.Fatal(err)
@@ -326,7 +326,7 @@ func TestCheckMeetsAHoleThatAnotherReaderHasRecorded(t *testing.T) {
 }
 
 // A second reader finds the damage at each read of the file by the first one in turn.
-func TestReaderThatIsOvertakenMeetsTheHole(t *testing.T) {
+func TestReaderThatIsOvertakenMeetsTheCorruptRange(t *testing.T) {
 	read := func(l *Log) error {
 		v := l.View()
 		defer v.Release()
@@ -342,7 +342,7 @@ func TestReaderThatIsOvertakenMeetsTheHole(t *testing.T) {
 		for field, position := range map[string]int{"offset": 7, "magic": 16} {
 			for turn, reads := 1, 1; turn <= reads; turn++ {
 				mem := vfs.NewMemFS()
-				s, l := openLog(t, mem, holesConfig)
+				s, l := openLog(t, mem, corruptLogConfig)
 				for i := range int32(4) {
 					if _, err := l.Append(t0, producerBatch(1, 0, i, 1, false, t0.Add(time.Duration(i)*time.Millisecond)), 1, 0); err != nil {
 						t.Fatal(err)
@@ -350,7 +350,7 @@ func TestReaderThatIsOvertakenMeetsTheHole(t *testing.T) {
 				}
 				closeStore(t, s)
 				disk, path := vfs.NewFaultFS(mem), l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix)
-				_, l = openLog(t, disk, holesConfig)
+				_, l = openLog(t, disk, corruptLogConfig)
 				setByte(t, mem, path, len(producerBatch(1, 0, 0, 1, false, t0))+position, 9)
 				reads = 0
 				disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {

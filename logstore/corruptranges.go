@@ -12,27 +12,27 @@ import (
 type verifiedLog struct{ logAccess }
 
 func (l verifiedLog) IsCompacted() bool { return l.config.Load().Compact }
-func (l verifiedLog) OnCorruption()     { l.requestFlushCheck() } // For passHoles.
+func (l verifiedLog) OnCorruption()     { l.requestFlushCheck() } // For passCorruptRanges.
 
 // check returns the checks for a state of the log.
 func (l *Log) check(st *logState) verify.Check { return l.verifier.At(st.list()) }
 
-// Holes returns the holes that cost records, in ascending order. None reaches below the log start offset.
-func (l *Log) Holes() []Hole { return l.verifier.Ranges() }
+// CorruptRanges returns the corrupt ranges that cost records, in ascending order. None reaches below the log start offset.
+func (l *Log) CorruptRanges() []CorruptRange { return l.verifier.Ranges() }
 
-// Damage returns the first hole, or nil.
+// Damage returns the first corrupt range, or nil.
 func (l *Log) Damage() *DamagedError { return l.verifier.DamageFrom(0) }
 
-// DamageFrom is like Damage for the offsets from the given one on. If an open transaction begins before a hole, the hole may
-// have had some of its records, or the marker of an earlier transaction of its producer.
+// DamageFrom is like Damage for the offsets from the given one on. If an open transaction begins before a corrupt
+// range, the corrupt range may have had some of its records, or the marker of an earlier transaction of its producer.
 func (l *Log) DamageFrom(offset int64) *DamagedError { return l.verifier.DamageFrom(offset) }
 
-// CheckEnd cuts off the holes that end the log above its high watermark, and quarantines their bytes. The other replicas may never have
-// had these records, so no refill would come. LostEnd then reports the cut. Call it after Load, and only if other replicas exist.
+// CheckEnd cuts off the corrupt ranges that end the log above its high watermark, and quarantines their bytes. The other replicas may never
+// have had these records, so no refill would come. LostEnd then reports the cut. Call it after Load, and only if other replicas exist.
 func (l *Log) CheckEnd() error {
 	st := l.state.Load()
 	from := st.end.Offset
-	for _, h := range slices.Backward(l.Holes()) {
+	for _, h := range slices.Backward(l.CorruptRanges()) {
 		if h.To == from && from > st.hw.Offset {
 			from = h.From
 		}
@@ -86,14 +86,14 @@ func (l *Log) forgetLostEnd() {
 }
 
 // EndOfSeenBatches returns where the corrupt ranges begin that end the offsets [from, to), or "to". It reads nothing, because the disk may hang.
-func (l *Log) EndOfSeenBatches(from, to int64, holes []Hole) int64 {
+func (l *Log) EndOfSeenBatches(from, to int64, ranges []CorruptRange) int64 {
 	hasGaps := l.MayBeCompacted()
 	for from < to {
-		i := slices.IndexFunc(holes, func(h Hole) bool { return h.From < to && (to <= h.To || hasGaps && from < h.To) })
+		i := slices.IndexFunc(ranges, func(h CorruptRange) bool { return h.From < to && (to <= h.To || hasGaps && from < h.To) })
 		if i < 0 {
 			return to
 		}
-		to = holes[i].From
+		to = ranges[i].From
 	}
 	return from
 }
