@@ -11,12 +11,12 @@ import (
 )
 
 // AbortedTxns returns the aborted transactions that overlap [from, upTo), ordered by the offsets of their markers.
-// If a corrupt range keeps them from being known, the error is a *DamagedError.
+// If a corrupt range keeps them from being known, the error is a *CorruptRangeError.
 func (v View) AbortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
 	l, segs := v.log, v.st.segments
 	for i, more := v.st.segmentIndexOf(from), true; more && i < len(segs); i++ {
 		if d := segs[i].TxnDoubt(); d != nil && d.From < upTo {
-			return nil, l.staleOr(v.st, cmp.Or(l.Damage(), &DamagedError{Dir: l.Dir(), From: d.From, To: v.st.endOfSegment(i)}))
+			return nil, l.staleOr(v.st, cmp.Or(l.Corruption(), &CorruptRangeError{Dir: l.Dir(), From: d.From, To: v.st.endOfSegment(i)}))
 		} else if d != nil && d.IsUnverified {
 			break
 		}

@@ -193,7 +193,7 @@ func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
 			}
 			return batchSummary{}, err
 		}
-		// The leader sends its file without looking at it. Do not make its damage a second copy.
+		// The leader sends its file without looking at it. Do not make its corrupt a second copy.
 		if err := b.CheckCRC(); err != nil {
 			return batchSummary{}, err
 		}
@@ -270,7 +270,7 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 	}
 	if err != nil {
 		if torn, ok := errors.AsType[*segment.TornWriteError](err); ok {
-			// A part of a batch is in the file. Recovery would take later batches for damage, or cut them off.
+			// A part of a batch is in the file. Recovery would take later batches for corruption, or cut them off.
 			return l.markFailed(torn)
 		}
 		if active.BaseOffset() > l.writer.tail.Load() {

@@ -29,7 +29,7 @@ func TestCompactionFailsAnywhere(t *testing.T) {
 
 		_, l = openLog(t, disk, compacted)
 		commitAll(l)
-		if err := l.Damage(); err != nil {
+		if err := l.Corruption(); err != nil {
 			t.Errorf("after a failure of %+v: %v", failed, err)
 		} else if got := readLatestValues(t, l); !maps.Equal(got, want) {
 			t.Errorf("after a failure of %+v: got %v, want %v", failed, got, want)

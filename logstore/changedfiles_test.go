@@ -76,7 +76,7 @@ func TestStartNoticesEachLostSegment(t *testing.T) {
 						offset, err = l.Scrub(offset, ScrubOptions{})
 						mustSucceed(t, err)
 					}
-					if d := l.Damage(); l.StartOffset() != 0 || (d == nil || d.From != base) && (!l.LostEnd() || l.EndOffset() != base) {
+					if d := l.Corruption(); l.StartOffset() != 0 || (d == nil || d.From != base) && (!l.LostEnd() || l.EndOffset() != base) {
 						t.Errorf("the log has the offsets from %d to %d, the hole %v, and has lost its end: %t", l.StartOffset(), l.EndOffset(), d, l.LostEnd())
 					}
 				})
@@ -121,7 +121,7 @@ func TestStartDoubtsAnyWrongOffsetOfTheLastBatch(t *testing.T) {
 			l := restartAfter(t, how, cfg, cfg, func(disk vfs.FS, l *Log) error {
 				return vfs.WriteFileAtomic(disk, dataFileOf(l, 6), batchesAt(6, wrong))
 			})
-			if scrubAll(t, l); (l.EndOffset() != 7 || !l.LostEnd()) && (l.EndOffset() != 8 || l.Damage() == nil) {
+			if scrubAll(t, l); (l.EndOffset() != 7 || !l.LostEnd()) && (l.EndOffset() != 8 || l.Corruption() == nil) {
 				t.Errorf("%s, offset %d: the log ends at %d, and has lost its end: %t", how, wrong, l.EndOffset(), l.LostEnd())
 			}
 		}
@@ -133,14 +133,14 @@ func TestStartBelievesNoEmptySegmentBeyondTheEnd(t *testing.T) {
 		cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1, Compact: compact}
 		for _, how := range []ending{byStop, byKill} {
 			l := restartAfter(t, how, cfg, cfg, func(disk vfs.FS, l *Log) error { return vfs.WriteFileAtomic(disk, dataFileOf(l, 5000), nil) })
-			if l.EndOffset() != 8 || l.Damage() != nil {
-				t.Errorf("%s, compacted: %t: the log ends at %d, and has the hole %v", how, compact, l.EndOffset(), l.Damage())
+			if l.EndOffset() != 8 || l.Corruption() != nil {
+				t.Errorf("%s, compacted: %t: the log ends at %d, and has the hole %v", how, compact, l.EndOffset(), l.Corruption())
 			}
 		}
 	}
 }
 
-func TestDamagedBytesDoNotCountForRetention(t *testing.T) {
+func TestCorruptBytesDoNotCountForRetention(t *testing.T) {
 	cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1, RetentionBytes: 10_000, Delete: true}
 	l := restartAfter(t, byKill, cfg, cfg, func(disk vfs.FS, l *Log) error {
 		return vfs.WriteFileAtomic(disk, dataFileOf(l, 4), append(batchesAt(4, 5), make([]byte, 20_000)...))

@@ -28,12 +28,12 @@ func TestCorruptRangeBeforeAnEmptySegmentIsALostEnd(t *testing.T) {
 				t.Fatal(err)
 			}
 			disk := fixedBootIDFS{mem.SimulateCrash(nil, vfs.CrashKeepAll)}
-			damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { return harm(b, at) })
-			if _, l = openLog(t, disk, corruptLogConfig); l.Damage() == nil || l.LastEpoch() != 2 {
-				t.Fatalf("the start has found %v and the last epoch %d, want a hole in epoch 2", l.Damage(), l.LastEpoch())
+			corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { return harm(b, at) })
+			if _, l = openLog(t, disk, corruptLogConfig); l.Corruption() == nil || l.LastEpoch() != 2 {
+				t.Fatalf("the start has found %v and the last epoch %d, want a hole in epoch 2", l.Corruption(), l.LastEpoch())
 			}
-			if err := l.CheckEnd(); err != nil || l.EndOffset() > 1 || !l.LostEnd() || l.Damage() != nil {
-				t.Fatalf("the log ends at %d, has lost its end: %v, has the hole %v: %v", l.EndOffset(), l.LostEnd(), l.Damage(), err)
+			if err := l.CheckEnd(); err != nil || l.EndOffset() > 1 || !l.LostEnd() || l.Corruption() != nil {
+				t.Fatalf("the log ends at %d, has lost its end: %v, has the hole %v: %v", l.EndOffset(), l.LostEnd(), l.Corruption(), err)
 			}
 		})
 	}

@@ -19,7 +19,7 @@ type CleanerConfig = cleaner.Config
 // configuration can change at run time. Call RunCleaner once, after Load, and wait for it to return
 // before you call Close.
 //
-// If a log is damaged, RunCleaner logs an error and skips that log until the broker restarts. After a
+// If a log is corrupt, RunCleaner logs an error and skips that log until the broker restarts. After a
 // disk error it retries the log later.
 func (s *Store) RunCleaner(ctx context.Context, settings func() CleanerConfig) {
 	s.cleaner.Run(ctx, settings)
@@ -43,8 +43,8 @@ func (s cleanedStore) Logs() iter.Seq[cleaner.Log] {
 
 func (s cleanedStore) WriteCheckpoint() error { return s.writeCleanerCheckpoint() }
 
-func (s cleanedStore) ObserveLogs(ratio float64, damaged int) {
-	s.metrics.setCleanerGauges(s.Store, ratio, damaged)
+func (s cleanedStore) ObserveLogs(ratio float64, corrupt int) {
+	s.metrics.setCleanerGauges(s.Store, ratio, corrupt)
 }
 
 func (s cleanedStore) ObserveRound(stats compact.Stats, took time.Duration) {
@@ -118,7 +118,7 @@ func (s cleanedSnapshot) Flush() error {
 func (s cleanedSnapshot) ReplaceLocked(sources, fresh []*segment.Segment, end int64, horizon compact.Horizon) error {
 	l := s.log
 	// A corrupt range would look like compacted records afterwards.
-	if l.Damage() != nil || l.state.Load().stable.Offset < end {
+	if l.Corruption() != nil || l.state.Load().stable.Offset < end {
 		return ErrStale
 	}
 	if err := l.raiseHorizonLocked(horizon); err != nil {

@@ -20,12 +20,14 @@ func (l *Log) check(st *logState) verify.Check { return l.verifier.At(st.list())
 // CorruptRanges returns the corrupt ranges that cost records, in ascending order. None reaches below the log start offset.
 func (l *Log) CorruptRanges() []CorruptRange { return l.verifier.Ranges() }
 
-// Damage returns the first corrupt range, or nil.
-func (l *Log) Damage() *DamagedError { return l.verifier.DamageFrom(0) }
+// Corruption returns the first corrupt range, or nil.
+func (l *Log) Corruption() *CorruptRangeError { return l.verifier.CorruptionFrom(0) }
 
-// DamageFrom is like Damage for the offsets from the given one on. If an open transaction begins before a corrupt
+// CorruptionFrom is like Corruption for the offsets from the given one on. If an open transaction begins before a corrupt
 // range, the corrupt range may have had some of its records, or the marker of an earlier transaction of its producer.
-func (l *Log) DamageFrom(offset int64) *DamagedError { return l.verifier.DamageFrom(offset) }
+func (l *Log) CorruptionFrom(offset int64) *CorruptRangeError {
+	return l.verifier.CorruptionFrom(offset)
+}
 
 // CheckEnd cuts off the corrupt ranges that end the log above its high watermark, and quarantines their bytes. The other replicas may never
 // have had these records, so no refill would come. LostEnd then reports the cut. Call it after Load, and only if other replicas exist.

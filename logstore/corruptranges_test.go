@@ -68,7 +68,7 @@ func (s stoppedLog) open(t *testing.T, base int64, harm func([]byte) []byte, del
 	t.Helper()
 	disk := fixedBootIDFS{s.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 	disk.SetClock(func() time.Time { return t0 })
-	if harmed := damageFile(t, disk, s.dir+"/"+logfiles.FileName(base, logfiles.LogSuffix), harm); harmed[0] >= harmed[1] {
+	if harmed := corruptFile(t, disk, s.dir+"/"+logfiles.FileName(base, logfiles.LogSuffix), harm); harmed[0] >= harmed[1] {
 		t.Fatal("the harm has changed nothing")
 	}
 	for _, suffix := range deleted {
@@ -121,7 +121,7 @@ func TestFlippedLastEpochIsNoticedAfterAnIndexRepair(t *testing.T) {
 	if err := l.CheckEnd(); err != nil {
 		t.Fatal(err)
 	}
-	if d := l.Damage(); d == nil || d.To != last.base+1 || l.LastEpoch() != 3 {
+	if d := l.Corruption(); d == nil || d.To != last.base+1 || l.LastEpoch() != 3 {
 		t.Errorf("the damage is %v, and the last epoch %d", d, l.LastEpoch())
 	}
 }
@@ -131,12 +131,12 @@ func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
 	stopped := newStoppedLog(t, false)
 	last := stopped.batches[len(stopped.batches)-1]
 	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
-	damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(last.segment, logfiles.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
+	corruptFile(t, disk, stopped.dir+"/"+logfiles.FileName(last.segment, logfiles.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
 	_, l := openLog(t, disk, corruptLogConfig)
 	wantCorruptRangeOrKeptEnd(t, "the last batch", l, stopped, last)
 }
 
-// wantCorruptRangeOrKeptEnd checks a log after a power cut and damage of one batch. If a seal knows that batch
+// wantCorruptRangeOrKeptEnd checks a log after a power cut and corruption of one batch. If a seal knows that batch
 // as synced, it is in a corrupt range. Otherwise it ends the log, and a file keeps it with the later batches.
 func wantCorruptRangeOrKeptEnd(t *testing.T, when string, l *Log, s stoppedLog, harmed fetchedBatch) {
 	t.Helper()
@@ -160,12 +160,12 @@ func wantCorruptRangeOrKeptEnd(t *testing.T, when string, l *Log, s stoppedLog, 
 	}
 }
 
-// TestBadSectorAndPowerCut damages an old batch of the active segment. It must not pass for a torn write if the log was
+// TestBadSectorAndPowerCut corrupts an old batch of the active segment. It must not pass for a torn write if the log was
 // synced there, or if the corrupt range was known. Otherwise the batches after it are cut off, but a file keeps them.
 func TestBadSectorAndPowerCut(t *testing.T) {
 	const batches = 10
 	for name, tc := range map[string]struct {
-		before  func(*Store, *Log) error // Runs after the damage.
+		before  func(*Store, *Log) error // Runs after the corruption.
 		wantEnd int64
 	}{
 		"a sync and a checkpoint": {func(s *Store, l *Log) error { return errors.Join(l.Flush(), s.writeOffsetCheckpoints()) }, batches},
@@ -241,8 +241,8 @@ func TestLostFirstSegmentAndPowerCutKeepLaterSegments(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, l := openLog(t, disk, corruptLogConfig)
-	if end := stopped.batches[len(stopped.batches)-1].base + 1; l.EndOffset() != end || l.Damage() == nil || l.Damage().From != 0 {
-		t.Errorf("the log ends at %d with the hole %+v, want %d and a hole at 0", l.EndOffset(), l.Damage(), end)
+	if end := stopped.batches[len(stopped.batches)-1].base + 1; l.EndOffset() != end || l.Corruption() == nil || l.Corruption().From != 0 {
+		t.Errorf("the log ends at %d with the hole %+v, want %d and a hole at 0", l.EndOffset(), l.Corruption(), end)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {
 		for n, at := range []int{0, 7, 11, 12, 13, 15, 15, 15, 15, 16, 18, 24, 69} { // Bytes 12 to 15 are the leader epoch.
 			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			bit := byte(1) << ((i + n) % 8)
-			damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[int(harmed.position)+at] ^= bit; return b })
+			corruptFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[int(harmed.position)+at] ^= bit; return b })
 			if err := disk.Remove(stopped.dir[:strings.LastIndex(stopped.dir, "/")] + "/recovery-point-offset-checkpoint"); err != nil {
 				t.Fatal(err)
 			}
@@ -283,7 +283,7 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 				_, follower := openLog(t, vfs.NewMemFS(), corruptLogConfig)
 				err := copyLog(t, l, follower)
 				got := readValidBatches(t, follower)
-				d, _ := errors.AsType[*DamagedError](err)
+				d, _ := errors.AsType[*CorruptRangeError](err)
 				switch {
 				case d == nil && !l.LostEnd(), d != nil && (d.From > harmed.base || d.To <= harmed.base):
 					t.Fatalf("clean %t, batch %d, byte %d, bit %#x: the copy ends with %v", clean, harmed.base, at, bit, err)
@@ -298,7 +298,7 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 	}
 }
 
-// TestLostMarkers damages each batch of the only replica. Aborted records must stay aborted: after the
+// TestLostMarkers corrupts each batch of the only replica. Aborted records must stay aborted: after the
 // producers' next commit, after a restart, and on a replica that copies the log later.
 func TestLostMarkers(t *testing.T) {
 	slow.Test(t)
@@ -313,7 +313,7 @@ func TestLostMarkers(t *testing.T) {
 	for name, c := range map[string]struct {
 		harm    func(fetchedBatch) func([]byte) []byte
 		deleted []string
-		exact   bool // No committed batch is lost but the damaged one.
+		exact   bool // No committed batch is lost but the corrupt one.
 	}{
 		"a bit is flipped":                         {harm: flip, exact: true},
 		"a bit is flipped and the index deleted":   {harm: flip, deleted: []string{logfiles.TxnIndexSuffix}},
@@ -336,7 +336,7 @@ func TestLostMarkers(t *testing.T) {
 						l.SetHighWatermark(math.MaxInt64)
 						mustSucceed(t, errors.Join(l.AdvanceStartOffset(unknown.DeleteBefore), giveUp(l), l.RebuildIndexes()))
 					}
-					if len(ranges) == 0 || l.Damage() != nil {
+					if len(ranges) == 0 || l.Corruption() != nil {
 						t.Fatalf("damage at offset %d: of the holes %v, %v are left", harmed.base, ranges, l.CorruptRanges())
 					}
 					// The leader asks the coordinator about these transactions before it appends a commit marker.
@@ -378,7 +378,7 @@ func TestLostMarkers(t *testing.T) {
 	}
 }
 
-// TestFlippedMagicIsNoOldFormat checks that readers take a batch whose magic has become 0 for damage.
+// TestFlippedMagicIsNoOldFormat checks that readers take a batch whose magic has become 0 for corruption.
 func TestFlippedMagicIsNoOldFormat(t *testing.T) {
 	stopped := newStoppedLog(t, true)
 	for _, harmed := range stopped.batches[:len(stopped.batches)-1] {
@@ -392,7 +392,7 @@ func TestFlippedMagicIsNoOldFormat(t *testing.T) {
 		for _, replay = range open().Batches(0, math.MaxInt64) {
 		}
 		for _, err := range []error{read, replay} {
-			if _, ok := errors.AsType[*DamagedError](err); !ok {
+			if _, ok := errors.AsType[*CorruptRangeError](err); !ok {
 				t.Errorf("batch %d: %v", harmed.base, err)
 			}
 		}
@@ -405,7 +405,7 @@ func TestTruncationDoesNotTrustHeaders(t *testing.T) {
 	if err := l.Truncate(4); err != nil {
 		t.Fatal(err)
 	}
-	if d, left := l.Damage(), readValidBatches(t, l); d == nil || len(left) != 1 || left[0].base != 2 {
+	if d, left := l.Corruption(), readValidBatches(t, l); d == nil || len(left) != 1 || left[0].base != 2 {
 		t.Errorf("the damage is %v, and %d batches are left", d, len(left))
 	}
 }
@@ -416,7 +416,7 @@ func TestFlippedBitAfterReboot(t *testing.T) {
 	for _, harmed := range stopped.batches {
 		for _, at := range []int64{3, 10, 16, 18, 25, 70} {
 			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll) // It has no boot id.
-			damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[harmed.position+at] ^= 4; return b })
+			corruptFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[harmed.position+at] ^= 4; return b })
 			_, l := openLog(t, disk, corruptLogConfig)
 			if err := l.CheckEnd(); err != nil {
 				t.Fatal(err)
@@ -436,7 +436,7 @@ func TestLostSegmentsAreNoticed(t *testing.T) {
 				continue
 			}
 			_, l := stopped.open(t, first.segment, nil)
-			if d := l.Damage(); l.LocalStartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndOffset() == first.base) {
+			if d := l.Corruption(); l.LocalStartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndOffset() == first.base) {
 				t.Errorf("clean %t, segment %d: the log begins at %d, its damage is %v", clean, first.segment, l.LocalStartOffset(), d)
 			}
 		}
@@ -450,7 +450,7 @@ func TestRetentionDoesNotPassALostSegmentEarly(t *testing.T) {
 	c := corruptLogConfig
 	c.Delete, c.RetentionAge = true, time.Hour
 	l.SetHighWatermark(l.EndOffset())
-	if l.SetConfig(c); l.Damage() == nil || giveUp(l) != nil {
+	if l.SetConfig(c); l.Corruption() == nil || giveUp(l) != nil {
 		t.Fatal("the first segment is not given up")
 	}
 	for _, age := range []time.Duration{time.Minute, 2 * time.Hour} {
@@ -472,14 +472,14 @@ func TestLostSegmentOfCompactedLog(t *testing.T) {
 		if err := errors.Join(l.flushSealedSegments(), s.writeOffsetCheckpoints(), s.CloseWithoutFlush()); err != nil {
 			t.Fatal(err)
 		}
-		damageFile(t, disk, l.state.Load().segments[1].DataFilePath(), harm)
-		if _, l = openLog(t, disk, cfg); l.Damage() == nil {
+		corruptFile(t, disk, l.state.Load().segments[1].DataFilePath(), harm)
+		if _, l = openLog(t, disk, cfg); l.Corruption() == nil {
 			t.Errorf("%s: the log has no hole", name)
 		}
 	}
 }
 
-// TestTxnIndexChangesWhileOpen checks that no reader gets the entries of a damaged transaction index.
+// TestTxnIndexChangesWhileOpen checks that no reader gets the entries of a corrupt transaction index.
 func TestTxnIndexChangesWhileOpen(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
@@ -496,7 +496,7 @@ func TestTxnIndexChangesWhileOpen(t *testing.T) {
 	}
 }
 
-// TestReplayOfCompactedLog checks that the gaps of compaction cost a coordinator no reads, and that damage
+// TestReplayOfCompactedLog checks that the gaps of compaction cost a coordinator no reads, and that corruption
 // among them stops it.
 func TestReplayOfCompactedLog(t *testing.T) {
 	const batches = 200
@@ -509,7 +509,7 @@ func TestReplayOfCompactedLog(t *testing.T) {
 		mustReplicate(t, l, b)
 	}
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 		b[strings.Index(string(b), "<190>")] ^= 1
 		return b
 	})
@@ -521,29 +521,29 @@ func TestReplayOfCompactedLog(t *testing.T) {
 	for _, last = range l.Batches(0, math.MaxInt64) {
 		got++
 	}
-	if d, _ := errors.AsType[*DamagedError](last); d == nil || got != 191 || reads >= batches {
+	if d, _ := errors.AsType[*CorruptRangeError](last); d == nil || got != 191 || reads >= batches {
 		t.Errorf("%d results with %d calls of the file system, the last is %v", got, reads, last)
 	}
 }
 
 // TestKillDuringRecoveryFromPowerCut checks that a start that ends early does not make the next one take
-// the traces of a power cut for damage, and keep a log with a corrupt range.
+// the traces of a power cut for corruption, and keep a log with a corrupt range.
 func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	appendCopies(t, l, 3, plainBatch(1, t0, "unsynced"))
 	rebooted := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
-	damageFile(t, rebooted, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
+	corruptFile(t, rebooted, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
 	killed := mustOpen(t, Options{Dir: s.Dir(), FS: rebooted})
 	closeWithoutFlush(t, killed)
 	if _, l = openLog(t, rebooted, Config{}); l.EndOffset() != 1 {
-		t.Errorf("the log ends at %d, its damage is %v", l.EndOffset(), l.Damage())
+		t.Errorf("the log ends at %d, its damage is %v", l.EndOffset(), l.Corruption())
 	}
 }
 
 // TestCorruptRangeStaysKnownAfterATruncationAndARoll truncates to the end of a corrupt range. The next segment must not cover its offsets.
 func TestCorruptRangeStaysKnownAfterATruncationAndARoll(t *testing.T) {
-	const damaged = 1
+	const corrupt = 1
 	cfg := Config{SegmentBytes: 700, Delete: true, RetentionAge: -1, RetentionBytes: -1}
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, cfg)
@@ -552,27 +552,27 @@ func TestCorruptRangeStaysKnownAfterATruncationAndARoll(t *testing.T) {
 		mustAppend(t, l, slices.Clone(b))
 	}
 	commitAll(l)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { b[len(small)+70] ^= 0x40; return b })
-	l.closeIdleFiles() // damageFile has made a new file.
-	wantDamage := func(when string) {
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { b[len(small)+70] ^= 0x40; return b })
+	l.closeIdleFiles() // corruptFile has made a new file.
+	wantCorruption := func(when string) {
 		t.Helper()
-		span, err := readChecked(l, damaged, 1000)
+		span, err := readChecked(l, corrupt, 1000)
 		defer span.Release()
-		if _, is := errors.AsType[*DamagedError](err); !is {
+		if _, is := errors.AsType[*CorruptRangeError](err); !is {
 			t.Errorf("%s: a read of the damaged batch got %d bytes and the error %v", when, span.Len(), err)
 		}
 	}
-	wantDamage("at first")
+	wantCorruption("at first")
 
-	large.SetBaseOffset(damaged + 1)
+	large.SetBaseOffset(corrupt + 1)
 	large.SetLeaderEpoch(2)
-	if err := errors.Join(l.Truncate(damaged+1), l.AppendAsFollower(t0, large)); err != nil || len(l.state.Load().segments) != 2 {
+	if err := errors.Join(l.Truncate(corrupt+1), l.AppendAsFollower(t0, large)); err != nil || len(l.state.Load().segments) != 2 {
 		t.Fatalf("no roll, or the error %v", err)
 	}
-	wantDamage("after the roll")
+	wantCorruption("after the roll")
 	closeStore(t, s)
 	_, l = openLog(t, disk, cfg)
-	wantDamage("after a restart")
+	wantCorruption("after a restart")
 }
 
 // overwrite changes a file in its place, so that an open log sees it.
@@ -640,12 +640,12 @@ func TestCompactedLogKeepsItsCorruptRangeThroughKills(t *testing.T) {
 				err = errors.Join(err, disk.Remove(segs[lost].DataFilePath()), disk.SyncDir(l.Dir()))
 				for kills := range 3 {
 					faulty := vfs.NewFaultFS(disk)
-					if _, l = openLog(t, faulty, config); err != nil || l.Damage() == nil {
+					if _, l = openLog(t, faulty, config); err != nil || l.Corruption() == nil {
 						t.Fatalf("after %d kills the log has no hole: %v", kills, err)
 					}
 					if also == "a truncation" {
 						for _, after := range crashAtEachChange(disk.MemFS, faulty, func() { err = l.Truncate(segs[4].BaseOffset() + 1) }) {
-							if _, l := openLog(t, after, config); l.Damage() == nil {
+							if _, l := openLog(t, after, config); l.Corruption() == nil {
 								t.Fatal("after a crash during the truncation, the log has no hole")
 							}
 						}

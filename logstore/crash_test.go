@@ -352,8 +352,8 @@ func TestRestoredMarkIsNoCorruption(t *testing.T) {
 				t.Fatal(err)
 			}
 			after, l := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-			if l.Damage() != nil || l.EndOffset() != end {
-				t.Errorf("the log ends at %d, want %d; its corruption: %v", l.EndOffset(), end, l.Damage())
+			if l.Corruption() != nil || l.EndOffset() != end {
+				t.Errorf("the log ends at %d, want %d; its corruption: %v", l.EndOffset(), end, l.Corruption())
 			}
 			closeStore(t, after)
 			closeStore(t, s)
@@ -442,7 +442,7 @@ func TestFlushAndReadDuringTruncateFully(t *testing.T) {
 	}
 }
 
-// TestCrashInRecovery simulates power cuts while recovery truncates a log at a damaged batch. The
+// TestCrashInRecovery simulates power cuts while recovery truncates a log at a corrupt batch. The
 // next start must still find a gapless prefix of the log. The topic is compacted, so recovery would
 // accept a gap between segments as normal.
 func TestCrashInRecovery(t *testing.T) {
@@ -653,9 +653,9 @@ func readDirFiles(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	return files
 }
 
-// TestTornBatchAfterGapIsNoDamage truncates a log within a batch, so that the next batch follows a gap. That batch is
+// TestTornBatchAfterGapIsNoCorruption truncates a log within a batch, so that the next batch follows a gap. That batch is
 // never synced, and a power cut leaves zeros in its place.
-func TestTornBatchAfterGapIsNoDamage(t *testing.T) {
+func TestTornBatchAfterGapIsNoCorruption(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{SegmentBytes: 1 << 20})
 	mustAppend(t, l, plainBatch(2, t0, "kept"))

@@ -112,7 +112,7 @@ func (r *DirReader) ListPartitionDirs() ([]FoundDir, error) {
 }
 
 // CheckpointedPartitions returns the directory names of the partitions that the checkpoint files
-// list. The node has served these partitions, so they are not copies. It ignores a damaged file.
+// list. The node has served these partitions, so they are not copies. It ignores a corrupt file.
 func (r *DirReader) CheckpointedPartitions() map[string]bool {
 	names := make(map[string]bool)
 	for _, file := range []string{checkpoint.RecoveryPoints, checkpoint.HighWatermarks} {

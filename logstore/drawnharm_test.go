@@ -48,7 +48,7 @@ func (d *harmDraws) withFlags() harmDraws {
 	return *d
 }
 
-// TestDrawnHarms damages the only copy of a log with transactions, and compares what a consumer gets with a ledger. It must
+// TestDrawnHarms corrupts the only copy of a log with transactions, and compares what a consumer gets with a ledger. It must
 // get no aborted record, and each committed one that the log has not named as lost. That must hold after each restart, and
 // on a replica that copies the log.
 func TestDrawnHarms(t *testing.T) {
@@ -71,7 +71,7 @@ func TestDrawnHarms(t *testing.T) {
 			} else {
 				h.restart(func() { h.harm(d.extra) })
 			}
-			for h.elsewhere != nil && seed%4 == 0 && h.random.IntN(3) > 0 { // While a replica is away, the damage is not given up.
+			for h.elsewhere != nil && seed%4 == 0 && h.random.IntN(3) > 0 { // While a replica is away, the corruption is not given up.
 				h.repairInPart()
 			}
 			for range 3 {
@@ -116,7 +116,7 @@ func (h *harmedLog) harmOwnFiles() {
 	for _, dir := range []string{dataDir, h.log.Dir()} {
 		entries, err := h.disk.ReadDir(dir)
 		h.must(err)
-		slices.Reverse(entries) // damageFile replaces a file by way of NAME.tmp, so harm a leftover of that name first.
+		slices.Reverse(entries) // corruptFile replaces a file by way of NAME.tmp, so harm a leftover of that name first.
 		for _, e := range entries {
 			if !strings.Contains(e.Name(), "moldau") && e.Name() != lockName || h.random.IntN(3) == 0 {
 				continue
@@ -137,7 +137,7 @@ func (h *harmedLog) harmOwnFiles() {
 			if kind == 0 {
 				harm = nil
 			}
-			damageFile(h.t, h.disk, path.Join(dir, e.Name()), harm)
+			corruptFile(h.t, h.disk, path.Join(dir, e.Name()), harm)
 		}
 	}
 }
@@ -166,13 +166,13 @@ type harmedLog struct {
 	story  []string
 
 	manifest       []fetchedBatch
-	elsewhere      []fetchedBatch // What another damaged replica still has.
+	elsewhere      []fetchedBatch // What another corrupt replica still has.
 	visible        map[int64]bool // By base offset: a consumer must get it.
 	producerEpoch  [3]int16
 	waitsForCopies bool           // Nobody salvages the log.
 	deleteBefore   int64          // What the last salvage that has refused has offered.
 	lost, guessed  []CorruptRange // What a salvage has given up, and the transactions that a leader has aborted after that.
-	delivered      map[int64]bool // By base offset: a consumer has got it since the damage was given up. Nil before.
+	delivered      map[int64]bool // By base offset: a consumer has got it since the corruption was given up. Nil before.
 }
 
 func (h *harmedLog) named() []CorruptRange { return slices.Concat(h.lost, h.guessed) }
@@ -304,7 +304,7 @@ func (h *harmedLog) committedOnDisk() (bases []int64) {
 	return bases
 }
 
-// liveOn is the time after the damage is given up. That decision must hold: no restart, rebuilt index or compaction may take more.
+// liveOn is the time after the corruption is given up. That decision must hold: no restart, rebuilt index or compaction may take more.
 func (h *harmedLog) liveOn() {
 	for !h.scrub() { // As the runbook says.
 		h.tell("delete below %d,", h.deleteBefore)
@@ -388,7 +388,7 @@ func (h *harmedLog) harm(extra int) {
 	change := func(base int64, suffix string, harm func([]byte) []byte) {
 		path := h.log.filePath(logfiles.FileName(base, suffix))
 		if data, err := vfs.ReadFile(h.disk, path); err == nil && len(data) > 0 {
-			damageFile(h.t, h.disk, path, harm)
+			corruptFile(h.t, h.disk, path, harm)
 		}
 	}
 	flip := func(from, to int) func([]byte) []byte {
@@ -451,7 +451,7 @@ func (h *harmedLog) zeroMany() {
 	for _, f := range h.manifest[:len(h.manifest)-1] {
 		if h.random.IntN(3) == 0 {
 			h.tell("zero %d,", f.base)
-			damageFile(h.t, h.disk, h.log.filePath(logfiles.FileName(f.segment, logfiles.LogSuffix)), func(b []byte) []byte {
+			corruptFile(h.t, h.disk, h.log.filePath(logfiles.FileName(f.segment, logfiles.LogSuffix)), func(b []byte) []byte {
 				clear(b[f.position:][:len(f.bytes)])
 				return b
 			})
@@ -474,7 +474,7 @@ func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
 	return b
 }
 
-// drawReplica returns what another damaged replica has.
+// drawReplica returns what another corrupt replica has.
 func (h *harmedLog) drawReplica() []fetchedBatch {
 	return slices.DeleteFunc(slices.Clone(h.manifest), func(fetchedBatch) bool { return h.random.IntN(3) == 0 })
 }
@@ -491,7 +491,7 @@ func (h *harmedLog) repairInPart() {
 }
 
 func (h *harmedLog) repairFrom(replica []fetchedBatch) {
-	for tries := 0; replica != nil && h.log.Damage() != nil && tries < 5; tries++ {
+	for tries := 0; replica != nil && h.log.Corruption() != nil && tries < 5; tries++ {
 		if err := (stoppedLog{batches: replica}).mend(h.log); !errors.Is(err, ErrStale) {
 			h.tell("repair, left %v,", offsetsOfCorruptRanges(h.log.CorruptRanges()))
 			h.must(err)
@@ -504,7 +504,7 @@ func (h *harmedLog) repairFrom(replica []fetchedBatch) {
 func (h *harmedLog) mend() bool {
 	if h.repairFrom(h.elsewhere); h.waitsForCopies {
 		h.must(h.log.RebuildIndexes())
-		return h.log.Damage() == nil
+		return h.log.Corruption() == nil
 	}
 	lost, err := salvageAll(h.log)
 	h.lost = append(h.lost, lost...)

@@ -53,9 +53,9 @@ type StorageError = logerr.StorageError
 // or an incomplete write could not be undone. It corresponds to Kafka's error code KAFKA_STORAGE_ERROR.
 type LogFailedError = logerr.LogFailedError
 
-// DamagedError means that records cannot be read because their segment is damaged, and that another
+// CorruptRangeError means that records cannot be read because their segment is corrupt, and that another
 // replica may have them. See Repair.Refill and Salvage. The error corresponds to Kafka's error code KAFKA_STORAGE_ERROR.
-type DamagedError = logerr.DamagedError
+type CorruptRangeError = logerr.CorruptRangeError
 
 // CorruptSegmentError means that there is no valid batch at a position of a segment.
 type CorruptSegmentError = segment.CorruptBatchError

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestDamageDoesNotRaiseTheLogStart damages what retention and a start go by. The other replicas would adopt a false log start.
-func TestDamageDoesNotRaiseTheLogStart(t *testing.T) {
+// TestCorruptionDoesNotRaiseTheLogStart corrupts what retention and a start go by. The other replicas would adopt a false log start.
+func TestCorruptionDoesNotRaiseTheLogStart(t *testing.T) {
 	const first = "/t-0/00000000000000000000"
 	cfg := Config{SegmentBytes: 400, IndexIntervalBytes: 1, Delete: true, RetentionBytes: -1, RetentionAge: time.Hour}
 	older := func(index []byte) []byte { // It is still above the entry before it.
@@ -46,7 +46,7 @@ func TestDamageDoesNotRaiseTheLogStart(t *testing.T) {
 			}
 			closeWithoutFlush(t, s)
 			if tc.harm != nil {
-				damageFile(t, disk, dataDir+tc.file, tc.harm)
+				corruptFile(t, disk, dataDir+tc.file, tc.harm)
 			} else if err := errors.Join(disk.Remove(dataDir+tc.file), disk.Remove(dataDir+"/t-0/"+checkpoint.LeaderEpochs)); err != nil {
 				t.Fatal(err)
 			}

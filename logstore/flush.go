@@ -82,9 +82,9 @@ func (l *Log) FlushCommitted() error { return l.flushTo(l.HighWatermark(), flush
 // FlushedOffset returns the offset below which all records are durable.
 func (l *Log) FlushedOffset() int64 { return l.sync.flushed.Load() }
 
-// recoveryPoint returns an offset below which all batches are durable. A start after a crash scans from the segment that
-// has this offset, and trusts the indexes of the earlier ones. Invalid bytes below the offset are damage, and no torn write.
-// After a clean shutdown it is the log end offset.
+// recoveryPoint returns an offset below which all batches are durable. A start after a crash scans
+// from the segment that has this offset, and trusts the indexes of the earlier ones. Invalid bytes
+// below the offset are corruption, and no torn write. After a clean shutdown it is the log end offset.
 func (l *Log) recoveryPoint() int64 {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
@@ -102,7 +102,7 @@ func (l *Log) recoveryPoint() int64 {
 	}
 	// A follower often truncates above the high watermark, which need not rewrite the checkpoint.
 	end := min(flushed, st.hw.Offset, tail)
-	if cut := l.sync.mu.cut; flushed <= cut.to { // A start would take a torn batch after the gap for damage.
+	if cut := l.sync.mu.cut; flushed <= cut.to { // A start would take a torn batch after the gap for corruption.
 		end = min(end, cut.from)
 	}
 	if next := st.segmentIndexOf(base) + 1; next < len(st.segments) {

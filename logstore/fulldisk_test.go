@@ -151,8 +151,8 @@ func playOnFillingDisk(t *testing.T, calls int, cfg Config, operations []logOper
 	for i, operation := range operations {
 		err := operation(s, l)
 		if wasFull = wasFull || disk.HasRejected(); disk.HasRejected() {
-			if _, killed := openLog(t, mem.SimulateCrash(nil, vfs.CrashKeepAll), cfg); killed.Damage() != nil {
-				t.Fatalf("full after %d calls, operation %d: a kill leaves %v", calls, i, killed.Damage())
+			if _, killed := openLog(t, mem.SimulateCrash(nil, vfs.CrashKeepAll), cfg); killed.Corruption() != nil {
+				t.Fatalf("full after %d calls, operation %d: a kill leaves %v", calls, i, killed.Corruption())
 			}
 		}
 		if vfs.IsNoSpace(err) {
@@ -207,7 +207,7 @@ func TestMaintenanceFinishesWhatAFullDiskHasPostponed(t *testing.T) {
 func TestRepairSurvivesAFullDisk(t *testing.T) {
 	for calls, wasFull := 0, true; wasFull; calls++ {
 		stopped := newStoppedLog(t, false)
-		damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
+		corruptFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
 		disk := vfstest.NewFillingDisk(stopped.disk)
 		s, l := openLog(t, disk, corruptLogConfig)
 		scrubAll(t, l)

@@ -9,7 +9,7 @@ import (
 )
 
 // FuzzSnapshot checks that a log opens with any bytes in its newest producer snapshot. If the
-// snapshot is damaged, the log must rebuild the same state from the previous snapshot and the later
+// snapshot is corrupt, the log must rebuild the same state from the previous snapshot and the later
 // batches. An empty state would be wrong, because it would admit duplicates.
 func FuzzSnapshot(f *testing.F) {
 	cfg := Config{SegmentBytes: 300, ProducerIDExpiry: math.MaxInt64}

@@ -215,16 +215,16 @@ func TestGapIsNoCorruptRangeAfterTruncation(t *testing.T) {
 		for _, l := range []*Log{l, after} {
 			compareBatches(t, l, want[deleted:])
 			if l.verifier.FindCorruption() {
-				t.Error(l.Damage())
+				t.Error(l.Corruption())
 			}
 		}
 	}
 }
 
-// TestCorruptRangeBeforeFurtherCorruption removes the end of one segment, and damages a batch or the index of the next
+// TestCorruptRangeBeforeFurtherCorruption removes the end of one segment, and corrupts a batch or the index of the next
 // segment. It checks that recovery truncates the log at the end of the first segment.
 func TestCorruptRangeBeforeFurtherCorruption(t *testing.T) {
-	for name, damage := range map[string]struct {
+	for name, corruption := range map[string]struct {
 		kind  string
 		at    int64
 		bytes string
@@ -245,9 +245,9 @@ func TestCorruptRangeBeforeFurtherCorruption(t *testing.T) {
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
 			modifyFile(t, disk, first.DataFilePath(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
-			path := l.filePath(logfiles.FileName(second.BaseOffset(), damage.kind))
+			path := l.filePath(logfiles.FileName(second.BaseOffset(), corruption.kind))
 			modifyFile(t, disk, path, func(f vfs.File) error {
-				_, err := f.WriteAt([]byte(damage.bytes), damage.at)
+				_, err := f.WriteAt([]byte(corruption.bytes), corruption.at)
 				return err
 			})
 			s, l = openLog(t, disk, cfg)

@@ -59,7 +59,7 @@ func TestUnverifiedLastBatchIsQuarantined(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk := mem.SimulateCrash(nil, vfs.CrashLoseAll)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func([]byte) []byte { return batchesAt(0, 3, 4|1) })
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func([]byte) []byte { return batchesAt(0, 3, 4|1) })
 	_, l = openLog(t, disk, cfg)
 	kept, err := vfs.ReadFile(disk, l.filePath(recovery.KeptName(0, int64(len(batchesAt(0, 3))))))
 	if err != nil || l.EndOffset() != 4 || !slices.Equal(kept, batchesAt(5)) {

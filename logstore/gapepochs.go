@@ -7,9 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Compaction or damage can remove the first batches of a leader epoch, or all of them. A follower that learned its epochs only from the
-// batches would take the epoch before for longer than it was. As a leader it would then confirm a reader of another history.
-// So the leader sends its epochs with the batches.
+// Compaction or corruption can remove the first batches of a leader epoch, or all of them. A follower that
+// learned its epochs only from the batches would take the epoch before for longer than it was. As a leader
+// it would then confirm a reader of another history. So the leader sends its epochs with the batches.
 //
 // An empty batch for each epoch would be simpler. But kafka-go fails at two empty batches in a row.
 

@@ -60,8 +60,8 @@ func TestCrashKeepsTheEpochsInGaps(t *testing.T) {
 	for i, after := range crashAtEachChange(disk, faults, func() { mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(4, 10, 6, 20), sent...)) }) {
 		s, l := openLog(t, after, config)
 		want := checkpoint.LeaderEpochList(sent)
-		if want.TruncateFromEnd(l.EndOffset()); fmt.Sprint(l.Epochs()) != fmt.Sprint(want) || l.Damage() != nil {
-			t.Errorf("after crash %d the log ends at %d with the epochs %v: %v", i, l.EndOffset(), l.Epochs(), l.Damage())
+		if want.TruncateFromEnd(l.EndOffset()); fmt.Sprint(l.Epochs()) != fmt.Sprint(want) || l.Corruption() != nil {
+			t.Errorf("after crash %d the log ends at %d with the epochs %v: %v", i, l.EndOffset(), l.Epochs(), l.Corruption())
 		}
 		withBatches += min(len(want), 1)
 		closeWithoutFlush(t, s)
@@ -101,10 +101,10 @@ func TestRefillKeepsTheEpochsInLaterGaps(t *testing.T) {
 	_, l := openLog(t, disk, Config{Compact: true})
 	mustSucceed(t, l.AppendAsFollower(t0, batches, epochList(3, 20, 4, 25)...))
 	overwrite(t, disk, dataFileOf(l, 0), 0, make([]byte, len(batches)))
-	if scrubAll(t, l); l.Damage() == nil {
+	if scrubAll(t, l); l.Corruption() == nil {
 		t.Fatal("the log has no hole")
 	}
-	if err := refillFrom(l, batches); err != nil || l.Damage() != nil || fmt.Sprint(l.Epochs()) != "[{1 0} {2 10} {3 20} {4 25}]" {
+	if err := refillFrom(l, batches); err != nil || l.Corruption() != nil || fmt.Sprint(l.Epochs()) != "[{1 0} {2 10} {3 20} {4 25}]" {
 		t.Errorf("the epochs are %v, and the holes %v: %v", l.Epochs(), l.CorruptRanges(), err)
 	}
 }

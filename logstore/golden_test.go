@@ -82,7 +82,7 @@ type goldenRecord struct {
 
 // TestKafkaDirectories checks that the store reads the same content as Apache Kafka from data
 // directories that Kafka wrote. It uses one directory after a clean shutdown, one after a kill, and
-// one with damaged files.
+// one with corrupt files.
 func TestKafkaDirectories(t *testing.T) {
 	slow.Test(t)
 	t.Run("4.2", func(t *testing.T) {

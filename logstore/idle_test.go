@@ -52,8 +52,8 @@ func TestJournalTellsTheSame(t *testing.T) {
 	if err := without.Remove(dataDir + "/" + JournalFile); err != nil {
 		t.Fatal(err)
 	}
-	damaged := disk.SimulateCrash(nil, vfs.CrashKeepAll)
-	damageFile(t, damaged, dataDir+"/"+JournalFile, func(b []byte) []byte { b[100]++; return b })
+	corrupt := disk.SimulateCrash(nil, vfs.CrashKeepAll)
+	corruptFile(t, corrupt, dataDir+"/"+JournalFile, func(b []byte) []byte { b[100]++; return b })
 	changed := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	changed.SetClock(func() time.Time { return t0.Add(1000 * time.Hour) })
 	if err := changed.Remove(l.Dir() + "/00000000000000000000.index"); err != nil {
@@ -63,7 +63,7 @@ func TestJournalTellsTheSame(t *testing.T) {
 	for name, fs := range map[string]struct {
 		*vfs.MemFS
 		listed bool
-	}{"with": {disk, false}, "damaged": {damaged, true}, "directory changed": {changed, true}} {
+	}{"with": {disk, false}, "damaged": {corrupt, true}, "directory changed": {changed, true}} {
 		if diff := cmp.Diff(want, open(fs.MemFS, fs.listed)); diff != "" {
 			t.Errorf("%s: (-without the journal +with)\n%s", name, diff)
 		}

@@ -112,9 +112,9 @@ func (s scenario) play(t *testing.T, choose chooser) (turns []turn, problem stri
 // allows reports whether an operation on a log that was not deleted may end with err, which may be nil.
 func (s scenario) allows(op operation, err error) bool {
 	_, outOfRange := errors.AsType[*OffsetOutOfRangeError](err)
-	_, damaged := errors.AsType[*DamagedError](err)
+	_, corrupt := errors.AsType[*CorruptRangeError](err)
 	switch {
-	case damaged:
+	case corrupt:
 		return s.kind == corruptLog
 	case op.actor == "consumer", op.actor == "backup":
 		return err == nil || outOfRange

@@ -156,7 +156,7 @@ func (l *Log) locateTruncation(st *logState, i int, to int64) (base, position in
 		return to, 0, nil
 	case err != nil && !isCorruptionError(err):
 		return 0, 0, l.wrapIOError("locate", err)
-	case !ok: // At most damaged bytes follow.
+	case !ok: // At most corrupt bytes follow.
 		return to, seg.Size(), nil
 	}
 	return at.Base, at.Position, nil

@@ -305,21 +305,21 @@ func TestTailsShareTheLimitOutliveTheirTopicAndExpire(t *testing.T) {
 	}
 }
 
-func TestDamageInATailIsAGap(t *testing.T) {
+func TestCorruptionInATailIsAGap(t *testing.T) {
 	mem := vfs.NewMemFS()
 	s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 	if err := l.QuarantineAndTruncate(24); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dataDir, quarantine.FolderName, "t-0."+s.Quarantine().Tails()[0].ID, logfiles.FileName(32, logfiles.LogSuffix))
-	damageFile(t, mem, path, func(b []byte) []byte { b[bytes.Index(b, []byte("at 34"))] ^= 1; return b })
+	corruptFile(t, mem, path, func(b []byte) []byte { b[bytes.Index(b, []byte("at 34"))] ^= 1; return b })
 	if got, gaps := quarantinedOffsets(t, s); !slices.Equal(got, []int64{24, 26, 28, 30, 32, 36, 38}) || gaps != 1 {
 		t.Errorf("read %v with %d gaps", got, gaps)
 	}
 }
 
-// TestCorruptRangeOfALogIsAGapInItsTail damages a log before the cut. A reader must learn of the gap in its place, because it may
-// have had a marker.
+// TestCorruptRangeOfALogIsAGapInItsTail corrupts a log before the cut. A reader must learn of the gap
+// in its place, because it may have had a marker.
 func TestCorruptRangeOfALogIsAGapInItsTail(t *testing.T) {
 	size := len(plainBatch(2, t0, "at 00"))
 	flip := func(n int) func([]byte) []byte { return func(b []byte) []byte { b[n*size+70] ^= 1; return b } }
@@ -339,7 +339,7 @@ func TestCorruptRangeOfALogIsAGapInItsTail(t *testing.T) {
 			mem := vfs.NewMemFS()
 			s, l, _ := newQuarantineLog(t, mem, quarantine.Limits{})
 			closeStore(t, s)
-			damageFile(t, mem, l.filePath(logfiles.FileName(tc.segment, logfiles.LogSuffix)), tc.harm)
+			corruptFile(t, mem, l.filePath(logfiles.FileName(tc.segment, logfiles.LogSuffix)), tc.harm)
 			s, l = openLog(t, mem, quarantineConfig)
 			if err := l.QuarantineAndTruncate(10); err != nil {
 				t.Fatal(err)
@@ -387,7 +387,7 @@ func TestShortenedFileOfATailIsAGap(t *testing.T) {
 		}
 		closeStore(t, s)
 		dir := filepath.Join(dataDir, quarantine.FolderName, "t-0."+s.Quarantine().Tails()[0].ID)
-		damageFile(t, mem, filepath.Join(dir, logfiles.FileName(16, logfiles.LogSuffix)), func(b []byte) []byte { return b[:len(b)/2] })
+		corruptFile(t, mem, filepath.Join(dir, logfiles.FileName(16, logfiles.LogSuffix)), func(b []byte) []byte { return b[:len(b)/2] })
 		if !hasDescription && mem.Remove(filepath.Join(dir, "tail.json")) != nil {
 			t.Fatal("there is no description")
 		}
@@ -447,7 +447,7 @@ func TestTailOutlivesItsDescription(t *testing.T) {
 		}
 		closeStore(t, s)
 		path := filepath.Join(dataDir, quarantine.FolderName, "t-0."+s.Quarantine().Tails()[0].ID, "tail.json")
-		damageFile(t, mem, path, func(b []byte) []byte { return bytes.Replace(b, []byte(`"time":"2`), []byte(`"time":"0`), 1) })
+		corruptFile(t, mem, path, func(b []byte) []byte { return bytes.Replace(b, []byte(`"time":"2`), []byte(`"time":"0`), 1) })
 		if isDeleted && mem.Remove(path) != nil {
 			t.Fatal("there is no description")
 		}

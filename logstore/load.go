@@ -366,7 +366,7 @@ func (ld *logLoader) checkEnd(end int64) {
 		l.store.logger.Warn("a crash has interrupted the truncation of a log", slog.String("dir", l.Dir()), slog.Int64("end_offset", end))
 	} else {
 		l.store.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end),
-			slog.Int64("to_offset", expected), runbook.RecordsDamaged.Attr())
+			slog.Int64("to_offset", expected), runbook.RecordsCorrupt.Attr())
 	}
 	l.setLostEnd()
 }

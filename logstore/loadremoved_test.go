@@ -33,8 +33,8 @@ func TestPowerCutDuringRetentionOpensNoTransaction(t *testing.T) {
 		}
 		_ = disk.Remove(path.Join(dataDir, checkpoint.RecoveryPoints)) // It is up to a minute behind.
 		s, l := openLog(t, disk, corruptLogConfig)
-		if len(l.OpenTransactions()) > 0 || l.EndOffset() != 4 || l.Damage() != nil {
-			t.Errorf("crash %d: the log ends at %d, and %v are open: %v", i, l.EndOffset(), l.OpenTransactions(), l.Damage())
+		if len(l.OpenTransactions()) > 0 || l.EndOffset() != 4 || l.Corruption() != nil {
+			t.Errorf("crash %d: the log ends at %d, and %v are open: %v", i, l.EndOffset(), l.OpenTransactions(), l.Corruption())
 		}
 		closeWithoutFlush(t, s)
 	}

@@ -5,9 +5,9 @@ import "github.com/moldau-broker/moldau/logstore/internal/segment"
 // TimestampAndOffset is the result of an offset lookup by timestamp.
 type TimestampAndOffset = segment.TimestampAndOffset
 
-// OffsetByTime finds the first record whose timestamp is at or after tsMs. ok is false if there is no
-// such record. If it finds new damage that may hide an earlier one, the error is a *DamagedError. The search also works if the timestamps in the log are out of order. The result is
-// exact, even inside a compressed batch.
+// OffsetByTime finds the first record whose timestamp is at or after tsMs. ok is false if there is no such
+// record. If it finds new corruption that may hide an earlier one, the error is a *CorruptRangeError. The search
+// also works if the timestamps in the log are out of order. The result is exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
 	err = l.search(func(st *logState) error {
 		switch f, ok, err = l.offsetByTime(st, tsMs); {
@@ -21,11 +21,11 @@ func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error
 	return f, ok, err
 }
 
-// search is withView for a search by time. Its checks pass once damage is known, and another reader may find that meanwhile.
+// search is withView for a search by time. Its checks pass once corruption is known, and another reader may find that meanwhile.
 func (l *Log) search(find func(*logState) error) error {
-	wasSound := l.Damage() == nil
+	wasSound := l.Corruption() == nil
 	err := l.withView(find)
-	if corrupt := l.Damage(); err == nil && wasSound && corrupt != nil {
+	if corrupt := l.Corruption(); err == nil && wasSound && corrupt != nil {
 		return corrupt
 	}
 	return err

@@ -70,7 +70,7 @@ func wantUnknownOutcome(t *testing.T, l *Log) {
 	if err := giveUp(l); !isErrorOfType[*UnknownOutcomeError](err) {
 		t.Errorf("the salvage gives %v", err)
 	}
-	if found, err := abortedTxns(l, l.StartOffset(), l.EndOffset()); !isErrorOfType[*DamagedError](err) {
+	if found, err := abortedTxns(l, l.StartOffset(), l.EndOffset()); !isErrorOfType[*CorruptRangeError](err) {
 		t.Errorf("a reader gets the aborts %v: %v", found, err)
 	}
 }
@@ -118,7 +118,7 @@ func newStoppedStory(t *testing.T, story string, clean bool) stoppedLog {
 	return stopped
 }
 
-// Other replicas have the damaged batches up to the first one of an aborted transaction, but not the next.
+// Other replicas have the corrupt batches up to the first one of an aborted transaction, but not the next.
 func TestPartialRepairCommitsNoAbortedRecord(t *testing.T) {
 	for name, c := range map[string]struct {
 		log    string
@@ -177,7 +177,7 @@ func TestChecksumsOutliveATruncation(t *testing.T) {
 }
 
 // A flipped bit moves the marker of an aborted transaction behind the end of the log, but only in the index.
-func TestDamagedIndexAbortsNoOpenTransaction(t *testing.T) {
+func TestCorruptIndexAbortsNoOpenTransaction(t *testing.T) {
 	stopped := newStoppedStory(t, "rar", false)
 	overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix)), 25, []byte{33})
 	_, l := openLog(t, stopped.disk, corruptLogConfig)
@@ -187,7 +187,7 @@ func TestDamagedIndexAbortsNoOpenTransaction(t *testing.T) {
 }
 
 // A flipped bit moves the start of an aborted transaction into a corrupt range, across a committed one.
-func TestDamagedIndexReachesOverNoMarker(t *testing.T) {
+func TestCorruptIndexReachesOverNoMarker(t *testing.T) {
 	stopped := newStoppedStory(t, "ppp|rc|ra", false)
 	overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(5, logfiles.TxnIndexSuffix)), 17, []byte{1})
 	_, l := stopped.open(t, 0, func(b []byte) []byte { return b[:stopped.batches[1].position] })
@@ -249,7 +249,7 @@ func TestIndexWithoutAChecksumIsNotBelieved(t *testing.T) {
 	for name, harm := range map[string]func([]byte) []byte{"lost": nil, "corrupt": func(b []byte) []byte { b[100] ^= 1; return b }} {
 		for _, clean := range []bool{false, true} {
 			stopped := newStoppedStory(t, "ra|p|p", clean)
-			damageFile(t, stopped.disk, path.Join(dataDir, JournalFile), harm)
+			corruptFile(t, stopped.disk, path.Join(dataDir, JournalFile), harm)
 			overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
 			_, l := openLog(t, stopped.disk, corruptLogConfig)
 			if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {

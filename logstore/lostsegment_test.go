@@ -86,7 +86,7 @@ func TestLostSegmentIsFoundWithAnySettings(t *testing.T) {
 					stopped, bases := newKilledLog(t, before, nil)
 					stopped.loseSegment(t, bases[lost])
 					for kills := range 2 {
-						if _, l := openLog(t, stopped.disk, after); l.Damage() == nil {
+						if _, l := openLog(t, stopped.disk, after); l.Corruption() == nil {
 							t.Fatalf("after %d more kills the log has no hole", kills)
 						}
 						stopped.disk = fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
@@ -108,8 +108,8 @@ func TestGapOfTheCleanerIsNoLostSegment(t *testing.T) {
 		closeWithoutFlush(t, s)
 		mustSucceed(t, disk.Remove(s.pathInDataDir(file)))
 		_, l = openLog(t, disk, Config{})
-		if scrubAll(t, l); l.Damage() != nil || len(readValidBatches(t, l)) == 60 {
-			t.Errorf("without %s: %v", file, l.Damage())
+		if scrubAll(t, l); l.Corruption() != nil || len(readValidBatches(t, l)) == 60 {
+			t.Errorf("without %s: %v", file, l.Corruption())
 		}
 	}
 }
@@ -126,7 +126,7 @@ func TestCrashDuringARepairHidesNoLostSegment(t *testing.T) {
 		l.SetConfig(config)
 		for i, after := range crashAtEachChange(stopped.disk.MemFS, faults, func() { mustSucceed(t, stopped.mend(l)) }) {
 			s, l := openLog(t, after, config)
-			if l.Damage() != nil {
+			if l.Corruption() != nil {
 				mustSucceed(t, stopped.mend(l))
 			}
 			if got := readValidBatches(t, l); len(got) != len(stopped.batches) {
@@ -163,7 +163,7 @@ func TestLostSegmentIsFoundWithoutTheUsualEvidence(t *testing.T) {
 	} {
 		stopped, bases := newKilledLog(t, c.before, c.do)
 		stopped.loseSegment(t, bases[2])
-		if _, l := openLog(t, stopped.disk, c.after); l.Damage() == nil {
+		if _, l := openLog(t, stopped.disk, c.after); l.Corruption() == nil {
 			t.Errorf("%s: the log has no hole", name)
 		}
 	}
@@ -175,7 +175,7 @@ func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
 	config := Config{Compact: true, SegmentBytes: 250}
 	stopped, bases := newKilledLog(t, config, markCompacted(t))
 	stopped.loseSegment(t, bases[1])
-	damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte {
+	corruptFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte {
 		b[batch.HeaderLen]++
 		return append(make([]byte, 100), b...)
 	})

@@ -25,7 +25,7 @@ func TestLastStableOffsetOutlivesTheSnapshotOfACleanStop(t *testing.T) {
 		}
 		l.SetHighWatermark(l.EndOffset())
 		closeStore(t, s)
-		damageFile(t, disk, l.Dir()+"/"+logfiles.FileName(3, logfiles.SnapshotSuffix), harm)
+		corruptFile(t, disk, l.Dir()+"/"+logfiles.FileName(3, logfiles.SnapshotSuffix), harm)
 		if _, l = openLog(t, disk, corruptLogConfig); l.LastStableOffset() != 2 {
 			t.Errorf("%s: the last stable offset is %d", name, l.LastStableOffset())
 		}
@@ -52,7 +52,7 @@ func TestSnapshotFromBeforeTheFirstSegmentIsNotUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeWithoutFlush(t, s)
-	damageFile(t, disk, l.Dir()+"/"+logfiles.FileName(start, logfiles.SnapshotSuffix), nil)
+	corruptFile(t, disk, l.Dir()+"/"+logfiles.FileName(start, logfiles.SnapshotSuffix), nil)
 	if _, l = openLog(t, disk, corruptLogConfig); len(l.OpenTransactions()) > 0 {
 		t.Errorf("a committed transaction is open again: %+v", l.OpenTransactions())
 	}

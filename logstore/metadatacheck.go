@@ -15,7 +15,7 @@ import (
 // checkMetadataBatches reads the whole metadata log and reports whether it is intact. If it is not,
 // the caller must run crash recovery on the log.
 //
-// If a batch has a damaged offset or leader epoch, this function truncates the segment at that batch.
+// If a batch has a corrupt offset or leader epoch, this function truncates the segment at that batch.
 // It cannot leave this to crash recovery, because crash recovery accepts gaps between offsets.
 func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) (intact bool, err error) {
 	for i, seg := range segs {
@@ -38,9 +38,9 @@ func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) 
 }
 
 // findBatchWithBadOffsetOrEpoch finds the first batch that does not start at the next expected
-// offset, or whose leader epoch is out of order. The batch checksum cannot detect damage in these two
-// fields. The function returns the file position of the batch and an error that describes the damage.
-// The position is -1 if the segment is intact, or if another kind of damage comes first.
+// offset, or whose leader epoch is out of order. The batch checksum cannot detect corruption in these two
+// fields. The function returns the file position of the batch and an error that describes the corruption.
+// The position is -1 if the segment is intact, or if another kind of corruption comes first.
 // end is the offset after the last intact batch.
 func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (position, end int64, reason error) {
 	position = -1
@@ -52,7 +52,7 @@ func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (po
 		}
 		position = at
 		// If the previous batch has a higher epoch than both of its neighbours, the previous batch is
-		// the damaged one. This conclusion holds only after a clean shutdown. After a power failure,
+		// the corrupt one. This conclusion holds only after a clean shutdown. After a power failure,
 		// the current batch may instead be an old, truncated batch that has reappeared.
 		if cleanShutdown && b.BaseOffset() == nextOffset && b.LeaderEpoch() >= epochBefore {
 			position = previousPosition
@@ -64,7 +64,7 @@ func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (po
 }
 
 // DeleteSegmentsBelowStart begins a new segment, and at once deletes the segments that end at or below the start
-// offset. With it, the owner of the metadata log gets rid of a damaged segment.
+// offset. With it, the owner of the metadata log gets rid of a corrupt segment.
 func (l *Log) DeleteSegmentsBelowStart(now time.Time) error {
 	if err := l.rollUnlessEmpty(now); err != nil {
 		return err

@@ -110,23 +110,23 @@ func (m *Metrics) initCompactionMetrics() {
 // cleanerFindings is what the cleaner of one store has found.
 type cleanerFindings struct {
 	ratio   float64
-	damaged int
+	corrupt int
 }
 
-// setCleanerGauges records the highest dirty ratio and the number of damaged logs that the cleaner of a
+// setCleanerGauges records the highest dirty ratio and the number of corrupt logs that the cleaner of a
 // store found. The gauges cover all stores.
-func (m *Metrics) setCleanerGauges(s *Store, ratio float64, damaged int) {
+func (m *Metrics) setCleanerGauges(s *Store, ratio float64, corrupt int) {
 	if m == nil {
 		return
 	}
-	m.cleaners.Store(s, cleanerFindings{ratio, damaged})
+	m.cleaners.Store(s, cleanerFindings{ratio, corrupt})
 	var all cleanerFindings
 	for _, v := range m.cleaners.Range {
 		f := v.(cleanerFindings)
-		all = cleanerFindings{max(all.ratio, f.ratio), all.damaged + f.damaged}
+		all = cleanerFindings{max(all.ratio, f.ratio), all.corrupt + f.corrupt}
 	}
 	m.DirtyRatio.Set(all.ratio)
-	m.UncompactableLogs.Set(float64(all.damaged))
+	m.UncompactableLogs.Set(float64(all.corrupt))
 }
 
 func (m *Metrics) observeCompaction(s compact.Stats, took time.Duration) {

@@ -45,8 +45,8 @@ func TestRetentionMakesRoomWithoutAFreeByte(t *testing.T) {
 			if err := errors.Join(s.RunMaintenance(t0.Add(9*time.Hour)), s.Close(1)); err != nil {
 				t.Fatal(err)
 			}
-			if _, l = openLog(t, disk, Config{}); l.StartOffset() != 30 || l.Damage() != nil {
-				t.Errorf("the log starts at %d, want 30; damage: %v", l.StartOffset(), l.Damage())
+			if _, l = openLog(t, disk, Config{}); l.StartOffset() != 30 || l.Corruption() != nil {
+				t.Errorf("the log starts at %d, want 30; damage: %v", l.StartOffset(), l.Corruption())
 			}
 		})
 	}

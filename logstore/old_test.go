@@ -173,8 +173,8 @@ func TestCompactionConvertsOldFormats(t *testing.T) {
 	}
 }
 
-// TestUnreadableOldMessageIsACorruptRange damages each byte of three messages, except for their offsets. Behind the part that the sums cover, that
-// costs only the message.
+// TestUnreadableOldMessageIsACorruptRange corrupts each byte of three messages, except for their
+// offsets. Behind the part that the sums cover, that costs only the message.
 func TestUnreadableOldMessageIsACorruptRange(t *testing.T) {
 	good := oldFormatsSegment(t)
 	for first, next := range map[int64]int64{3: 4, 10: 15, 25: 30} {
@@ -183,9 +183,9 @@ func TestUnreadableOldMessageIsACorruptRange(t *testing.T) {
 			disk := fixedBootIDFS{vfs.NewMemFS()}
 			s, l := replicateOldFormats(t, disk)
 			closeWithoutFlush(t, s)
-			damageFile(t, disk, l.state.Load().segments[0].DataFilePath(), func(b []byte) []byte { b[at] ^= 0x11; return b })
+			corruptFile(t, disk, l.state.Load().segments[0].DataFilePath(), func(b []byte) []byte { b[at] ^= 0x11; return b })
 			_, l = openLog(t, disk, oldFormatsConfig)
-			if d := l.Damage(); d == nil || d.From > first || d.To < next || at >= pos+21 && (d.From < first-1 || d.To != next) || l.EndOffset() != oldFormatsEnd {
+			if d := l.Corruption(); d == nil || d.From > first || d.To < next || at >= pos+21 && (d.From < first-1 || d.To != next) || l.EndOffset() != oldFormatsEnd {
 				t.Fatalf("byte %d of message %d: damage %v, end %d", at-pos, first, d, l.EndOffset())
 			}
 			_, follower := openLog(t, vfs.NewMemFS(), oldFormatsConfig)

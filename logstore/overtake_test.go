@@ -76,14 +76,14 @@ func TestFollowerGetsTheMarkerOfASalvagedCorruptRange(t *testing.T) {
 				return err
 			}
 			commitAll(w.log())
-			damageFile(t, w.mem, w.log().filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+			corruptFile(t, w.mem, w.log().filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 				end := len(b) - len(w.written[9])
 				b[end-len(w.written[8])-1]++
 				b[end-1]++
 				return b
 			})
 			w.log().closeIdleFiles()
-			if scrubAll(t, w.log()); w.log().Damage() == nil {
+			if scrubAll(t, w.log()); w.log().Corruption() == nil {
 				return errors.New("the log has no hole")
 			}
 			return nil
@@ -93,7 +93,7 @@ func TestFollowerGetsTheMarkerOfASalvagedCorruptRange(t *testing.T) {
 			v := w.log().View()
 			defer v.Release()
 			span, err := v.Read(ReadRequest{From: 7, UpTo: ToEnd, MinOne: true})
-			if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged || errors.Is(err, ErrStale) {
+			if _, isCorrupt := errors.AsType[*CorruptRangeError](err); isCorrupt || errors.Is(err, ErrStale) {
 				return nil
 			} else if err != nil {
 				return err

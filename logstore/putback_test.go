@@ -72,7 +72,7 @@ func (h *harmedLog) harmClosedSegments(extra int) map[int64][]byte {
 		_ = h.disk.Remove(h.store.pathInDataDir("recovery-point-offset-checkpoint"))
 	}
 	active := bases[len(bases)-1]
-	damageFile(h.t, h.disk, path(active), func([]byte) []byte { return copies[active] })
+	corruptFile(h.t, h.disk, path(active), func([]byte) []byte { return copies[active] })
 	maps.DeleteFunc(copies, func(base int64, was []byte) bool {
 		is, _ := vfs.ReadFile(h.disk, path(base))
 		return bytes.Equal(is, was)
@@ -89,7 +89,7 @@ func TestFileThatIsPutBackAfterASalvageIsNotServed(t *testing.T) {
 	mustSucceed(t, giveUp(l))
 	closeStore(t, s)
 	mustSucceed(t, vfs.WriteFileAtomic(s.fs, path, old))
-	if _, l = openLog(t, s.fs, corruptLogConfig); l.Damage() == nil || len(readValidBatches(t, l)) != 2 {
+	if _, l = openLog(t, s.fs, corruptLogConfig); l.Corruption() == nil || len(readValidBatches(t, l)) != 2 {
 		t.Errorf("the log has %d batches, and the holes %v", len(readValidBatches(t, l)), l.CorruptRanges())
 	}
 }

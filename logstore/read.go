@@ -38,7 +38,7 @@ func (q ReadRequest) depth() verify.Depth {
 // no record below the limit.
 //
 // If q.From is below the log start offset or above the log end offset, the error is an *OffsetOutOfRangeError. If the
-// records there are damaged, it is a *DamagedError.
+// records there are corrupt, it is a *CorruptRangeError.
 func (v View) Read(q ReadRequest) (BatchSpan, error) {
 	for {
 		ranges := v.log.check(v.st).KnownRanges()
@@ -68,8 +68,8 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 		if corrupt { // The bytes may lie behind the limit, if that is an offset in a corrupt range.
 			q.UpTo = ToEnd
 		}
-		if damage := l.check(st).Gap(from, v.Offset(q.UpTo)); damage != nil || err == nil {
-			return BatchSpan{}, damage
+		if corruption := l.check(st).Gap(from, v.Offset(q.UpTo)); corruption != nil || err == nil {
+			return BatchSpan{}, corruption
 		}
 	}
 	if err != nil {
@@ -158,7 +158,7 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo logPosition) (
 
 // Batches returns the batches that contain offsets in [from, to) and checks their checksums. A
 // batch is valid until the next iteration. At a corrupt range that is not skipped, the error is a
-// *DamagedError. In the metadata log, any damage is a *StorageError.
+// *CorruptRangeError. In the metadata log, any corruption is a *StorageError.
 //
 // Batches holds no View, because a caller may take hours. If the log is truncated meanwhile, or compaction has replaced
 // the files and they are deleted, it continues in the new files.
@@ -177,21 +177,21 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
 			}
-			damage, stopped := l.check(st).FirstBatch(next, to), false
+			corruption, stopped := l.check(st).FirstBatch(next, to), false
 			err := st.list().ForEachBatch(next, to, l.topic != metadataTopic, func(b batch.Batch) bool {
-				if damage = l.staleOr(st, damage); damage != nil {
+				if corruption = l.staleOr(st, corruption); corruption != nil {
 					return false
 				}
 				// No checksum covers an offset, so only the batches around it tell a flipped bit from a gap of compaction.
 				// There may be a gap after each batch, so a check reaches as far ahead as the walk has come.
 				if reach := max(b.NextOffset(), next+1); b.BaseOffset() != next && reach > checkedTo {
 					checkedTo = min(reach+(next-from), to, st.endOfSegment(st.segmentIndexOf(reach-1)))
-					damage = l.check(st).OffsetsSince(known, next, checkedTo)
+					corruption = l.check(st).OffsetsSince(known, next, checkedTo)
 				}
-				if d := l.check(st).DamageIn(next, max(next, b.BaseOffset())); damage == nil && d != nil {
-					damage = d
+				if d := l.check(st).CorruptionIn(next, max(next, b.BaseOffset())); corruption == nil && d != nil {
+					corruption = d
 				}
-				if damage != nil {
+				if corruption != nil {
 					return false
 				}
 				next = b.NextOffset()
@@ -201,18 +201,18 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 			if stopped || err == nil && next >= to {
 				return
 			}
-			if end := min(to, st.end.Offset); err == nil && damage == nil {
-				if damage = l.check(st).Gap(next, end); damage == nil {
-					damage = l.check(st).OffsetsSince(known, next, end)
+			if end := min(to, st.end.Offset); err == nil && corruption == nil {
+				if corruption = l.check(st).Gap(next, end); corruption == nil {
+					corruption = l.check(st).OffsetsSince(known, next, end)
 				}
 			}
-			err = l.staleOr(st, errors.Join(err, damage))
-			_, isCorrupt := errors.AsType[*DamagedError](err)
+			err = l.staleOr(st, errors.Join(err, corruption))
+			_, isCorrupt := errors.AsType[*CorruptRangeError](err)
 			switch {
 			case errors.Is(err, ErrStale), errors.Is(err, verify.ErrNewRange):
 				continue
 			case isCorrupt:
-				yield(nil, damage)
+				yield(nil, corruption)
 			case err != nil:
 				yield(nil, l.wrapIOError("read", err))
 			}
@@ -222,7 +222,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 }
 
 // ForEachBatchHeaderInSpan calls visit for the header of each batch in a span, until visit returns
-// false or a header is damaged. A header is valid until visit returns.
+// false or a header is corrupt. A header is valid until visit returns.
 func (v View) ForEachBatchHeaderInSpan(s BatchSpan, visit func(batch.Batch) bool) error {
 	if s.r == nil {
 		return nil
@@ -239,8 +239,8 @@ func (v View) ForEachBatchHeaderInSpan(s BatchSpan, visit func(batch.Batch) bool
 	return v.log.staleOr(v.st, nil)
 }
 
-// CheckSpan checks the batches of a span that this view has read, as ReadRequest.Check does. If it finds new damage, the error is
-// ErrStale, and the next read meets that damage.
+// CheckSpan checks the batches of a span that this view has read, as ReadRequest.Check does. If it
+// finds new corruption, the error is ErrStale, and the next read meets that corruption.
 func (v View) CheckSpan(s BatchSpan) error {
 	if s.r == nil || s.r.seg == nil {
 		return nil

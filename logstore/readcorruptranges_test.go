@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// These tests let readers meet damage.
+// These tests let readers meet corruption.
 
 // TestKnownCorruptRangeIsNeverServed harms batches that this process has written, so a read does not check them. A reader
 // can get into the corrupt range without passing its first byte: by the positions of the newest batches, or by the index.
@@ -44,7 +44,7 @@ func TestKnownCorruptRangeIsNeverServed(t *testing.T) {
 			}
 			for offset := range int64(6) {
 				span, err := readSpan(l, offset, 1, ToEnd)
-				_, refused := errors.AsType[*DamagedError](err)
+				_, refused := errors.AsType[*CorruptRangeError](err)
 				if want := offset == 2 || offset == 3; refused != want || want != (span.Len() == 0) {
 					t.Errorf("a read at offset %d returns %d bytes and the error %v", offset, span.Len(), err)
 				}
@@ -70,7 +70,7 @@ func TestReadLooksAtSealedSegment(t *testing.T) {
 	})
 	span, err := readSpan(l, 0, 1<<20, ToEnd)
 	defer span.Release()
-	if _, refused := errors.AsType[*DamagedError](err); !refused {
+	if _, refused := errors.AsType[*CorruptRangeError](err); !refused {
 		t.Errorf("the read returns %d bytes and the error %v", span.Len(), err)
 	}
 }
@@ -94,7 +94,7 @@ func TestFlippedOffsetAfterAGap(t *testing.T) {
 		at := readValidBatches(t, l)[2].position
 		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at+7, []byte{byte(c.bases[2]) ^ c.bit})
 		_, err := l.Scrub(0, ScrubOptions{})
-		if d := l.Damage(); err != nil || d == nil || [2]int64{d.From, d.To} != c.corruptRange {
+		if d := l.Corruption(); err != nil || d == nil || [2]int64{d.From, d.To} != c.corruptRange {
 			t.Errorf("with the offsets %v, the damage is %v: %v", c.bases, d, err)
 		}
 	}
@@ -108,7 +108,7 @@ func TestZeroedOffsetIsNotTheFirst(t *testing.T) {
 		appendCopies(t, l, 4, plainBatch(1, t0, "value"))
 		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), 0, make([]byte, readValidBatches(t, l)[last].position+8))
 		_, err := l.Scrub(0, ScrubOptions{})
-		if d := l.Damage(); err != nil || d == nil || d.From != 0 || d.To != 4 {
+		if d := l.Corruption(); err != nil || d == nil || d.From != 0 || d.To != 4 {
 			t.Errorf("with zeros up to the batch %d, the damage is %v: %v", last, d, err)
 		}
 	}
@@ -125,12 +125,12 @@ func TestFlippedOffsetIsNoGapOfCompaction(t *testing.T) {
 	fillSegments(t, l, 2)
 	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), readValidBatches(t, l)[1].position+7, []byte{1 + 4})
 	span, err := readSpan(l, 1, 1, ToEnd)
-	if span.Release(); l.Damage() == nil {
+	if span.Release(); l.Corruption() == nil {
 		t.Errorf("a reader gets the batch at a wrong offset, and the error %v", err)
 	}
 }
 
-func TestSearchByTimePassesNoDamage(t *testing.T) {
+func TestSearchByTimePassesNoCorruption(t *testing.T) {
 	for name, harm := range map[string]struct {
 		at   int64
 		data []byte
@@ -141,7 +141,7 @@ func TestSearchByTimePassesNoDamage(t *testing.T) {
 			mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(i)*time.Hour), "v"))
 		}
 		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), readValidBatches(t, l)[1].position+harm.at, harm.data)
-		if f, _, err := l.OffsetByTime(t0.Add(time.Hour).UnixMilli()); l.Damage() == nil || err == nil {
+		if f, _, err := l.OffsetByTime(t0.Add(time.Hour).UnixMilli()); l.Corruption() == nil || err == nil {
 			t.Errorf("%s: the search finds %v", name, f)
 		}
 	}
@@ -173,7 +173,7 @@ func TestSearchByTimeGivesNoFlippedOffset(t *testing.T) {
 	}
 }
 
-func TestBatchesBeginAtTheirOffsetAfterADamagedHeader(t *testing.T) {
+func TestBatchesBeginAtTheirOffsetAfterACorruptHeader(t *testing.T) {
 	stopped := newStoppedLog(t, true)
 	for _, want := range stopped.batches[1:4] {
 		s, l := stopped.open(t, 0, func(b []byte) []byte {
@@ -196,21 +196,21 @@ func TestBatchesPassNoFlippedOffset(t *testing.T) {
 	slow.Test(t)
 	const count = 24
 	for _, isCompacted := range []bool{false, true} {
-		for damaged := range int64(count) {
+		for corrupt := range int64(count) {
 			for bit := range 7 {
-				for _, r := range [][2]int64{{0, count}, {0, damaged}, {damaged, count}, {0, damaged + 1}, {damaged, damaged + 1}} {
+				for _, r := range [][2]int64{{0, count}, {0, corrupt}, {corrupt, count}, {0, corrupt + 1}, {corrupt, corrupt + 1}} {
 					disk := vfs.NewMemFS()
 					s, l := openLog(t, disk, Config{Compact: isCompacted, SegmentBytes: 1000})
 					for i := range count {
 						mustAppend(t, l, plainBatch(1, t0, fmt.Sprintf("<%02d>", i)))
 					}
 					st := l.state.Load()
-					seg := st.segments[st.segmentIndexOf(damaged)]
-					at := (damaged - seg.BaseOffset()) * int64(len(plainBatch(1, t0, "<00>")))
-					overwrite(t, disk, seg.DataFilePath(), at+7, []byte{byte(damaged) ^ 1<<bit})
+					seg := st.segments[st.segmentIndexOf(corrupt)]
+					at := (corrupt - seg.BaseOffset()) * int64(len(plainBatch(1, t0, "<00>")))
+					overwrite(t, disk, seg.DataFilePath(), at+7, []byte{byte(corrupt) ^ 1<<bit})
 					next := r[0]
 					for b, err := range l.Batches(r[0], r[1]) {
-						if _, isCorrupt := errors.AsType[*DamagedError](err); isCorrupt {
+						if _, isCorrupt := errors.AsType[*CorruptRangeError](err); isCorrupt {
 							next = r[1]
 						} else if next++; err != nil || b.NextOffset() != next || !strings.Contains(string(b), fmt.Sprintf("<%02d>", next-1)) {
 							next = -1
@@ -218,7 +218,7 @@ func TestBatchesPassNoFlippedOffset(t *testing.T) {
 						}
 					}
 					if closeWithoutFlush(t, s); next != r[1] {
-						t.Fatalf("compacted %v, bit %d of offset %d: a reader of %v gets a wrong batch, or lacks one", isCompacted, bit, damaged, r)
+						t.Fatalf("compacted %v, bit %d of offset %d: a reader of %v gets a wrong batch, or lacks one", isCompacted, bit, corrupt, r)
 					}
 				}
 			}
@@ -249,10 +249,10 @@ func TestReadersGetNoBatchInPlaceOfAnother(t *testing.T) {
 	}
 	for name, read := range readers {
 		for _, topic := range []string{"t", metadataTopic} {
-			for damaged := range int64(count) {
+			for corrupt := range int64(count) {
 				for bit := range 3 {
-					from := damaged ^ 1<<bit
-					if from < damaged || topic == metadataTopic && name == "Read" { // The quorum reads only with Batches.
+					from := corrupt ^ 1<<bit
+					if from < corrupt || topic == metadataTopic && name == "Read" { // The quorum reads only with Batches.
 						continue
 					}
 					disk := vfs.NewMemFS()
@@ -267,9 +267,9 @@ func TestReadersGetNoBatchInPlaceOfAnother(t *testing.T) {
 						mustAppend(t, l, plainBatch(1, t0, value(i)))
 					}
 					l.mu.recent.clear()
-					overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), damaged*int64(len(plainBatch(1, t0, value(0))))+7, []byte{byte(from)})
+					overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), corrupt*int64(len(plainBatch(1, t0, value(0))))+7, []byte{byte(from)})
 					if b, err := read(l, from); err == nil && !strings.Contains(string(b), value(from)) {
-						t.Errorf("%s of %s: batch %d has the offset %d, and a reader of that offset gets neither the right batch nor an error", name, topic, damaged, from)
+						t.Errorf("%s of %s: batch %d has the offset %d, and a reader of that offset gets neither the right batch nor an error", name, topic, corrupt, from)
 					}
 					closeWithoutFlush(t, s)
 				}
@@ -295,13 +295,13 @@ func TestBatchesPassNoLoweredOffsetBehindAGap(t *testing.T) {
 			got = append(got, b.BaseOffset())
 		}
 	}
-	if len(got) > 7 || !slices.Equal(got, offsets[:len(got)]) || l.Damage() == nil {
-		t.Errorf("a reader gets the offsets %v, and the damage is %v", got, l.Damage())
+	if len(got) > 7 || !slices.Equal(got, offsets[:len(got)]) || l.Corruption() == nil {
+		t.Errorf("a reader gets the offsets %v, and the damage is %v", got, l.Corruption())
 	}
 }
 
 func TestCheckMeetsACorruptRangeThatAnotherReaderHasRecorded(t *testing.T) {
-	for damaged := range 2 {
+	for corrupt := range 2 {
 		disk := vfs.NewMemFS()
 		_, l := openLog(t, disk, corruptLogConfig)
 		for sequence := range int32(3) {
@@ -314,10 +314,10 @@ func TestCheckMeetsACorruptRangeThatAnotherReaderHasRecorded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		setByte(t, disk, l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix), damaged*span.Len()/3+7, byte(damaged)^8)
+		setByte(t, disk, l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix), corrupt*span.Len()/3+7, byte(corrupt)^8)
 		for reader := range 2 {
 			if err := v.CheckSpan(span); !errors.Is(err, ErrStale) {
-				t.Errorf("batch %d is damaged, and reader %d gets %v", damaged, reader, err)
+				t.Errorf("batch %d is damaged, and reader %d gets %v", corrupt, reader, err)
 			}
 		}
 		span.Release()
@@ -325,7 +325,7 @@ func TestCheckMeetsACorruptRangeThatAnotherReaderHasRecorded(t *testing.T) {
 	}
 }
 
-// A second reader finds the damage at each read of the file by the first one in turn.
+// A second reader finds the corruption at each read of the file by the first one in turn.
 func TestReaderThatIsOvertakenMeetsTheCorruptRange(t *testing.T) {
 	read := func(l *Log) error {
 		v := l.View()
@@ -360,7 +360,7 @@ func TestReaderThatIsOvertakenMeetsTheCorruptRange(t *testing.T) {
 						}
 					}
 				})
-				if _, ok := errors.AsType[*DamagedError](first(l)); !ok || reads == 0 {
+				if _, ok := errors.AsType[*CorruptRangeError](first(l)); !ok || reads == 0 {
 					t.Errorf("%s passes a wrong %s if it is overtaken at its read %d", name, field, turn)
 				}
 			}
@@ -403,7 +403,7 @@ func TestWalkThatIsOvertakenPassesNoFlippedOffset(t *testing.T) {
 					got = append(got, b.BaseOffset())
 				}
 			}
-			if disk.SetBeforeCallHook(nil); len(got) > 3 || !slices.Equal(got, []int64{0, 1, 2}[:len(got)]) || l.Damage() == nil {
+			if disk.SetBeforeCallHook(nil); len(got) > 3 || !slices.Equal(got, []int64{0, 1, 2}[:len(got)]) || l.Corruption() == nil {
 				t.Errorf("with the offset %d, a reader that is overtaken at its read %d gets %v", flipped, turn, got)
 			}
 		}

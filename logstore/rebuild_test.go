@@ -58,8 +58,8 @@ func TestRebuildSurvivesACrashAtEachCall(t *testing.T) {
 		got := readToEnd(t, l, l.StartOffset(), 1000)
 		isOld := i < beforeSwitch && bytes.Equal(got, oldBatches) && l.Horizon() == compact.Horizon{}
 		isNew := bytes.Equal(got, newBatches) && l.StartOffset() == 1 && l.Horizon() == horizon
-		if !isOld && !isNew || l.Damage() != nil {
-			t.Fatalf("crash %d: the log has [%d, %d) and the horizon %+v: %v", i, l.StartOffset(), l.EndOffset(), l.Horizon(), l.Damage())
+		if !isOld && !isNew || l.Corruption() != nil {
+			t.Fatalf("crash %d: the log has [%d, %d) and the horizon %+v: %v", i, l.StartOffset(), l.EndOffset(), l.Horizon(), l.Corruption())
 		}
 		mustAppend(t, l, plainBatch(1, t0, "more"))
 		s.runDueDeletions(time.Now())

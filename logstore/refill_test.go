@@ -67,11 +67,11 @@ func (s stoppedLog) mend(l *Log) error {
 	return refillFrom(l, all)
 }
 
-// wantWhole checks that a log is as it was before any damage.
+// wantWhole checks that a log is as it was before any corruption.
 func (s stoppedLog) wantWhole(t *testing.T, when string, l *Log) {
 	t.Helper()
-	if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() {
-		t.Fatalf("%s: the damage is %v, a rewrite is needed: %t", when, l.Damage(), l.NeedsRewrite())
+	if scrubAll(t, l); l.Corruption() != nil || l.NeedsRewrite() {
+		t.Fatalf("%s: the damage is %v, a rewrite is needed: %t", when, l.Corruption(), l.NeedsRewrite())
 	}
 	l.SetHighWatermark(math.MaxInt64)
 	if got := readValidBatches(t, l); !slices.EqualFunc(got, s.batches, func(a, b fetchedBatch) bool { return a.bytes == b.bytes }) {
@@ -119,7 +119,7 @@ func TestScrubAndRefillOfOpenLog(t *testing.T) {
 				return errors.Join(err, file.Truncate(int64(len(content))))
 			})
 			when := fmt.Sprintf("%s at offset %d", name, f.base)
-			if scrubAll(t, l); l.Damage() == nil {
+			if scrubAll(t, l); l.Corruption() == nil {
 				t.Fatalf("%s is not found", when)
 			}
 			if err := stopped.mend(l); err != nil {
@@ -165,7 +165,7 @@ func TestRefillEndsTheDoubtOfTheStart(t *testing.T) {
 		stopped.wantWhole(t, fmt.Sprint("offset ", f.base), l)
 		for step, crashed := range append(after, disk.SimulateCrash(nil, vfs.CrashLoseAll)) {
 			_, l := openLog(t, crashed, corruptLogConfig)
-			if scrubAll(t, l); l.Damage() != nil {
+			if scrubAll(t, l); l.Corruption() != nil {
 				if err := stopped.mend(l); err != nil {
 					t.Fatal(err)
 				}
@@ -262,12 +262,12 @@ func TestFilesOfApacheKafkaHaveNoFaults(t *testing.T) {
 
 func TestRefillOnAFullDiskChangesNothing(t *testing.T) {
 	stopped := newStoppedLog(t, false)
-	damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
+	corruptFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
 	full := vfs.NewFaultFS(stopped.disk)
 	_, l := openLog(t, full, corruptLogConfig)
 	full.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*" + logfiles.RepairSuffix, Times: -1, Err: syscall.ENOSPC})
-	if scrubAll(t, l); !errors.Is(stopped.mend(l), syscall.ENOSPC) || l.Damage() == nil || l.Err() != nil {
-		t.Errorf("the damage is %v, and the log's error %v", l.Damage(), l.Err())
+	if scrubAll(t, l); !errors.Is(stopped.mend(l), syscall.ENOSPC) || l.Corruption() == nil || l.Err() != nil {
+		t.Errorf("the damage is %v, and the log's error %v", l.Corruption(), l.Err())
 	}
 	full.ClearRules()
 	mustSucceed(t, stopped.mend(l))
@@ -288,8 +288,8 @@ func TestRefillOfAnExpiredSegmentIsStale(t *testing.T) {
 	}
 }
 
-// TestHighWatermarkInDamagedEndOfSegment checks that such a log opens, so that it can be repaired.
-func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
+// TestHighWatermarkInCorruptEndOfSegment checks that such a log opens, so that it can be repaired.
+func TestHighWatermarkInCorruptEndOfSegment(t *testing.T) {
 	disk, cfg := vfs.NewMemFS(), Config{SegmentBytes: 300}
 	disk.SetClock(func() time.Time { return t0 })
 	s, l := openLog(t, disk, cfg)
@@ -297,10 +297,10 @@ func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
 	appendCopies(t, l, 10, b)
 	l.SetHighWatermark(l.state.Load().segments[1].BaseOffset() - 1)
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(c []byte) []byte { c[len(c)-len(b)+10] ^= 1; return c })
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(c []byte) []byte { c[len(c)-len(b)+10] ^= 1; return c })
 	_, l = openLog(t, disk, cfg)
-	if scrubAll(t, l); l.Damage() == nil || l.EndOffset() != 10 {
-		t.Errorf("the log ends at %d, and its damage is %v", l.EndOffset(), l.Damage())
+	if scrubAll(t, l); l.Corruption() == nil || l.EndOffset() != 10 {
+		t.Errorf("the log ends at %d, and its damage is %v", l.EndOffset(), l.Corruption())
 	}
 }
 
@@ -317,7 +317,7 @@ func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, l = openLog(t, stopped.disk, corruptLogConfig)
-	if l.Damage() == nil {
+	if l.Corruption() == nil {
 		t.Fatal("the log has no hole")
 	}
 	if err := stopped.mend(l); err != nil {

@@ -112,7 +112,7 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]retention.Segment, error)
 	list := make([]retention.Segment, len(st.segments))
 	for i, s := range st.segments {
 		r := retention.Segment{End: st.end.Offset, IsActive: true, SizeBytes: s.Size()}
-		for _, h := range s.CorruptRanges() { // Damage can make a file larger, and the other replicas delete what this one deletes.
+		for _, h := range s.CorruptRanges() { // Corruption can make a file larger, and the other replicas delete what this one deletes.
 			if h.From == h.To {
 				r.SizeBytes -= h.SizeBytes
 			}

@@ -87,7 +87,7 @@ func TestBadPageCostsOnlyItsRecordsInATail(t *testing.T) {
 	}
 }
 
-// Only the damaged bytes can tell how this transaction has ended, so a rewrite must not put zeros in their place.
+// Only the corrupt bytes can tell how this transaction has ended, so a rewrite must not put zeros in their place.
 func TestReadErrorKeepsTheBytesOfACorruptRange(t *testing.T) {
 	stopped := newStoppedStory(t, "rcp|p", true)
 	file, marker := path.Join(stopped.dir, logfiles.FileName(0, logfiles.LogSuffix)), stopped.batches[1]
@@ -129,7 +129,7 @@ func TestAdviceForAnUnreadableFile(t *testing.T) {
 				if path.Ext(f.Name()) == logfiles.LogSuffix {
 					continue // TestDrawnHarms has zeros in segments.
 				}
-				damageFile(t, disk, path.Join(dir, f.Name()), func(b []byte) []byte { clear(b); return b })
+				corruptFile(t, disk, path.Join(dir, f.Name()), func(b []byte) []byte { clear(b); return b })
 				_, l := openLog(t, disk, corruptLogConfig)
 				if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 6}) {
 					t.Errorf("with zeros in %s, a consumer gets %v", f.Name(), deliverAsConsumer(t, l))

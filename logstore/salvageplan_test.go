@@ -83,7 +83,7 @@ func newSalvageStory(t *testing.T, story string, clean bool) salvageStory {
 	}
 	for i, f := range out.batches {
 		if unicode.IsUpper(rune(out.letters[i])) {
-			damageFile(t, out.disk, out.path(f.segment, logfiles.LogSuffix), func(b []byte) []byte { b[int(f.position)+len(f.bytes)-1] ^= 1; return b })
+			corruptFile(t, out.disk, out.path(f.segment, logfiles.LogSuffix), func(b []byte) []byte { b[int(f.position)+len(f.bytes)-1] ^= 1; return b })
 		}
 	}
 	return out
@@ -193,7 +193,7 @@ func TestSalvageKeepsTheOutcomesOfTransactions(t *testing.T) {
 				}
 				wantSalvaged(t, "at once", l, c.want)
 				closeWithoutFlush(t, s)
-				if _, l = openAndScrub(t, s.fs); l.Damage() != nil || l.NeedsRewrite() || l.LostEnd() {
+				if _, l = openAndScrub(t, s.fs); l.Corruption() != nil || l.NeedsRewrite() || l.LostEnd() {
 					t.Errorf("after a restart, the corrupt ranges are %v, and an index is wrong: %t", l.CorruptRanges(), l.NeedsRewrite())
 				}
 				wantSalvaged(t, "after a restart", l, c.want)
@@ -206,7 +206,7 @@ func TestSalvageKeepsTheOutcomesOfTransactions(t *testing.T) {
 func TestSalvageWithoutFactsChangesNothing(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		story := newSalvageStory(t, "rAp|rc|p", clean)
-		damageFile(t, story.disk, story.path(0, logfiles.TxnIndexSuffix), nil)
+		corruptFile(t, story.disk, story.path(0, logfiles.TxnIndexSuffix), nil)
 		before, _ := vfs.ReadFile(story.disk, story.path(0, logfiles.LogSuffix))
 		for range 2 { // A startup must not make a new index pass for the old one.
 			s, l := openAndScrub(t, story.disk)
@@ -219,8 +219,8 @@ func TestSalvageWithoutFactsChangesNothing(t *testing.T) {
 			closeStore(t, s)
 		}
 		_, l := openAndScrub(t, story.disk)
-		if err := errors.Join(l.AdvanceStartOffset(2), l.RebuildIndexes()); err != nil || l.Damage() != nil {
-			t.Fatalf("clean %t: after the deletion, %v is left: %v", clean, l.Damage(), err)
+		if err := errors.Join(l.AdvanceStartOffset(2), l.RebuildIndexes()); err != nil || l.Corruption() != nil {
+			t.Fatalf("clean %t: after the deletion, %v is left: %v", clean, l.Corruption(), err)
 		}
 		if got := consumeCommitted(t, l); !slices.Equal(got, []int64{2, 3, 5}) {
 			t.Errorf("clean %t: after the deletion, a consumer gets %v", clean, got)

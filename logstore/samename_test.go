@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestRollOfASegmentWithOnlyDamage leaves no valid batch in the active segment. The next segment must not take its name.
-func TestRollOfASegmentWithOnlyDamage(t *testing.T) {
+// TestRollOfASegmentWithOnlyCorruption leaves no valid batch in the active segment. The next segment must not take its name.
+func TestRollOfASegmentWithOnlyCorruption(t *testing.T) {
 	const magicAt, recordsAt = 16, 70
 	cfg := Config{SegmentBytes: 700, Delete: true, RetentionAge: -1, RetentionBytes: -1}
 	large := func() batch.Batch { return plainBatch(1, t0, strings.Repeat("x", 400)) }
@@ -41,7 +41,7 @@ func TestRollOfASegmentWithOnlyDamage(t *testing.T) {
 				if how == "restart" {
 					closeStore(t, s)
 				}
-				damageFile(t, disk, l.filePath(logfiles.FileName(1, logfiles.LogSuffix)), func(b []byte) []byte { b[at] ^= 0x40; return b })
+				corruptFile(t, disk, l.filePath(logfiles.FileName(1, logfiles.LogSuffix)), func(b []byte) []byte { b[at] ^= 0x40; return b })
 				if how == "crash" {
 					disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 				}

@@ -57,8 +57,8 @@ func TestScrubLeavesThePageCacheAlone(t *testing.T) {
 	}
 	read := int64(0)
 	_, err = l.Scrub(0, ScrubOptions{Pace: func(bytes int) error { read += int64(bytes); return nil }})
-	if n := cachedPages(); err != nil || n > 0 || read < l.Size() || l.NeedsRewrite() || l.Damage() != nil {
-		t.Errorf("%d of %d bytes are read and %d pages cached: %v, %v", read, l.Size(), n, err, l.Damage())
+	if n := cachedPages(); err != nil || n > 0 || read < l.Size() || l.NeedsRewrite() || l.Corruption() != nil {
+		t.Errorf("%d of %d bytes are read and %d pages cached: %v, %v", read, l.Size(), n, err, l.Corruption())
 	}
 }
 

@@ -80,12 +80,12 @@ func TestCorruptRangeHasExactOffsets(t *testing.T) {
 						t.Fatalf("a reader gets %d batches, and the holes are %v, want %v", len(got), ranges, c.want)
 					}
 					closeStore(t, s)
-					if s, l = openLog(t, s.fs, corruptLogConfig); l.Damage() == nil {
+					if s, l = openLog(t, s.fs, corruptLogConfig); l.Corruption() == nil {
 						t.Fatal("the start has forgotten the hole")
 					}
 				}
 				mustSucceed(t, stopped.mend(l))
-				if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || !bytes.Equal(readToEnd(t, l, 0, 1<<20), joinBatches(stopped.batches)) {
+				if scrubAll(t, l); l.Corruption() != nil || l.NeedsRewrite() || !bytes.Equal(readToEnd(t, l, 0, 1<<20), joinBatches(stopped.batches)) {
 					t.Errorf("after the refill, the holes are %v, and an index is wrong: %t", l.CorruptRanges(), l.NeedsRewrite())
 				}
 			})
@@ -137,7 +137,7 @@ func TestCorruptSumsAreNoEvidence(t *testing.T) {
 	}
 	for i, harm := range harms {
 		disk := fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
-		damageFile(t, disk, name, harm)
+		corruptFile(t, disk, name, harm)
 		s, l := openLog(t, disk, Config{})
 		if got := readValidBatches(t, l); len(got) != chunkedBatches {
 			t.Fatalf("harm %d: a reader gets %d batches, and the holes are %v", i, len(got), l.CorruptRanges())
@@ -145,7 +145,7 @@ func TestCorruptSumsAreNoEvidence(t *testing.T) {
 		scrubAll(t, l)
 		mustSucceed(t, l.RebuildIndexes())
 		closeStore(t, s)
-		if got, _ := vfs.ReadFile(disk, name); !bytes.Equal(got, want) || l.Damage() != nil {
+		if got, _ := vfs.ReadFile(disk, name); !bytes.Equal(got, want) || l.Corruption() != nil {
 			t.Fatalf("harm %d: the sums are %x, want %x; the holes are %v", i, got, want, l.CorruptRanges())
 		}
 	}
@@ -160,7 +160,7 @@ func TestTruncationGoesIntoTheJournalFirst(t *testing.T) {
 		_, l := openLog(t, faults, corruptLogConfig)
 		for i, after := range crashAtEachChange(mem, faults, func() { mustSucceed(t, l.Truncate(to)) }) {
 			s, l := openLog(t, afterCrash(i, after), corruptLogConfig)
-			if scrubAll(t, l); l.Damage() != nil || l.EndOffset() < to-1 {
+			if scrubAll(t, l); l.Corruption() != nil || l.EndOffset() < to-1 {
 				t.Fatalf("truncation to %d, crash %d: the log ends at %d, and has the holes %v", to, i, l.EndOffset(), l.CorruptRanges())
 			}
 			closeWithoutFlush(t, s)
@@ -226,7 +226,7 @@ func TestStaleJournalDestroysNoBatch(t *testing.T) {
 
 			s, l = openLog(t, disk, compacted)
 			scrubAll(t, l)
-			if got := readValidBatches(t, l); c.isServed && len(got) != len(want) || !c.isServed && l.Damage() == nil {
+			if got := readValidBatches(t, l); c.isServed && len(got) != len(want) || !c.isServed && l.Corruption() == nil {
 				t.Errorf("a reader gets %d of %d batches, and the holes are %v", len(got), len(want), l.CorruptRanges())
 			}
 			compactNow(s)
@@ -268,12 +268,12 @@ func TestCorruptResultOfAnInterruptedCompactionDestroysNothing(t *testing.T) {
 			continue
 		}
 		_, sourceErr := after.Stat(dataFileOf(l, 0))
-		damageFile(t, after, swap, func(b []byte) []byte { b[70] ^= 1; return b })
+		corruptFile(t, after, swap, func(b []byte) []byte { b[70] ^= 1; return b })
 		if hits++; hits%2 == 0 && sourceErr == nil {
 			mustSucceed(t, after.Remove(s.pathInDataDir(JournalFile)))
 		}
 		_, l := openLog(t, afterCrash(i, after), compacted)
-		if scrubAll(t, l); sourceErr != nil && l.Damage() == nil || sourceErr == nil && (l.Damage() != nil || !maps.Equal(readLatestValues(t, l), want)) {
+		if scrubAll(t, l); sourceErr != nil && l.Corruption() == nil || sourceErr == nil && (l.Corruption() != nil || !maps.Equal(readLatestValues(t, l), want)) {
 			t.Fatalf("crash %d: the source was there: %t; the holes are %v", i, sourceErr == nil, l.CorruptRanges())
 		}
 	}
@@ -418,10 +418,10 @@ func checkFlippedDirectory(t *testing.T, when string, stopped stoppedLog, disk v
 			t.Fatalf("%s: a reader gets another batch at offset %d than was written", when, f.base)
 		}
 	}
-	if (l.Damage() != nil) != isInData || (len(got) < len(stopped.batches)) != isInData {
+	if (l.Corruption() != nil) != isInData || (len(got) < len(stopped.batches)) != isInData {
 		t.Fatalf("%s: a reader gets %d batches, and the holes are %v", when, len(got), l.CorruptRanges())
 	}
-	if err := stopped.mend(l); err != nil || l.Damage() != nil || !slices.Equal(deliverAsConsumer(t, l), []int64{2, 6, 7}) {
+	if err := stopped.mend(l); err != nil || l.Corruption() != nil || !slices.Equal(deliverAsConsumer(t, l), []int64{2, 6, 7}) {
 		t.Fatalf("%s: in the end a consumer gets %v, and the holes are %v: %v", when, deliverAsConsumer(t, l), l.CorruptRanges(), err)
 	}
 }
@@ -442,7 +442,7 @@ func TestPowerCutAtEachCallLeavesNoCorruptRange(t *testing.T) {
 		}
 		for i, mode := range vfs.CrashModes() {
 			s, l := openLog(t, afterCrash(i, mem.SimulateCrash(random, mode)), config)
-			if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || l.EndOffset() < flushed {
+			if scrubAll(t, l); l.Corruption() != nil || l.NeedsRewrite() || l.EndOffset() < flushed {
 				t.Fatalf("%v before %v: the log ends at %d, want %d; the holes are %v; an index is wrong: %t", mode, c, l.EndOffset(), flushed, l.CorruptRanges(), l.NeedsRewrite())
 			}
 			closeWithoutFlush(t, s)
@@ -503,7 +503,7 @@ func TestSealsOfAnUndeletedDirectoryApplyToNoLaterLog(t *testing.T) {
 	}
 	mustAppend(t, createLog(t, s, "t", 0, testID, corruptLogConfig), plainBatch(1, t0, "new"))
 	closeWithoutFlush(t, s)
-	if _, l = openLog(t, fixedBootIDFS{mem}, corruptLogConfig); l.EndOffset() != 1 || l.Damage() != nil {
+	if _, l = openLog(t, fixedBootIDFS{mem}, corruptLogConfig); l.EndOffset() != 1 || l.Corruption() != nil {
 		t.Errorf("the log ends at %d, and has the holes %v", l.EndOffset(), l.CorruptRanges())
 	}
 }
@@ -539,7 +539,7 @@ func TestEpochFileFromBeforeATruncationIsNoEvidenceAgainstABatch(t *testing.T) {
 			mustSucceed(t, l.Truncate(1))
 			write(0)
 			closeWithoutFlush(t, s)
-			if _, l = openLog(t, disk, corruptLogConfig); l.EndOffset() != 2 || l.Damage() != nil || l.EpochForOffset(1) != 0 {
+			if _, l = openLog(t, disk, corruptLogConfig); l.EndOffset() != 2 || l.Corruption() != nil || l.EpochForOffset(1) != 0 {
 				t.Errorf("the log ends at %d with epoch %d, and has the holes %v", l.EndOffset(), l.EpochForOffset(1), l.CorruptRanges())
 			}
 		})

@@ -63,7 +63,7 @@ func TestRaisedHighWatermarkIsNotBelieved(t *testing.T) {
 	closeStore(t, s)
 	s, _ = openLog(t, disk, Config{})
 	closeWithoutFlush(t, s)
-	damageFile(t, disk, s.pathInDataDir(checkpoint.HighWatermarks), func(b []byte) []byte { return bytes.Replace(b, []byte("t 0 1"), []byte("t 0 5"), 1) })
+	corruptFile(t, disk, s.pathInDataDir(checkpoint.HighWatermarks), func(b []byte) []byte { return bytes.Replace(b, []byte("t 0 1"), []byte("t 0 5"), 1) })
 	if _, l = openLog(t, disk, Config{}); l.HighWatermark() > 1 {
 		t.Errorf("the high watermark is %d", l.HighWatermark())
 	}
@@ -123,7 +123,7 @@ func TestWrongTimeIndexDoesNotShortenTheLagOfCompaction(t *testing.T) {
 	l.SetHighWatermark(math.MaxInt64)
 	closeStore(t, s)
 	_ = disk.Remove(path.Join(dataDir, JournalFile)) // It would tell.
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.TimeIndexSuffix)), func(b []byte) []byte { b[len(b)-12+3] &= b[len(b)-12+3] - 1; return b })
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.TimeIndexSuffix)), func(b []byte) []byte { b[len(b)-12+3] &= b[len(b)-12+3] - 1; return b })
 	_, l = openLog(t, disk, config)
 	round, err := l.Store().cleaner.NewPass(t.Context(), CleanerConfig{}).PlanRound(cleanedLog{logAccess{l}}, t0)
 	mustSucceed(t, err)

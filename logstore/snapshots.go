@@ -32,7 +32,7 @@ func (l *Log) takeProducerSnapshot(offset int64) error {
 
 // loadProducerState rebuilds the producer state as of the offset "end". It reads the newest producer
 // snapshot at or below that offset, and replays the batches after the snapshot. If the snapshot is
-// damaged, it deletes it and uses the previous one. It does not simply start with an empty state,
+// corrupt, it deletes it and uses the previous one. It does not simply start with an empty state,
 // because the log would then accept duplicate batches.
 func (l *Log) loadProducerState(st *logState, end int64) error {
 	if err := l.snapshots.Delete(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {

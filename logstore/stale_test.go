@@ -32,7 +32,7 @@ func TestMoveWaitsForARepair(t *testing.T) {
 	fillSegments(t, l, 3)
 	commitAll(l)
 	good := firstBatch(t, l, 0)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { b[70] ^= 0x40; return b })
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { b[70] ^= 0x40; return b })
 	l.closeIdleFiles()
 	scrubAll(t, l)
 

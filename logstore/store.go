@@ -351,7 +351,7 @@ func (s *Store) readDataDirMetadata(hadNoLockFile bool) error {
 	}
 	if hasLostStarts && s.isAdopted {
 		s.logger.Error("the log start offsets are lost, so records that DeleteRecords has deleted may be served again; repeat those requests",
-			slog.String("dir", s.dir), runbook.RecordsDamaged.Attr())
+			slog.String("dir", s.dir), runbook.RecordsCorrupt.Attr())
 	}
 	return nil
 }
@@ -372,7 +372,7 @@ func (s *Store) readBootID() error {
 func (s *Store) MayHaveLostWrites() bool { return !s.clean && !s.sameBoot }
 
 // saveBootID stores the boot id in the lock file. It must wait until all logs are recovered. Otherwise a
-// kill during the start would make the next start take the traces of a power cut for damage.
+// kill during the start would make the next start take the traces of a power cut for corruption.
 func (s *Store) saveBootID() {
 	id, path := vfs.BootID(s.fs), s.pathInDataDir(lockName)
 	if s.sameBoot || id == "" || s.journal.Sync() != nil { // The old seals may have more than a power cut has left.
@@ -392,13 +392,13 @@ func (s *Store) saveBootID() {
 	}
 }
 
-// errIfCheckpointCorrupt returns err if a checkpoint file is damaged or has an unknown version. It
+// errIfCheckpointCorrupt returns err if a checkpoint file is corrupt or has an unknown version. It
 // returns nil for any other error. The caller can continue after these two errors, because the store
 // can recompute the offsets.
 func errIfCheckpointCorrupt(err error) error {
-	_, damaged := errors.AsType[*checkpoint.CorruptFileError](err)
+	_, corrupt := errors.AsType[*checkpoint.CorruptFileError](err)
 	_, version := errors.AsType[*checkpoint.UnknownVersionError](err)
-	if damaged || version {
+	if corrupt || version {
 		return err
 	}
 	return nil

@@ -149,7 +149,7 @@ type logLoadFailure struct {
 	err    error
 }
 
-// loadPartition opens the log of one partition. If its files are damaged beyond repair, only that
+// loadPartition opens the log of one partition. If its files are corrupt beyond repair, only that
 // partition stays offline. A later CreateLog call for the partition returns the load error.
 func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, PartitionDirAction)) error {
 	path := s.pathInDataDir(partitionDirName(key.topic, key.partition))

@@ -35,7 +35,7 @@ func TestStrayBlock(t *testing.T) {
 						} else {
 							closeWithoutFlush(t, s)
 						}
-						damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+						corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 							size := len(b) / batches
 							copy(b[to*size+shift:], b[from*size+shift:][:block*size])
 							return b
@@ -69,7 +69,7 @@ func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	}
 	commitAll(l)
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 		size := len(b) / len(offsets)
 		copy(b[5*size:], b[size:3*size])
 		return b
@@ -98,7 +98,7 @@ func TestStrayCopyOfTheBatchBeforeAGap(t *testing.T) {
 		t.Fatalf("the segments begin at %d and %d", all[2].segment, all[3].segment)
 	}
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 		copy(b[all[1].position:], all[2].bytes)
 		return b
 	})
@@ -123,7 +123,7 @@ func TestStrayCopyOfTheEndOfASegmentBeforeAGap(t *testing.T) {
 	commitAll(l)
 	compactNow(s)
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 		copy(b[2*size:], b[4*size:])
 		return b
 	})

@@ -35,8 +35,10 @@ func (l *Log) AdoptManifest(start int64, epochs []EpochEntry) {
 	l.tiering().AdoptManifest(start, epochs)
 }
 
-// DropUploadedDamage removes the corrupt segments that the bucket has, and all segments before them.
-func (l *Log) DropUploadedDamage(now time.Time) error { return l.tiering().DropUploadedDamage(now) }
+// DropUploadedCorruption removes the corrupt segments that the bucket has, and all segments before them.
+func (l *Log) DropUploadedCorruption(now time.Time) error {
+	return l.tiering().DropUploadedCorruption(now)
+}
 
 // storedTieredState returns the state in the journal.
 func (l *Log) storedTieredState() (_ tiered.State, exists bool) {
@@ -100,7 +102,7 @@ func (l *Log) ProducerSnapshotAt(offset int64) ([]byte, error) {
 	if err != nil {
 		return nil, l.wrapIOError("read", err)
 	} else if doubtFrom != snapshots.NoDoubt {
-		return nil, &DamagedError{Dir: l.Dir(), From: doubtFrom, To: offset}
+		return nil, &CorruptRangeError{Dir: l.Dir(), From: doubtFrom, To: offset}
 	}
 	return p.EncodeSnapshot(), nil
 }

@@ -57,8 +57,8 @@ func TestLocalRetentionKeepsTheLogStartAndTheEpochs(t *testing.T) {
 	s, l := newTieredLog(t, faults)
 	check := func(when string, l *Log) {
 		epoch, end := l.EndOffsetForEpoch(0)
-		if l.StartOffset() != 0 || l.IsStartGuess() || l.LocalStartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
-			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.StartOffset(), l.LocalStartOffset(), l.Epochs(), l.Damage())
+		if l.StartOffset() != 0 || l.IsStartGuess() || l.LocalStartOffset() > 6 || l.Corruption() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
+			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.StartOffset(), l.LocalStartOffset(), l.Epochs(), l.Corruption())
 		}
 	}
 	crashed := crashAtEachChange(disk, faults, func() {
@@ -126,15 +126,15 @@ func TestContinueFromBucketIsWholeAfterACrash(t *testing.T) {
 	for i, after := range crashed {
 		s, l := openLog(t, after, tieredConfig)
 		if end := l.EndOffset(); end > 9 || i == len(crashed)-1 {
-			if diff := cmp.Diff(producers, l.ProducerStates()) + cmp.Diff(epochs, l.Epochs()); diff != "" || end != 100 || l.StartOffset() != 1 || l.Damage() != nil {
-				t.Fatalf("crash %d: the log goes from %d to %d: %v\n%s", i, l.StartOffset(), end, l.Damage(), diff)
+			if diff := cmp.Diff(producers, l.ProducerStates()) + cmp.Diff(epochs, l.Epochs()); diff != "" || end != 100 || l.StartOffset() != 1 || l.Corruption() != nil {
+				t.Fatalf("crash %d: the log goes from %d to %d: %v\n%s", i, l.StartOffset(), end, l.Corruption(), diff)
 			}
 		}
 		closeWithoutFlush(t, s)
 	}
 }
 
-func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
+func TestCorruptSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := newTieredLog(t, disk)
 	keepAll := tieredConfig
@@ -146,11 +146,11 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		f.WriteAt([]byte("damage"), 80)
 		f.Close()
 		span, _ := readChecked(l, offset, 1000)
-		if span.Release(); l.Damage() == nil {
+		if span.Release(); l.Corruption() == nil {
 			t.Fatal("the log has not found the damage")
 		}
-		if err := l.DropUploadedDamage(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.StartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
-			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.LocalStartOffset(), err, l.Damage())
+		if err := l.DropUploadedCorruption(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.StartOffset() != 0 || (l.Corruption() == nil) != (offset < 6) {
+			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.LocalStartOffset(), err, l.Corruption())
 		}
 	}
 }
@@ -195,7 +195,7 @@ func TestNoTransactionStaysOpenAtACorruptRangeThatIsUploaded(t *testing.T) {
 	}
 	commitAll(l)
 	l.SetUploadedEnd(start)
-	if err := l.DropUploadedDamage(t0); err != nil {
+	if err := l.DropUploadedCorruption(t0); err != nil {
 		t.Fatal(err)
 	}
 	for _, when := range []string{"at once", "after a crash"} {
@@ -221,8 +221,8 @@ func TestManifestBringsTheOldestEpochsBack(t *testing.T) {
 	}
 }
 
-// Nobody has met the damaged commit marker when the producer state is rebuilt.
-func TestReplayAcrossADamagedMarkerFindsTheCorruptRange(t *testing.T) {
+// Nobody has met the corrupt commit marker when the producer state is rebuilt.
+func TestReplayAcrossACorruptMarkerFindsTheCorruptRange(t *testing.T) {
 	config := corruptLogConfig
 	config.SegmentBytes = 1 << 20
 	for name, replay := range map[string]func(*vfs.MemFS, *Store, *Log) *Log{
@@ -250,14 +250,14 @@ func TestReplayAcrossADamagedMarkerFindsTheCorruptRange(t *testing.T) {
 			mustAppend(t, l, markerBatch(1, 0, true, t0))
 			appendCopies(t, l, 10, plainBatch(1, t0, "v"))
 			overwrite(t, disk, l.state.Load().segments[0].DataFilePath(), readValidBatches(t, l)[1].position, harm)
-			if l = replay(disk, s, l); len(l.OpenTransactions()) > 0 && l.Damage() == nil {
+			if l = replay(disk, s, l); len(l.OpenTransactions()) > 0 && l.Corruption() == nil {
 				t.Errorf("%s, with the bytes %v, the committed transaction is open, and no damage is known", name, harm)
 			}
 		}
 	}
 }
 
-// The marker of a transaction is damaged. If the snapshots then had it open, a leader would abort it, in the bucket, too.
+// The marker of a transaction is corrupt. If the snapshots then had it open, a leader would abort it, in the bucket, too.
 func TestSecondCrashDoesNotForgetTheCorruptRangeInAnOpenTransaction(t *testing.T) {
 	config, disk := corruptLogConfig, fixedBootIDFS{vfs.NewMemFS()}
 	config.Tiered, config.LocalRetentionAge, config.LocalRetentionBytes = true, -1, 0
@@ -275,8 +275,8 @@ func TestSecondCrashDoesNotForgetTheCorruptRangeInAnOpenTransaction(t *testing.T
 		t.Fatal(err)
 	}
 	_, l = openLog(t, disk, config)
-	if len(l.OpenTransactions()) != 0 || l.Damage() == nil {
-		t.Errorf("before, the open transactions are %v, and the damage is %v", l.OpenTransactions(), l.Damage())
+	if len(l.OpenTransactions()) != 0 || l.Corruption() == nil {
+		t.Errorf("before, the open transactions are %v, and the damage is %v", l.OpenTransactions(), l.Corruption())
 	}
 	commitAll(l)
 	l.SetUploadedEnd(start)
@@ -297,7 +297,7 @@ func TestOnlyALogThatWasNotTieredMayBeNew(t *testing.T) {
 		}
 		for run := range 2 {
 			if closeStore(t, s); wasTiered && run == 0 {
-				damageFile(t, disk, s.pathInDataDir(JournalFile), nil)
+				corruptFile(t, disk, s.pathInDataDir(JournalFile), nil)
 			}
 			if s, l = openLog(t, disk, Config{Tiered: true}); !l.IsStartGuess() || l.MayBeNewlyTiered() == wasTiered {
 				t.Errorf("was tiered: %v; the state is %+v", wasTiered, l.bucket.State())

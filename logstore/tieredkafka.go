@@ -24,7 +24,7 @@ type KafkaTieredLog struct {
 	id     [16]byte
 }
 
-// LogStarts returns the entries of log-start-offset-checkpoint. It ignores a damaged file, but not one that it cannot read.
+// LogStarts returns the entries of log-start-offset-checkpoint. It ignores a corrupt file, but not one that it cannot read.
 func (r *DirReader) LogStarts() (map[PartitionDir]int64, error) {
 	starts := map[PartitionDir]int64{}
 	list, err := checkpoint.ReadOffsets(r.fs, filepath.Join(r.dir, checkpoint.LogStarts))

@@ -55,8 +55,8 @@ func TestPausedLogKeepsTheFilesOfKafka(t *testing.T) {
 			t.Fatalf("crash %d: Apache Kafka would find the log start %d, the local start %d and the epochs %v", i, k.Start, k.LocalStart, k.Epochs)
 		}
 		s, l := openLog(t, after, []Config{paused, tieredConfig}[i%2])
-		if start, local := l.StartOffsets(); start != 2 || local != 6 || l.IsStartGuess() || l.Damage() != nil || l.EpochForOffset(4) != 1 {
-			t.Fatalf("crash %d: log start %d, local start %d, epochs %v, %v", i, start, local, l.Epochs(), l.Damage())
+		if start, local := l.StartOffsets(); start != 2 || local != 6 || l.IsStartGuess() || l.Corruption() != nil || l.EpochForOffset(4) != 1 {
+			t.Fatalf("crash %d: log start %d, local start %d, epochs %v, %v", i, start, local, l.Epochs(), l.Corruption())
 		}
 		closeWithoutFlush(t, s)
 	}

@@ -50,7 +50,7 @@ func (l *Log) truncateToLocked(to int64) error {
 		return l.resetToEmptyAt(now, min(to, start))
 	}
 	i := st.segmentIndexOf(to)
-	// A damaged header could move the cut to an earlier batch, and the log would have a gap.
+	// A corrupt header could move the cut to an earlier batch, and the log would have a gap.
 	if err := l.check(st).BatchAt(i, to); err != nil {
 		return l.markFailed(err)
 	}

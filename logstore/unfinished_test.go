@@ -88,7 +88,7 @@ func TestUnfinishedFilesAreDeleted(t *testing.T) {
 						var n int
 						n, reached = tidyUpAtStep(t, step, j.run, func(disk vfs.FS, next vfs.FileSystemCall) int {
 							if empty && (next.Op != vfs.OpSync || !strings.Contains(next.Path, j.within)) {
-								return 0 // After the last check, an emptied file is like any damaged segment.
+								return 0 // After the last check, an emptied file is like any corrupt segment.
 							}
 							return tidyUp(disk, "/", kind, empty, func(path string) bool { return strings.Contains(path, j.within) })
 						})
@@ -139,7 +139,7 @@ func tidyUpAtStep(t *testing.T, step int, run func(l *Log, away *Store), tidy fu
 	}
 	l = s.Logs()[0]
 	commitAll(l)
-	if err := l.Damage(); err != nil {
+	if err := l.Corruption(); err != nil {
 		t.Errorf("before %+v: %v", at, err)
 	} else if got := readLatestValues(t, l); !maps.Equal(got, want) {
 		t.Errorf("before %+v: got %v, want %v", at, got, want)
@@ -160,7 +160,7 @@ func TestEmptiedFileOfARefillRepairsNothing(t *testing.T) {
 		tidyUp(disk, l.Dir(), logfiles.RepairSuffix, true, func(string) bool { return true })
 		yield(all[len(large):], nil)
 	})
-	if d := l.Damage(); err == nil || d == nil || d.From != 0 {
+	if d := l.Corruption(); err == nil || d == nil || d.From != 0 {
 		t.Errorf("the refill gives %v, and leaves %v", err, d)
 	}
 }

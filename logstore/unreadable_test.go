@@ -82,7 +82,7 @@ func settle(t *testing.T, disk *vfs.FaultFS, mend func(*Log) error, isOutage boo
 	return deliverAsConsumer(t, l)
 }
 
-// A read fails, each in its turn, while the log meets damage. The end must be the same as without that error.
+// A read fails, each in its turn, while the log meets corruption. The end must be the same as without that error.
 func TestReadErrorDecidesNothing(t *testing.T) {
 	slow.Test(t)
 	stories := []string{"raPra|rc|p", "rarC|r|a", "ra|rc|p", "rCra|p", "rAra|rc", "rarA|r|a|p", "rarCRRr|arc", "rc|rRr|ra|p"}
@@ -150,7 +150,7 @@ func TestKilledScanOfALogWithoutIndexes(t *testing.T) {
 	files, _ := mem.ReadDir(stopped.dir)
 	for _, f := range files {
 		if strings.HasSuffix(f.Name(), "index") {
-			damageFile(t, mem, path.Join(stopped.dir, f.Name()), nil)
+			corruptFile(t, mem, path.Join(stopped.dir, f.Name()), nil)
 		}
 	}
 	disk := vfs.NewFaultFS(mem)
@@ -202,7 +202,7 @@ func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
 			t.Fatal("the scrub has found nothing")
 		}
 		mustSucceed(t, stoppedLog{}.mend(l))
-		if err := giveUp(l); errors.Is(err, syscall.EIO) != (l.Damage() != nil) { // Nothing is given up without the index.
+		if err := giveUp(l); errors.Is(err, syscall.EIO) != (l.Corruption() != nil) { // Nothing is given up without the index.
 			t.Fatalf("%s: the salvage gives %v", story, err)
 		}
 		mustSucceed(t, stopped.mend(l))
@@ -226,7 +226,7 @@ func TestNothingIsGivenUpWhileTheDiskReadsNothing(t *testing.T) {
 		disk := newStoppedStory(t, "pp|p", true).harmedDisk(t, "")
 		_, l := openLog(t, disk, corruptLogConfig)
 		disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Times: -1, Err: syscall.EIO})
-		if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
+		if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Corruption() == nil {
 			t.Fatalf("no hole is found: %v", err)
 		}
 		if err := mend(l); !errors.Is(err, syscall.EIO) {

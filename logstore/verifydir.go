@@ -25,7 +25,7 @@ type Severity string
 
 // The severities, from the worst to the mildest.
 const (
-	Damaged   Severity = "damaged"   // Records cannot be read, or are missing.
+	Corrupt   Severity = "damaged"   // Records cannot be read, or are missing.
 	Unchecked Severity = "unchecked" // A file could not be checked.
 	Faulty    Severity = "faulty"    // The records are intact, but a file that describes them is wrong.
 	Note      Severity = "note"      // Nothing is wrong. For example, a crash has left something that a start removes.
@@ -87,7 +87,7 @@ func (v *DirVerifier) addError(path string, err error) {
 }
 
 func (v *DirVerifier) addLoss(path string, from, to int64, text string) {
-	v.Findings = append(v.Findings, Finding{Damaged, path, from, to, text})
+	v.Findings = append(v.Findings, Finding{Corrupt, path, from, to, text})
 }
 
 // VerifyNoneMissing reports the partitions that had records at a clean stop, and for which exists is false.
@@ -154,7 +154,7 @@ type partitionVerifier struct {
 	compacted bool
 	epochs    checkpoint.LeaderEpochList // Nil once they are known to be wrong.
 	end       int64                      // Of the segments so far; math.MaxInt64 if a finding covers the end.
-	gaps      []Finding                  // Between segments. They are damage unless the log is compacted.
+	gaps      []Finding                  // Between segments. They are corruption unless the log is compacted.
 }
 
 func (p *partitionVerifier) path(name string) string { return filepath.Join(p.dir, name) }
@@ -191,7 +191,7 @@ func (p *partitionVerifier) verifySegment(i int) (stopped error) {
 	}
 	path := p.path(logfiles.FileName(base, logfiles.LogSuffix))
 	if _, isSealed := p.seals[base]; !isSealed && i > 0 && p.end < base && base > p.points.start && p.isSynced(p.end+1) {
-		p.gaps = append(p.gaps, Finding{Damaged, path, max(p.end, p.points.start), base, "the records before this file are missing"})
+		p.gaps = append(p.gaps, Finding{Corrupt, path, max(p.end, p.points.start), base, "the records before this file are missing"})
 	}
 	report, err := verify.InspectFiles(p.reader.fs, p.dir, base, next, p.sealedEnd(base), p.compacted, func(b batch.Batch, _ int64) error {
 		p.verifyBatch(b)

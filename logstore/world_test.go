@@ -36,7 +36,7 @@ type world struct {
 	threads  scheduler
 	mem      *vfs.MemFS
 	scenario scenario
-	damaged  int64 // The offset of the corrupt range in a corruptLog.
+	corrupt  int64 // The offset of the corrupt range in a corruptLog.
 	stores   [2]*Store
 	current  atomic.Pointer[Log]
 
@@ -80,14 +80,14 @@ func newWorld(t *testing.T, s scenario) *world {
 		commitAll(l)
 	}
 	if s.kind == corruptLog {
-		w.damaged = l.state.Load().segments[1].BaseOffset()
-		path := l.filePath(logfiles.FileName(w.damaged, logfiles.LogSuffix))
-		damageFile(t, w.mem, path, func(b []byte) []byte { b[70] ^= 0x40; return b })
+		w.corrupt = l.state.Load().segments[1].BaseOffset()
+		path := l.filePath(logfiles.FileName(w.corrupt, logfiles.LogSuffix))
+		corruptFile(t, w.mem, path, func(b []byte) []byte { b[70] ^= 0x40; return b })
 		l.closeIdleFiles()
 		scrubAll(t, l)
 	}
-	if l.closeIdleFiles(); err != nil || (l.Damage() != nil) != (s.kind == corruptLog) {
-		t.Fatal(err, l.Damage())
+	if l.closeIdleFiles(); err != nil || (l.Corruption() != nil) != (s.kind == corruptLog) {
+		t.Fatal(err, l.Corruption())
 	}
 	return w
 }
@@ -203,7 +203,7 @@ func (w *world) keepAndTruncate() error {
 	w.quarantine = maps.Clone(w.written)
 	maps.DeleteFunc(w.quarantine, func(offset int64, _ batch.Batch) bool { return w.kept[offset] == "" })
 	if w.scenario.kind == corruptLog {
-		delete(w.quarantine, w.damaged)
+		delete(w.quarantine, w.corrupt)
 	}
 	return w.beginAnew(func() error { return w.log().QuarantineAndTruncate(0) })
 }

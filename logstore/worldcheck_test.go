@@ -81,7 +81,7 @@ func (w *world) fetchOnce(l *Log, from int64) (data []byte, aborted []producer.A
 func (w *world) fetch(l *Log, who string, all bool) error {
 	check, from := w.newReaderCheck(), l.LocalStartOffset()
 	defer func() { check.finish(who, l, from) }()
-	for l.Damage() == nil {
+	for l.Corruption() == nil {
 		rest, aborted, err := w.fetchOnce(l, from)
 		if errors.Is(err, ErrStale) {
 			continue
@@ -107,7 +107,7 @@ func (w *world) fetch(l *Log, who string, all bool) error {
 			}
 		}
 	}
-	return l.Damage()
+	return l.Corruption()
 }
 
 // iterate reads as the backup and the coordinators do.
@@ -132,7 +132,7 @@ func (w *world) checkAfterwards() {
 	if l.NeedsRewrite() {
 		w.report("a sound segment counts as faulty")
 	}
-	if l.Damage() != nil && w.scenario.kind == corruptLog {
+	if l.Corruption() != nil && w.scenario.kind == corruptLog {
 		if err := w.repair(); err != nil {
 			w.report("a later repair fails: %v", err)
 		}

@@ -60,7 +60,7 @@ func Format(cfg broker.Config, first FirstVoters, users ...*metadata.UserScramCr
 	return levels, nil
 }
 
-// RepairMetadata repairs the damaged metadata log of a stopped node that is the only voter of its
+// RepairMetadata repairs the corrupt metadata log of a stopped node that is the only voter of its
 // cluster. It keeps the readable records, and restores lost topics from the directories of their
 // partitions. It writes a description for a person to out, and changes files only if apply is true.
 func RepairMetadata(cfg broker.Config, apply bool, out io.Writer) error {

@@ -183,7 +183,7 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 	missing := d.sizeBytes
 	for _, log := range store.Logs() {
 		// Rewrite a compacted log after an unclean stop, because lost batches would look like gaps from compaction.
-		if _, clean := store.WasCleanShutdown(); !clean && log.Config().Compact || log.Damage() != nil {
+		if _, clean := store.WasCleanShutdown(); !clean && log.Config().Compact || log.Corruption() != nil {
 			err = errors.Join(err, log.TruncateFully(0))
 		}
 		missing -= log.Size()

@@ -354,10 +354,10 @@ func TestVerifyNamesEachMissingObject(t *testing.T) {
 		newest := keysBelow(store, catalog.PointsFolder)
 		for _, key := range keys {
 			data, _ := objectstore.GetAll(t.Context(), store, key)
-			missing, damaged := store.Clone(), store.Clone()
+			missing, corrupt := store.Clone(), store.Clone()
 			data[len(data)/2] ^= 1
-			must(t, errors.Join(missing.Delete(t.Context(), key), objectstore.PutBytes(t.Context(), damaged, key, data)))
-			for _, s := range []*objectstore.Mem{missing, damaged} {
+			must(t, errors.Join(missing.Delete(t.Context(), key), objectstore.PutBytes(t.Context(), corrupt, key, data)))
+			for _, s := range []*objectstore.Mem{missing, corrupt} {
 				var out strings.Builder
 				err := restore.Verify(t.Context(), s, restore.Choice{RestorePoint: strings.TrimPrefix(newest[len(newest)-1], catalog.PointsFolder)}, &out)
 				if err == nil {

@@ -210,10 +210,10 @@ func TestCorruptManifestIsNamedWithItsWayOut(t *testing.T) {
 		c := startWithTieredTopic(t, store)
 		at := tier(c, "k=0", "k=1")
 		c.stop(nil)
-		var damaged []string
+		var corrupt []string
 		for _, key := range store.Keys() {
 			if data, _ := objectstore.GetAll(t.Context(), store, key); strings.Contains(key, "/ledger/") && len(data) > 0 {
-				data, damaged = slices.Clone(data), append(damaged, key)
+				data, corrupt = slices.Clone(data), append(corrupt, key)
 				data[len(data)/2]++
 				must(t, objectstore.PutBytes(t.Context(), store, key, data))
 			}
@@ -234,7 +234,7 @@ func TestCorruptManifestIsNamedWithItsWayOut(t *testing.T) {
 		if expectText(t, err, wayOut); time.Since(began) > 10*time.Second {
 			t.Errorf("the restore has tried for %v", time.Since(began))
 		}
-		for _, key := range damaged {
+		for _, key := range corrupt {
 			must(t, store.Delete(t.Context(), key))
 		}
 		expectText(t, newTieringNode(t, store).restore(restore.Options{Choice: at, ReadOnly: true}), "LOST: the offsets 0 to 1 of t-0")

@@ -200,7 +200,7 @@ func (s *source) quarantine(ctx context.Context, key string) error {
 		switch err := objectstore.CopyObject(ctx, s.Store, key, quarantineFolder+key); {
 		case errors.Is(err, objectstore.ErrNotFound):
 			return nil // An earlier try has moved it.
-		case errors.Is(err, objectstore.ErrDamaged): // It cannot be decrypted.
+		case errors.Is(err, objectstore.ErrCorrupt): // It cannot be decrypted.
 			return fmt.Errorf("%w; delete that object", err)
 		case err != nil:
 			return err

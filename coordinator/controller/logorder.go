@@ -60,7 +60,7 @@ func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 	for {
 		i := slices.IndexFunc(logs, func(l reportedLog) bool {
 			// The log with the latest lineage may have lost its end, and another one may still have that end.
-			isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
+			isBetter := l.End > best.End || !l.Corrupt && (best.Corrupt || l.broker == lastLeader && !l.Lacking)
 			return l != best && isBetter && p.covers(l, best)
 		})
 		if i < 0 {

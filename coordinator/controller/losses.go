@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file remembers the records that partitions have given up as damaged. A copy of such a log has only a gap, and so
+// This file remembers the records that partitions have given up as corrupt. A copy of such a log has only a gap, and so
 // has the log itself once its segment is compacted or tiered.
 
 // Losses are stored as settings of a broker id that no node can have, one for each partition.

@@ -190,9 +190,9 @@ func (c *partitionChange) chooseByLogs() int32 {
 	return c.p.bestLog(c.candidates(logs), c.lastLeader()).broker
 }
 
-// candidates leaves out the damaged logs if a sound one has all committed records. What they have beyond it was never committed.
+// candidates leaves out the corrupt logs if a sound one has all committed records. What they have beyond it was never committed.
 func (c *partitionChange) candidates(logs []reportedLog) []reportedLog {
-	sound := slices.DeleteFunc(slices.Clone(logs), func(l reportedLog) bool { return l.Damaged })
+	sound := slices.DeleteFunc(slices.Clone(logs), func(l reportedLog) bool { return l.Corrupt })
 	if slices.ContainsFunc(sound, func(l reportedLog) bool { return c.hasKeptAllRecords(l) || c.isWhole(l) }) {
 		return sound
 	}

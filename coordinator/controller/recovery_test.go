@@ -316,13 +316,13 @@ func TestRecoveryElectsNoLogThatWasOverruled(t *testing.T) {
 }
 
 func TestRecoveryAmongEqualLogs(t *testing.T) {
-	for name, tc := range map[string]struct{ damaged, want int32 }{"the last leader comes first": {1, 3}, "unless it is damaged": {3, 2}} {
+	for name, tc := range map[string]struct{ corrupt, want int32 }{"the last leader comes first": {1, 3}, "unless it is damaged": {3, 2}} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecoveryCluster(t, metadata.Level42IV1, "2")
 			c.stop(1, 2, 3)
 			c.restart(1, 2, 3)
 			for id := int32(1); id <= 3; id++ {
-				c.report(id, logOf(5, 0, 0), func(r *logreport.Report) { r.Damaged = id == tc.damaged })
+				c.report(id, logOf(5, 0, 0), func(r *logreport.Report) { r.Corrupt = id == tc.corrupt })
 			}
 			c.expectLeader(tc.want, "after all reports")
 		})
@@ -373,7 +373,7 @@ func TestRecoveryElectsAReplicaThatHasReportedALoss(t *testing.T) {
 	c.expectLeader(2, "after all reports")
 }
 
-func TestDamagedReplicaStaysEligible(t *testing.T) {
+func TestCorruptReplicaStaysEligible(t *testing.T) {
 	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
 	topic, _ := c.image().Topic("t")
 	for _, id := range []int32{2, 3} {
@@ -594,17 +594,17 @@ func TestEligibleWinnerIsToldThatNothingIsLost(t *testing.T) {
 }
 
 func whole(r *logreport.Report)   { r.Whole = true }
-func damaged(r *logreport.Report) { r.Damaged = true }
+func corrupt(r *logreport.Report) { r.Corrupt = true }
 
-// What a damaged log has beyond a complete one was never committed, and no replica could repair it.
-func TestRecoveryPrefersACompleteLogToALongerDamagedOne(t *testing.T) {
+// What a corrupt log has beyond a complete one was never committed, and no replica could repair it.
+func TestRecoveryPrefersACompleteLogToALongerCorruptOne(t *testing.T) {
 	for want, adjust := range map[int32]func(*logreport.Report){2: kept, 3: lacking} {
 		c := newRecoveryCluster(t, metadata.Level42IV1, "2")
 		c.stop(1, 2, 3)
 		c.restart(1, 2, 3)
 		c.report(1, logOf(4, 0, 0))
 		c.report(2, logOf(5, 0, 0), adjust)
-		c.report(3, logOf(9, 0, 0), damaged)
+		c.report(3, logOf(9, 0, 0), corrupt)
 		c.expectLeader(want, "after all reports")
 	}
 }
@@ -621,7 +621,7 @@ func TestLosslessElectionKeepsTheOtherReplicasComplete(t *testing.T) {
 	c.assignDirectory(3, LostDirID())
 	c.report(1, logOf(4, 0, 0), whole)
 	c.report(2, logOf(5, 0, 0), whole)
-	c.report(3, logOf(9, 0, 0), whole, damaged)
+	c.report(3, logOf(9, 0, 0), whole, corrupt)
 	if c.expectLeader(2, "after broker 3 has stepped aside"); !c.partition("t", 0).IsLossless() {
 		t.Errorf("the partition is %+v", c.partition("t", 0))
 	}

@@ -70,7 +70,7 @@ func TestSecurityRecords(t *testing.T) {
 	}
 }
 
-// FuzzReplay replays arbitrary bytes as records. A damaged record must cause an error, not a panic.
+// FuzzReplay replays arbitrary bytes as records. A corrupt record must cause an error, not a panic.
 // If all records are accepted, a snapshot of the state must load back to the same state.
 func FuzzReplay(f *testing.F) {
 	_, golden := readKafkaGoldenLog(f)

@@ -309,7 +309,7 @@ func TestTooLarge(t *testing.T) {
 }
 
 // TestUnreadable checks that Replay skips a record of an unknown type, which a newer release may have
-// written, and returns an error for a damaged record.
+// written, and returns an error for a corrupt record.
 func TestUnreadable(t *testing.T) {
 	typed := func(typ uint16, body ...byte) []byte { return append(binary.BigEndian.AppendUint16(nil, typ), body...) }
 	good := offsetRecord(offsetKey{"g", "t", 0}, committedOffset{expireMs: -1})

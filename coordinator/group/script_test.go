@@ -198,7 +198,7 @@ func (p *commandParser) joinRequest(group string) kmsg.Request {
 
 // encodeSubscription encodes a consumer's subscription metadata. The argument "a+b" subscribes to the
 // topics a and b. "a|a/0+1" subscribes to a and also reports its partitions 0 and 1 as owned. "!"
-// gives damaged bytes.
+// gives corrupt bytes.
 func encodeSubscription(topics string) []byte {
 	if topics == "!" {
 		return []byte{0, 1, 0, 0, 0, 9}

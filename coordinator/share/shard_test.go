@@ -218,7 +218,7 @@ func TestMergeAtExtremeOffsets(t *testing.T) {
 	}
 }
 
-func TestDamagedRecordsAreErrors(t *testing.T) {
+func TestCorruptRecordsAreErrors(t *testing.T) {
 	for _, r := range coordtest.ReadHexRecords(t, "testdata/kafka-4.4-records.txt") {
 		for n := range r.Value {
 			if New(Config{}).Replay(coordinator.RecordMetadata{}, coordinator.Record{Key: r.Key, Value: r.Value[:n]}) == nil {

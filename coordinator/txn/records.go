@@ -123,7 +123,7 @@ func transactionFromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, er
 		t.prevProducerID = noID // Newer Kafka releases repeat an unchanged id here.
 	}
 	if t.status == empty {
-		return t, nil // An empty transaction has no partitions, even if a damaged record lists some.
+		return t, nil // An empty transaction has no partitions, even if a corrupt record lists some.
 	}
 	for _, topic := range v.Topics {
 		t.topics = mergeTopicPartitions(t.topics, []TopicPartitions{{topic.Topic, topic.Partitions}})

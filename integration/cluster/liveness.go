@@ -78,7 +78,7 @@ func (c *Cluster) CheckLiveness(t *testing.T, load *Workload, others ...*history
 		}
 		c.visitFirstReplicas(t, plan, func(ctx context.Context, p PartitionState) error {
 			served, err := c.readFromLeader(ctx, p, promises.End(p.Name()))
-			if err != nil { // A leader that finds damage gives up the partition. It gets another turn.
+			if err != nil { // A leader that finds corruption gives up the partition. It gets another turn.
 				return fmt.Errorf("reading %s from node %d: %w", p.Name(), p.Leader, err)
 			}
 			if broken := promises.FindBroken(p.Name(), served); len(broken) > 0 {

@@ -37,10 +37,10 @@ func (c *Cluster) CheckReplicas(t *testing.T) {
 	}
 }
 
-// checkLogs returns an error if the dump-log command of the binary finds damage in the logs of a data directory.
+// checkLogs returns an error if the dump-log command of the binary finds corruption in the logs of a data directory.
 func checkLogs(bin, dataDir string) error {
 	files, _ := filepath.Glob(filepath.Join(dataDir, "*-*", "*.log"))
-	// A node keeps a damaged metadata log there, for its operator.
+	// A node keeps a corrupt metadata log there, for its operator.
 	files = slices.DeleteFunc(files, func(file string) bool { return strings.HasSuffix(filepath.Dir(file), "-stray") })
 	if len(files) == 0 {
 		return fmt.Errorf("no logs in %s", dataDir)

@@ -21,9 +21,9 @@ func TestCheckLogsFindsAFlippedBit(t *testing.T) {
 			t.Fatalf("without damage: %v", err)
 		}
 		file := filepath.Join(data, dir, "00000000000000000000.log")
-		damaged := integration.ReadFile(t, file)
-		damaged[timestampAt] ^= 1
-		if err := os.WriteFile(file, damaged, 0o600); err != nil {
+		corrupt := integration.ReadFile(t, file)
+		corrupt[timestampAt] ^= 1
+		if err := os.WriteFile(file, corrupt, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := checkLogs(integration.BinaryPath(t), data); (err != nil) != wantError {

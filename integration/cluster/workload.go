@@ -82,7 +82,7 @@ func newRecordedWorkload(t *testing.T, cfg workloadConfig) *Workload {
 func (c *Cluster) NewWorkload(t *testing.T, seed uint64, interval time.Duration) *Workload {
 	load := newRecordedWorkload(t, workloadConfig{
 		addrs: c.Addrs(), seed: seed, interval: interval, session: 6 * time.Second,
-		segment: 32 << 10, // The load fills it in about ten seconds, so that there are older segments to damage.
+		segment: 32 << 10, // The load fills it in about ten seconds, so that there are older segments to corrupt.
 		maxPoll: 200, readFrom: kgo.NewOffset().AtEnd().Relative(-500),
 		common: append([]kgo.Opt{
 			kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(3 * time.Second), kgo.DialTimeout(time.Second),

@@ -99,11 +99,11 @@ type powerRun struct {
 	drives  []testbed.LoopDisk
 	ledger  *ledger
 	counts  *powerCounts
-	damaged map[int32][]string // The topics in which a broker has flipped bits.
+	corrupt map[int32][]string // The topics in which a broker has flipped bits.
 }
 
 func newPowerRun(t *testing.T, seed uint64, fileSystems []string, counts *powerCounts) *powerRun {
-	r := &powerRun{faultRun: &faultRun{t: t, random: rand.New(rand.NewPCG(seed, 0))}, ledger: newLedger(), counts: counts, damaged: map[int32][]string{}}
+	r := &powerRun{faultRun: &faultRun{t: t, random: rand.New(rand.NewPCG(seed, 0))}, ledger: newLedger(), counts: counts, corrupt: map[int32][]string{}}
 	roles, ok := map[string][]string{"one": {"bc"}, "combined": {"bc", "bc", "bc"}, "separate": {"b", "b", "b", "c", "c", "c"}}[*powerLayout]
 	if !ok {
 		t.Fatalf("-power.layout: there is no layout %q; use one, combined or separate", *powerLayout)
@@ -210,16 +210,16 @@ func (r *powerRun) writeBackSomeDisks() {
 // checkRecovery checks that the cluster comes back by itself, with all that it must keep.
 func (r *powerRun) checkRecovery() {
 	r.awaitRecovery()
-	isBeyondRepair := len(r.Nodes) == 1 && len(r.damaged) > 0
+	isBeyondRepair := len(r.Nodes) == 1 && len(r.corrupt) > 0
 	if isBeyondRepair {
 		r.ledger.forget(r.quietPartition().Name()) // The clients' view of it is checked below.
 	}
-	for id, topics := range r.damaged {
+	for id, topics := range r.corrupt {
 		for _, topic := range topics {
 			cluster.Retry(r.t, "a scrub", func(ctx context.Context) error { return r.startScrub(ctx, id, topic) })
 		}
 	}
-	clear(r.damaged)
+	clear(r.corrupt)
 	for _, i := range r.brokers() {
 		cluster.Retry(r.t, "the batches that a disk held after the cut", func(context.Context) error {
 			now := readDisk(r.Nodes[i].DataDir)

@@ -29,7 +29,7 @@ var powerKinds = map[string]struct {
 	"cut-twice":       {false, (*powerRun).cutDuringRecovery},
 	"stop-and-cut":    {true, (*powerRun).stopOneAndCutOthers},
 	"cut-and-flip":    {false, (*powerRun).cutAndFlipBits},
-	"cut-and-rot":     {true, (*powerRun).cutLeaderAndDamageFollowers},
+	"cut-and-rot":     {true, (*powerRun).cutLeaderAndCorruptFollowers},
 	"hang":            {false, (*powerRun).hangDisk},
 }
 
@@ -176,7 +176,7 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 		if len(r.Nodes) == 1 { // Only b may be lost, but a corrupt header would take the only copy of its whole chunk.
 			skipBytes = sealedHeaderBytes
 		}
-		r.damage(i, o.disks[i].held[b], skipBytes)
+		r.corruption(i, o.disks[i].held[b], skipBytes)
 		if delete(o.disks[i].held, b); len(r.Nodes) == 1 {
 			r.counts.destroyed += len(b.records())
 			r.quiet.AddLoss(history.Loss{Destroyed: b.records()})
@@ -196,8 +196,8 @@ func (r *powerRun) recoveryPoint(i int) (offset int64) {
 	return offset
 }
 
-// cutLeaderAndDamageFollowers lets both followers find damage while their leader is without power, and not fenced yet.
-func (r *powerRun) cutLeaderAndDamageFollowers(nodes []int) {
+// cutLeaderAndCorruptFollowers lets both followers find corruption while their leader is without power, and not fenced yet.
+func (r *powerRun) cutLeaderAndCorruptFollowers(nodes []int) {
 	o, followers := r.cutPower(nodes[:1], atOnce), nodes[1:3]
 	batches := o.disks[followers[0]].written.sorted(func(b wholeBatch) bool {
 		return b.partition == r.target.Name() && o.disks[followers[1]].written.has(b)
@@ -207,7 +207,7 @@ func (r *powerRun) cutLeaderAndDamageFollowers(nodes []int) {
 			i := followers[n]
 			// These are three faults, and the leader may lose both batches. A corrupt header would make its whole chunk
 			// unreadable, so neither follower could repair the other, and the partition would rightly wait for a salvage.
-			r.damage(i, o.disks[i].written[batches[place]], sealedHeaderBytes)
+			r.corruption(i, o.disks[i].written[batches[place]], sealedHeaderBytes)
 			cluster.Retry(r.t, "a scrub", func(ctx context.Context) error { return r.startScrub(ctx, int32(i+1), r.target.Topic) })
 		}
 	}
@@ -216,8 +216,8 @@ func (r *powerRun) cutLeaderAndDamageFollowers(nodes []int) {
 	r.restorePower(o)
 }
 
-// damage flips a bit of a batch of r.target, in place. It spares the first skipBytes of the batch.
-func (r *powerRun) damage(i int, b storedBatch, skipBytes int) {
+// corruption flips a bit of a batch of r.target, in place. It spares the first skipBytes of the batch.
+func (r *powerRun) corruption(i int, b storedBatch, skipBytes int) {
 	f, err := os.OpenFile(b.file, os.O_RDWR, 0)
 	r.must(err)
 	defer f.Close()
@@ -228,7 +228,7 @@ func (r *powerRun) damage(i int, b storedBatch, skipBytes int) {
 	_, err = f.WriteAt(one, int64(b.at+at))
 	r.must(err)
 	r.counts.flips++
-	r.damaged[int32(i+1)] = append(r.damaged[int32(i+1)], r.target.Topic)
+	r.corrupt[int32(i+1)] = append(r.corrupt[int32(i+1)], r.target.Topic)
 	r.logf("  node %d: flipped a bit of byte %d of the batch at %d in %s/%s; marker %v", i+1, at, b.at, r.target.Name(), filepath.Base(b.file), b.isMarker)
 }
 

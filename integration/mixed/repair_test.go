@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/integration"
 )
 
-// TestRepairedMetadataLog damages the metadata log of a voter while it is stopped, and again while it runs. Apache
+// TestRepairedMetadataLog corrupts the metadata log of a voter while it is stopped, and again while it runs. Apache
 // Kafka must start on the repaired files. Then the two commands that verify read Apache's replica and directory.
 func TestRepairedMetadataLog(t *testing.T) {
 	hurt := &node{product: moldau, roles: combined}
@@ -27,7 +27,7 @@ func TestRepairedMetadataLog(t *testing.T) {
 	progress, stop := c.startProducing("precious")
 	progress()
 	log := filepath.Join(hurt.dataDir(), "__cluster_metadata-0")
-	damageAndAwaitRepair := func(then func()) {
+	corruptAndAwaitRepair := func(then func()) {
 		f, err := os.OpenFile(filepath.Join(log, "00000000000000000000.log"), os.O_RDWR, 0)
 		must(t, err)
 		content, err := os.ReadFile(f.Name())
@@ -49,9 +49,9 @@ func TestRepairedMetadataLog(t *testing.T) {
 		}
 	}
 	hurt.kill()
-	damageAndAwaitRepair(func() { c.start(hurt) })
+	corruptAndAwaitRepair(func() { c.start(hurt) })
 	c.awaitISR("precious", 1, 2)
-	damageAndAwaitRepair(func() { run("REPAIRED", "cluster", "scrub", "-b", other.addr) })
+	corruptAndAwaitRepair(func() { run("REPAIRED", "cluster", "scrub", "-b", other.addr) })
 
 	hurt.kill()
 	hurt.product = apache

@@ -70,7 +70,7 @@ func (p *player) awaitLog(i int, words string) {
 	})
 }
 
-// flipByte damages the middle of the first segment of a partition.
+// flipByte corrupts the middle of the first segment of a partition.
 func (s *shell) flipByte(dir string) {
 	path := filepath.Join(dir, "00000000000000000000.log")
 	data := integration.ReadFile(s.t, path)
@@ -240,7 +240,7 @@ func playDiskFailed(p *player) {
 	})
 }
 
-func playRecordsDamaged(p *player) {
+func playRecordsCorrupt(p *player) {
 	p.startThree(p.pageFile())
 	p.fillOrders("")
 	p.set("TOPIC=orders")
@@ -322,7 +322,7 @@ func playFileUnreadable(p *player) {
 	p.wantOutput(p.run("moldau consume orders -b $B | wc -l"), `^101\n`)
 }
 
-func playMetadataDamaged(p *player) {
+func playMetadataCorrupt(p *player) {
 	p.startOne()
 	p.fillOrders("")
 	p.Nodes[0].Stop(p.t)

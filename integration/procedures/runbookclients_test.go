@@ -89,10 +89,10 @@ func playNoCoordinator(p *player) {
 
 // playSchemasLost gives a second node the place of the rehearsal.
 func playSchemasLost(p *player) {
-	good, damaged := integration.FindFreeAddr(p.t), integration.FindFreeAddr(p.t)
-	p.startOne("moldau.registry.listener=" + damaged)
+	good, corrupt := integration.FindFreeAddr(p.t), integration.FindFreeAddr(p.t)
+	p.startOne("moldau.registry.listener=" + corrupt)
 	integration.NewMoldauBroker(p.t, "--set", "moldau.registry.listener="+good).Start(p.t)
-	p.set("GOOD=http://"+good, "REGISTRY=http://"+damaged)
+	p.set("GOOD=http://"+good, "REGISTRY=http://"+corrupt)
 	p.run(`echo '"string"' >kept.avsc; echo '"long"' >lost.avsc
 		for r in $GOOD $REGISTRY; do until moldau schemas register kept kept.avsc --registry $r; do sleep 0.1; done; done
 		moldau schemas register lost lost.avsc --registry $GOOD`)

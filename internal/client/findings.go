@@ -174,14 +174,14 @@ func (h *Health) judge(dirs []LogDir) {
 		if d.State == "offline" {
 			h.addProblem(isCause, runbook.DiskFailed, d.DescribeProblem(), "repair, mount or replace its disk, and restart the node")
 		}
-		for _, damage := range cmp.Or(d.Scrub, &scrubstate.Status{}).Damage {
+		for _, corruption := range cmp.Or(d.Scrub, &scrubstate.Status{}).Corruption {
 			switch {
-			case damage.NeedsOperator():
-				h.addWithSteps(Problem, runbook.ReadersStop, d.describeRange(damage), "start all its replicas, or run `moldau cluster salvage`")
-			case damage.Lost:
-				h.addWithSteps(Warning, runbook.RecordsDamaged, d.describeRange(damage), "check the disk; this warning ends when the node restarts")
+			case corruption.NeedsOperator():
+				h.addWithSteps(Problem, runbook.ReadersStop, d.describeRange(corruption), "start all its replicas, or run `moldau cluster salvage`")
+			case corruption.Lost:
+				h.addWithSteps(Warning, runbook.RecordsCorrupt, d.describeRange(corruption), "check the disk; this warning ends when the node restarts")
 			default:
-				h.addWithSteps(Warning, runbook.RecordsDamaged, d.describeRange(damage), "start all its replicas, and run `moldau cluster scrub`")
+				h.addWithSteps(Warning, runbook.RecordsCorrupt, d.describeRange(corruption), "start all its replicas, and run `moldau cluster scrub`")
 			}
 		}
 		h.judgeTails(d)

@@ -33,12 +33,12 @@ type LogDir struct {
 	Quarantine quarantinestate.List
 }
 
-// DescribeDamage returns a sentence for each range of records that a replica cannot serve. topic may be empty for all.
-func (d LogDir) DescribeDamage(topic string) (texts []string) {
+// DescribeCorruption returns a sentence for each range of records that a replica cannot serve. topic may be empty for all.
+func (d LogDir) DescribeCorruption(topic string) (texts []string) {
 	if d.Scrub == nil {
 		return nil
 	}
-	for _, h := range d.Scrub.Damage {
+	for _, h := range d.Scrub.Corruption {
 		if topic == "" || h.Topic == topic {
 			texts = append(texts, d.describeRange(h)+".")
 		}
@@ -46,7 +46,7 @@ func (d LogDir) DescribeDamage(topic string) (texts []string) {
 	return texts
 }
 
-func (d LogDir) describeRange(h scrubstate.Damage) string {
+func (d LogDir) describeRange(h scrubstate.Corruption) string {
 	state := "are corrupt, and no other replica has provided a copy yet"
 	switch {
 	case h.Lost:

@@ -23,9 +23,9 @@ const Topic = "__consumer_offsets"
 // maxJSONBytes bounds the output, because the names of fields are much longer than their smallest values.
 const maxJSONBytes = 16 << 20
 
-var errDamaged = errors.New("the record does not have the fields of its type")
+var errCorrupt = errors.New("the record does not have the fields of its type")
 
-// AppendKey appends a key to dst as JSON. It returns an error for an unknown type or a damaged key.
+// AppendKey appends a key to dst as JSON. It returns an error for an unknown type or a corrupt key.
 func AppendKey(dst, key []byte) ([]byte, error) {
 	p := printer{in: kbin.Reader{Src: key}, out: dst}
 	l, err := findLayout(p.in.Int16())
@@ -38,7 +38,7 @@ func AppendKey(dst, key []byte) ([]byte, error) {
 }
 
 // AppendValue appends a value to dst as JSON. The key gives its type. It returns an error for an unknown type
-// or version, and for a damaged value.
+// or version, and for a corrupt value.
 func AppendValue(dst, key, value []byte) ([]byte, error) {
 	l, err := findLayout((&kbin.Reader{Src: key}).Int16())
 	if err != nil {
@@ -67,16 +67,16 @@ type printer struct {
 	out        []byte
 	version    int16
 	isFlexible bool
-	isDamaged  bool
+	isCorrupt  bool
 	// ofConsumers is set in a classic group whose members use the protocol of consumers.
 	ofConsumers bool
 }
 
-func (p *printer) ok() bool { return p.in.Ok() && !p.isDamaged && len(p.out) <= maxJSONBytes }
+func (p *printer) ok() bool { return p.in.Ok() && !p.isCorrupt && len(p.out) <= maxJSONBytes }
 
 func (p *printer) finish() ([]byte, error) {
 	if !p.ok() || len(p.in.Src) > 0 {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	return p.out, nil
 }
@@ -141,7 +141,7 @@ func object(fields ...field) printFunc {
 					rest := p.in
 					p.in = kbin.Reader{Src: body}
 					write(tagged[tag])
-					p.isDamaged, p.in = !p.ok(), rest
+					p.isCorrupt, p.in = !p.ok(), rest
 				}
 			}
 		}

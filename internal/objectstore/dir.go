@@ -130,7 +130,7 @@ func (d *Dir) get(ctx context.Context, key string, offset, length int64) ([]byte
 		return nil, err
 	}
 	if info, err := d.fs.Stat(d.path(key)); err == nil && !info.Mode().IsRegular() { // Opening a pipe would wait for ever.
-		return nil, fmt.Errorf("%s: %w: it is no regular file", key, ErrDamaged)
+		return nil, fmt.Errorf("%s: %w: it is no regular file", key, ErrCorrupt)
 	}
 	f, err := d.fs.OpenFile(d.path(key), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {

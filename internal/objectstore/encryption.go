@@ -13,13 +13,13 @@ import (
 var ErrKey = errors.New("the encryption does not fit")
 
 // ErrMixed is the [ErrKey] of a plain object in an encrypted store, or of the reverse. No further key would help, so it
-// is an [ErrDamaged], too.
+// is an [ErrCorrupt], too.
 var ErrMixed error = mixError{}
 
 type mixError struct{}
 
 func (mixError) Error() string   { return ErrKey.Error() }
-func (mixError) Unwrap() []error { return []error{ErrKey, ErrDamaged} }
+func (mixError) Unwrap() []error { return []error{ErrKey, ErrCorrupt} }
 
 // AgeMagic is the first line of an encrypted object. None of our other formats begins like it.
 const AgeMagic = "age-encryption.org/v1\n"

@@ -19,7 +19,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/moldau-broker/moldau/internal/objectstore/damage"
+	"github.com/moldau-broker/moldau/internal/objectstore/corruption"
 	"github.com/moldau-broker/moldau/internal/retry"
 )
 
@@ -79,8 +79,8 @@ var (
 // ErrDenied means that the store refuses the credentials or that they lack a right.
 var ErrDenied = errors.New("access denied")
 
-// ErrDamaged means that an object does not have the bytes that were stored, or that they have changed on their way.
-var ErrDamaged = damage.Err
+// ErrCorrupt means that an object does not have the bytes that were stored, or that they have changed on their way.
+var ErrCorrupt = corruption.Err
 
 // IsFinal reports whether another try of a call cannot help.
 func IsFinal(err error) bool {

@@ -10,17 +10,17 @@ import (
 // MaxToEndBytes is the most that a [Store.Get] with [ToEnd] returns, because the store chooses that size and not the caller.
 const MaxToEndBytes = 16 << 20
 
-// TooLargeError means that an object has more than [MaxToEndBytes] to read. It is an [ErrDamaged].
+// TooLargeError means that an object has more than [MaxToEndBytes] to read. It is an [ErrCorrupt].
 type TooLargeError struct {
 	Key  string
 	Size int64 // Of the whole object.
 }
 
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("%s: %v: it has %d bytes, which is too large", e.Key, ErrDamaged, e.Size)
+	return fmt.Sprintf("%s: %v: it has %d bytes, which is too large", e.Key, ErrCorrupt, e.Size)
 }
 
-func (e *TooLargeError) Unwrap() error { return ErrDamaged }
+func (e *TooLargeError) Unwrap() error { return ErrCorrupt }
 
 // GetAll returns a whole object of at most [MaxToEndBytes].
 func GetAll(ctx context.Context, s Store, key string) ([]byte, error) {

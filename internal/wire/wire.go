@@ -152,7 +152,7 @@ func (c *Codec) nullableLength(n int, null bool, size int, what string) int {
 		v = 0
 	}
 	c.Uvarint(&v)
-	// Callers allocate by this length, so a damaged one must not exceed the input.
+	// Callers allocate by this length, so a corrupt one must not exceed the input.
 	if c.reading && int64(v)-1 > int64(len(c.buf)/size) {
 		c.Failf("%s of %d elements with %d bytes left", what, v-1, len(c.buf))
 		return -1

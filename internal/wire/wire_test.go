@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestReadDamaged has the cases that no writer produces. The golden records of package metadata and
+// TestReadCorrupt has the cases that no writer produces. The golden records of package metadata and
 // of the coordinators check all others.
-func TestReadDamaged(t *testing.T) {
+func TestReadCorrupt(t *testing.T) {
 	for name, tc := range map[string]struct{ in, want string }{
 		"an unknown tag is skipped":  {"01" + "01" + "0702ffff", ""},
 		"a null array":               {"00" + "00", "array is null"},

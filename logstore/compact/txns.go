@@ -49,7 +49,7 @@ func (t *TxnTracker) trackAbortedTxnsUpTo(offset int64) {
 }
 
 // findAborted returns the aborted transaction to which a batch belongs, or nil. Unlike in Kafka, a transaction also ends
-// if its marker does not come. Damage may have taken that, and the producer's later transactions must stay.
+// if its marker does not come. Corruption may have taken that, and the producer's later transactions must stay.
 func (t *TxnTracker) findAborted(b batch.Batch) *abortedTxn {
 	if a := t.aborted[b.ProducerID()]; a != nil && b.BaseOffset() <= a.Last {
 		return a

@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Damage has taken both abort markers. The producer's batches between and behind those transactions were committed.
+// Corruption has taken both abort markers. The producer's batches between and behind those transactions were committed.
 func TestAbortEndsWithoutItsMarker(t *testing.T) {
 	var txns TxnTracker
 	txns.AddAbortedTxns([]producer.AbortedTxn{{ProducerID: 7, First: 0, Last: 1}, {ProducerID: 7, First: 4, Last: 5}})

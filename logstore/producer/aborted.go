@@ -18,9 +18,9 @@ type AbortedTxn struct {
 	LastStable int64 // Last stable offset after the transaction ended.
 }
 
-// CorruptTxnIndexError means that a transaction index is damaged and must be rebuilt from the batches.
+// CorruptTxnIndexError means that a transaction index is corrupt and must be rebuilt from the batches.
 type CorruptTxnIndexError struct {
-	Entry  int // Zero-based index of the damaged entry.
+	Entry  int // Zero-based index of the corrupt entry.
 	Reason string
 }
 
@@ -53,7 +53,7 @@ func ParseAbortedTxn(b []byte) AbortedTxn {
 }
 
 // DecodeTxnIndex decodes the transaction index of the segment with the given base offset. If the
-// index is damaged, it returns a *CorruptTxnIndexError.
+// index is corrupt, it returns a *CorruptTxnIndexError.
 func DecodeTxnIndex(b []byte, base int64) ([]AbortedTxn, error) {
 	if len(b)%AbortedLen != 0 {
 		return nil, &CorruptTxnIndexError{len(b) / AbortedLen, fmt.Sprintf("%d bytes left over", len(b)%AbortedLen)}

@@ -60,8 +60,8 @@ func TestKafkaSnapshots(t *testing.T) {
 	for _, path := range kafkaFiles(t, kafkaDirs, "*.snapshot") {
 		b := readFile(t, path)
 		list, err := DecodeSnapshot(b)
-		if _, damaged := errors.AsType[*CorruptSnapshotError](err); damaged && strings.Contains(path, "torn/transactions-0") {
-			continue // It was damaged on purpose.
+		if _, corrupt := errors.AsType[*CorruptSnapshotError](err); corrupt && strings.Contains(path, "torn/transactions-0") {
+			continue // It was corrupt on purpose.
 		}
 		if err != nil {
 			t.Errorf("%s: %v", path, err)

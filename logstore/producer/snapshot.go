@@ -20,7 +20,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// CorruptSnapshotError means that a producer snapshot is damaged. The caller must fall back to an
+// CorruptSnapshotError means that a producer snapshot is corrupt. The caller must fall back to an
 // older snapshot, never to an empty state, because an empty state would accept duplicates.
 type CorruptSnapshotError struct{ Reason string }
 
@@ -52,7 +52,7 @@ func EncodeSnapshot(entries []SnapshotEntry) []byte {
 	return b
 }
 
-// DecodeSnapshot decodes a producer snapshot file. If the file is damaged, it returns a
+// DecodeSnapshot decodes a producer snapshot file. If the file is corrupt, it returns a
 // *CorruptSnapshotError.
 func DecodeSnapshot(b []byte) ([]SnapshotEntry, error) {
 	if len(b) < snapshotHeadLen {

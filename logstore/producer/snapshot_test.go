@@ -107,7 +107,7 @@ func TestSnapshotOfState(t *testing.T) {
 	}
 }
 
-func TestSnapshotDamage(t *testing.T) {
+func TestSnapshotCorruption(t *testing.T) {
 	change := func(f func(b []byte) []byte) []byte { return f(unhex(t, golden)) }
 	sealed := func(b []byte) []byte {
 		binary.BigEndian.PutUint32(b[2:], crc32.Checksum(b[6:], crc32.MakeTable(crc32.Castagnoli)))
@@ -158,7 +158,7 @@ func TestAbortedGolden(t *testing.T) {
 	}
 }
 
-func TestAbortedDamage(t *testing.T) {
+func TestAbortedCorruption(t *testing.T) {
 	encode := func(entries ...AbortedTxn) (b []byte) {
 		for _, a := range entries {
 			b = AppendAbortedTxn(b, a)

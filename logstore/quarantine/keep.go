@@ -30,7 +30,7 @@ type Source struct {
 
 	// NoteCorruptRanges sets these.
 	StoredEnd      int64 // The offsets from here to End are missing at the end of the file.
-	damagedOffsets int64
+	corruptOffsets int64
 }
 
 // NoteCorruptRanges must be called before Keep. It adds the known corrupt ranges of the segment that
@@ -46,7 +46,7 @@ func (s *Source) NoteCorruptRanges(from int64) {
 		if h.Position >= s.Segment.Size() {
 			s.StoredEnd = first
 		} else {
-			s.damagedOffsets += h.To - first
+			s.corruptOffsets += h.To - first
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (k *Keeper) reserve(sources []Source, room int64) (isNew bool) {
 			k.why, p.Bytes, p.IsShortened = errNoRoom, max(room, 0), true // copyPiece takes the batches that fit.
 			break
 		}
-		p.KeptEnd, p.Bytes, p.DamagedOffsets = from.StoredEnd, from.bytes(), from.damagedOffsets
+		p.KeptEnd, p.Bytes, p.CorruptOffsets = from.StoredEnd, from.bytes(), from.corruptOffsets
 		room -= p.Bytes
 	}
 	k.tail.ID = s.newIDLocked(&k.tail)
@@ -216,22 +216,22 @@ func (k *Keeper) copyPiece(p *Piece, seg *segment.Segment, position int64) (err 
 		hasZeros = hasZeros || !isWhole
 	}
 	if hasZeros {
-		k.why = errors.Join(k.why, fmt.Errorf("a part of %s cannot be read", seg.DataFilePath()), k.countDamage(p))
+		k.why = errors.Join(k.why, fmt.Errorf("a part of %s cannot be read", seg.DataFilePath()), k.countCorruption(p))
 	}
 	return k.dir.Sync()
 }
 
-// countDamage sets p.DamagedOffsets by the copy. If that cannot be read, all its offsets count.
-func (k *Keeper) countDamage(p *Piece) error {
+// countCorruption sets p.CorruptOffsets by the copy. If that cannot be read, all its offsets count.
+func (k *Keeper) countCorruption(p *Piece) error {
 	seg := k.shelf.openPiece(&k.tail, p)
 	defer seg.Files().Close()
 	ranges, err := seg.ReadCorruptRanges(p.Bytes, p.KeptEnd)
 	if err != nil {
 		ranges = []segment.CorruptRange{{From: p.Base, To: p.KeptEnd}}
 	}
-	p.DamagedOffsets = 0
+	p.CorruptOffsets = 0
 	for _, h := range ranges {
-		p.DamagedOffsets += max(h.To-max(h.From, k.tail.From), 0)
+		p.CorruptOffsets += max(h.To-max(h.From, k.tail.From), 0)
 	}
 	return err
 }

@@ -18,7 +18,7 @@ type Position struct {
 // Chunk is the result of Shelf.Read.
 type Chunk struct {
 	Batches []byte // Whole batches of format 2 with the right checksum; maybe none.
-	// GapFollows says that records after these are damaged or were not kept.
+	// GapFollows says that records after these are corrupt or were not kept.
 	GapFollows bool
 	Next       Position
 	IsLast     bool
@@ -53,7 +53,7 @@ func (s *Shelf) Read(id string, at Position, maxBytes int) (c Chunk, err error) 
 	return c, nil
 }
 
-// fill reads up to the first damage. It returns the position of the next valid batch, or -1 if there is none.
+// fill reads up to the first corruption. It returns the position of the next valid batch, or -1 if there is none.
 func (c *Chunk) fill(seg *segment.Segment, from int64, maxBytes int) (next int64, err error) {
 	next = -1
 	visit := func(b batch.Batch, position int64) (goOn bool, err error) {
@@ -65,9 +65,9 @@ func (c *Chunk) fill(seg *segment.Segment, from int64, maxBytes int) (next int64
 		return true, nil
 	}
 	err = seg.ForEachValidBatch(from, seg.Size(), false, visit)
-	if damage, ok := errors.AsType[*segment.CorruptBatchError](err); ok {
+	if corruption, ok := errors.AsType[*segment.CorruptBatchError](err); ok {
 		c.GapFollows = true
-		err = seg.ForEachValidBatch(damage.Position, seg.Size(), true, visit)
+		err = seg.ForEachValidBatch(corruption.Position, seg.Size(), true, visit)
 	}
 	return next, err
 }

@@ -40,8 +40,8 @@ type Piece struct {
 
 	KeptEnd int64 `json:"kept_end"` // The offsets from here to End are not kept.
 	Bytes   int64 `json:"bytes"`    // Of its file; 0 if it has none.
-	// DamagedOffsets counts the offsets below KeptEnd whose bytes were known to be damaged, or could not be read.
-	DamagedOffsets int64 `json:"damaged_offsets,omitempty"`
+	// CorruptOffsets counts the offsets below KeptEnd whose bytes were known to be corrupt, or could not be read.
+	CorruptOffsets int64 `json:"damaged_offsets,omitempty"`
 	// IsShortened says that there was room only for a copy of the first batches.
 	IsShortened bool `json:"shortened,omitempty"`
 }
@@ -55,7 +55,7 @@ type Extent struct {
 
 func (p *Piece) fileName() string { return logfiles.FileName(p.Base, logfiles.LogSuffix) }
 
-func (p *Piece) giveUp() { p.KeptEnd, p.Bytes, p.DamagedOffsets = p.Base, 0, 0 }
+func (p *Piece) giveUp() { p.KeptEnd, p.Bytes, p.CorruptOffsets = p.Base, 0, 0 }
 
 // End returns the offset after the last one that was cut off.
 func (t *Tail) End() int64 { return t.Pieces[len(t.Pieces)-1].End }
@@ -71,7 +71,7 @@ func (t *Tail) Bytes() (n int64) {
 // MissingOffsets returns how many offsets were cut off and could not be kept, or were lost before.
 func (t *Tail) MissingOffsets() (n int64) {
 	for _, p := range t.Pieces {
-		n += p.End - max(p.KeptEnd, t.From) + p.DamagedOffsets
+		n += p.End - max(p.KeptEnd, t.From) + p.CorruptOffsets
 	}
 	return n
 }

@@ -97,18 +97,18 @@ type listedAux struct {
 	base, sizeBytes int64
 }
 
-// noteDamage returns the error of a load from the segment e.
-func (r *Reader) noteDamage(e manifest.Entry, err error) error {
-	if errors.Is(err, manifest.ErrDamaged) {
-		r.damaged.Store(&e)
+// noteCorruption returns the error of a load from the segment e.
+func (r *Reader) noteCorruption(e manifest.Entry, err error) error {
+	if errors.Is(err, manifest.ErrCorrupt) {
+		r.corrupt.Store(&e)
 	}
 	return err
 }
 
-// CheckMetDamage reads the last segment in which this Reader has met damage, unless it ends at or below the offset start. It
-// returns nil if there is none, or if the segment is intact now. It waits for the store.
-func (r *Reader) CheckMetDamage(ctx context.Context, start int64) error {
-	e := r.damaged.Load()
+// CheckMetCorruption reads the last segment in which this Reader has met corruption, unless it ends at or below
+// the offset start. It returns nil if there is none, or if the segment is intact now. It waits for the store.
+func (r *Reader) CheckMetCorruption(ctx context.Context, start int64) error {
+	e := r.corrupt.Load()
 	if e == nil || e.End <= start {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (r *Reader) CheckMetDamage(ctx context.Context, start int64) error {
 		_, err = r.folder.Block(ctx, *e, aux.Blocks[i])
 	}
 	if err == nil {
-		r.damaged.CompareAndSwap(e, nil)
+		r.corrupt.CompareAndSwap(e, nil)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ func TestCheckCompleteReadsEachAux(t *testing.T) {
 		}
 		r := NewReader(f, nil, nil)
 		check := func(data []byte) error { return errors.Join(f.put(ctx, e.AuxKey(), data), r.CheckComplete(ctx, 0, 1)) }
-		if err := check(harmed); !errors.Is(err, manifest.ErrDamaged) {
+		if err := check(harmed); !errors.Is(err, manifest.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := check(aux); err != nil {

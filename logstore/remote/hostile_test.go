@@ -25,7 +25,7 @@ func oneBatch(offset int64) []byte {
 func TestLargeAuxIsRead(t *testing.T) {
 	f, e := Folder{Store: objectstore.NewMem()}, manifest.Entry{End: 1, SizeBytes: 1}
 	data := (&manifest.Aux{Entry: e, Blocks: []manifest.Block{{End: 1, SizeBytes: 1}}, Producers: make([]byte, objectstore.MaxToEndBytes)}).Encode()
-	for _, want := range []error{nil, manifest.ErrDamaged} {
+	for _, want := range []error{nil, manifest.ErrCorrupt} {
 		f.put(t.Context(), e.AuxKey(), data)
 		if _, err := f.Aux(t.Context(), e); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)

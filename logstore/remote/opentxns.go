@@ -34,7 +34,7 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *manifest.Manifest, end int64,
 	}
 	producers, err := producer.DecodeSnapshot(aux.Producers)
 	if err != nil {
-		return nil, f.describe(e.AuxKey(), fmt.Errorf("%w: %w", manifest.ErrDamaged, err))
+		return nil, f.describe(e.AuxKey(), fmt.Errorf("%w: %w", manifest.ErrCorrupt, err))
 	}
 	isTransactional := func(p producer.SnapshotEntry) bool { return p.TxnFirst >= 0 || p.CoordinatorEpoch >= 0 }
 	switch {
@@ -61,7 +61,7 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *manifest.Manifest, end int64,
 				_, err = applyBatch(state, b)
 			}
 			if err != nil {
-				return nil, f.describe(e.LogKey(), fmt.Errorf("%w: %w", manifest.ErrDamaged, err))
+				return nil, f.describe(e.LogKey(), fmt.Errorf("%w: %w", manifest.ErrCorrupt, err))
 			}
 		}
 		state.RemoveTxnsBelowHighWatermark(block.End)

@@ -25,7 +25,7 @@ type Reader struct {
 	folder  Folder
 	cache   *Cache
 	wake    func()
-	damaged atomic.Pointer[manifest.Entry] // The last segment in which a load has found damage.
+	corrupt atomic.Pointer[manifest.Entry] // The last segment in which a load has found corruption.
 
 	mu struct {
 		sync.Mutex
@@ -171,7 +171,7 @@ func (r *Reader) auxLoad(e manifest.Entry) (*Cache, itemKey, int64, func(context
 	return r.cache, itemKey{r, e.AuxKey(), 0}, 32 * (1 + e.SizeBytes/manifest.BlockBytes), func(ctx context.Context) (*manifest.Aux, int64, error) {
 		aux, err := r.folder.Aux(ctx, e)
 		if err != nil {
-			return nil, 0, r.noteDamage(e, err)
+			return nil, 0, r.noteCorruption(e, err)
 		}
 		aux.Producers = nil // Reads do not need them, and they may be large.
 		return aux, int64(256 + 32*(len(aux.Blocks)+len(aux.Aborted))), nil
@@ -182,7 +182,7 @@ func (r *Reader) auxLoad(e manifest.Entry) (*Cache, itemKey, int64, func(context
 func (r *Reader) blockLoad(e manifest.Entry, b manifest.Block) (*Cache, itemKey, int64, func(context.Context) ([]byte, int64, error)) {
 	return r.cache, itemKey{r, e.LogKey(), b.Position}, int64(b.SizeBytes), func(ctx context.Context) ([]byte, int64, error) {
 		data, err := r.folder.Block(ctx, e, b)
-		return data, int64(len(data)), r.noteDamage(e, err)
+		return data, int64(len(data)), r.noteCorruption(e, err)
 	}
 }
 
@@ -229,7 +229,7 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 	}
 	i := blockAt(aux, from)
 	if i == len(aux.Blocks) { // The Aux was checked against an earlier manifest.
-		return Records{}, &UnavailableError{fmt.Errorf("%s%s: %w: it ends before offset %d", r.folder.Prefix, e.AuxKey(), manifest.ErrDamaged, from)}
+		return Records{}, &UnavailableError{fmt.Errorf("%s%s: %w: it ends before offset %d", r.folder.Prefix, e.AuxKey(), manifest.ErrCorrupt, from)}
 	}
 	data, err := get(r.blockLoad(e, aux.Blocks[i]))
 	if r.isSequential(l, e, aux, i) {

@@ -247,7 +247,7 @@ func (s harmingStore) Put(ctx context.Context, key string, body io.ReaderAt, siz
 	return s.Store.Put(ctx, key, body, size)
 }
 
-func TestDamagedSegmentIsNotUploaded(t *testing.T) {
+func TestCorruptSegmentIsNotUploaded(t *testing.T) {
 	for _, during := range []bool{false, true} {
 		disk, store := vfs.NewMemFS(), objectstore.NewMem()
 		l := newLog(t, disk, 1000)
@@ -261,7 +261,7 @@ func TestDamagedSegmentIsNotUploaded(t *testing.T) {
 			harm()
 		}
 		_, err := Folder{Store: harmingStore{store, harm}}.Upload(t.Context(), l, 0, 2, manifest.ObjectID{}, time.Now())
-		if _, found := errors.AsType[*logstore.DamagedError](err); err == nil || found == during || len(store.Keys()) > 0 {
+		if _, found := errors.AsType[*logstore.CorruptRangeError](err); err == nil || found == during || len(store.Keys()) > 0 {
 			t.Errorf("with damage during the upload %v: got %v and the objects %v", during, err, store.Keys())
 		}
 	}
@@ -278,7 +278,7 @@ func TestFlippedHeaderIsNotUploaded(t *testing.T) {
 		file.WriteAt([]byte{all[at] ^ flip.bit}, int64(at))
 		file.Close()
 		_, err := Folder{Store: store}.Upload(t.Context(), l, 0, 5, manifest.ObjectID{}, time.Now())
-		if _, found := errors.AsType[*logstore.DamagedError](err); !found || len(store.Keys()) > 0 {
+		if _, found := errors.AsType[*logstore.CorruptRangeError](err); !found || len(store.Keys()) > 0 {
 			t.Errorf("with %s: got %v and the objects %v", name, err, store.Keys())
 		}
 	}

@@ -160,7 +160,7 @@ func (f Folder) Aux(ctx context.Context, e manifest.Entry) (*manifest.Aux, error
 func (f Folder) Block(ctx context.Context, e manifest.Entry, b manifest.Block) ([]byte, error) {
 	data, err := f.Store.Get(ctx, f.Prefix+e.LogKey(), b.Position, int64(b.SizeBytes))
 	if err == nil && manifest.Checksum(data) != b.CRC {
-		err = fmt.Errorf("%w: the checksum of %d bytes at position %d is wrong", manifest.ErrDamaged, b.SizeBytes, b.Position)
+		err = fmt.Errorf("%w: the checksum of %d bytes at position %d is wrong", manifest.ErrCorrupt, b.SizeBytes, b.Position)
 	}
 	return data, f.describe(e.LogKey(), err)
 }

@@ -56,8 +56,8 @@ func (f Folder) checkNotTakenOver(ctx context.Context, ours manifest.Term) error
 const proofBytes = 4096
 
 // Upload stores the batches from the offset "from" to the end of their segment, with their Aux. upTo is the base
-// offset of a later segment, and must not be above the last stable offset. If the batches are damaged, the error
-// is a *logstore.DamagedError, and the log knows of the corrupt range.
+// offset of a later segment, and must not be above the last stable offset. If the batches are corrupt, the error
+// is a *logstore.CorruptRangeError, and the log knows of the corrupt range.
 func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id manifest.ObjectID, now time.Time) (manifest.Entry, error) {
 	// The Aux tells the outcome of each transaction for good, and the markers may be in the active segment.
 	if err := log.FlushCommitted(); err != nil {
@@ -90,14 +90,14 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 		return span, nil, ctx.Err()
 	}
 	if err != nil || isOdd {
-		// The log must find the damage itself, so that another replica takes over or the corrupt range is skipped.
+		// The log must find the corruption itself, so that another replica takes over or the corrupt range is skipped.
 		q.Check = true
-		checked, _ := view.Read(q) // Damage has the result.
+		checked, _ := view.Read(q) // Corruption has the result.
 		checked.Release()
-		if err == nil && log.Damage() == nil {
+		if err == nil && log.Corruption() == nil {
 			_, err = log.Scrub(from, logstore.ScrubOptions{Pace: func(int) error { return ctx.Err() }})
 		}
-		if corrupt := log.Damage(); corrupt != nil {
+		if corrupt := log.Corruption(); corrupt != nil {
 			return span, nil, corrupt
 		}
 	}

@@ -341,7 +341,7 @@ func TestBadInput(t *testing.T) {
 			alone, metrics := startAlone(a.t, c, nil)
 			alone.want("GET /subjects", "", 200, `=["s","twice"]`)
 			alone.want("GET /schemas/ids/1/schema", "", 200, `="int"`)
-			alone.register("other", bodyOf(`"string"`), 10) // Neither the id with two texts, nor that of the damaged record.
+			alone.register("other", bodyOf(`"string"`), 10) // Neither the id with two texts, nor that of the corrupt record.
 			families, _ := metrics.Gather()
 			if got := fmt.Sprint(families); !strings.Contains(strings.Join(strings.Fields(got), ""), `value:"corrupt"}counter:{value:3`) {
 				a.t.Errorf("the metrics do not count three damaged records: %s", got)

@@ -57,7 +57,7 @@ func (r *replayer) Notice(e journal.Event) {
 	case journal.Trimmed:
 		r.log.Warn("the first records of the topic of the schema registry were deleted; schemas are missing unless compaction did that",
 			slog.Int64("log_start", e.Offset))
-	case journal.Damaged:
+	case journal.Corrupt:
 		r.noteSkipped(e.Offset, e.Err)
 	case journal.Failed:
 		r.metrics.current.Set(0)

@@ -134,7 +134,7 @@ func (r *replayer) Notice(e journal.Event) {
 				slog.String("topic", config.TablesTopic), runbook.TableStopped.Attr())
 		}
 		r.heads, r.unreadable, r.published = plan.Heads{}, map[string]error{}, journalState{}
-	case journal.Damaged:
+	case journal.Corrupt:
 		r.log.Error("the table journal has a corrupt batch; a table may continue from an earlier state",
 			slog.String("topic", config.TablesTopic), slog.Int64("offset", e.Offset), slog.Any("err", e.Err), runbook.TableStopped.Attr())
 	case journal.Started, journal.Trimmed, journal.Failed, journal.Unavailable: // The jobs report the errors that affect them.

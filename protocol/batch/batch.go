@@ -168,7 +168,7 @@ func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 func (b Batch) HasDeleteHorizon() bool { return b.Attributes()&attrDeleteHorizon != 0 }
 
 // ClearDeleteHorizon removes the delete horizon from a batch that enters another log. The cleaner of that log would otherwise
-// remove a tombstone together with its value, and a reader between the two would keep the key. A damaged batch stays as it is.
+// remove a tombstone together with its value, and a reader between the two would keep the key. A corrupt batch stays as it is.
 func (b Batch) ClearDeleteHorizon() {
 	if b.HasDeleteHorizon() && b.CheckCRC() == nil {
 		b.setAttributes(b.Attributes() &^ attrDeleteHorizon)

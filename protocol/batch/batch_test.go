@@ -167,10 +167,10 @@ func TestSequences(t *testing.T) {
 func TestCRC(t *testing.T) {
 	b := sampleBatch(codec.None, 2, 10)
 	for at := range b {
-		damaged := bytes.Clone(b)
-		damaged[at] ^= 0x10
+		corrupt := bytes.Clone(b)
+		corrupt[at] ^= 0x10
 		covered := at >= atCRC
-		if err := Batch(damaged).CheckCRC(); (err != nil) != covered {
+		if err := Batch(corrupt).CheckCRC(); (err != nil) != covered {
 			t.Errorf("byte %d changed: %v", at, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // TestSchemaIDLoopAgreesWithThePlainOne checks the second loop over the records against the first one and against
-// the iterator: it must refuse the same damage, and exactly the batches with a key or value whose id is refused.
+// the iterator: it must refuse the same corruption, and exactly the batches with a key or value whose id is refused.
 func TestSchemaIDLoopAgreesWithThePlainOne(t *testing.T) {
 	good := schemaid.ID{Number: 7}
 	data := rapid.SampledFrom([][]byte{

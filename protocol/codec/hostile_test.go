@@ -14,11 +14,11 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// TestDamage checks that a truncated stream, or one with trailing garbage, gives ErrCorrupt. A stream
+// TestCorruption checks that a truncated stream, or one with trailing garbage, gives ErrCorrupt. A stream
 // with a changed byte must give ErrCorrupt or no error, and never a panic. If gzip or zstd gives no
 // error, the data must be unchanged. Snappy has no checksum, and the LZ4 decoder ignores the content
 // checksum, so these two codecs may return other data.
-func TestDamage(t *testing.T) {
+func TestCorruption(t *testing.T) {
 	src := append(repeatedText(300), randomBytes(200)...)
 	for c := Gzip; c <= Zstd; c++ {
 		packed := compress(t, c, src)
@@ -34,9 +34,9 @@ func TestDamage(t *testing.T) {
 			}
 		}
 		for at := range packed {
-			damaged := bytes.Clone(packed)
-			damaged[at] ^= 0xff
-			got, err := decompressAll(c, damaged)
+			corrupt := bytes.Clone(packed)
+			corrupt[at] ^= 0xff
+			got, err := decompressAll(c, corrupt)
 			if err != nil && !errors.Is(err, ErrCorrupt) {
 				t.Errorf("%v: byte %d changed: %v", c, at, err)
 			}
@@ -232,10 +232,10 @@ func TestZstdFarMatches(t *testing.T) {
 			t.Errorf("%d bytes of %d, %v", len(got), len(src), err)
 		}
 	}
-	damaged := bytes.Clone(out.Bytes())
-	damaged[len(damaged)/2] ^= 0xff
-	damaged = damaged[:len(damaged)-20]
-	if _, err := decompressAll(Zstd, damaged); !errors.Is(err, ErrCorrupt) {
+	corrupt := bytes.Clone(out.Bytes())
+	corrupt[len(corrupt)/2] ^= 0xff
+	corrupt = corrupt[:len(corrupt)-20]
+	if _, err := decompressAll(Zstd, corrupt); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("damaged: %v", err)
 	}
 }

@@ -129,7 +129,7 @@ func (e *UnsupportedVersionError) Error() string {
 	return fmt.Sprintf("%s has version %d, this release reads up to %d: it was written by a newer release", e.Key, e.Version, e.Max)
 }
 
-// MalformedRecordError reports a damaged record.
+// MalformedRecordError reports a corrupt record.
 type MalformedRecordError struct {
 	Key    string // The record's type; "frame" if it is unknown.
 	Reason string

@@ -204,7 +204,7 @@ type ReplicaManager interface {
 	Moves() []move.Progress
 	StartScrub(topic string, bytesPerSecond int64)
 	ScrubStatus(*logdir.Dir) scrubstate.Status
-	AcceptLosses([]scrubstate.Damage)
+	AcceptLosses([]scrubstate.Corruption)
 	MoveReplica(topic string, n int32, to *logdir.Dir) error
 	TrafficHistory() []replica.TrafficSample
 	Throttles() replica.Throttles

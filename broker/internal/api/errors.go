@@ -78,7 +78,7 @@ func replicaErrorCode(err error) (int16, bool) {
 		errors.Is(err, replica.ErrLateMarker):
 		return kerr.NotLeaderForPartition.Code, true
 	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err),
-		isErrorOfType[*logstore.DamagedError](err), errors.Is(err, logdir.ErrFull), errors.Is(err, logdir.ErrStalled),
+		isErrorOfType[*logstore.CorruptRangeError](err), errors.Is(err, logdir.ErrFull), errors.Is(err, logdir.ErrStalled),
 		isErrorOfType[*remote.UnavailableError](err):
 		return kerr.KafkaStorageError.Code, true
 	case isErrorOfType[*replica.MovedToBucketError](err):

@@ -475,7 +475,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 // errorCodeForVersion returns the Kafka error code for err. Versions up to 5 do not support
 // KAFKA_STORAGE_ERROR and get NOT_LEADER_OR_FOLLOWER instead.
 func (f *fetchOperation) errorCodeForVersion(err error) int16 {
-	if f.isRepair() && isErrorOfType[*logstore.DamagedError](err) {
+	if f.isRepair() && isErrorOfType[*logstore.CorruptRangeError](err) {
 		return kerr.CorruptMessage.Code // A distinct code tells the requester that the records are corrupt, not just offline.
 	}
 	c := errorCodeOf(err)

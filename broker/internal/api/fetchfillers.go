@@ -41,7 +41,7 @@ func dropFillers(records []byte, from, to int64) (kept []byte, last batch.Batch)
 	for kept = records[:0]; ; {
 		b, rest, err := batch.ParseStoredHeader(records)
 		switch {
-		case err != nil: // The client must see damage.
+		case err != nil: // The client must see corruption.
 			return append(kept, records...), last
 		case b.IsMirrorFiller() && from < b.NextOffset() && b.NextOffset() <= to && b.CheckCRC() == nil:
 			last = b

@@ -299,7 +299,7 @@ func (a *Agent) finish() (r reply, err error) {
 	}
 	a.cfg.Transactions.HoldMarkers(time.Time{})
 	for _, n := range a.round.notes {
-		if s := n.replica.Tiered().Status(); s.Stall == tiering.StallMissing || errors.Is(s.Err, manifest.ErrDamaged) {
+		if s := n.replica.Tiered().Status(); s.Stall == tiering.StallMissing || errors.Is(s.Err, manifest.ErrCorrupt) {
 			r.Lack = fmt.Sprintf("a restore would lack records of %s-%d: %v", n.replica.Topic(), n.ID.Index, s.Err)
 		}
 		if n.End < 0 {

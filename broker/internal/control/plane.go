@@ -95,7 +95,7 @@ func New(ctx context.Context, o Options) (*Plane, error) {
 	}
 	cfg.Bootstrap = o.Dir.BootstrapRecords() // Read them first, because a log that is replaced takes them along.
 	if o.Dir.Findings.LostRecords {
-		if err := quorum.KeepDamagedLog(o.Dir.FS, filepath.Join(o.Dir.Path, datadir.MetadataDir), o.Dir.Meta.DirectoryID); err != nil {
+		if err := quorum.KeepCorruptLog(o.Dir.FS, filepath.Join(o.Dir.Path, datadir.MetadataDir), o.Dir.Meta.DirectoryID); err != nil {
 			return nil, err
 		}
 	}

@@ -22,7 +22,7 @@ import (
 const scrubInterval = time.Hour
 
 // WriteSnapshots writes snapshots of the metadata until ctx is done, so that the log before them can be
-// deleted. It also scrubs the log, and repairs damage by a snapshot.
+// deleted. It also scrubs the log, and repairs corruption by a snapshot.
 func (p *Plane) WriteSnapshots(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
@@ -30,7 +30,7 @@ func (p *Plane) WriteSnapshots(ctx context.Context) {
 	for failing := false; ; {
 		select {
 		case <-tick.C:
-		case <-p.Quorum.DamageFound():
+		case <-p.Quorum.CorruptionFound():
 		case <-p.scrubWanted:
 			w.scrubbed = time.Time{}
 		case <-ctx.Done():
@@ -81,7 +81,7 @@ func (w *snapshotWriter) step(ctx context.Context, now time.Time, failing bool) 
 	if !w.quorum.NeedsRepair() {
 		err = w.writeIfDue(ctx, now)
 	}
-	if now.Sub(w.scrubbed) >= scrubInterval || err != nil && !failing { // Damage may be the cause.
+	if now.Sub(w.scrubbed) >= scrubInterval || err != nil && !failing { // Corruption may be the cause.
 		w.scrubbed = now
 		err = errors.Join(err, w.quorum.Scrub(ctx))
 	}
@@ -115,7 +115,7 @@ func (w *snapshotWriter) writeIfDue(ctx context.Context, now time.Time) error {
 	logBytes := w.log.Size()
 	im := w.images.Newest()
 	old := every.SnapshotAge > 0 && now.Sub(last.at) >= every.SnapshotAge && im.Offset > last.offset
-	// After damage, the log is behind the image until it is copied again.
+	// After corruption, the log is behind the image until it is copied again.
 	if logBytes-last.bytes < every.SnapshotBytes && !old || im.Offset > w.quorum.Status().Committed {
 		return nil
 	}

@@ -3,8 +3,8 @@
 // while the node runs. Begin with Dir.
 //
 // Check only reads. It refuses a directory that uses a feature of Apache Kafka which this release
-// lacks (unsupported.go). It also refuses a damaged metadata log if no other voter has a copy
-// (damage.go), because the node would serve without some of its topics, ACLs or users.
+// lacks (unsupported.go). It also refuses a corrupt metadata log if no other voter has a copy
+// (corruption.go), because the node would serve without some of its topics, ACLs or users.
 //
 // Only Repair derives metadata from the directories of partitions. That is a guess, so an operator
 // has to ask for it and sees the result first (repair.go, topics.go).
@@ -33,7 +33,7 @@ type Findings struct {
 	OnlyVoter bool
 	// HasRecords is true if the metadata log has records, or once had some.
 	HasRecords bool
-	// LostRecords is true if the metadata log is damaged. The node must copy the log from the other
+	// LostRecords is true if the metadata log is corrupt. The node must copy the log from the other
 	// voters before it votes.
 	LostRecords bool
 }
@@ -99,13 +99,13 @@ func (d *directory) check() (Findings, error) {
 		return Findings{}, err
 	}
 	if !d.isOnlyVoter() {
-		return Findings{HasRecords: d.log.Highest > 0, LostRecords: d.findLogDamage() != ""}, nil
+		return Findings{HasRecords: d.log.Highest > 0, LostRecords: d.findLogCorruption() != ""}, nil
 	}
 	if err := d.checkVotersKnown(); err != nil {
 		return Findings{}, err
 	}
-	if reason := d.findDamage(false); reason != "" {
-		return Findings{}, d.damaged(reason)
+	if reason := d.findCorruption(false); reason != "" {
+		return Findings{}, d.corruptLogError(reason)
 	}
 	return Findings{HasRecords: d.log.Highest > 0, OnlyVoter: true}, nil
 }

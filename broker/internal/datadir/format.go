@@ -141,7 +141,7 @@ func (d *Dir) ReplaceMetadataLog(log *logstore.Log, lost *quorum.UnrecoverableLo
 	// Nobody has a copy of the only voter's log. That voter gets a new log only if it never had one, as
 	// after kafka-storage format of Apache Kafka.
 	if d.Findings.OnlyVoter && d.Findings.HasRecords {
-		return d.damaged(lost.Reason)
+		return d.corruptLogError(lost.Reason)
 	}
 	if err := d.Store.MarkLogAsStray(log); err != nil {
 		return err

@@ -121,7 +121,7 @@ func (d *Dir) NeedsFormat() (bool, error) {
 }
 
 // Open locks the directories. If all are empty, it formats them with f. The caller has called Check before, because
-// opening a damaged log may shorten it.
+// opening a corrupt log may shorten it.
 func (d *Dir) Open(f Founding, metrics prometheus.Registerer, clock logstore.Clock, skippedSince func(time.Time) time.Duration) error {
 	if _, err := d.NeedsFormat(); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, clock logstore.Clo
 		if err := d.checkOwner(m, d.Logger); err != nil {
 			return err
 		}
-		return quorum.KeepSignOfDamage(d.FS, d.metadataPath(), d.scan) // The mark of a clean stop may be the only one.
+		return quorum.KeepSignOfCorruption(d.FS, d.metadataPath(), d.scan) // The mark of a clean stop may be the only one.
 	}
 	store, err := logstore.Open(opts)
 	if corrupt, ok := errors.AsType[*logstore.CorruptFileError](err); ok && filepath.Base(corrupt.Path) == "meta.properties" {

@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Repair replaces the damaged metadata log of the only voter by its readable records, plus the topics
+// Repair replaces the corrupt metadata log of the only voter by its readable records, plus the topics
 // that only the directories of partitions still show. It describes the result to out, for a person.
 // It changes nothing if the log is intact, or if apply is false.
 func (d *Dir) Repair(apply bool, out io.Writer) (err error) {
@@ -47,13 +47,13 @@ func (d *directory) repair(apply bool, out io.Writer) error {
 	if err := cmp.Or(d.checkRepairable(), d.checkVotersKnown()); err != nil {
 		return err
 	}
-	reason := d.findDamage(true)
+	reason := d.findCorruption(true)
 	if reason == "" {
 		fmt.Fprintf(out, "The metadata log %s is intact. There is nothing to repair.\n", d.metadataPath())
 		return nil
 	}
 	lost := d.log.Lost
-	if len(lost) == 0 && d.log.Damage == "" {
+	if len(lost) == 0 && d.log.Corruption == "" {
 		lost = []string{fmt.Sprintf("any records from offset %d on", d.log.End)}
 	}
 	fmt.Fprintf(out, "The metadata log %s is damaged: %s.\n\n", d.metadataPath(), reason)
@@ -88,7 +88,7 @@ func (d *directory) checkRepairable() error {
 	if err := d.checkSupported(); err != nil {
 		return err
 	}
-	if d.log.Damage != "" || d.log.End == 0 { // The settings that show tiered storage may be lost.
+	if d.log.Corruption != "" || d.log.End == 0 { // The settings that show tiered storage may be lost.
 		if slices.ContainsFunc(d.partitions, func(p foundDir) bool { return p.Topic == "__remote_log_metadata" }) {
 			return fmt.Errorf("data directory %s has __remote_log_metadata, so its cluster uses Apache Kafka's tiered storage, which Moldau cannot read; "+
 				"if no topic is tiered, move the directories of __remote_log_metadata away", d.Path)
@@ -139,7 +139,7 @@ func count[T any](items iter.Seq[T]) (n int) {
 func (d *directory) restoreClusterSettings(minInsyncReplicas string) {
 	if d.metadata.builder.IsEmpty() {
 		// The users of the bootstrap snapshot stay out, because they may have been deleted since.
-		formatted, _ := quorum.ReadBootstrapRecords(d.FS, d.metadataPath()) // The defaults replace a damaged file.
+		formatted, _ := quorum.ReadBootstrapRecords(d.FS, d.metadataPath()) // The defaults replace a corrupt file.
 		for _, records := range [][]metadata.Record{formatted, controller.BootstrapRecords(metadata.NewestLevel)} {
 			if !d.metadata.builder.IsEmpty() {
 				break

@@ -13,9 +13,9 @@ import (
 // record that cannot be applied, for example because the record of its topic is lost.
 type salvagedMetadata struct {
 	builder *controller.ImageBuilder
-	intact  bool // No damage precedes the current batch.
+	intact  bool // No corruption precedes the current batch.
 
-	// unsupported is the first error of a record that no damage precedes. Another release wrote such a record.
+	// unsupported is the first error of a record that no corruption precedes. Another release wrote such a record.
 	unsupported error
 	skipped     int
 	topicIDs    map[string][16]byte
@@ -41,7 +41,7 @@ func (m *salvagedMetadata) replayBatch(b batch.Batch, intact bool) {
 func (m *salvagedMetadata) Replay(at coordinator.RecordMetadata, rec coordinator.Record) error {
 	r, err := metadata.DecodeRecord(rec.Value)
 	if err != nil {
-		return err // The checksum was right, so this is not damage.
+		return err // The checksum was right, so this is not corruption.
 	}
 	_, isFeature := r.(*metadata.FeatureLevelRecord)
 	switch r := r.(type) {

@@ -131,7 +131,7 @@ func (d *directory) checkSupported() error {
 // checkBootstrapRecords returns an error if the directory was formatted with feature levels that
 // this release does not support.
 func (d *directory) checkBootstrapRecords() error {
-	records, _ := quorum.ReadBootstrapRecords(d.FS, d.metadataPath()) // The start reports a damaged file.
+	records, _ := quorum.ReadBootstrapRecords(d.FS, d.metadataPath()) // The start reports a corrupt file.
 	trial := controller.NewImageBuilder(d.Meta.ClusterID, nil)
 	for _, r := range records {
 		if _, ok := r.(*metadata.FeatureLevelRecord); !ok {

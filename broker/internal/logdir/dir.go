@@ -23,7 +23,7 @@ type Dir struct {
 
 	set     *Set
 	detach  bool        // Calls run on goroutines of their own, so that their callers can give up.
-	watched atomic.Bool // The start is over, so damage can be repaired.
+	watched atomic.Bool // The start is over, so corruption can be repaired.
 	offline atomic.Pointer[OfflineError]
 	failed  chan struct{} // Closed when offline is set.
 	stalls  atomic.Int32  // Operations that their callers have given up, and that still run.

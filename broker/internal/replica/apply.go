@@ -384,7 +384,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	if log.Store().IsUnverified(log) {
 		p.stepStateMachine(a.now, state.LogUnverified{})
 	}
-	p.ReportDamage(a.now)
+	p.ReportCorruption(a.now)
 	into.partitions.set(n, p)
 }
 

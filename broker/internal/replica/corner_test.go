@@ -146,9 +146,9 @@ func TestAfterTheEnd(t *testing.T) {
 	})
 }
 
-// TestDamagedResponse checks that a follower does not append a corrupt batch, and fetches it again
+// TestCorruptResponse checks that a follower does not append a corrupt batch, and fetches it again
 // after a backoff.
-func TestDamagedResponse(t *testing.T) {
+func TestCorruptResponse(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "x")
@@ -197,9 +197,9 @@ func TestRun(t *testing.T) {
 	})
 }
 
-// TestDamagedID checks that logstore.IsCorruptedTopicID distinguishes a corrupt topic id from the id of
+// TestCorruptID checks that logstore.IsCorruptedTopicID distinguishes a corrupt topic id from the id of
 // another topic.
-func TestDamagedID(t *testing.T) {
+func TestCorruptID(t *testing.T) {
 	want := [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
 	flipped, other := want, [16]byte{15: 1}
 	flipped[7] ^= 0x3f

@@ -97,7 +97,7 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs
 	_ = p.handleLogErrorLocked(err)
 	if !isErrorOfType[*logstore.StorageError](err) { // p.log logs storage errors itself, and only once.
 		p.opt.Logger.Error("records of the leader could not be appended; if they are corrupt, check the disk of the leader", slog.String("topic", p.topic),
-			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err), runbook.RecordsDamaged.Attr())
+			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err), runbook.RecordsCorrupt.Attr())
 	}
 	flush = p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end}).Flush
 	if vfs.IsNoSpace(err) {

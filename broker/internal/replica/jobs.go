@@ -28,7 +28,7 @@ func (p *Partition) FinishRepair(view *state.LeaderAndISR, ranges []logstore.Cor
 	if p.owner.closed {
 		return false
 	}
-	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	p.stepStateMachineLocked(now, state.CorruptionChanged{IsCorrupt: p.log.Corruption() != nil})
 	if result.Filled > 0 {
 		p.abortSourceTxnsLocked(now) // One may have come back.
 	}
@@ -53,7 +53,7 @@ func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logsto
 	for _, h := range lost {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"records lost: no replica could repair them, and readers now skip them; moldau cluster quarantine has their bytes",
-			p.LogAttrs(slog.Int64("first_offset", h.From), slog.Int64("last_offset", h.To-1), runbook.RecordsDamaged.Attr())...)
+			p.LogAttrs(slog.Int64("first_offset", h.From), slog.Int64("last_offset", h.To-1), runbook.RecordsCorrupt.Attr())...)
 	}
 	p.opt.losses.addRecent(p.ID(), lost)
 	now := time.Now()
@@ -61,7 +61,7 @@ func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logsto
 	if p.internal { // Its coordinator never sees the lost records.
 		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset()})
 	}
-	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	p.stepStateMachineLocked(now, state.CorruptionChanged{IsCorrupt: p.log.Corruption() != nil})
 	p.abortSourceTxnsLocked(now)
 	return lost, err
 }

@@ -20,7 +20,7 @@ import (
 // directories of all other logs with the suffix "-stray". cfg returns a topic's configuration, and must be
 // safe for concurrent use.
 //
-// If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
+// If a log's topic id file is missing or corrupt, LoadLogs assigns the log to the current topic of
 // the same name, unless another broker leads the partition.
 func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
 	l := &loader{m: m, im: im, cfg: cfg, expected: make([]map[logstore.PartitionDir]int64, len(m.dirs.Dirs))}

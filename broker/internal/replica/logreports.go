@@ -73,7 +73,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	isUnverified := c.IsUnverifiedAt(p.log.EndOffset())
 	r.Log = logreport.Log{
 		End: p.log.EndOffset(), HighWatermark: max(p.log.HighWatermark(), compacted),
-		Damaged: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
+		Corrupt: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
 		Lacking: c.LacksRecords(), Purged: p.log.StartOffset() == p.log.EndOffset() && p.log.Size() > 0,
 	}
 	ranges := append(p.log.CorruptRanges(), p.opt.losses.recentFrom(p.ID(), p.log.StartOffset())...)

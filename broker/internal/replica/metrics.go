@@ -27,12 +27,12 @@ type replicaCollector struct{ manager atomic.Pointer[Manager] }
 var (
 	leaderCount  = prometheus.NewDesc("moldau_replica_leaders", "Partitions that this broker leads.", nil, nil)
 	offlineCount = prometheus.NewDesc("moldau_replica_offline", "Replicas that cannot be used because their disk failed.", nil, nil)
-	damagedCount = prometheus.NewDesc("moldau_replica_corrupt", "Replicas with corrupt records that are not yet repaired or declared lost.", nil, nil)
+	corruptCount = prometheus.NewDesc("moldau_replica_corrupt", "Replicas with corrupt records that are not yet repaired or declared lost.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (*replicaCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{leaderCount, offlineCount, damagedCount} {
+	for _, d := range []*prometheus.Desc{leaderCount, offlineCount, corruptCount} {
 		to <- d
 	}
 }
@@ -45,11 +45,11 @@ func (c *replicaCollector) Collect(to chan<- prometheus.Metric) {
 	}
 	to <- prometheus.MustNewConstMetric(leaderCount, prometheus.GaugeValue, float64(n.leaders))
 	to <- prometheus.MustNewConstMetric(offlineCount, prometheus.GaugeValue, float64(n.offline))
-	to <- prometheus.MustNewConstMetric(damagedCount, prometheus.GaugeValue, float64(n.damaged))
+	to <- prometheus.MustNewConstMetric(corruptCount, prometheus.GaugeValue, float64(n.corrupt))
 }
 
 type replicaCounts struct {
-	leaders, offline, damaged int
+	leaders, offline, corrupt int
 }
 
 // countReplicas takes no lock of a replica, so a disk that hangs does not stop the metrics.
@@ -62,7 +62,7 @@ func (m *Manager) countReplicas() (n replicaCounts) {
 			n.offline++
 		}
 		if p.Condition().IsCorrupt {
-			n.damaged++
+			n.corrupt++
 		}
 	}
 	m.table.Range(func(_, h any) bool { n.offline += len(h.(*topicReplicas).broken); return true })

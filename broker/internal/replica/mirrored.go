@@ -25,8 +25,8 @@ import (
 // A partition has one kind of writer at a time: package mirror while its topic has the setting moldau.mirror, and
 // otherwise producers. Both look at the setting under the partition's lock.
 
-// ErrTxnAtDamage means that a mirror cannot append the next marker.
-var ErrTxnAtDamage = errors.New("records here are damaged, and may have ended the transaction")
+// ErrTxnAtCorruption means that a mirror cannot append the next marker.
+var ErrTxnAtCorruption = errors.New("records here are damaged, and may have ended the transaction")
 
 var (
 	errMirrorChanged = errors.New("the partition has changed since the fetch")
@@ -173,8 +173,8 @@ func (m MirrorLog) appendLocked(now time.Time, end int64, batches []byte, record
 	return nil
 }
 
-// checkMarkersLocked refuses a marker for a transaction that was open at damage. That may have taken the marker of an earlier
-// transaction, whose records this one would end, too. No coordinator here knows the source's producers.
+// checkMarkersLocked refuses a marker for a transaction that was open at corruption. That may have taken the marker
+// of an earlier transaction, whose records this one would end, too. No coordinator here knows the source's producers.
 func (m MirrorLog) checkMarkersLocked(batches []byte) error {
 	p, lostEnd := m.Partition, int64(-1)
 	for b, rest, err := batch.ParseStoredHeader(batches); err == nil; b, rest, err = batch.ParseStoredHeader(rest) {
@@ -188,9 +188,9 @@ func (m MirrorLog) checkMarkersLocked(batches []byte) error {
 				lostEnd = max(lostEnd, l.To)
 			}
 		}
-		if isOpen && (e.TxnFirst < lostEnd || p.log.DamageFrom(e.TxnFirst) != nil) {
+		if isOpen && (e.TxnFirst < lostEnd || p.log.CorruptionFrom(e.TxnFirst) != nil) {
 			return fmt.Errorf("%w from offset %d; unless another replica repairs them, run: moldau mirror recopy %s %s",
-				ErrTxnAtDamage, e.TxnFirst, m.Link.Source, p.topic)
+				ErrTxnAtCorruption, e.TxnFirst, m.Link.Source, p.topic)
 		}
 	}
 	return nil
@@ -233,12 +233,12 @@ func (m MirrorLog) MayHaveForgottenOwnTxn() bool {
 	return start < local && (local == m.Partition.log.EndOffset() || m.Partition.Condition().LastLoss != nil)
 }
 
-// CheckNoForgottenOwnTxn returns ErrTxnAtDamage if the log has lost the end of a transaction from before the mirror.
+// CheckNoForgottenOwnTxn returns ErrTxnAtCorruption if the log has lost the end of a transaction from before the mirror.
 // A copy of that end has another producer id, so the tiered part would never get a marker. It may wait for the bucket.
 func (m MirrorLog) CheckNoForgottenOwnTxn(ctx context.Context) error {
 	open, _, err := m.Partition.tiered.ForgottenTxns(ctx)
 	if i := slices.IndexFunc(open, isOwnTxn); i >= 0 {
-		return fmt.Errorf("%w from offset %d; run: moldau mirror recopy %s %s", ErrTxnAtDamage, open[i].TxnFirst, m.Link.Source, m.Partition.topic)
+		return fmt.Errorf("%w from offset %d; run: moldau mirror recopy %s %s", ErrTxnAtCorruption, open[i].TxnFirst, m.Link.Source, m.Partition.topic)
 	}
 	return err
 }
@@ -255,10 +255,10 @@ func (m MirrorLog) CompactedEnd() int64 {
 	return m.Partition.log.CompactedOffset()
 }
 
-// HasCorruptRange reports whether damage has taken records that no replica has brought back so far.
+// HasCorruptRange reports whether corruption has taken records that no replica has brought back so far.
 func (m MirrorLog) HasCorruptRange() bool { return m.Partition.CheckNotCorrupt() != nil }
 
-// LostEnd returns the offset after the last record that was given up as damaged under this link, or 0. A comparison
+// LostEnd returns the offset after the last record that was given up as corrupt under this link, or 0. A comparison
 // decides about earlier losses, because the source may lack the same records.
 func (m MirrorLog) LostEnd() (end int64) {
 	for _, l := range m.Partition.StoredLosses() {
@@ -473,7 +473,7 @@ func (s *mirrorState) abortTxnsLocked(now time.Time) error {
 	}
 	open := slices.DeleteFunc(p.log.OpenTransactions(), isOwnTxn)
 	for _, e := range open {
-		if p.log.DamageFrom(e.TxnFirst) != nil || s.awaitsOwnTxn(e) { // A repair may bring its commit marker back.
+		if p.log.CorruptionFrom(e.TxnFirst) != nil || s.awaitsOwnTxn(e) { // A repair may bring its commit marker back.
 			s.hasOpenTxns.Store(true)
 			continue
 		}
@@ -513,8 +513,8 @@ func newAbortMarker(e producer.SnapshotEntry, now time.Time) batch.Batch {
 func (s *mirrorState) skipsMarkerLocked(b batch.Batch) (logstore.AppendResult, bool) {
 	p := s.replica
 	_, isOpen := p.log.OpenTransaction(b.ProducerID())
-	// During a change of sides, damage may hide a transaction that the other side has copied.
-	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || len(p.StoredLosses()) > 0) {
+	// During a change of sides, corruption may hide a transaction that the other side has copied.
+	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Corruption() != nil || len(p.StoredLosses()) > 0) {
 		isOpen = true
 	}
 	last := p.log.EndOffset() - 1 // The caller waits for the commit of an earlier try.

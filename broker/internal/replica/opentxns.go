@@ -161,7 +161,7 @@ func (g *txnGuard) admitLocked(b batch.Batch, o AppendOptions) error {
 	switch {
 	case err != nil:
 		return err
-	case (abort || commit && o.endsTxnAt == nil) && p.log.DamageFrom(e.TxnFirst) != nil:
+	case (abort || commit && o.endsTxnAt == nil) && p.log.CorruptionFrom(e.TxnFirst) != nil:
 		return ErrEarlierTxnOpen // The corrupt range may have had the other kind of marker. A repair or a salvage ends the wait.
 	case o.endsTxnAt == nil && !g.watch.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: commit}):
 		p.opt.txnLeaders.urgent.Store(true)
@@ -176,7 +176,7 @@ func (g *txnGuard) admitLocked(b batch.Batch, o AppendOptions) error {
 func (g *txnGuard) logAbortAtLoss(e producer.SnapshotEntry) {
 	p := g.replica
 	p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction is aborted that was open at lost records; it may have lost its commit marker there",
-		p.LogAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst), runbook.RecordsDamaged.Attr())...)
+		p.LogAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst), runbook.RecordsCorrupt.Attr())...)
 }
 
 // appendMarkerLocked appends a transaction marker, unless state.MarkerOrder rejects it.

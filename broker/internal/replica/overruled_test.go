@@ -103,13 +103,13 @@ func TestLeaderLooksForACorruptRangeBeforeItJudgesAFollower(t *testing.T) {
 			_, err = f.WriteAt([]byte("?"), position+70)
 			err = errors.Join(err, f.Close())
 		}
-		if err != nil || a.partition().Log().Damage() != nil {
-			t.Fatal(err, a.partition().Log().Damage())
+		if err != nil || a.partition().Log().Corruption() != nil {
+			t.Fatal(err, a.partition().Log().Corruption())
 		}
 		res, err := reads.Fetch(a.partition(), time.Now(), reads.Request{
 			Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11, HighWatermark: 2},
 		})
-		if res.Span.Release(); !isErrorOfType[*logstore.DamagedError](err) {
+		if res.Span.Release(); !isErrorOfType[*logstore.CorruptRangeError](err) {
 			t.Errorf("the follower gets %v and the divergence %v", err, res.Diverging)
 		}
 	})
@@ -144,9 +144,9 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfTwoCorruptRanges(t *testing.T) {
 		for range 2 {
 			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 		}
-		p.ReportDamage(time.Now())
+		p.ReportCorruption(time.Now())
 		res, err := reads.Fetch(p, time.Now(), reads.Request{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11}})
-		if res.Span.Release(); len(p.Log().CorruptRanges()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
+		if res.Span.Release(); len(p.Log().CorruptRanges()) != 2 || !isErrorOfType[*logstore.CorruptRangeError](err) {
 			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.Log().CorruptRanges(), err, res.Diverging)
 		}
 	})
@@ -176,7 +176,7 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfACorruptRange(t *testing.T) {
 			res, err := reads.Fetch(a.partition(), time.Now(), reads.Request{
 				Offset: int64(2 + epoch), CurrentEpoch: 1, LastFetchedEpoch: int32(epoch), Isolation: replica.LogEnd, Follower: &reads.Follower{ID: 2, BrokerEpoch: 11},
 			})
-			if res.Span.Release(); isErrorOfType[*logstore.DamagedError](err) != wantRefusal {
+			if res.Span.Release(); isErrorOfType[*logstore.CorruptRangeError](err) != wantRefusal {
 				t.Errorf("a follower whose last epoch is %d gets %v", epoch, err)
 			}
 		}

@@ -136,7 +136,7 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	case start <= end: // It has copied more than the leader that asked, or a crash has come before the checkpoint of its start.
 		return p.advanceLeaderStartLocked(now, min(start, p.log.HighWatermark()))
 	}
-	if corrupt := p.log.DamageFrom(end - 1); corrupt != nil { // It may have taken later records, and an empty log would not show that.
+	if corrupt := p.log.CorruptionFrom(end - 1); corrupt != nil { // It may have taken later records, and an empty log would not show that.
 		return corrupt
 	}
 	if err := p.Err(); err != nil {
@@ -150,7 +150,7 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	p.started.Store(start)
 	p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: start})
 	if p.Condition().IsCorrupt {
-		p.stepStateMachineLocked(now, state.DamageChanged{})
+		p.stepStateMachineLocked(now, state.CorruptionChanged{})
 	}
 	if end > 0 {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "the source has deleted records before they were copied; the mirror begins again after them",

@@ -39,7 +39,7 @@ func repairOnce(t *testing.T, h *testBroker, away ...int32) {
 		}
 		res, err := reads.Fetch(h.c.homes[q.Replica-1].partition(), time.Now(), reads.Request{Offset: q.Offset, MaxBytes: 1 << 20, MinOne: true, Repair: true})
 		switch {
-		case isErrorOfType[*logstore.DamagedError](err):
+		case isErrorOfType[*logstore.CorruptRangeError](err):
 			return repair.Response{Status: repair.Corrupt}
 		case err != nil:
 			return repair.Response{Status: repair.OutOfRange}
@@ -73,9 +73,9 @@ func (h *testBroker) corruptFourthRecord() {
 }
 
 // wantRanges compares the status, and the names of the metrics that have a series for the fourth record.
-func (h *testBroker) wantRanges(when, wantMetric string, want ...scrubstate.Damage) {
+func (h *testBroker) wantRanges(when, wantMetric string, want ...scrubstate.Corruption) {
 	h.c.t.Helper()
-	if diff := cmp.Diff(want, h.m.ScrubStatus(h.m.Dirs()[0]).Damage); diff != "" {
+	if diff := cmp.Diff(want, h.m.ScrubStatus(h.m.Dirs()[0]).Corruption); diff != "" {
 		h.c.t.Fatalf("%s: %s", when, diff)
 	}
 	registry, got := prometheus.NewRegistry(), ""
@@ -99,7 +99,7 @@ func TestOnlyNodeSalvagesOnceTheLossIsStored(t *testing.T) {
 		for range 2 { // A crash before the controller has stored the loss leaves the records as they are.
 			h.m.StartScrub("t", -1)
 			h.runFor(10 * time.Second)
-			h.wantRanges("before the loss is stored", "", scrubstate.Damage{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{IsAccepted: true}})
+			h.wantRanges("before the loss is stored", "", scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{IsAccepted: true}})
 			h.mem = h.mem.SimulateCrash(nil, vfs.CrashLoseAll)
 			h.fault, _ = vfs.NewFaultFS(h.mem), h.m.CloseUncleanly()
 			h.start()
@@ -108,7 +108,7 @@ func TestOnlyNodeSalvagesOnceTheLossIsStored(t *testing.T) {
 		h.runFor(5 * time.Second)
 		h.storeLosses()
 		h.runFor(5 * time.Second)
-		h.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Damage{Topic: "t", First: 3, Last: 3, Lost: true})
+		h.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Lost: true})
 		if tails := h.store.Quarantine().Tails(); len(tails) != 1 || tails[0].Bytes() < 600_000 || !strings.Contains(h.log.String(), "records lost") {
 			t.Errorf("the quarantine has %+v, and the log:\n%s", tails, &h.log)
 		}
@@ -127,9 +127,9 @@ func TestRetryOfALostBatchIsNotAcknowledged(t *testing.T) {
 			t.Fatal(err)
 		}
 		endTxn(t, h.partition(), 8, true)
-		damageHeaderAt(t, h, 0)
+		corruptHeaderAt(t, h, 0)
 		for range 2 {
-			h.partition().ReportDamage(time.Now())
+			h.partition().ReportCorruption(time.Now())
 			repairOnce(t, h)
 			h.storeLosses()
 		}
@@ -167,12 +167,12 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 		}
 		leader.corruptFourthRecord()
 		follower.corruptFourthRecord()
-		offer := scrubstate.Damage{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{Unanswered: []int32{3}}}
+		offer := scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{Unanswered: []int32{3}}}
 		for range 3 {
 			time.Sleep(time.Hour)
 			repairOnce(t, leader, 3)
 			repairOnce(t, follower, 3)
-			leader.m.AcceptLosses([]scrubstate.Damage{{Topic: "t", First: 2, Last: 2}, {Topic: "t", Partition: 1, Last: 9}})
+			leader.m.AcceptLosses([]scrubstate.Corruption{{Topic: "t", First: 2, Last: 2}, {Topic: "t", Partition: 1, Last: 9}})
 			leader.storeLosses()
 		}
 		leader.wantRanges("before it is accepted", "moldau_replica_unreadable_offsets", offer)
@@ -180,10 +180,10 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 			t.Error("appends or other reads have stopped")
 		}
 
-		leader.m.AcceptLosses([]scrubstate.Damage{offer})
+		leader.m.AcceptLosses([]scrubstate.Corruption{offer})
 		leader.storeLosses()
 		repairOnce(t, leader, 3)
-		leader.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Damage{Topic: "t", First: 3, Last: 3, Lost: true})
+		leader.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Lost: true})
 		if repairOnce(t, follower, 3); !follower.partition().NeedsRebuild() {
 			t.Error("the follower does not rebuild")
 		}
@@ -206,7 +206,7 @@ func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 			}
 			leader.corruptFourthRecord()
 			repairOnce(t, leader, 2, 3)
-			leader.m.AcceptLosses([]scrubstate.Damage{{Topic: "t", First: 3, Last: 3}})
+			leader.m.AcceptLosses([]scrubstate.Corruption{{Topic: "t", First: 3, Last: 3}})
 			leader.storeLosses()
 			repairOnce(t, leader, 2, 3)
 

@@ -138,8 +138,8 @@ func (l *coordinatorLog) OnCommit(f func()) {
 	l.p.onCommit.Store(&l.onCommit)
 }
 
-// damageRetry is how often a coordinator tries to load a log whose corrupt range another replica may fill.
-const damageRetry = time.Second
+// corruptionRetry is how often a coordinator tries to load a log whose corrupt range another replica may fill.
+const corruptionRetry = time.Second
 
 // Replay implements coordinator.Log. At a corrupt range it waits for a repair or a salvage, or until the coordinator
 // resigns because another replica leads.
@@ -147,11 +147,11 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 	next, end := l.p.log.StartOffset(), l.p.log.EndOffset()
 	for {
 		var err error
-		if next, err = l.replayFrom(ctx, next, end, f); !isErrorOfType[*logstore.DamagedError](err) {
+		if next, err = l.replayFrom(ctx, next, end, f); !isErrorOfType[*logstore.CorruptRangeError](err) {
 			return err
 		}
 		l.p.HandleReadError(time.Now(), err)
-		if err := retry.Sleep(ctx, damageRetry); err != nil {
+		if err := retry.Sleep(ctx, corruptionRetry); err != nil {
 			return err
 		}
 	}

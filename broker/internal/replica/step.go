@@ -171,8 +171,8 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.LogAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
 	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.log.StartOffset(), LocalStart: p.log.LocalStartOffset(), End: p.log.EndOffset()})
-	if damaged := p.log.Damage() != nil; damaged != p.Condition().IsCorrupt {
-		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: damaged})
+	if corrupt := p.log.Corruption() != nil; corrupt != p.Condition().IsCorrupt {
+		p.stepStateMachineLocked(now, state.CorruptionChanged{IsCorrupt: corrupt})
 	}
 }
 

@@ -40,7 +40,7 @@ func (p tieredReplica) WakeReaders() { p.watches.notifyPartitionChanged(changedB
 
 func (p tieredReplica) OnTaskEnded(now time.Time, err error) { p.HandleReadError(now, err) }
 
-func (p tieredReplica) OnDamageDropped(now time.Time) { p.ReportDamage(now) }
+func (p tieredReplica) OnCorruptionDropped(now time.Time) { p.ReportCorruption(now) }
 
 func (p tieredReplica) ExpireRecords(now time.Time, epoch int32, start int64) {
 	p.owner.Lock()

@@ -113,7 +113,7 @@ func TestMarkerWaitsForTheRepair(t *testing.T) {
 		mustProduce(t, p, "intact")
 		replicateOnce(t, h, c.homes[1])
 		replicateOnce(t, h, c.homes[1])
-		damageHeaderAt(t, h, len(first))
+		corruptHeaderAt(t, h, len(first))
 
 		meta := batch.DefaultHeaderFields(0, -1)
 		meta.ProducerID, meta.ProducerEpoch, meta.Transactional = 7, 0, true
@@ -148,7 +148,7 @@ func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
 		mustProduce(t, p, "intact")
 		replicateOnce(t, h, c.homes[1])
 		replicateOnce(t, h, c.homes[1])
-		damageHeaderAt(t, h, len(first))
+		corruptHeaderAt(t, h, len(first))
 		p.ExpectSourceTxns()
 		if own, other := produce(txnBatch(7, 0, "own")), produce(txnBatch(8, 0, "other")); !errors.Is(own, replica.ErrEarlierTxnOpen) || other != nil {
 			t.Errorf("the namesake gets %v, and another producer %v", own, other)
@@ -182,7 +182,7 @@ func TestLateAbortWaitsForItsLocalNamesake(t *testing.T) {
 	}
 }
 
-func damageHeaderAt(t *testing.T, h *testBroker, position int) {
+func corruptHeaderAt(t *testing.T, h *testBroker, position int) {
 	t.Helper()
 	log := h.partition().Log()
 	f, err := h.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
@@ -193,7 +193,7 @@ func damageHeaderAt(t *testing.T, h *testBroker, position int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := log.Scrub(0, logstore.ScrubOptions{}); err != nil || log.DamageFrom(0) == nil {
+	if _, err := log.Scrub(0, logstore.ScrubOptions{}); err != nil || log.CorruptionFrom(0) == nil {
 		t.Fatalf("the leader knows of no hole: %v", err)
 	}
 }

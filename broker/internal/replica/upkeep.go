@@ -141,7 +141,7 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
 		_ = p.HandleLogError(err)
 	}
-	p.ReportDamage(now) // The cleaner may have found a corrupt range, or retention removed one.
+	p.ReportCorruption(now) // The cleaner may have found a corrupt range, or retention removed one.
 	p.RequestRepair()
 	if m := p.mirror.Load(); m != nil && (m.hasOpenTxns.Load() || m.startsBelowRestart()) {
 		p.owner.Lock()

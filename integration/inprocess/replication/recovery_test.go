@@ -88,8 +88,8 @@ func TestKilledNodesDoNotWaitForALongAbsentOne(t *testing.T) {
 	})
 }
 
-// TestDamagedFollowerTakesOver lets both followers find damage after their leader has gone silent.
-func TestDamagedFollowerTakesOver(t *testing.T) {
+// TestCorruptFollowerTakesOver lets both followers find corruption after their leader has gone silent.
+func TestCorruptFollowerTakesOver(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		active := int32(c.Controller())
 		leader, other := active%3+1, (active+1)%3+1

@@ -37,8 +37,8 @@ func (f FieldFilter) Reads(part Part) bool {
 	return slices.ContainsFunc(f.conditions, func(c *condition) bool { return c.part == part })
 }
 
-// Matches reports whether the filter selects a record. key and value may be any bytes. If they are damaged or
-// truncated JSON, the fields before the damage count.
+// Matches reports whether the filter selects a record. key and value may be any bytes. If they are corrupt or
+// truncated JSON, the fields before the corruption count.
 func (f FieldFilter) Matches(key, value []byte) bool { return f.root == nil || f.root(key, value) }
 
 // Fields returns a filter for each field that f names, by that name. It selects the records that have the field. So a
@@ -234,6 +234,6 @@ func unquote(value []byte) []byte {
 		return value[1 : len(value)-1]
 	}
 	var text string
-	_ = json.Unmarshal(value, &text) // A damaged string counts as empty.
+	_ = json.Unmarshal(value, &text) // A corrupt string counts as empty.
 	return []byte(text)
 }

@@ -114,7 +114,7 @@ func openAgeFile(keys Keys, name string, data []byte) (*ageFile, error) {
 			"remove key-file, or encrypt the store with moldau remote copy", name, objectstore.ErrMixed)
 	}
 	if len(data) < headBytes {
-		return nil, fmt.Errorf("%s: %w: it ends in its header", name, objectstore.ErrDamaged)
+		return nil, fmt.Errorf("%s: %w: it ends in its header", name, objectstore.ErrCorrupt)
 	}
 	for _, key := range keys {
 		f := &ageFile{key: key, name: name}
@@ -123,7 +123,7 @@ func openAgeFile(keys Keys, name string, data []byte) (*ageFile, error) {
 			return f, f.setCipher(data)
 		}
 		if _, other := errors.AsType[*age.NoIdentityMatchError](err); !other || id == "" || id == key.id {
-			return nil, fmt.Errorf("%s: %w: its header is wrong: %.100q", name, objectstore.ErrDamaged, err.Error())
+			return nil, fmt.Errorf("%s: %w: its header is wrong: %.100q", name, objectstore.ErrCorrupt, err.Error())
 		}
 	}
 	return nil, fmt.Errorf("%s: %w: it needs the key whose public key is %s..., and key-file has only %v; add that key", name, objectstore.ErrKey, id, keys)
@@ -144,7 +144,7 @@ func (f *ageFile) open(chunk int64, sealed []byte) ([]byte, error) {
 	for part := range slices.Chunk(sealed, sealedChunkBytes) {
 		plain, err := f.aead.Open(part[:0], f.nonce(chunk), part, nil)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w: the bytes from position %d on cannot be decrypted", f.name, objectstore.ErrDamaged, chunk*chunkBytes)
+			return nil, fmt.Errorf("%s: %w: the bytes from position %d on cannot be decrypted", f.name, objectstore.ErrCorrupt, chunk*chunkBytes)
 		}
 		content, chunk = append(content, plain...), chunk+1
 	}

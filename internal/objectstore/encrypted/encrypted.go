@@ -13,7 +13,7 @@ import (
 )
 
 // Store keeps its objects as age files in another store, which sees their keys and sizes. That store cannot read an
-// object. If it changes an object or gives it another key, a read fails with [objectstore.ErrDamaged].
+// object. If it changes an object or gives it another key, a read fails with [objectstore.ErrCorrupt].
 type Store struct {
 	store objectstore.Store
 	keys  Keys
@@ -77,12 +77,12 @@ func (e *Store) Get(ctx context.Context, key string, offset, length int64) ([]by
 	}
 	if f := e.recall(key); f != nil && length != objectstore.ToEnd {
 		data, err := e.getRange(ctx, f, offset, length)
-		if !errors.Is(err, objectstore.ErrDamaged) && !errors.Is(err, objectstore.ErrRange) { // Otherwise the object may have been replaced.
+		if !errors.Is(err, objectstore.ErrCorrupt) && !errors.Is(err, objectstore.ErrRange) { // Otherwise the object may have been replaced.
 			return data, err
 		}
 	}
 	head, err := e.store.Get(ctx, key, 0, headBytes)
-	if errors.Is(err, objectstore.ErrRange) { // The object is plain or damaged, and its bytes tell which.
+	if errors.Is(err, objectstore.ErrRange) { // The object is plain or corrupt, and its bytes tell which.
 		head, err = e.store.Get(ctx, key, 0, objectstore.ToEnd)
 	}
 	if err != nil {
@@ -105,7 +105,7 @@ func (e *Store) getWhole(ctx context.Context, key string) ([]byte, error) {
 		return nil, err
 	}
 	if int64(len(data)) != sealedSize(f.size) {
-		return nil, fmt.Errorf("%s: %w: it has %d bytes instead of %d", key, objectstore.ErrDamaged, len(data), sealedSize(f.size))
+		return nil, fmt.Errorf("%s: %w: it has %d bytes instead of %d", key, objectstore.ErrCorrupt, len(data), sealedSize(f.size))
 	}
 	return f.open(0, data[headBytes:])
 }

@@ -119,7 +119,7 @@ func TestStoreCannotChangeAnEncryptedObject(t *testing.T) {
 		must(t, objectstore.PutBytes(ctx, m, "k", harmed))
 		for _, length := range []int64{objectstore.ToEnd, int64(len(data))} {
 			_, err := New(m, keys).Get(ctx, "k", 0, length)
-			if errors.Is(err, objectstore.ErrKey) || !errors.Is(err, objectstore.ErrDamaged) && !errors.Is(err, objectstore.ErrRange) {
+			if errors.Is(err, objectstore.ErrKey) || !errors.Is(err, objectstore.ErrCorrupt) && !errors.Is(err, objectstore.ErrRange) {
 				t.Errorf("harm %d, length %d: got %v", i, length, err)
 			}
 		}
@@ -221,13 +221,13 @@ func TestLargeObjectIsCheckedFirst(t *testing.T) {
 	m, data := objectstore.NewMem(), randomBytes(objectstore.MaxToEndBytes+1)
 	for name, s := range map[string]objectstore.Store{"plain": m, "encrypted": New(m, newKeys(t))} {
 		must(t, objectstore.PutBytes(t.Context(), s, "k", data))
-		if _, err := objectstore.GetAll(t.Context(), s, "k"); !errors.Is(err, objectstore.ErrDamaged) {
+		if _, err := objectstore.GetAll(t.Context(), s, "k"); !errors.Is(err, objectstore.ErrCorrupt) {
 			t.Errorf("%s: objectstore.GetAll returned %v", name, err)
 		}
 		if must(t, objectstore.CopyObject(t.Context(), s, "k", "copy")); !bytes.Equal(rawObject(t, s, "copy"), data) {
 			t.Errorf("%s: the copy differs", name)
 		}
-		for _, verdict := range []error{nil, objectstore.ErrDamaged} {
+		for _, verdict := range []error{nil, objectstore.ErrCorrupt} {
 			got, err := objectstore.GetLarge(t.Context(), s, "k", func(r io.Reader, size int64) error {
 				if seen, _ := io.ReadAll(r); !bytes.Equal(seen, data) || size != int64(len(data)) {
 					t.Errorf("%s: the check sees other bytes", name)

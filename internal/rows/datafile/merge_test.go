@@ -156,8 +156,8 @@ func sampleTable() *table {
 	return play(avro(avroRecord("R", "b boolean", "d "+decimal(12, 2), "l "+arrayOf(`["null","string"]`)), `{"b":true,"d":1,"l":["x",null]}`, "!"))
 }
 
-// TestDamageIsFound changes each byte of a file. The reader must return an error, or the same rows.
-func TestDamageIsFound(t *testing.T) {
+// TestCorruptionIsFound changes each byte of a file. The reader must return an error, or the same rows.
+func TestCorruptionIsFound(t *testing.T) {
 	slow.Test(t)
 	tb := sampleTable()
 	file, _ := tb.write(t)

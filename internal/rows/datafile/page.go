@@ -197,7 +197,7 @@ func cutLevels(page []byte, maxLevel uint8) (r levelReader, rest []byte, ok bool
 	return levelReader{in: page[4:end], width: bits.Len8(maxLevel)}, page[end:], true
 }
 
-// fill reads on until left is above 0. It reports false if the input is damaged or ends.
+// fill reads on until left is above 0. It reports false if the input is corrupt or ends.
 func (r *levelReader) fill() bool {
 	for r.left == 0 {
 		switch {

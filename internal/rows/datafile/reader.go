@@ -25,7 +25,7 @@ const (
 // ErrCorrupt is wrapped by the error for a file whose bytes [Writer] cannot have written. To read it again is of no use.
 var ErrCorrupt = errors.New("the file is corrupt, or another program has written it")
 
-func damaged(err error) error { return fmt.Errorf("%w: %w", ErrCorrupt, err) }
+func corruptionError(err error) error { return fmt.Errorf("%w: %w", ErrCorrupt, err) }
 
 // File is a file that a [Writer] has written.
 type File struct {
@@ -36,7 +36,7 @@ type File struct {
 
 func (f File) read(offset, length int64) ([]byte, error) {
 	if offset < 0 || length < 0 || offset > f.Size || length > f.Size-offset {
-		return nil, damaged(fmt.Errorf("it has %d bytes, and refers to %d bytes at %d", f.Size, length, offset))
+		return nil, corruptionError(fmt.Errorf("it has %d bytes, and refers to %d bytes at %d", f.Size, length, offset))
 	}
 	b := make([]byte, length)
 	if n, err := f.ReadAt(b, offset); n < len(b) {
@@ -65,29 +65,29 @@ func (f File) readFooter() (meta footer, s *columns.Schema, _ error) {
 	}
 	length := int64(binary.LittleEndian.Uint32(tail))
 	if string(tail[4:]) != magic || length > maxFooterBytes {
-		return meta, nil, damaged(errors.New("it does not end as a Parquet file does"))
+		return meta, nil, corruptionError(errors.New("it does not end as a Parquet file does"))
 	}
 	b, err := f.read(f.Size-8-length, length)
 	if err != nil {
 		return meta, nil, err
 	}
 	if _, err := decodeThrift(b, &meta); err != nil {
-		return meta, nil, damaged(err)
+		return meta, nil, corruptionError(err)
 	}
 	rows, end := int64(0), int64(len(magic))
 	for _, g := range meta.Groups {
 		if g.Offset != end || g.Bytes <= 0 || g.Bytes > maxGroupBytes || g.Rows <= 0 || g.Rows > maxGroupBytes {
-			return meta, nil, damaged(errors.New("its list of row groups is invalid"))
+			return meta, nil, corruptionError(errors.New("its list of row groups is invalid"))
 		}
 		rows, end = rows+g.Rows, end+g.Bytes
 	}
 	i := slices.IndexFunc(meta.Keys, func(kv format.KeyValue) bool { return kv.Key == schemaKey })
 	if i < 0 || rows != meta.Rows || end != f.Size-8-length {
-		return meta, nil, damaged(errors.New("its footer lacks the schema or a row group"))
+		return meta, nil, corruptionError(errors.New("its footer lacks the schema or a row group"))
 	}
 	s = new(columns.Schema)
 	if err := s.UnmarshalJSON([]byte(meta.Keys[i].Value)); err != nil {
-		return meta, nil, damaged(err)
+		return meta, nil, corruptionError(err)
 	}
 	return meta, s, nil
 }
@@ -220,7 +220,7 @@ func (f File) readGroup(g groupEntry, own *columns.Schema) (*columns.Batch, erro
 	}
 	b, err := parseGroup(bytes, own, int(g.Rows))
 	if err != nil {
-		return nil, damaged(err)
+		return nil, corruptionError(err)
 	}
 	return b, nil
 }

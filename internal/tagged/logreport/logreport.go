@@ -31,10 +31,10 @@ type Log struct {
 	HighWatermark int64 `json:"high_watermark,omitempty"`
 	// Epochs lists the newest leader epochs that have records in the log, the newest first.
 	Epochs []Epoch `json:"epochs,omitempty"`
-	// Damaged says that the log has a corrupt range that waits for a repair, ends below the records that compaction has seen, or is Unverified.
-	Damaged bool `json:"damaged,omitempty"`
+	// Corrupt says that the log has a corrupt range that waits for a repair, ends below the records that compaction has seen, or is Unverified.
+	Corrupt bool `json:"damaged,omitempty"`
 	// Unverified says that the disk has lost its journal, or a tiered log its producer snapshots. Nothing shows a loss of
-	// records, but the log counts as Damaged and Lacking.
+	// records, but the log counts as Corrupt and Lacking.
 	Unverified bool `json:"unverified,omitempty"`
 	// Lacking says that the replica is known to have lost records, for example with its disk.
 	Lacking bool `json:"lacking,omitempty"`
@@ -46,7 +46,7 @@ type Log struct {
 type Epoch struct {
 	Epoch int32 `json:"epoch"`
 	Start int64 `json:"start"`
-	// Unseen counts the offsets before the next epoch whose batches are damaged.
+	// Unseen counts the offsets before the next epoch whose batches are corrupt.
 	// Epochs that the log does not know may have begun there.
 	Unseen int64 `json:"unseen,omitempty"`
 }

@@ -74,7 +74,7 @@ type Result struct {
 	Error string `json:"error,omitempty"`
 
 	Batches []byte `json:"batches,omitempty"` // Whole batches; maybe none.
-	// GapFollows says that records after these are damaged or were not kept.
+	// GapFollows says that records after these are corrupt or were not kept.
 	GapFollows bool     `json:"gap_follows,omitempty"`
 	Next       Position `json:"next"`
 	IsLast     bool     `json:"is_last,omitempty"`

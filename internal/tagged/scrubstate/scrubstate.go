@@ -22,14 +22,14 @@ type Request struct {
 	Topic string `json:"topic,omitempty"` // Empty for all topics.
 	// BytesPerSecond limits the reads of each directory. 0 means moldau.scrub.bytes.per.second, and -1 no limit.
 	BytesPerSecond int64 `json:"bytes_per_second,omitempty"`
-	// AcceptLosses has ranges of Status.Damage that the leader may give up. That needs the right ALTER on the cluster.
-	AcceptLosses []Damage `json:"accept_losses,omitempty"`
+	// AcceptLosses has ranges of Status.Corruption that the leader may give up. That needs the right ALTER on the cluster.
+	AcceptLosses []Corruption `json:"accept_losses,omitempty"`
 }
 
 // ChangesState reports whether the request does more than ask.
 func (r Request) ChangesState() bool { return r.Start || len(r.AcceptLosses) > 0 }
 
-// Status describes the scrub of one directory, and the damage in it.
+// Status describes the scrub of one directory, and the corruption in it.
 type Status struct {
 	// Process changes when the node restarts, which ends a requested scrub.
 	Process int64 `json:"process"`
@@ -45,17 +45,17 @@ type Status struct {
 	Repaired int64 `json:"repaired"`
 	// Waiting counts the replicas that wait for a repair, also of an index.
 	Waiting int `json:"waiting"`
-	// Damage lists no further replica once it has MaxDamage ranges.
-	Damage []Damage `json:"damage,omitempty"`
+	// Corruption lists no further replica once it has MaxCorruptions ranges.
+	Corruption []Corruption `json:"damage,omitempty"`
 	// LastPass is when the last periodic scrub has ended; zero if none has.
 	LastPass time.Time `json:"last_pass,omitzero"`
 }
 
-// MaxDamage bounds Status.Damage.
-const MaxDamage = 100
+// MaxCorruptions bounds Status.Corruption.
+const MaxCorruptions = 100
 
-// Damage is a range of records that a replica cannot serve.
-type Damage struct {
+// Corruption is a range of records that a replica cannot serve.
+type Corruption struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	First     int64  `json:"first_offset"`
@@ -80,7 +80,7 @@ type Salvage struct {
 }
 
 // NeedsOperator reports whether the range stays until an operator acts.
-func (d Damage) NeedsOperator() bool { return d.Salvage != nil && !d.Salvage.IsAccepted }
+func (d Corruption) NeedsOperator() bool { return d.Salvage != nil && !d.Salvage.IsAccepted }
 
 // Ask adds r to a request of version 2 or later.
 func Ask(req *kmsg.DescribeLogDirsRequest, r Request) { requestField.Put(&req.UnknownTags, r) }

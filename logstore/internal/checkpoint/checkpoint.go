@@ -3,11 +3,11 @@
 // formats as in Kafka.
 //
 // Each kind of file has Encode and Decode functions for its content, and Read and Write functions
-// that access the disk. The Write functions replace the file durably. If a file is damaged, the error
+// that access the disk. The Write functions replace the file durably. If a file is corrupt, the error
 // is a *CorruptFileError. If a newer release wrote the file, the error is an *UnknownVersionError.
 // Begin with offsets.go.
 //
-// Package logstore decides when the files are written and how to handle a damaged file. Producer
+// Package logstore decides when the files are written and how to handle a corrupt file. Producer
 // snapshots are in logstore/producer.
 package checkpoint
 
@@ -22,11 +22,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// CorruptFileError describes a damaged file.
+// CorruptFileError describes a corrupt file.
 type CorruptFileError struct {
 	Path   string // Empty if the data was not read from a file.
 	Line   int    // 1-based; 0 if the error concerns no single line.
-	Text   string // Content of the damaged line.
+	Text   string // Content of the corrupt line.
 	Reason string
 }
 

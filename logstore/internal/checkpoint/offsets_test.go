@@ -90,9 +90,9 @@ func errorText(err error) string {
 // checkErrorType fails the test unless err is nil, a CorruptFileError or an UnknownVersionError.
 func checkErrorType(t *testing.T, err error) {
 	t.Helper()
-	_, damage := errors.AsType[*CorruptFileError](err)
+	_, corruption := errors.AsType[*CorruptFileError](err)
 	_, version := errors.AsType[*UnknownVersionError](err)
-	if err != nil && !damage && !version {
+	if err != nil && !corruption && !version {
 		t.Errorf("unnamed error %T: %v", err, err)
 	}
 }

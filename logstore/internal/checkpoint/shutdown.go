@@ -49,7 +49,7 @@ func ReadAndRemoveCleanShutdownFile(fsys vfs.FS, dir string) (brokerEpoch int64,
 	if errors.Is(err, fs.ErrNotExist) {
 		return -1, false, nil
 	}
-	if _, damaged := errors.AsType[*CorruptFileError](err); err != nil && !damaged {
+	if _, corrupt := errors.AsType[*CorruptFileError](err); err != nil && !corrupt {
 		return -1, false, err
 	}
 	if err := fsys.Remove(path); err != nil {

@@ -29,7 +29,7 @@ type Store interface {
 	// WriteCheckpoint stores Progress.Compacted of all logs.
 	WriteCheckpoint() error
 	// ObserveLogs gets the highest dirty ratio, and the number of logs that are skipped because of a fault.
-	ObserveLogs(ratio float64, damaged int)
+	ObserveLogs(ratio float64, corrupt int)
 	ObserveRound(stats compact.Stats, took time.Duration)
 }
 
@@ -104,11 +104,11 @@ func (p *Pass) Run() {
 // planDirtiest returns a round for the log with the highest dirty ratio, or nil if no log needs compaction.
 func (p *Pass) planDirtiest() (best *Round) {
 	c := p.cleaner
-	now, ratio, damaged := time.Now(), 0.0, 0
+	now, ratio, corrupt := time.Now(), 0.0, 0
 	for l := range c.store.Logs() {
 		// Compaction would hide a corrupt range, or trust a wrong index.
-		if v := l.Verifier(); l.Progress().HasGivenUp() || v.DamageFrom(0) != nil || v.NeedsRewrite() {
-			damaged++
+		if v := l.Verifier(); l.Progress().HasGivenUp() || v.CorruptionFrom(0) != nil || v.NeedsRewrite() {
+			corrupt++
 			continue
 		}
 		if !l.MayCompact() || p.failed[l] {
@@ -131,7 +131,7 @@ func (p *Pass) planDirtiest() (best *Round) {
 			best = r
 		}
 	}
-	c.store.ObserveLogs(ratio, damaged)
+	c.store.ObserveLogs(ratio, corrupt)
 	return best
 }
 

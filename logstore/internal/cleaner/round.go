@@ -60,7 +60,7 @@ func (r *Round) Execute() error {
 	case corrupt:
 		progress.gaveUp.Store(true)
 		c.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",
-			dir, slog.Any("err", err), runbook.RecordsDamaged.Attr())
+			dir, slog.Any("err", err), runbook.RecordsCorrupt.Attr())
 	default:
 		c.logger.Warn("compaction failed, trying again later", dir, slog.Any("err", err))
 	}
@@ -88,7 +88,7 @@ func (r *Round) run() (compact.Stats, int64, error) {
 	if err := r.snapshot.Flush(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	if err := r.snapshot.CheckTxnIndexes(); err != nil { // A damaged index would make aborted records committed for good.
+	if err := r.snapshot.CheckTxnIndexes(); err != nil { // A corrupt index would make aborted records committed for good.
 		return compact.Stats{}, 0, err
 	}
 	if err := r.verifySources(); err != nil {
@@ -250,7 +250,7 @@ func (r *Round) filterBatch(f *compact.RecordFilter, seg *segment.Segment, b bat
 	if err := r.errIfStopped(); err != nil {
 		return compact.CompactedBatch{}, err
 	}
-	// The filter gives the batch a new checksum, which would hide damage for good.
+	// The filter gives the batch a new checksum, which would hide corruption for good.
 	if err := b.CheckCRC(); err != nil {
 		return compact.CompactedBatch{}, &segment.CorruptBatchError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
 	}

@@ -38,12 +38,12 @@ func (e *LogFailedError) Error() string {
 
 func (e *LogFailedError) Unwrap() error { return e.Err }
 
-// DamagedError means that records cannot be read because they are in a corrupt range.
-type DamagedError struct {
+// CorruptRangeError means that records cannot be read because they are in a corrupt range.
+type CorruptRangeError struct {
 	Dir      string
 	From, To int64 // The offsets [From, To).
 }
 
-func (e *DamagedError) Error() string {
+func (e *CorruptRangeError) Error() string {
 	return fmt.Sprintf("offsets %d to %d of the log in %s are damaged", e.From, e.To-1, e.Dir)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
-// A file that cannot be read is not yet missing or damaged. The disk may come back, or the process may only
+// A file that cannot be read is not yet missing or corrupt. The disk may come back, or the process may only
 // lack a right or a descriptor. So nothing is decided without such a file. Only the bytes of a data file become
 // a corrupt range, because other replicas can fill that, and they are read once more before they are given up.
 

@@ -27,8 +27,8 @@ type Evidence struct{ log EvidenceLog }
 func NewEvidence(log EvidenceLog) Evidence { return Evidence{log} }
 
 const (
-	// keepDamaged is how long the bytes are kept that were removed from a log. They are evidence for those who look for the cause.
-	keepDamaged = 24 * time.Hour
+	// evidenceRetention is how long the bytes are kept that were removed from a log. They are evidence for those who look for the cause.
+	evidenceRetention = 24 * time.Hour
 	// maxKeptBytes keeps the refill of a whole file from needing its size a third time.
 	maxKeptBytes = 16 << 20
 )
@@ -63,7 +63,7 @@ func (e Evidence) ExpireAll(dir recovery.Listing) {
 
 // Expire schedules the deletion of a file that was quarantined at the given time.
 func (e Evidence) Expire(name string, since time.Time) {
-	e.log.ScheduleDeletion(since.Add(keepDamaged), func() error { return e.log.SegmentDir().DeleteTree(name) })
+	e.log.ScheduleDeletion(since.Add(evidenceRetention), func() error { return e.log.SegmentDir().DeleteTree(name) })
 }
 
 func (e Evidence) path(name string) string { return filepath.Join(e.log.SegmentDir().Path(), name) }

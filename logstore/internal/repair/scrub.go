@@ -92,7 +92,7 @@ func (s Scrubber) scrubSegment(snapshot ScrubSnapshot, i int) error {
 	})
 	switch {
 	case !snapshot.IsCurrent(seg):
-		return nil // The files were being changed, which looks like damage.
+		return nil // The files were being changed, which looks like corruption.
 	case err != nil:
 		return storageError(s.log, "scrub", err)
 	case len(found.Faults) > 0:
@@ -143,7 +143,7 @@ func (s Scrubber) restoreFiles(snapshot ScrubSnapshot, seg *segment.Segment) err
 	paths, err := seg.RestoreFiles()
 	if len(paths) > 0 {
 		s.log.NoteNewFilesLocked()
-		s.log.Logger().Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths), runbook.RecordsDamaged.Attr())
+		s.log.Logger().Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths), runbook.RecordsCorrupt.Attr())
 		seg.MarkForRewrite()
 		s.log.Verifier().NoteFault()
 	}

@@ -228,9 +228,9 @@ func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 		w := s.newBatchHeaderReader(s.Size())
 		defer w.close()
 		h, err := w.readHeaderAt(0)
-		_, damaged := errors.AsType[*CorruptBatchError](err)
+		_, corrupt := errors.AsType[*CorruptBatchError](err)
 		switch {
-		case damaged: // Use the age of the segment, as if the batch had no timestamp.
+		case corrupt: // Use the age of the segment, as if the batch had no timestamp.
 			s.firstTime, s.knowsFirstTime = NoTimestamp, true
 		case err != nil:
 			return 0, false, err

@@ -76,15 +76,15 @@ func (s *Segment) NextCorruptRangePosition(pos, limit int64) int64 {
 	return limit
 }
 
-// searchWindowBytes is how much of a damaged file is read at once.
+// searchWindowBytes is how much of a corrupt file is read at once.
 const searchWindowBytes = 64 << 10
 
-// findNextValidBatch returns the position of the first valid batch after the damaged batch at pos.
+// findNextValidBatch returns the position of the first valid batch after the corrupt batch at pos.
 // The parameter "size" is the file position where the search ends, and "from" is the lowest
 // acceptable base offset.
 func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) (at int64, ok bool, err error) {
 	if h, err := r.bytesAt(pos, min(batch.HeaderLen, size-pos)); err == nil && s.mayBeginBatch(h, s.BaseOffset(), size-pos) {
-		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
+		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not corrupt.
 		if b, why, err := s.readValidBatch(r, after, size); why == nil && err == nil && b.BaseOffset() >= from {
 			return after, true, nil
 		}
@@ -116,10 +116,10 @@ func (s *Segment) mayBeginBatch(h batch.Batch, from, room int64) bool {
 		(h.Magic() == batch.Magic || batch.OldLengthsAgree(h))
 }
 
-// skipDamagedRange returns the position of the next valid batch after damaged bytes. The caller's
+// skipCorruptBytes returns the position of the next valid batch after corrupt bytes. The caller's
 // read at pos has failed with the error "why". If no valid batch follows before the file position
-// limit, skipDamagedRange returns that error.
-func (s *Segment) skipDamagedRange(f *logfiles.Handle, pos, limit, from int64, why error) (next int64, err error) {
+// limit, skipCorruptBytes returns that error.
+func (s *Segment) skipCorruptBytes(f *logfiles.Handle, pos, limit, from int64, why error) (next int64, err error) {
 	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt {
 		return 0, why
 	}

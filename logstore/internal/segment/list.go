@@ -71,7 +71,7 @@ func (l List) SizeUpTo(i int, mark LogPosition) int64 {
 }
 
 // ForEachBatch calls yield for each batch that contains offsets in [from, to). If the parameter
-// "past" is true, it skips damaged batches instead of returning an error. If yield returns false,
+// "past" is true, it skips corrupt batches instead of returning an error. If yield returns false,
 // ForEachBatch stops and returns nil.
 func (l List) ForEachBatch(from, to int64, past bool, yield func(batch.Batch) bool) error {
 	for i := l.IndexOf(from); i < len(l.Segments); i++ {
@@ -93,9 +93,9 @@ func (l List) ForEachBatch(from, to int64, past bool, yield func(batch.Batch) bo
 		stopped, end := false, l.EndOffsetOf(i)
 		err = seg.ForEachValidBatch(p.Position, limit, past, func(b batch.Batch, _ int64) (bool, error) {
 			if b.NextOffset() <= from {
-				return true, nil // The search has ended too early, at a damaged header.
+				return true, nil // The search has ended too early, at a corrupt header.
 			}
-			if past && b.BaseOffset() >= end { // Its offset is damaged, and must not end the walk.
+			if past && b.BaseOffset() >= end { // Its offset is corrupt, and must not end the walk.
 				return true, nil
 			}
 			stopped = b.BaseOffset() >= to || !yield(b)

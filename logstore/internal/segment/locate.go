@@ -21,7 +21,7 @@ type BatchPosition struct {
 }
 
 // FindBatchByOffset finds the first batch whose last offset is >= offset, or returns false. The parameter
-// limit is the file position where the search stops. FindBatchByOffset skips damaged bytes. If no valid
+// limit is the file position where the search stops. FindBatchByOffset skips corrupt bytes. If no valid
 // batch follows them, it returns a *CorruptBatchError.
 func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newBatchHeaderReader(limit)
@@ -34,7 +34,7 @@ func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, e
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamagedRange(pos, from, err); err != nil {
+			if pos, err = w.skipCorruptBytes(pos, from, err); err != nil {
 				return BatchPosition{}, false, err
 			}
 			continue
@@ -52,7 +52,7 @@ func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, e
 	return BatchPosition{}, false, nil
 }
 
-// maxBadEntries is how many damaged index entries findScanStartPosition skips before it ignores
+// maxBadEntries is how many corrupt index entries findScanStartPosition skips before it ignores
 // the index.
 const maxBadEntries = 4
 
@@ -60,7 +60,7 @@ const maxBadEntries = 4
 // position comes from the offset index, or is 0 if the index has no usable entry. indexed is the offset of that entry.
 //
 // The function checks each entry before using it: the entry must point to a batch that starts at or
-// below the entry's offset. So a damaged index can slow a search down, but cannot make it miss a
+// below the entry's offset. So a corrupt index can slow a search down, but cannot make it miss a
 // batch.
 func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (pos, indexed int64, _ error) {
 	rel := min(offset-s.BaseOffset(), math.MaxInt32)
@@ -76,7 +76,7 @@ func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (pos
 		}
 		e := parseOffsetIndexEntry(b[:])
 		if e.pos < 0 || int64(e.pos) >= w.limit {
-			continue // The entry is past the reader's limit, or damaged.
+			continue // The entry is past the reader's limit, or corrupt.
 		}
 		if h, err := w.readHeaderAt(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.BaseOffset()+int64(e.rel) {
 			return int64(e.pos), s.BaseOffset() + int64(e.rel), nil
@@ -153,7 +153,7 @@ func (s *Segment) FindEndOfLastWholeBatch(from, limit int64) (int64, error) {
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
-			return limit, nil // Let the client detect the damaged batch.
+			return limit, nil // Let the client detect the corrupt batch.
 		}
 		if err != nil {
 			return 0, err
@@ -182,7 +182,7 @@ func (s *Segment) ScanForEndOffset() (int64, error) {
 	for pos := start; pos < size; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamagedRange(pos, end, err); err != nil {
+			if pos, err = w.skipCorruptBytes(pos, end, err); err != nil {
 				return 0, err
 			}
 			continue
@@ -194,7 +194,7 @@ func (s *Segment) ScanForEndOffset() (int64, error) {
 }
 
 // ForEachBatchHeader calls visit for the header of each batch until visit returns false. It skips
-// damaged bytes. visit must not keep the header after it returns.
+// corrupt bytes. visit must not keep the header after it returns.
 func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) error {
 	size, from := s.Size(), s.BaseOffset()
 	w := s.newBatchHeaderReader(size)
@@ -202,7 +202,7 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	for pos := int64(0); pos < size; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			pos, err = w.skipDamagedRange(pos, from, err)
+			pos, err = w.skipCorruptBytes(pos, from, err)
 			if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
 				return nil // No valid batch follows.
 			}
@@ -221,7 +221,7 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 }
 
 // ForEachBatchHeaderInRange calls visit for the header of each batch between the file positions pos
-// and limit. It stops if visit returns false or a header is damaged. visit must not keep the header
+// and limit. It stops if visit returns false or a header is corrupt. visit must not keep the header
 // after it returns.
 func (s *Segment) ForEachBatchHeaderInRange(pos, limit int64, visit func(batch.Batch) bool) error {
 	w := s.newBatchHeaderReader(limit)
@@ -229,7 +229,7 @@ func (s *Segment) ForEachBatchHeaderInRange(pos, limit int64, visit func(batch.B
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
-			return nil // FindBatchByOffset reports and skips the damage when a read begins there.
+			return nil // FindBatchByOffset reports and skips the corruption when a read begins there.
 		}
 		if err != nil || !visit(h) {
 			return err
@@ -284,19 +284,19 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	return h, nil
 }
 
-// skipDamagedRange returns the position of the next valid batch after the damaged bytes at pos; see
-// Segment.skipDamagedRange.
-func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next int64, err error) {
+// skipCorruptBytes returns the position of the next valid batch after the corrupt bytes at pos; see
+// Segment.skipCorruptBytes.
+func (w *batchHeaderReader) skipCorruptBytes(pos, from int64, why error) (next int64, err error) {
 	if w.err != nil {
 		return 0, w.err
 	}
 	// A wrong length of the last batch may have led here, past the start of an intact one.
 	if w.lastAt < pos && w.lastAt+w.lastBatchBytes == pos && w.s.endOfCorruptRangeAt(pos) == pos {
-		if next, err := w.s.skipDamagedRange(w.f, w.lastAt, w.limit, from, why); err == nil && next < pos {
+		if next, err := w.s.skipCorruptBytes(w.f, w.lastAt, w.limit, from, why); err == nil && next < pos {
 			return next, nil
 		}
 	}
-	return w.s.skipDamagedRange(w.f, pos, w.limit, from, why)
+	return w.s.skipCorruptBytes(w.f, pos, w.limit, from, why)
 }
 
 // bytesAt implements bytesReader.

@@ -34,7 +34,7 @@ func (s *Segment) headerAt(r bytesReader, pos, limit int64) (batch.Batch, error)
 
 // oldHeaderAt is headerAt for the old message that begins with the given bytes.
 func (s *Segment) oldHeaderAt(r bytesReader, start batch.Batch, pos, limit int64) (batch.Batch, error) {
-	// Check these first, so that a damaged length rarely causes a large read.
+	// Check these first, so that a corrupt length rarely causes a large read.
 	if err := s.checkPlace(start.BaseOffset(), 0, pos, int64(start.Size()), limit); err != nil {
 		return nil, err
 	}

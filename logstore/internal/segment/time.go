@@ -64,7 +64,7 @@ func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (FoundRecord, 
 // lookupPositionByTime uses the indexes to find the file position where a search by timestamp
 // should start. No record before this position has both timestamp >= ts and offset >= from.
 func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
-	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts >= ts }) // An equal entry with a damaged offset could fit a later batch.
+	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts >= ts }) // An equal entry with a corrupt offset could fit a later batch.
 	if err != nil {
 		return 0, err
 	}
@@ -73,7 +73,7 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 		if err := s.times.readEntry(i-1, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
-		// A damaged entry must not make the search skip records.
+		// A corrupt entry must not make the search skip records.
 		if e := parseTimeIndexEntry(b[:]); s.hasTimestampAt(s.BaseOffset()+int64(e.rel), e.ts) {
 			from = max(from, s.BaseOffset()+int64(e.rel))
 		}
@@ -90,7 +90,7 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamagedRange(pos, s.BaseOffset(), err); err != nil {
+			if pos, err = w.skipCorruptBytes(pos, s.BaseOffset(), err); err != nil {
 				return FoundRecord{}, false, err
 			}
 			continue
@@ -164,8 +164,8 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 }
 
 // ForEachValidBatch calls visit for each valid batch between the file positions start and limit. If
-// the parameter "past" is true, it skips damaged bytes. Otherwise it returns a *CorruptBatchError at
-// the first damage.
+// the parameter "past" is true, it skips corrupt bytes. Otherwise it returns a *CorruptBatchError at
+// the first corruption.
 func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	from := s.BaseOffset()
 	for {
@@ -184,7 +184,7 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 		if err != nil {
 			return err
 		}
-		start, err = s.skipDamagedRange(f, why.Position, limit, from, why)
+		start, err = s.skipCorruptBytes(f, why.Position, limit, from, why)
 		f.Unpin()
 		if _, is := errors.AsType[*CorruptBatchError](err); is {
 			return nil // No valid batch follows.

@@ -170,7 +170,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamagedRange(pos, s.BaseOffset(), err); err != nil {
+			if pos, err = w.skipCorruptBytes(pos, s.BaseOffset(), err); err != nil {
 				return err
 			}
 			continue

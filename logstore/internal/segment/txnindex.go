@@ -124,7 +124,7 @@ func (x *txnIndex) truncate(offset int64) error {
 	if err != nil {
 		return err
 	}
-	x.sum.Lock() // A check meanwhile would take the truncation for damage.
+	x.sum.Lock() // A check meanwhile would take the truncation for corruption.
 	defer x.sum.Unlock()
 	x.sum.checked = nil
 	if same, err := x.readSumLocked(); !same || err != nil || i > 0 && i == x.entryCount() {

@@ -81,10 +81,10 @@ func (f *Files) Read(offset int64) ([]producer.SnapshotEntry, error) {
 	return producer.DecodeSnapshot(bytes)
 }
 
-// IsLost reports whether an error of Read means that the file is missing or damaged.
+// IsLost reports whether an error of Read means that the file is missing or corrupt.
 func IsLost(err error) bool {
-	_, damaged := errors.AsType[*producer.CorruptSnapshotError](err)
-	return damaged || errors.Is(err, fs.ErrNotExist)
+	_, corrupt := errors.AsType[*producer.CorruptSnapshotError](err)
+	return corrupt || errors.Is(err, fs.ErrNotExist)
 }
 
 // Add writes or overwrites a snapshot, and queues its sync.

@@ -84,7 +84,7 @@ func (m Manager) ApplyLocalRetention(now time.Time) (removed int, err error) {
 	if !c.Tiered || c.Compact {
 		return 0, nil
 	}
-	if keepsAll := c.LocalRetentionBytes < 0 && c.LocalRetentionAge < 0; keepsAll && m.countUploadedUpToDamage() == 0 {
+	if keepsAll := c.LocalRetentionBytes < 0 && c.LocalRetentionAge < 0; keepsAll && m.countUploadedUpToCorruption() == 0 {
 		return 0, nil
 	}
 	// The epochs must outlive the segments. They are synced without the lock, so that no append waits.
@@ -118,7 +118,7 @@ func (m Manager) ApplyLocalRetention(now time.Time) (removed int, err error) {
 	if c.LocalRetentionAge >= 0 {
 		due += retention.CountExpired(segs[due:], c.LocalRetentionAge, now)
 	}
-	due = max(due, m.countUploadedUpToDamage())
+	due = max(due, m.countUploadedUpToCorruption())
 	limit := min(uploaded, m.UploadedEnd(), l.HighWatermark()) // A truncation may have come in between.
 	removed = min(due, retention.CountWhile(segs, func(r retention.Segment) bool { return !r.IsActive && r.End <= limit }))
 	// While older segments wait for their upload, a roll would only make small segments.
@@ -138,8 +138,8 @@ func (m Manager) ApplyLocalRetention(now time.Time) (removed int, err error) {
 	return removed, nil
 }
 
-// countUploadedUpToDamage counts the oldest segments, up to the last one that has a corrupt range and is uploaded.
-func (m Manager) countUploadedUpToDamage() (n int) {
+// countUploadedUpToCorruption counts the oldest segments, up to the last one that has a corrupt range and is uploaded.
+func (m Manager) countUploadedUpToCorruption() (n int) {
 	l := m.log
 	if !l.SegmentDir().HasSeenCorruption() {
 		return 0
@@ -153,10 +153,10 @@ func (m Manager) countUploadedUpToDamage() (n int) {
 	return n
 }
 
-// DropUploadedDamage removes the damaged segments that the bucket has, and all before them. That is the repair of a
+// DropUploadedCorruption removes the corrupt segments that the bucket has, and all before them. That is the repair of a
 // tiered log, because the other replicas may no longer have these records on disk.
-func (m Manager) DropUploadedDamage(now time.Time) error {
-	if m.countUploadedUpToDamage() == 0 {
+func (m Manager) DropUploadedCorruption(now time.Time) error {
+	if m.countUploadedUpToCorruption() == 0 {
 		return nil
 	}
 	_, err := m.ApplyLocalRetention(now)

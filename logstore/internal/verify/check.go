@@ -13,7 +13,7 @@ import (
 var ErrNewRange = errors.New("a corrupt range was found")
 
 // Check compares the batches of a log with their sums. It sees the log at one moment, and the caller decides afterwards
-// whether that moment is stale. Unless a method says otherwise, its error is ErrNewRange, a *logerr.DamagedError or a
+// whether that moment is stale. Unless a method says otherwise, its error is ErrNewRange, a *logerr.CorruptRangeError or a
 // *logerr.StorageError, and nil lets the reader go on.
 type Check struct {
 	verifier *Verifier
@@ -33,8 +33,8 @@ func (c Check) KnownRanges() (ranges []segment.CorruptRange) {
 	return ranges
 }
 
-// DamageIn returns the first known corrupt range that overlaps the offsets [from, to), or nil.
-func (c Check) DamageIn(from, to int64) *logerr.DamagedError {
+// CorruptionIn returns the first known corrupt range that overlaps the offsets [from, to), or nil.
+func (c Check) CorruptionIn(from, to int64) *logerr.CorruptRangeError {
 	dir := c.verifier.log.SegmentDir()
 	if !dir.HasSeenCorruption() {
 		return nil
@@ -46,16 +46,16 @@ func (c Check) DamageIn(from, to int64) *logerr.DamagedError {
 		}
 		for _, r := range seg.CorruptRanges() {
 			if max(r.From, from) < min(r.To, to) {
-				return &logerr.DamagedError{Dir: dir.Path(), From: r.From, To: r.To}
+				return &logerr.CorruptRangeError{Dir: dir.Path(), From: r.From, To: r.To}
 			}
 		}
 	}
 	return nil
 }
 
-// orDamageIn takes the result of a check of the offsets [from, to). That is nil for a range which another reader has recorded meanwhile.
-func (c Check) orDamageIn(err error, from, to int64) error {
-	if d := c.DamageIn(from, to); err == nil && d != nil {
+// orCorruptionIn takes the result of a check of the offsets [from, to). That is nil for a range which another reader has recorded meanwhile.
+func (c Check) orCorruptionIn(err error, from, to int64) error {
+	if d := c.CorruptionIn(from, to); err == nil && d != nil {
 		return d
 	}
 	return err
@@ -91,7 +91,7 @@ func (c Check) Read(from int64, depth Depth, seg *segment.Segment, p segment.Bat
 			return err
 		}
 	}
-	return c.orDamageIn(c.Located(found, from, p.Position, n), from, p.Base)
+	return c.orCorruptionIn(c.Located(found, from, p.Position, n), from, p.Base)
 }
 
 // FirstBatch checks the offset of the batch with which a walk over the offsets [from, to) begins. For the metadata log,
@@ -153,11 +153,11 @@ func (c Check) Gap(from, to int64) error {
 	if from >= to || c.isOff() {
 		return nil
 	}
-	if d := c.DamageIn(from, to); d != nil {
+	if d := c.CorruptionIn(from, to); d != nil {
 		return d
 	}
 	// Gaps are normal in a compacted log. If corruption has made this one, the reader has passed bytes that now need a check.
-	return c.orDamageIn(c.offsets(from, to, !c.verifier.log.IsCompacted()), from, to)
+	return c.orCorruptionIn(c.offsets(from, to, !c.verifier.log.IsCompacted()), from, to)
 }
 
 // OffsetsSince checks the batches from one offset up to the one at another, for a walk that has begun with the given result of
@@ -229,10 +229,10 @@ func (c Check) BatchAt(i int, offset int64) error {
 	return nil
 }
 
-// FoundRecord returns a *logerr.DamagedError if the batch that a search by time has found in the i-th segment may have a wrong
+// FoundRecord returns a *logerr.CorruptRangeError if the batch that a search by time has found in the i-th segment may have a wrong
 // offset. After logerr.ErrStale, the search must begin again.
 func (c Check) FoundRecord(i int, f segment.FoundRecord) error {
-	if c.isOff() || c.verifier.DamageFrom(0) != nil {
+	if c.isOff() || c.verifier.CorruptionFrom(0) != nil {
 		return nil
 	}
 	seg, size := c.list.Segments[i], c.list.SizeOf(i)
@@ -243,7 +243,7 @@ func (c Check) FoundRecord(i int, f segment.FoundRecord) error {
 	if err := c.Segment(i, from, stop); !errors.Is(err, ErrNewRange) {
 		return err
 	}
-	if d := c.verifier.DamageFrom(0); d != nil {
+	if d := c.verifier.CorruptionFrom(0); d != nil {
 		return d
 	}
 	return logerr.ErrStale // The range lies below the log start. The next search passes it.
@@ -255,13 +255,13 @@ func (c Check) BatchBefore(offset int64) error {
 	if p, ok, err := c.list.Segments[i].FindBatchByOffset(offset, c.list.SizeOf(i)); ok && err == nil {
 		offset = min(offset, p.Base)
 	}
-	if offset <= c.list.Start || c.verifier.DamageFrom(0) != nil {
+	if offset <= c.list.Start || c.verifier.CorruptionFrom(0) != nil {
 		return nil
 	}
 	if err := c.BatchAt(c.list.IndexOf(offset-1), offset-1); err != nil {
 		return err
 	}
-	if d := c.verifier.DamageFrom(0); d != nil {
+	if d := c.verifier.CorruptionFrom(0); d != nil {
 		return d
 	}
 	return nil

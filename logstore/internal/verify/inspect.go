@@ -18,7 +18,7 @@ import (
 
 // SegmentReport is what an inspection has found.
 type SegmentReport struct {
-	// CorruptRanges are the damaged parts of the data file. In the newest segment, the To of a corrupt range at
+	// CorruptRanges are the corrupt parts of the data file. In the newest segment, the To of a corrupt range at
 	// the end of the file is math.MaxInt64. A missing end is no corrupt range: compare End with the next segment.
 	CorruptRanges []segment.CorruptRange
 	// Faults describe wrong indexes; each begins with its path. They are compared only with intact batches.

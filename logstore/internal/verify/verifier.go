@@ -73,9 +73,9 @@ func Clip(all []segment.CorruptRange, start int64) (ranges []segment.CorruptRang
 	return ranges
 }
 
-// DamageFrom returns the first corrupt range that has offsets from the given one on, or nil.
-func (v *Verifier) DamageFrom(offset int64) *logerr.DamagedError {
-	return v.At(v.log.List()).DamageIn(offset, math.MaxInt64)
+// CorruptionFrom returns the first corrupt range that has offsets from the given one on, or nil.
+func (v *Verifier) CorruptionFrom(offset int64) *logerr.CorruptRangeError {
+	return v.At(v.log.List()).CorruptionIn(offset, math.MaxInt64)
 }
 
 // Report logs the new corrupt ranges of a segment.
@@ -83,7 +83,7 @@ func (v *Verifier) Report(seg *segment.Segment, ranges []segment.CorruptRange) {
 	for _, r := range ranges {
 		v.log.OnCorruption()
 		if r.From < r.To {
-			v.log.Logger().LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", append(Attrs(seg, r), runbook.RecordsDamaged.Attr())...)
+			v.log.Logger().LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", append(Attrs(seg, r), runbook.RecordsCorrupt.Attr())...)
 		} else {
 			v.log.Logger().LogAttrs(context.Background(), slog.LevelWarn, "a segment has bytes that are no records; check the disk", Attrs(seg, r)...)
 		}
@@ -116,7 +116,7 @@ func (v *Verifier) HasSeenFault() bool {
 
 // NeedsRewrite reports whether a segment has a fault that the log can mend now.
 func (v *Verifier) NeedsRewrite() bool {
-	return v.HasSeenFault() && len(v.SegmentsToReindex(v.DamageFrom(0) == nil)) > 0
+	return v.HasSeenFault() && len(v.SegmentsToReindex(v.CorruptionFrom(0) == nil)) > 0
 }
 
 // SegmentsToReindex returns the segments whose indexes or sums are wrong, and optionally those with a segment.TxnDoubt.
@@ -137,7 +137,7 @@ func (v *Verifier) FindCorruption() bool {
 			break
 		}
 	}
-	return v.DamageFrom(0) != nil
+	return v.CorruptionFrom(0) != nil
 }
 
 // CountSegmentsWithTrueTimes checks segments up to the first one that is newer than its time index says.

@@ -9,7 +9,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/moldau-broker/moldau/internal/objectstore/damage"
+	"github.com/moldau-broker/moldau/internal/objectstore/corruption"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
@@ -47,8 +47,8 @@ const (
 	headBytes = 6
 )
 
-// ErrDamaged means that an object's bytes are not those that were stored. Test with errors.Is.
-var ErrDamaged = damage.Err
+// ErrCorrupt means that an object's bytes are not those that were stored. Test with errors.Is.
+var ErrCorrupt = corruption.Err
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -72,7 +72,7 @@ func Decode(v Version, data []byte) (*Manifest, error) {
 	end, ordered := endOfOrdered(0, l.Pages)
 	end, alsoOrdered := endOfOrdered(end, l.Entries)
 	err := d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End && l.hasValidNumbers())
-	if errors.Is(err, ErrDamaged) {
+	if errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w; if that lasts, bring this list of segments back from a copy, or delete it, which gives up the partition's tiered records", err)
 	}
 	return l, err
@@ -116,11 +116,11 @@ func CheckAux(r io.Reader, size int64) error {
 	var head [len(auxMagic)]byte
 	var stored [crc32.Size]byte
 	if _, err := io.ReadFull(io.TeeReader(r, sum), head[:]); err != nil || string(head[:]) != auxMagic {
-		return fmt.Errorf("%w: it does not begin with %s", ErrDamaged, auxMagic)
+		return fmt.Errorf("%w: it does not begin with %s", ErrCorrupt, auxMagic)
 	}
 	_, copyErr := io.CopyN(sum, r, size-int64(len(head)+len(stored)))
 	if _, err := io.ReadFull(r, stored[:]); err != nil || copyErr != nil || sum.Sum32() != binary.BigEndian.Uint32(stored[:]) {
-		return fmt.Errorf("%w: its checksum is wrong", ErrDamaged)
+		return fmt.Errorf("%w: its checksum is wrong", ErrCorrupt)
 	}
 	return nil
 }
@@ -179,9 +179,9 @@ func newDecoder(magic string, newest uint16, data []byte) *decoder {
 	n := len(data) - crc32.Size
 	switch {
 	case n < headBytes || string(data[:len(magic)]) != magic:
-		return &decoder{err: fmt.Errorf("%w: it does not begin with %s", ErrDamaged, magic)}
+		return &decoder{err: fmt.Errorf("%w: it does not begin with %s", ErrCorrupt, magic)}
 	case Checksum(data[:n]) != binary.BigEndian.Uint32(data[n:]):
-		return &decoder{err: fmt.Errorf("%w: its checksum is wrong", ErrDamaged)}
+		return &decoder{err: fmt.Errorf("%w: its checksum is wrong", ErrCorrupt)}
 	}
 	v := binary.BigEndian.Uint16(data[len(magic):])
 	if v < firstVersion || v > newest {
@@ -190,7 +190,7 @@ func newDecoder(magic string, newest uint16, data []byte) *decoder {
 	return &decoder{version: v, rest: data[headBytes:n]}
 }
 
-var errShort = fmt.Errorf("%w: it ends too early", ErrDamaged)
+var errShort = fmt.Errorf("%w: it ends too early", ErrCorrupt)
 
 func (d *decoder) read(values ...any) {
 	for _, v := range values {
@@ -221,7 +221,7 @@ func readList[T any](d *decoder) []T {
 // finish returns the first error. fits tells whether the content agrees with itself and with its key.
 func (d *decoder) finish(fits bool) error {
 	if d.err == nil && (len(d.rest) > 0 || !fits) {
-		return fmt.Errorf("%w: its content contradicts itself or its name", ErrDamaged)
+		return fmt.Errorf("%w: its content contradicts itself or its name", ErrCorrupt)
 	}
 	return d.err
 }

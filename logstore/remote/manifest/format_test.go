@@ -49,7 +49,7 @@ func TestGoldenFiles(t *testing.T) {
 			flipped := slices.Clone(golden)
 			flipped[i] ^= 1
 			_, cutErr := f.decode(golden[:i])
-			if _, err := f.decode(flipped); !errors.Is(err, ErrDamaged) || !errors.Is(cutErr, ErrDamaged) {
+			if _, err := f.decode(flipped); !errors.Is(err, ErrCorrupt) || !errors.Is(cutErr, ErrCorrupt) {
 				t.Errorf("%s, byte %d: a flipped bit gives %v, and a cut %v", name, i, err, cutErr)
 			}
 		}
@@ -60,10 +60,10 @@ func withChecksum(data []byte) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clip(data), Checksum(data))
 }
 
-func TestNewerFormatIsNotCalledDamaged(t *testing.T) {
+func TestNewerFormatIsNotCalledCorrupt(t *testing.T) {
 	data := goldenManifest.Encode()
 	data[headBytes-1] = manifestVersion + 1
-	if _, err := Decode(goldenManifest.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) || strings.Contains(err.Error(), "delete") {
+	if _, err := Decode(goldenManifest.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrCorrupt) || strings.Contains(err.Error(), "delete") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -87,7 +87,7 @@ func TestBothLayoutsOfVersionOne(t *testing.T) {
 		}
 		data[headBytes-1] = c.version
 		got, err := Decode(goldenManifest.Version, withChecksum(data[:len(data)-4-c.cutBytes]))
-		if c.want == nil && !errors.Is(err, ErrDamaged) || c.want != nil && (err != nil || !cmp.Equal(c.want, got)) {
+		if c.want == nil && !errors.Is(err, ErrCorrupt) || c.want != nil && (err != nil || !cmp.Equal(c.want, got)) {
 			t.Errorf("%s: got %+v, %v", name, got, err)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 
 // recall is the search for such a manifest.
 type recall struct {
-	missing   *MissingError // What the writer reports if there is none.
-	isListed  bool
-	left      []Version // The manifests in CutFolder that were not read yet, newest first.
-	candidate *Manifest
-	damage    error // Of a manifest that was passed over.
+	missing    *MissingError // What the writer reports if there is none.
+	isListed   bool
+	left       []Version // The manifests in CutFolder that were not read yet, newest first.
+	candidate  *Manifest
+	corruption error // Of a manifest that was passed over.
 }
 
 // beginRecalledManifest begins the first manifest from one that was quarantined, or stalls the writer. It may return a task that must come first.
@@ -89,8 +89,8 @@ func (w *Writer) applyRecall(t Task, result Result) error {
 	}
 	l, err := Decode(r.left[0], result.Data)
 	switch {
-	case errors.Is(err, ErrDamaged): // An older one may do.
-		r.damage = fmt.Errorf("%s: %w", t.Key, ErrDamaged)
+	case errors.Is(err, ErrCorrupt): // An older one may do.
+		r.corruption = fmt.Errorf("%s: %w", t.Key, ErrCorrupt)
 	case err != nil:
 		return fmt.Errorf("%s: %w", t.Key, err)
 	default:
@@ -102,7 +102,7 @@ func (w *Writer) applyRecall(t Task, result Result) error {
 
 // endRecall stalls the writer. It begins again after a pause, because the objects may come back.
 func (w *Writer) endRecall(nowMs int64, err error) {
-	w.fail(nowMs, manifestLane, errors.Join(w.recall.missing, w.recall.damage, err))
+	w.fail(nowMs, manifestLane, errors.Join(w.recall.missing, w.recall.corruption, err))
 	w.phase, w.current, w.recall = listing, nil, nil
 	clear(w.isStored)
 }

@@ -67,7 +67,7 @@ const (
 	fenced
 )
 
-// A lane is a kind of tasks that fail and wait together. So a damaged segment does not stop retention, and a
+// A lane is a kind of tasks that fail and wait together. So a corrupt segment does not stop retention, and a
 // missing right to delete does not stop uploads.
 type lane struct {
 	err              error
@@ -463,7 +463,7 @@ func (w *Writer) Done(nowMs int64, r Result) {
 		w.onLastAux(r)
 		return
 	}
-	if t.Kind == Get && strings.HasPrefix(t.Key, CutFolder) && errors.Is(r.Err, ErrDamaged) { // An encrypted store notices that itself.
+	if t.Kind == Get && strings.HasPrefix(t.Key, CutFolder) && errors.Is(r.Err, ErrCorrupt) { // An encrypted store notices that itself.
 		r = Result{}
 	}
 	if r.Err == nil {

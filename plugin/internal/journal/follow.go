@@ -51,7 +51,7 @@ const (
 	Diverged                     // The topic has lost records. It had been read up to Offset.
 	Absent                       // This node was out of touch for so long that it may have missed tombstones.
 	Trimmed                      // The records before Offset were deleted before this node read them.
-	Damaged                      // The batch that ends with Offset has records that cannot be read, because of Err.
+	Corrupt                      // The batch that ends with Offset has records that cannot be read, because of Err.
 	Failed                       // A round has failed with Err.
 	Unavailable                  // Rounds have failed for longer than an election takes. It comes once for each outage.
 )
@@ -278,7 +278,7 @@ func (r *reader[S]) apply(b batch.Batch) {
 			}
 		}
 		if err := it.Err(); err != nil {
-			r.machine.Notice(Event{Kind: Damaged, Offset: b.LastOffset(), Err: err})
+			r.machine.Notice(Event{Kind: Corrupt, Offset: b.LastOffset(), Err: err})
 		}
 	}
 	r.end, r.lastEpoch = b.NextOffset(), b.LeaderEpoch()

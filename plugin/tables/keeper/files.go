@@ -132,11 +132,11 @@ func (k *Keeper) download(ctx context.Context, h *plan.Head, f iceberg.DataFile,
 	return got, nil
 }
 
-var errChanged = fmt.Errorf("it does not have the bytes that were stored: %w", objectstore.ErrDamaged)
+var errChanged = fmt.Errorf("it does not have the bytes that were stored: %w", objectstore.ErrCorrupt)
 
 // isCorruption reports whether the store has responded, but the file is missing or has other content.
 func isCorruption(err error) bool {
-	return errors.Is(err, objectstore.ErrDamaged) || errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) ||
+	return errors.Is(err, objectstore.ErrCorrupt) || errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) ||
 		errors.Is(err, datafile.ErrCorrupt)
 }
 

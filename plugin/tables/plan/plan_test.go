@@ -44,7 +44,7 @@ func appendRow(t *testing.T, table *Table, now int64) *Table {
 	return &c.Table
 }
 
-func neverDamaged(string) bool { return false }
+func neverCorrupt(string) bool { return false }
 
 // TestTrap23MonthOfOneRecordASecond has three brokers that each commit once a minute.
 func TestTrap23MonthOfOneRecordASecond(t *testing.T) {
@@ -62,7 +62,7 @@ func TestTrap23MonthOfOneRecordASecond(t *testing.T) {
 			entries = append(entries, iceberg.Entry{File: f})
 			mostFiles = max(mostFiles, len(entries))
 			for i%int64(rules.Appends) == 0 {
-				inputs, origin := ChooseMerge(entries, neverDamaged, now, p, rules)
+				inputs, origin := ChooseMerge(entries, neverCorrupt, now, p, rules)
 				if inputs == nil {
 					break
 				}
@@ -120,7 +120,7 @@ func TestChooseMerge(t *testing.T) {
 		"a quarter of the retention is still going": {files(2, 0, 1), 2*day - 1, Policy{Retention: 4 * day}, 0},
 		"a quarter of the retention has passed":     {append(files(1, 0, 1), files(1, 2, 1)...), 2 * day, Policy{Retention: 4 * day}, 2},
 	} {
-		if got, _ := ChooseMerge(c.entries, neverDamaged, c.now, c.policy, DefaultRules()); len(got) != c.want {
+		if got, _ := ChooseMerge(c.entries, neverCorrupt, c.now, c.policy, DefaultRules()); len(got) != c.want {
 			t.Errorf("%s: %d files, want %d", name, len(got), c.want)
 		}
 	}
@@ -211,7 +211,7 @@ func TestRowsWithoutATimeCountFromTheirOwnCommit(t *testing.T) {
 	h, rules := newTable().Head, Rules{FileBytes: 100, FanIn: []int{2}}
 	_, origin := ChooseMerge([]iceberg.Entry{
 		{File: newFile(h, Origin{Born: day, Span: 3 * day}, 1)}, {File: newFile(h, Origin{Born: 2 * day}, 1)},
-	}, neverDamaged, 5*day, noRetention, rules)
+	}, neverCorrupt, 5*day, noRetention, rules)
 	merged, p := newFile(h, origin, 2), Policy{Retention: day}
 	if p.IsExpired(merged, 5*day) || !p.IsExpired(merged, 5*day+1) {
 		t.Errorf("%s does not expire a day after its newest row", merged.Path)

@@ -63,7 +63,7 @@ func TestTimesOfRestorePoints(t *testing.T) {
 func TestWhichRestorePointsExpire(t *testing.T) {
 	type full struct {
 		generation int32
-		ranMs      int64 // -1 for a damaged restore point.
+		ranMs      int64 // -1 for a corrupt restore point.
 		keep       Keep
 	}
 	stored := Retention{Ms: 500, DailyMs: 950}

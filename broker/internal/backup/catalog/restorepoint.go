@@ -23,7 +23,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/objectstore/damage"
+	"github.com/moldau-broker/moldau/internal/objectstore/corruption"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -241,7 +241,7 @@ func diff(old []Extent, p Partition) change {
 }
 
 // ErrCorrupt means that an object's bytes differ from those that were stored.
-var ErrCorrupt = damage.Err
+var ErrCorrupt = corruption.Err
 
 // ErrNewerFormat means that a newer release has written a restore point.
 var ErrNewerFormat = errors.New("a newer release of Moldau wrote it; use that release")

@@ -102,12 +102,12 @@ func (c *cluster) scan(id int32) LogScan {
 	return scan
 }
 
-// repairAndStart treats a damaged log as the packages datadir and control do.
+// repairAndStart treats a corrupt log as the packages datadir and control do.
 func (c *cluster) repairAndStart(id int32, change ...func(*Options)) *node {
-	disk, damaged := c.disks[id], c.scan(id).Damage != ""
-	change = append(change, func(o *Options) { o.LostRecords = damaged })
-	if damaged {
-		if err := KeepDamagedLog(disk, metaDir, directoryOf(id)); err != nil {
+	disk, corrupt := c.disks[id], c.scan(id).Corruption != ""
+	change = append(change, func(o *Options) { o.LostRecords = corrupt })
+	if corrupt {
+		if err := KeepCorruptLog(disk, metaDir, directoryOf(id)); err != nil {
 			c.t.Fatal(err)
 		}
 	}

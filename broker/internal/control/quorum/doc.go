@@ -20,12 +20,12 @@
 //   - A node syncs its epoch and vote to disk (the file and its directory) before it sends a message
 //     that depends on them.
 //   - The leader counts its own copy of a record toward a commit only after it has synced the record.
-//   - A committed record is removed only if a snapshot covers it, or if the log is damaged. In that case the
+//   - A committed record is removed only if a snapshot covers it, or if the log is corrupt. In that case the
 //     node first stores how far its log went, and keeps a copy of the files.
 //
-// # Damage
+// # Corruption
 //
-// scan.go finds damage at the start, and scrub.go while the node runs. damage.go and restore.go repair it.
+// scan.go finds corruption at the start, and scrub.go while the node runs. corruption.go and restore.go repair it.
 //
 // This package does not interpret the records; see coordinator/controller and protocol/metadata.
 package quorum

@@ -67,9 +67,9 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 		if n.refusedSnapshot != id {
 			n.refusedSnapshot = id
 			n.opts.Logger.Error("another controller has sent a corrupt metadata snapshot; if this node does not catch up, restart the active controller",
-				slog.String("snapshot", snapshotFileName(id)), slog.Any("reason", err), runbook.MetadataDamaged.Attr())
+				slog.String("snapshot", snapshotFileName(id)), slog.Any("reason", err), runbook.MetadataCorrupt.Attr())
 		}
-		return kraft.SnapshotInstalled{Damaged: true}, nil
+		return kraft.SnapshotInstalled{Corrupt: true}, nil
 	}
 	dir := n.log.Dir()
 	// A diverged log may be longer than the snapshot that replaces it.
@@ -99,13 +99,13 @@ func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPart
 	id := kraft.SnapshotID{End: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
 	size, bytes, err := readFileChunk(n.opts.FS, filepath.Join(n.log.Dir(), snapshotFileName(id)), p.Position, min(maxBytes, kraft.MaxFetchBytes))
 	switch {
-	case p.Position == 0 && n.isNewestAndDamaged(id):
+	case p.Position == 0 && n.isNewestAndCorrupt(id):
 		p.ErrorCode = kerr.UnknownServerError.Code // After SNAPSHOT_NOT_FOUND, the follower would ask again without a pause.
 	case errors.Is(err, fs.ErrNotExist):
 		p.ErrorCode = kerr.SnapshotNotFound.Code
 	case err != nil:
 		n.opts.Logger.Error("a metadata snapshot cannot be sent; check the disk, or stop this node so that another controller leads",
-			slog.String("dir", n.log.Dir()), slog.Int64("offset", id.End), slog.Any("err", err), runbook.MetadataDamaged.Attr())
+			slog.String("dir", n.log.Dir()), slog.Int64("offset", id.End), slog.Any("err", err), runbook.MetadataCorrupt.Attr())
 		p.ErrorCode = kerr.UnknownServerError.Code
 	case p.Position >= size:
 		p.ErrorCode = kerr.PositionOutOfRange.Code
@@ -114,16 +114,16 @@ func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPart
 	}
 }
 
-// isNewestAndDamaged checks a snapshot before it is sent, and asks for a repair if necessary.
-func (n *Node) isNewestAndDamaged(id kraft.SnapshotID) (damaged bool) {
-	if _, err := readSnapshot(n.opts.FS, n.log.Dir(), id); isDamage(err) {
+// isNewestAndCorrupt checks a snapshot before it is sent, and asks for a repair if necessary.
+func (n *Node) isNewestAndCorrupt(id kraft.SnapshotID) (corrupt bool) {
+	if _, err := readSnapshot(n.opts.FS, n.log.Dir(), id); isCorruption(err) {
 		_ = n.runOnEventLoop(context.Background(), func() { // If the node stops, the next start checks the file.
-			if damaged = id == n.state.Log().Newest; damaged { // Retention may have removed an older one.
-				n.noteDamage(err)
+			if corrupt = id == n.state.Log().Newest; corrupt { // Retention may have removed an older one.
+				n.noteCorruption(err)
 			}
 		})
 	}
-	return damaged
+	return corrupt
 }
 
 // readFileChunk reads up to maxBytes of a file, starting at position. It also returns the size of

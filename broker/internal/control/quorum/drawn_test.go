@@ -23,7 +23,7 @@ import (
 
 var drawnSeeds = flag.Uint64("quorum.seeds", 20, "how many seeds TestDrawnFaults plays")
 
-// TestDrawnFaults mixes snapshots with kills, power cuts, cut cables and damaged files on real nodes. The
+// TestDrawnFaults mixes snapshots with kills, power cuts, cut cables and corrupt files on real nodes. The
 // simulations cannot find these faults, because they keep no snapshot files. At the end, every node must have
 // every acknowledged record in intact files.
 func TestDrawnFaults(t *testing.T) {
@@ -45,7 +45,7 @@ type drawnCluster struct {
 
 	random  *rand.Rand
 	applied map[int32]*appliedState
-	// hurt is the node whose files may be damaged, or 0. With two, the last copy of a record could be lost.
+	// hurt is the node whose files may be corrupt, or 0. With two, the last copy of a record could be lost.
 	hurt    int32
 	repairs int64
 }
@@ -108,8 +108,8 @@ func playDrawnFaults(t *testing.T, random *rand.Rand) (repairs int64) {
 			t.Errorf("node %d has applied %v, want %v", id+1, levels, got)
 		}
 		c.halt(id+1, false)
-		if scan := c.scan(id + 1); scan.Damage != "" {
-			t.Errorf("the log of node %d is damaged: %s", id+1, scan.Damage)
+		if scan := c.scan(id + 1); scan.Corruption != "" {
+			t.Errorf("the log of node %d is damaged: %s", id+1, scan.Corruption)
 		}
 	}
 	return c.repairs
@@ -191,7 +191,7 @@ func (c *drawnCluster) harm(id int32, kind int) {
 		info, _ := f.Info()
 		return info.Size() == 0 || !strings.HasSuffix(f.Name(), ".log") && !strings.HasSuffix(f.Name(), snapshotSuffix)
 	})
-	// A node reads its snapshot when it first hears of a commit, and stops if that has become damaged since its start.
+	// A node reads its snapshot when it first hears of a commit, and stops if that has become corrupt since its start.
 	if offset, _ := c.applied[id].get(); c.hurt != 0 || len(files) == 0 || c.nodes[id] != nil && offset <= 0 {
 		return
 	}
@@ -221,7 +221,7 @@ func (c *drawnCluster) harm(id int32, kind int) {
 	}
 }
 
-// scrub lets the hurt node look for damage and repair it.
+// scrub lets the hurt node look for corruption and repair it.
 func (c *drawnCluster) scrub() {
 	n := c.nodes[c.hurt]
 	if n == nil {

@@ -103,7 +103,7 @@ func CheckBeforeOpen(fsys vfs.FS, dir string, log LogScan, cfg kraft.Config, lis
 }
 
 // recordLossAtStart checks whether the log lost synced records while the node was stopped. If so, it stores that in
-// the election state, and drops the records after the newest snapshot, as the state machine does for damage. The only
+// the election state, and drops the records after the newest snapshot, as the state machine does for corruption. The only
 // voter cannot copy them again, so it gets an error. The results describe the log and its synced end afterwards.
 // storedEnd is where the segments ended, before a snapshot could take their place.
 func recordLossAtStart(opts Options, storedEnd int64, log kraft.LogSummary, election *kraft.ElectionState) (kraft.LogSummary, *syncedEnd, error) {

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A node copies a damaged log before it repairs it, because the other nodes may be damaged in other places. The
+// A node copies a corrupt log before it repairs it, because the other nodes may be corrupt in other places. The
 // copy then has the only intact version of some records.
 
 const (
@@ -30,9 +30,9 @@ func keptPrefix(dir string, directoryID [16]byte) string {
 	return fmt.Sprintf("%s.%x", dir, directoryID[8:])
 }
 
-// KeepDamagedLog copies the metadata log in dir to a directory beside it. Call it before the damaged log is
+// KeepCorruptLog copies the metadata log in dir to a directory beside it. Call it before the corrupt log is
 // opened, because that cuts the log.
-func KeepDamagedLog(fsys vfs.FS, dir string, directoryID [16]byte) error {
+func KeepCorruptLog(fsys vfs.FS, dir string, directoryID [16]byte) error {
 	files, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -61,7 +61,7 @@ func KeepDamagedLog(fsys vfs.FS, dir string, directoryID [16]byte) error {
 	return nil
 }
 
-// keptLog is a copy of a damaged log.
+// keptLog is a copy of a corrupt log.
 type keptLog struct {
 	fs     vfs.FS
 	dir    string
@@ -105,7 +105,7 @@ func (k keptLog) epochs() (epochs []kraft.EpochStartOffset) {
 	return epochs
 }
 
-// read returns the intact batches from an offset on, up to the next damage or the end of the segment. No checksum
+// read returns the intact batches from an offset on, up to the next corruption or the end of the segment. No checksum
 // covers the offset and the epoch of a batch, so each needs a second witness.
 func (k keptLog) read(from int64) (records []byte) {
 	bases, _ := listSegments(k.fs, k.dir)

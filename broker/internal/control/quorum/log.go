@@ -19,7 +19,7 @@ import (
 type UnrecoverableLogError struct{ Dir, Reason string }
 
 func (e *UnrecoverableLogError) Error() string {
-	return fmt.Sprintf("metadata log %s is lost: %s; keep the data directory, which may have the only copy of its records, and see %s", e.Dir, e.Reason, runbook.MetadataDamaged.URL())
+	return fmt.Sprintf("metadata log %s is lost: %s; keep the data directory, which may have the only copy of its records, and see %s", e.Dir, e.Reason, runbook.MetadataCorrupt.URL())
 }
 
 // recoverLogState returns a description of the metadata log and its snapshots. It first completes any

@@ -91,10 +91,10 @@ type Node struct {
 	stopAwaitingSpace context.CancelFunc
 	waitingWrites     atomic.Int32 // How many writes wait for disk space.
 
-	damaged       atomic.Bool  // See NeedsRepair.
-	emptied       atomic.Int64 // How many times corruption has emptied the log; incremented after Status is updated.
-	damageFound   chan struct{}
-	keptForRepair bool // Only Repair uses it.
+	corrupt         atomic.Bool  // See NeedsRepair.
+	emptied         atomic.Int64 // How many times corruption has emptied the log; incremented after Status is updated.
+	corruptionFound chan struct{}
+	keptForRepair   bool // Only Repair uses it.
 
 	hasComparedLogs atomic.Bool // See compareLogs.
 
@@ -196,13 +196,13 @@ func Open(opts Options) (*Node, error) {
 		return nil, &UnrecoverableLogError{opts.Log.Dir(), "neither its records nor a snapshot name the voters"}
 	}
 	stored, err := readElectionState(opts.FS, opts.Log.Dir())
-	if damaged, ok := errors.AsType[*corruptFileError](err); ok {
+	if corrupt, ok := errors.AsType[*corruptFileError](err); ok {
 		if opts.Quorum.Controller && len(latestVoterSet(log, opts.Quorum)) > 1 {
 			return nil, fmt.Errorf("%w; this controller may have voted in an election that still runs: "+
-				"delete the file once the other controllers have a leader, then start again", damaged)
+				"delete the file once the other controllers have a leader, then start again", corrupt)
 		}
 		opts.Logger.Warn("corrupt quorum state ignored, the epoch is read from the metadata log",
-			slog.String("path", damaged.path), slog.Any("reason", damaged.err))
+			slog.String("path", corrupt.path), slog.Any("reason", corrupt.err))
 		stored, err = kraft.NoElection, nil
 	}
 	if err != nil {
@@ -232,7 +232,7 @@ func Open(opts Options) (*Node, error) {
 		work: make(chan func()), stopped: make(chan struct{}),
 		rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
-		foreign: map[kraft.Endpoint]string{}, synced: synced, hadRecords: hadRecords, damageFound: make(chan struct{}, 1),
+		foreign: map[kraft.Endpoint]string{}, synced: synced, hadRecords: hadRecords, corruptionFound: make(chan struct{}, 1),
 	}
 	n.awaitsSpace, n.stopAwaitingSpace = context.WithCancel(context.Background())
 	n.repairing = hadRecords && stored.LacksRecords()
@@ -448,7 +448,7 @@ func (n *Node) truncateLog(offset int64) error {
 	to := kraft.EpochEndOffset{Epoch: n.epochBefore(offset), End: offset}
 	truncate := func() error { return n.log.Truncate(offset) }
 	err := n.writeWhenSpaceIsFree(func() error { return n.synced.cut(to, truncate) })
-	if _, fromLog := errors.AsType[*logstore.StorageError](err); !fromLog || n.log.Err() != nil || n.isDiskFull(err) || !isDamage(err) {
+	if _, fromLog := errors.AsType[*logstore.StorageError](err); !fromLog || n.log.Err() != nil || n.isDiskFull(err) || !isCorruption(err) {
 		return err
 	}
 	// The state machine's log already ends at the offset, so the node does not wait for the removed records to return.

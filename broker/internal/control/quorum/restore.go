@@ -52,7 +52,7 @@ func (n *Node) restore(ctx context.Context) {
 		case reported != from && ctx.Err() == nil:
 			reported = from
 			n.opts.Logger.Error("this node has lost metadata records, no reachable controller has them, and there is no leader: start the other controllers",
-				slog.String("dir", n.log.Dir()), slog.Int64("from_offset", from), slog.Int64("to_offset", lost.End), runbook.MetadataDamaged.Attr())
+				slog.String("dir", n.log.Dir()), slog.Int64("from_offset", from), slog.Int64("to_offset", lost.End), runbook.MetadataCorrupt.Attr())
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (n *Node) answerRestore(req kraft.Request) (resp kraft.Response, records []
 		if ids, _ := listSnapshots(n.opts.FS, n.log.Dir()); len(ids) > 0 && ids[len(ids)-1].End > r.Offset {
 			answer.Snapshot = &ids[len(ids)-1]
 		}
-		// The batches before a damaged one are of use, too.
+		// The batches before a corrupt one are of use, too.
 		records, _ = n.readRecords(kraft.OffsetRange{From: r.Offset, To: n.log.EndOffset()}, kraft.MaxFetchBytes)
 		for _, k := range n.keptLogs() {
 			if len(records) == 0 {

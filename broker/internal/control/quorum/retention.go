@@ -101,7 +101,7 @@ func (n *Node) enforceRetention(now time.Time, onlyNewest bool) error {
 		return err
 	}
 	if newest := ids[len(ids)-1]; newest.End > max(n.state.HighWatermark(), n.state.Log().Newest.End) {
-		return removeSnapshot(n.opts.FS, n.log.Dir(), newest) // Damage has emptied the log while this one was written.
+		return removeSnapshot(n.opts.FS, n.log.Dir(), newest) // Corruption has emptied the log while this one was written.
 	}
 	total := n.log.Size()
 	infos := make([]struct {

@@ -20,9 +20,9 @@ import (
 
 // LogScan describes the files of a metadata log that no node has open.
 type LogScan struct {
-	// Damage says why a start would lose records that were synced. It is empty if the log is intact,
+	// Corruption says why a start would lose records that were synced. It is empty if the log is intact,
 	// or has only the unsynced end that a crash leaves.
-	Damage string
+	Corruption string
 	// Lost describes each part of the log that cannot be read.
 	Lost []string
 
@@ -40,7 +40,7 @@ type LogScan struct {
 
 // ScanLog reads the metadata log in dir and changes no file. It passes each readable data batch of the
 // newest snapshot, and of the log after it, to visit. The argument intact is false from the first
-// damaged byte on. clean says whether the node's last shutdown was clean.
+// corrupt byte on. clean says whether the node's last shutdown was clean.
 func ScanLog(fsys vfs.FS, dir string, clean bool, visit func(b batch.Batch, intact bool)) (LogScan, error) {
 	s := logScanner{fs: fsys, dir: dir, visit: visit}
 	synced, err := readSyncedEnd(fsys, dir)
@@ -101,19 +101,19 @@ func listSegments(fsys vfs.FS, dir string) (bases []int64, err error) {
 func segmentFileName(base int64) string { return fmt.Sprintf("%020d.log", base) }
 
 // scanSnapshots reads the snapshot from which a start would begin: the newest intact one. If only
-// the bootstrap snapshot is intact and the log cannot replace a damaged one, it reads the intact
-// batches of the damaged snapshot.
+// the bootstrap snapshot is intact and the log cannot replace a corrupt one, it reads the intact
+// batches of the corrupt snapshot.
 func (s *logScanner) scanSnapshots(bases []int64) error {
 	ids, err := listSnapshots(s.fs, s.dir)
 	if err != nil {
 		return err
 	}
-	var damaged kraft.SnapshotID
+	var corrupt kraft.SnapshotID
 	for _, id := range slices.Backward(ids) {
 		s.Highest, s.Epoch = max(s.Highest, id.End), max(s.Epoch, id.Epoch)
 		snap, err := readSnapshot(s.fs, s.dir, id)
 		if _, ok := errors.AsType[*corruptFileError](err); ok {
-			damaged = cmp.Or(damaged, id)
+			corrupt = cmp.Or(corrupt, id)
 			continue
 		}
 		if err != nil {
@@ -131,16 +131,16 @@ func (s *logScanner) scanSnapshots(bases []int64) error {
 	if len(bases) > 0 {
 		s.next = min(bases[0], s.snapshotEnd)
 	}
-	if s.snapshotEnd > 0 || damaged == bootstrapID || len(bases) > 0 && bases[0] == 0 {
+	if s.snapshotEnd > 0 || corrupt == bootstrapID || len(bases) > 0 && bases[0] == 0 {
 		return nil
 	}
-	s.defect = snapshotFileName(damaged) + " is corrupt"
-	s.Lost = append(s.Lost, "a part of the snapshot "+snapshotFileName(damaged))
-	s.snapshotEnd, s.next = damaged.End, damaged.End
+	s.defect = snapshotFileName(corrupt) + " is corrupt"
+	s.Lost = append(s.Lost, "a part of the snapshot "+snapshotFileName(corrupt))
+	s.snapshotEnd, s.next = corrupt.End, corrupt.End
 	if len(bases) > 0 {
-		s.next = min(bases[0], damaged.End)
+		s.next = min(bases[0], corrupt.End)
 	}
-	content, err := vfs.ReadFile(s.fs, filepath.Join(s.dir, snapshotFileName(damaged)))
+	content, err := vfs.ReadFile(s.fs, filepath.Join(s.dir, snapshotFileName(corrupt)))
 	forEachReadableBatch(content, s.useBatch, func(int) {})
 	return err
 }
@@ -227,7 +227,7 @@ func (s *logScanner) useBatch(b batch.Batch) {
 	}
 }
 
-// readElectionFile takes the epoch and the static voters from quorum-state. Open reports a damaged file.
+// readElectionFile takes the epoch and the static voters from quorum-state. Open reports a corrupt file.
 func (s *logScanner) readElectionFile() {
 	stored := peekElectionState(s.fs, s.dir)
 	s.Epoch, s.CatchingUp = max(s.Epoch, stored.LeaderEpoch), stored.CatchingUp
@@ -241,7 +241,7 @@ func (s *logScanner) readElectionFile() {
 	}
 }
 
-// conclude decides whether the defects are damage or the result of a crash.
+// conclude decides whether the defects are corruption or the result of a crash.
 func (s *logScanner) conclude(clean bool) {
 	ids, _ := listSnapshots(s.fs, s.dir) // scanSnapshots has reported an error.
 	synced := s.SyncedEnd
@@ -250,14 +250,14 @@ func (s *logScanner) conclude(clean bool) {
 	}
 	switch {
 	case s.End < synced:
-		s.Damage = cmp.Or(s.defect, fmt.Sprintf("it ends at offset %d", s.End)) + fmt.Sprintf(", but it had records up to offset %d", synced)
+		s.Corruption = cmp.Or(s.defect, fmt.Sprintf("it ends at offset %d", s.End)) + fmt.Sprintf(", but it had records up to offset %d", synced)
 	case s.defect == "":
 	case s.wrongEpoch, clean && s.SyncedEnd != s.End: // A clean shutdown leaves no unsynced end.
-		s.Damage = s.defect
+		s.Corruption = s.defect
 	case s.SyncedEnd < 0 && (s.Highest > s.End || len(s.Lost) > 0):
 		// A power failure can leave a gap in the unsynced end, too. Without the synced end, it is
 		// safer to call every such gap corruption.
-		s.Damage = s.defect
+		s.Corruption = s.defect
 	}
 	s.Highest = max(s.Highest, synced)
 	if s.skipping && s.Highest <= s.next && s.SyncedEnd != s.next {

@@ -19,7 +19,7 @@ import (
 )
 
 // Scrub reads all files of the metadata log, as the next start would. It writes the small files again if they
-// are damaged. After damage in a segment or a snapshot, NeedsRepair is true.
+// are corrupt. After corruption in a segment or a snapshot, NeedsRepair is true.
 func (n *Node) Scrub(ctx context.Context) error {
 	var before kraft.LogSummary
 	if err := n.runOnEventLoop(ctx, func() { before = n.state.Log() }); err != nil {
@@ -28,13 +28,13 @@ func (n *Node) Scrub(ctx context.Context) error {
 	suspect := n.checkFiles(before) != nil
 	var err error
 	loopErr := n.runOnEventLoop(ctx, func() {
-		if suspect { // A truncation during the first reading looks like damage.
-			if err = n.checkFiles(n.state.Log()); isDamage(err) {
-				n.noteDamage(err)
+		if suspect { // A truncation during the first reading looks like corruption.
+			if err = n.checkFiles(n.state.Log()); isCorruption(err) {
+				n.noteCorruption(err)
 				err = nil
 			}
 		}
-		err = errors.Join(err, n.rewriteDamagedSmallFiles())
+		err = errors.Join(err, n.rewriteCorruptSmallFiles())
 	})
 	if st := n.Status(); !st.CatchingUp && !n.NeedsRepair() && n.HasLiveLeader() { // So no other node needs them.
 		err = errors.Join(err, n.removeOldKeptLogs(time.Now()))
@@ -42,14 +42,14 @@ func (n *Node) Scrub(ctx context.Context) error {
 	return firstError(loopErr, err)
 }
 
-// rewriteDamagedSmallFiles runs on the event loop.
-func (n *Node) rewriteDamagedSmallFiles() error {
-	damaged, err := n.synced.rewriteIfDamaged()
+// rewriteCorruptSmallFiles runs on the event loop.
+func (n *Node) rewriteCorruptSmallFiles() error {
+	corrupt, err := n.synced.rewriteIfCorrupt()
 	election := n.state.ElectionState()
 	if stored, readErr := readElectionState(n.opts.FS, n.log.Dir()); election.Epoch > 0 && (readErr != nil || !haveSameVote(stored, election)) {
-		damaged, err = true, errors.Join(err, n.persistElectionState())
+		corrupt, err = true, errors.Join(err, n.persistElectionState())
 	}
-	if damaged && err == nil {
+	if corrupt && err == nil {
 		n.activity.Repairs.Add(1)
 		n.opts.Logger.Warn("the stored vote or end offset of the metadata log was corrupt and has been rewritten; check the disk", slog.String("dir", n.log.Dir()))
 	}
@@ -82,7 +82,7 @@ func (n *Node) checkFiles(log kraft.LogSummary) error {
 }
 
 // checkSegments reads the files by their names, because an open file hides that it was deleted or replaced. It
-// also reads the records below the start of the log, because a start cuts the log at any damage.
+// also reads the records below the start of the log, because a start cuts the log at any corruption.
 func checkSegments(fsys vfs.FS, dir string, log kraft.LogSummary) error {
 	bases, err := listSegments(fsys, dir)
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	snapshotSuffix = ".checkpoint"
 	partSuffix     = ".part"
 	deletedSuffix  = ".deleted"
-	damagedSuffix  = ".damaged"
+	corruptSuffix  = ".damaged"
 
 	// snapshotBatchBytes is the approximate size of each batch in a snapshot.
 	snapshotBatchBytes = 64 << 10
@@ -243,7 +243,7 @@ func (e *corruptFileError) Error() string { return fmt.Sprintf("%s is corrupt: %
 func (e *corruptFileError) Unwrap() error { return e.err }
 
 // readNewestSnapshot lists the snapshots in dir, oldest first, and reads the newest. If that
-// snapshot is damaged, it renames the file and tries the previous snapshot. It returns nil if
+// snapshot is corrupt, it renames the file and tries the previous snapshot. It returns nil if
 // there is no valid snapshot.
 func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.SnapshotID, *decodedSnapshot, error) {
 	for {
@@ -252,13 +252,13 @@ func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.S
 			return nil, nil, err
 		}
 		snap, err := readSnapshot(fsys, dir, ids[len(ids)-1])
-		damaged, ok := errors.AsType[*corruptFileError](err)
+		corrupt, ok := errors.AsType[*corruptFileError](err)
 		if !ok {
 			return ids, snap, err
 		}
 		logger.Warn("corrupt metadata snapshot renamed, older records are read instead",
-			slog.String("path", damaged.path), slog.String("renamed_to", damaged.path+damagedSuffix), slog.Any("reason", damaged.err))
-		if err := fsys.Rename(damaged.path, damaged.path+damagedSuffix); err != nil {
+			slog.String("path", corrupt.path), slog.String("renamed_to", corrupt.path+corruptSuffix), slog.Any("reason", corrupt.err))
+		if err := fsys.Rename(corrupt.path, corrupt.path+corruptSuffix); err != nil {
 			return nil, nil, err
 		}
 		if err := fsys.SyncDir(dir); err != nil {

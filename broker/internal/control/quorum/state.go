@@ -118,7 +118,7 @@ func readElectionState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 	return e, nil
 }
 
-// peekElectionState returns the fields of the quorum-state file, or zeros. readElectionState reports a damaged file.
+// peekElectionState returns the fields of the quorum-state file, or zeros. readElectionState reports a corrupt file.
 func peekElectionState(fsys vfs.FS, dir string) (stored electionStateJSON) {
 	if in, err := vfs.ReadFile(fsys, filepath.Join(dir, stateFile)); err != nil || json.Unmarshal(in, &stored) != nil {
 		return electionStateJSON{}

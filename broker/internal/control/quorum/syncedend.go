@@ -16,7 +16,7 @@ import (
 )
 
 // syncedEndFile holds the offset up to which the metadata log was synced, and the epoch of the record before
-// it. It tells damage from a crash: a crash can remove only records after this offset. The file is beside the
+// it. It tells corruption from a crash: a crash can remove only records after this offset. The file is beside the
 // log's directory, so that it survives if that directory is deleted or replaced by an older copy.
 //
 // The file is synced after the log, and before the records count. One sync cannot serve both, because a power
@@ -31,7 +31,7 @@ func encodeSyncedEnd(at kraft.EpochEndOffset) []byte {
 	return fmt.Appendf(digits, " %08x\n", crc32.ChecksumIEEE(digits))
 }
 
-// decodeSyncedEnd returns -1 for both numbers if the text is damaged. Early builds of release 0.1.0 wrote no epoch.
+// decodeSyncedEnd returns -1 for both numbers if the text is corrupt. Early builds of release 0.1.0 wrote no epoch.
 func decodeSyncedEnd(text string) kraft.EpochEndOffset {
 	at := kraft.EpochEndOffset{Epoch: -1, End: -1}
 	digits, _, _ := strings.CutLast(text, " ")
@@ -41,7 +41,7 @@ func decodeSyncedEnd(text string) kraft.EpochEndOffset {
 	return at
 }
 
-// readSyncedEnd returns the content of syncedEndFile. End is -1 if the file is missing or damaged. Epoch is -1
+// readSyncedEnd returns the content of syncedEndFile. End is -1 if the file is missing or corrupt. Epoch is -1
 // unless End is known to cover all records that the node has acknowledged. That is not so if Apache Kafka
 // has run since.
 func readSyncedEnd(fsys vfs.FS, logDir string) (kraft.EpochEndOffset, error) {
@@ -61,10 +61,10 @@ func WriteSyncedEnd(fsys vfs.FS, logDir string, end int64) error {
 	return vfs.WriteFileAtomic(fsys, syncedEndPath(logDir), encodeSyncedEnd(kraft.EpochEndOffset{Epoch: -1, End: end}))
 }
 
-// KeepSignOfDamage must come before a damaged log is opened. That cuts the damage off, and the node stores its loss only
-// afterwards. If syncedEndFile cannot show the loss meanwhile, it gets an offset that the log does not reach.
-func KeepSignOfDamage(fsys vfs.FS, logDir string, log LogScan) error {
-	if log.Damage == "" {
+// KeepSignOfCorruption must come before a corrupt log is opened. That cuts the corruption off, and the node stores its
+// loss only afterwards. If syncedEndFile cannot show the loss meanwhile, it gets an offset that the log does not reach.
+func KeepSignOfCorruption(fsys vfs.FS, logDir string, log LogScan) error {
+	if log.Corruption == "" {
 		return nil
 	}
 	if had, err := readSyncedEnd(fsys, logDir); err != nil || had.Epoch >= 0 || had.End > log.End {
@@ -131,8 +131,8 @@ func (s *syncedEnd) store(at kraft.EpochEndOffset) error {
 	return s.storeLocked(at)
 }
 
-// rewriteIfDamaged reports whether the file had another content than was written.
-func (s *syncedEnd) rewriteIfDamaged() (damaged bool, err error) {
+// rewriteIfCorrupt reports whether the file had another content than was written.
+func (s *syncedEnd) rewriteIfCorrupt() (corrupt bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if text, _ := vfs.ReadFile(s.fs, syncedEndPath(s.log.Dir())); decodeSyncedEnd(string(text)) == s.mu.at {
@@ -151,7 +151,7 @@ func (s *syncedEnd) storeLocked(at kraft.EpochEndOffset) error {
 		}
 		err = errors.Join(err, f.Close())
 	}
-	if unusable || errors.Is(err, fs.ErrNotExist) { // A damaged file may be too long.
+	if unusable || errors.Is(err, fs.ErrNotExist) { // A corrupt file may be too long.
 		err = vfs.WriteFileAtomic(s.fs, path, text)
 	}
 	if err == nil { // Otherwise a retry would take the offset for stored.

@@ -21,10 +21,10 @@ func VerifyLog(fsys vfs.FS, dir string, clean bool, visit func(b batch.Batch, in
 	case err != nil:
 		add(logstore.Unchecked, dir, err.Error())
 		return found
-	case scan.Damage != "" && len(scan.Lost) > 0:
-		add(logstore.Damaged, dir, fmt.Sprintf("%s; lost: %s", scan.Damage, strings.Join(scan.Lost, ", ")))
-	case scan.Damage != "":
-		add(logstore.Damaged, dir, scan.Damage)
+	case scan.Corruption != "" && len(scan.Lost) > 0:
+		add(logstore.Corrupt, dir, fmt.Sprintf("%s; lost: %s", scan.Corruption, strings.Join(scan.Lost, ", ")))
+	case scan.Corruption != "":
+		add(logstore.Corrupt, dir, scan.Corruption)
 	case scan.CatchingUp && scan.SyncedEnd > 0:
 		add(logstore.Note, dir, "the node had not finished copying this log from the other controllers")
 	}
@@ -37,8 +37,8 @@ func VerifyLog(fsys vfs.FS, dir string, clean bool, visit func(b batch.Batch, in
 		_, errs[snapshotFileName(id)] = readSnapshot(fsys, dir, id)
 	}
 	for _, name := range names {
-		if damaged, ok := errors.AsType[*corruptFileError](errs[name]); ok {
-			add(logstore.Faulty, damaged.path, damaged.err.Error())
+		if corrupt, ok := errors.AsType[*corruptFileError](errs[name]); ok {
+			add(logstore.Faulty, corrupt.path, corrupt.err.Error())
 		} else if errs[name] != nil {
 			add(logstore.Unchecked, filepath.Join(dir, name), errs[name].Error())
 		}

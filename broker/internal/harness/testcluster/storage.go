@@ -51,7 +51,7 @@ func (c *Cluster) prepareNodeStorage(from *Snapshot) (err error) {
 	return err
 }
 
-// DataDir returns the file system and the directory of a node's data, for a test that damages them. A crash gives the
+// DataDir returns the file system and the directory of a node's data, for a test that corrupts them. A crash gives the
 // node another file system.
 func (c *Cluster) DataDir(id int) (fs vfs.FS, dir string, _ error) {
 	err := c.lockAndUpdateNodes([]int{id}, func(nodes []*node) error {

@@ -125,8 +125,8 @@ func (m *Replicas) ScrubStatus(d *logdir.Dir) scrubstate.Status {
 		if p.NeedsRepair() {
 			s.Waiting++
 		}
-		if ranges := m.DescribeRanges(p); len(s.Damage) < scrubstate.MaxDamage {
-			s.Damage = append(s.Damage, ranges...)
+		if ranges := m.DescribeRanges(p); len(s.Corruption) < scrubstate.MaxCorruptions {
+			s.Corruption = append(s.Corruption, ranges...)
 		}
 	}
 	s.Repaired = j.repaired.Load()

@@ -19,7 +19,7 @@ import (
 type AskReplica func(ctx context.Context, p *replica.Partition, r repair.Request) repair.Response
 
 // A Repair is one attempt to make a replica's log whole. It refills the corrupt ranges from the other replicas, and
-// builds wrong indexes again. If a range is left, state/damage.go decides between a rebuild, a salvage and waiting.
+// builds wrong indexes again. If a range is left, state/corruption.go decides between a rebuild, a salvage and waiting.
 type Repair struct {
 	replicas *Replicas
 	p        *replica.Partition
@@ -52,11 +52,11 @@ func (r *Repair) Run(ctx context.Context) error {
 			r.Repaired++
 		}
 	}
-	p.ReportDamage(time.Now())
+	p.ReportCorruption(time.Now())
 	if r.Repaired > 0 {
 		r.replicas.logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.LogAttrs(slog.Int("corrupt_ranges_left", len(p.Log().CorruptRanges())))...)
 	}
-	_, isCorrupt := errors.AsType[*logstore.DamagedError](err)
+	_, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err)
 	_, isClosed := errors.AsType[*logstore.ClosedError](err)
 	if err == nil || errors.Is(err, logstore.ErrStale) || isCorrupt || isClosed {
 		return nil // The next attempt knows more.

@@ -18,7 +18,7 @@ const (
 // before it copies; see replica.MirrorLog.CheckNoForgottenOwnTxn.
 type ownTxnCheck struct {
 	hasBegun, runs bool
-	err            error // Nil or replica.ErrTxnAtDamage.
+	err            error // Nil or replica.ErrTxnAtCorruption.
 }
 
 // awaitsOwnTxnCheckLocked starts the search if it is needed, and reports whether it is running. It runs in the background, so that
@@ -45,7 +45,7 @@ func (p *partition) askForOwnTxn(ctx context.Context) {
 	err := p.log.CheckNoForgottenOwnTxn(limited)
 	<-p.router.bucketSlots
 	// An outage of the bucket must not stop the copy. `moldau mirror verify` finds such a transaction too.
-	if err != nil && !errors.Is(err, replica.ErrTxnAtDamage) {
+	if err != nil && !errors.Is(err, replica.ErrTxnAtCorruption) {
 		if ctx.Err() == nil {
 			p.f.warn.Warn(ctx, "a mirror goes on although its bucket has not told the open transactions; if the sides have changed, run moldau mirror verify",
 				p.logAttrs(slog.Any("err", err))...)

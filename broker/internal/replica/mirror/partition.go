@@ -306,9 +306,9 @@ func (p *partition) advanceStartLocked(now time.Time, allowed int64) {
 func (p *partition) noteWriteLocked(now time.Time, err error) {
 	if p.mu.isBlocked = err != nil; err != nil {
 		failed := p.mu.state.OnWriteFailed
-		if errors.Is(err, replica.ErrTxnAtDamage) {
+		if errors.Is(err, replica.ErrTxnAtCorruption) {
 			failed = p.mu.state.OnLogCorrupt
-		} else if _, isCorrupt := errors.AsType[*logstore.DamagedError](err); isCorrupt { // The local log's last batch is corrupt.
+		} else if _, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err); isCorrupt { // The local log's last batch is corrupt.
 			failed = p.mu.state.OnLogCorrupt
 			err = fmt.Errorf("%w; unless a repair or a salvage follows, run: moldau mirror recopy %s %s", err, p.log.Link.Source, p.log.Partition.Topic())
 		}

@@ -71,7 +71,7 @@ func Batches(p *replica.Partition, q BatchRequest) (logstore.BatchSpan, []BatchI
 			return false
 		}
 		b := BatchInfo{Base: h.BaseOffset(), End: h.NextOffset(), Position: size, SizeBytes: h.Size(), txnProducerID: batch.NoProducerID}
-		// The caller passes over a filler, so no client would notice a damaged one.
+		// The caller passes over a filler, so no client would notice a corrupt one.
 		b.IsFiller = h.IsFiller() && h.Size() == batch.HeaderLen && h[:batch.HeaderLen].CheckCRC() == nil
 		if h.IsTransactional() && !h.IsControl() {
 			b.txnProducerID = h.ProducerID()

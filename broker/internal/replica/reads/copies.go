@@ -55,7 +55,7 @@ func endOfBatches(p *replica.Partition, from, to int64) (int64, error) {
 	return from, nil
 }
 
-// checkEpochsAreKnown returns a *logstore.DamagedError if only a damaged batch could tell whether a follower's log has diverged.
+// checkEpochsAreKnown returns a *logstore.CorruptRangeError if only a corrupt batch could tell whether a follower's log has diverged.
 // repair/epochs.go has the reasons. byEpochs is the result of state.CheckLogDivergence.
 func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, byEpochs *state.EpochEndOffset) error {
 	// A second crash makes the log forget a corrupt range, but not the epochs that it has guessed for it.
@@ -64,7 +64,7 @@ func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, by
 		if isCorrected, err := p.Log().CorrectEpochsAt(byEpochs.End); err != nil {
 			return err
 		} else if isCorrected {
-			return &logstore.DamagedError{Dir: p.Log().Dir(), From: byEpochs.End, To: byEpochs.End + 1} // The follower asks again.
+			return &logstore.CorruptRangeError{Dir: p.Log().Dir(), From: byEpochs.End, To: byEpochs.End + 1} // The follower asks again.
 		}
 	} else if !p.Condition().IsCorrupt {
 		return nil
@@ -78,7 +78,7 @@ func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, by
 			break
 		}
 		if repair.MayHideEndOfEpoch(p.Log(), ranges[i:], p.Log().EndOffset(), lastEpoch) {
-			return &logstore.DamagedError{Dir: p.Log().Dir(), From: h.From, To: h.To}
+			return &logstore.CorruptRangeError{Dir: p.Log().Dir(), From: h.From, To: h.To}
 		}
 	}
 	return nil

@@ -121,7 +121,7 @@ type Backlog struct {
 // high watermark and expand the ISR.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerEpochError, *FollowerBehindError, *logstore.DamagedError, logdir.ErrStalled,
+// *StaleBrokerEpochError, *FollowerBehindError, *logstore.CorruptRangeError, logdir.ErrStalled,
 // *MovedToBucketError, *remote.UnavailableError, and *OffsetError if the offset is below the log start or above the log end.
 //
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.

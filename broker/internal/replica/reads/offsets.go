@@ -92,8 +92,8 @@ func ListOffset(p *replica.Partition, timestampMs int64, o ListOffsetOptions) (L
 		f, has, e := p.Tiered().OffsetByTime(timestampMs)
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	}
-	if _, isCorrupt := errors.AsType[*logstore.DamagedError](err); isCorrupt {
-		p.ReportDamage(time.Now())
+	if _, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err); isCorrupt {
+		p.ReportCorruption(time.Now())
 	}
 	if err = cmp.Or(err, p.CheckNotCorrupt()); err != nil {
 		return notFound, p.HandleLogError(err)

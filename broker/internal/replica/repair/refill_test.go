@@ -135,7 +135,7 @@ func (r testReplica) respond(q Request) Response {
 	v := r.View()
 	defer v.Release()
 	span, err := v.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: 300, MinOne: true, Check: true})
-	if _, isCorrupt := errors.AsType[*logstore.DamagedError](err); isCorrupt {
+	if _, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err); isCorrupt {
 		return Response{Status: Corrupt}
 	}
 	defer span.Release()
@@ -237,10 +237,10 @@ func TestReplicasRepairEachOther(t *testing.T) {
 			}
 			for i, r := range all {
 				result := r.repairFrom(all[(i+1)%3], all[(i+2)%3])
-				if outcomes[[2]bool{compact, r.Damage() == nil}]++; r.Damage() != nil && (!compact || len(result.Different) == 0) {
-					t.Fatalf("seed %d, replica %d: %v after %+v", seed, i, r.Damage(), result)
+				if outcomes[[2]bool{compact, r.Corruption() == nil}]++; r.Corruption() != nil && (!compact || len(result.Different) == 0) {
+					t.Fatalf("seed %d, replica %d: %v after %+v", seed, i, r.Corruption(), result)
 				}
-				if r.Damage() == nil && !maps.Equal(r.table(), want) {
+				if r.Corruption() == nil && !maps.Equal(r.table(), want) {
 					t.Fatalf("seed %d, replica %d has\n%v, want\n%v", seed, i, r.table(), want)
 				}
 			}
@@ -293,7 +293,7 @@ func TestSources(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			all := newReplicas(t, 3, false)
 			got := harmed(all[0], Range{3, 9}).repairFrom(c.others(all[1], all[2])...)
-			if diff := cmp.Diff(c.want, got); diff != "" || (all[0].Damage() == nil) != (got.Filled == 6) {
+			if diff := cmp.Diff(c.want, got); diff != "" || (all[0].Corruption() == nil) != (got.Filled == 6) {
 				t.Errorf("the corrupt ranges are %v: %s", all[0].CorruptRanges(), diff)
 			}
 		})
@@ -318,7 +318,7 @@ func TestStaleReplicaRevivesNothing(t *testing.T) {
 			time.Sleep(2 * time.Minute)
 		}
 		own.harm(Range{1, 2})
-		if got := own.repairFrom(stale, testReplica{}); own.Damage() == nil || got.Filled > 0 {
+		if got := own.repairFrom(stale, testReplica{}); own.Corruption() == nil || got.Filled > 0 {
 			t.Errorf("the repair has ended with %+v", got)
 		}
 	})

@@ -27,7 +27,7 @@ func (collector) Describe(to chan<- *prometheus.Desc) {
 }
 
 func (c collector) Collect(to chan<- prometheus.Metric) {
-	var ranges []scrubstate.Damage
+	var ranges []scrubstate.Corruption
 	for p := range c.salvager.replicas.Partitions() {
 		ranges = append(ranges, c.salvager.DescribeRanges(p)...)
 	}

@@ -83,7 +83,7 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, r
 	if p.Tiered().AwaitsManifest() { // The bucket may have the records.
 		return nil
 	}
-	if err := p.Log().DropUploadedDamage(time.Now()); err != nil {
+	if err := p.Log().DropUploadedCorruption(time.Now()); err != nil {
 		return err
 	}
 	isAutomatic := s.replicas.IsOnlyBroker() && len(p.LeaderAndISR().Replicas) == 1
@@ -126,12 +126,12 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, r
 
 // AcceptLosses lets the leaders give up the given ranges of DescribeRanges. It ignores a partition that has other corrupt
 // ranges by now.
-func (s *Salvager) AcceptLosses(accepted []scrubstate.Damage) {
+func (s *Salvager) AcceptLosses(accepted []scrubstate.Corruption) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, o := range s.mu.offers {
 		isLeftOut := func(h logstore.CorruptRange) bool {
-			return !slices.ContainsFunc(accepted, func(d scrubstate.Damage) bool {
+			return !slices.ContainsFunc(accepted, func(d scrubstate.Corruption) bool {
 				return d.Topic == p.Topic() && d.Partition == p.Index() && d.First <= h.From && h.To-1 <= d.Last
 			})
 		}
@@ -205,14 +205,14 @@ func (s *Salvager) install(p *replica.Partition, o offer, job *logstore.Salvage)
 const maxListedRanges = 10
 
 // DescribeRanges returns the corrupt and the lost ranges of a replica.
-func (s *Salvager) DescribeRanges(p *replica.Partition) (list []scrubstate.Damage) {
+func (s *Salvager) DescribeRanges(p *replica.Partition) (list []scrubstate.Corruption) {
 	ranges := p.Log().CorruptRanges()
 	if len(ranges) > maxListedRanges {
 		ranges[maxListedRanges-1].To = ranges[len(ranges)-1].To
 		ranges = ranges[:maxListedRanges]
 	}
 	for _, h := range ranges {
-		d := scrubstate.Damage{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1}
+		d := scrubstate.Corruption{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1}
 		if o, ok := s.offerOf(p); ok {
 			d.Salvage = &scrubstate.Salvage{
 				Unanswered: o.replicas.Silent, Different: o.replicas.Different, DeleteBefore: o.deleteBefore, IsAccepted: o.isAccepted,
@@ -221,7 +221,7 @@ func (s *Salvager) DescribeRanges(p *replica.Partition) (list []scrubstate.Damag
 		list = append(list, d)
 	}
 	for _, h := range s.replicas.LostSinceStartup(p) {
-		list = append(list, scrubstate.Damage{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1, Lost: true})
+		list = append(list, scrubstate.Corruption{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1, Lost: true})
 	}
 	return list
 }

@@ -63,7 +63,7 @@ func New(replicas *replica.Manager, dir *logdir.Dir, o Options, logger *slog.Log
 // Segment checks the segment with the given offset, and tells the replica what it has found. See logstore.Log.Scrub.
 func Segment(p *replica.Partition, offset int64, pace func(bytes int) error) (next int64, err error) {
 	next, err = p.Log().Scrub(offset, logstore.ScrubOptions{Pace: pace})
-	p.ReportDamage(time.Now())
+	p.ReportCorruption(time.Now())
 	p.RequestRepair()
 	return next, err
 }

@@ -12,7 +12,7 @@ import (
 //	fault           begins with                          ends with
 //	maybe short     LogOpened                            a place in the ISR, or the leadership
 //	lacks records   RecordsLost, a lost directory        a complete copy, or an operator (directory.go)
-//	corrupt         DamageChanged                        a refill, a rebuild or a salvage (damage.go)
+//	corrupt         CorruptionChanged                        a refill, a rebuild or a salvage (corruption.go)
 //	rebuilding      one of the RebuildReasons            a complete copy, or the leadership (rebuild.go)
 //
 // A replica that is elected while it may be short leads after a loss. The state that other logs have about the

@@ -20,7 +20,7 @@ func TestConditionTransitions(t *testing.T) {
 	forced.Unclean = true
 	fetch := FetchRequest{Leader: 2, CurrentEpoch: 1, LastEpoch: -1}
 	caughtUp := FetchResponseReceived{Request: fetch}
-	corrupt, short := DamageChanged{Damaged: true}, LogOpened{MayBeShort: true, IsOnlyUnverified: true}
+	corrupt, short := CorruptionChanged{IsCorrupt: true}, LogOpened{MayBeShort: true, IsOnlyUnverified: true}
 	notRefilled := RepairAttempted{LeaderEpoch: 1, Replicas: both}
 	loss := &Loss{End: 7, Epoch: 2}
 
@@ -65,9 +65,9 @@ func TestConditionTransitions(t *testing.T) {
 		"an only replica with nothing waits":  {events: []Event{RecordsLost{All: true}, role(-1, 1, alone, DirLost)}, want: Condition{loss: lacking, isGone: true}},
 
 		"a corrupt range is found":          {events: []Event{follows, corrupt}, want: Condition{IsCorrupt: true}},
-		"a corrupt range is refilled":       {events: []Event{follows, corrupt, DamageChanged{}}},
+		"a corrupt range is refilled":       {events: []Event{follows, corrupt, CorruptionChanged{}}},
 		"a follower cannot refill it":       {events: []Event{follows, corrupt, notRefilled}, want: Condition{IsCorrupt: true, Rebuild: Unrepairable}},
-		"the range goes before the rebuild": {events: []Event{follows, corrupt, notRefilled, DamageChanged{}}},
+		"the range goes before the rebuild": {events: []Event{follows, corrupt, notRefilled, CorruptionChanged{}}},
 		"a rebuilding follower is elected":  {events: []Event{follows, corrupt, notRefilled, leads}, want: Condition{IsCorrupt: true}},
 		"a log is unverified":               {events: []Event{LogUnverified{}, follows}, want: Condition{IsUnverified: true, Rebuild: Unverified, loss: lacking}},
 		"an unverified log is elected":      {events: []Event{LogUnverified{}, follows, leads}, want: Condition{loss: lacking}},

@@ -17,7 +17,7 @@
 //
 // Start reading at event.go (inputs and outputs), then leader.go (the high watermark), isr.go (the
 // in-sync replicas), follower.go (fetching and truncation), condition.go (what may be wrong with a log), directory.go (a
-// replica that has lost records), damage.go (a corrupt replica) and rebuild.go (a follower that copies its log again).
+// replica that has lost records), corruption.go (a corrupt replica) and rebuild.go (a follower that copies its log again).
 //
 // Other packages handle the log (logstore), locking and waiting (replica), requests between brokers
 // (replication) and leader elections (controller).

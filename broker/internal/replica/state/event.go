@@ -71,8 +71,8 @@ type RecordsLost struct {
 	All bool
 }
 
-// DamageChanged reports whether the log has a corrupt range that is not skipped. See damage.go.
-type DamageChanged struct{ Damaged bool }
+// CorruptionChanged reports whether the log has a corrupt range that is not skipped. See corruption.go.
+type CorruptionChanged struct{ IsCorrupt bool }
 
 // LeaderLogAppended reports the leader's new log end after an append.
 type LeaderLogAppended struct{ End int64 }
@@ -227,7 +227,7 @@ func (ConfigChanged) isEvent()                  {}
 func (LeaderLogAppended) isEvent()              {}
 func (LeaderLogRestarted) isEvent()             {}
 func (RecordsLost) isEvent()                    {}
-func (DamageChanged) isEvent()                  {}
+func (CorruptionChanged) isEvent()              {}
 func (RepairAttempted) isEvent()                {}
 func (LogFlushed) isEvent()                     {}
 func (LogStartAdvanced) isEvent()               {}

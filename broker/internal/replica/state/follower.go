@@ -30,7 +30,7 @@ type followerFetchState struct {
 	// sameCuts counts consecutive truncations to the same offset, lastCut. It stops at maxSameCuts.
 	sameCuts int32
 	lastCut  int64
-	// compare lets a damaged or rebuilding follower fetch once, to learn where it must truncate. It appends nothing.
+	// compare lets a corrupt or rebuilding follower fetch once, to learn where it must truncate. It appends nothing.
 	compare bool
 	// isPrefix is true once the leader has told a rebuilding follower that its old log has not diverged.
 	isPrefix bool

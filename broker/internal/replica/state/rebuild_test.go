@@ -158,7 +158,7 @@ func TestLogWithoutASecondCopyIsDroppedOnlyIfThatIsSafe(t *testing.T) {
 	} {
 		s := newTestFollower(t, compact.Horizon{})
 		s.follow(2, 2, c.isr...)
-		s.Step(epoch0, DamageChanged{Damaged: true})
+		s.Step(epoch0, CorruptionChanged{IsCorrupt: true})
 		failed := RepairAttempted{repair.Result{Different: []int32{2}}, 2, []int32{1, 2, 3}, OffsetRange{4, 5}}
 		if s.Step(epoch0, failed); !s.IsInSyncByMetadata() { // After an unclean election, the leader must first confirm the log.
 			s.fetchFrom(compact.Horizon{})

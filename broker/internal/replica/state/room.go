@@ -5,7 +5,7 @@ import "slices"
 // This file decides what a replica does when its disk is full.
 //
 // A full leader refuses producers, and a full follower would delay them until it has lagged out of the ISR.
-// So such a replica steps aside as a damaged one does: it reports its directory as lost. Disks often fill
+// So such a replica steps aside as a corrupt one does: it reports its directory as lost. Disks often fill
 // together, and a replica that has stepped aside cannot be elected. So it stays if the ISR would become too
 // small, and producers then get the error of the full disk.
 

@@ -65,7 +65,7 @@ type simulation struct {
 	*cluster
 	asks    []fetchRequestMsg
 	answers []fetchResponseMsg
-	damaged int32              // The broker that lost records and has not rejoined the ISR, or 0.
+	corrupt int32              // The broker that lost records and has not rejoined the ISR, or 0.
 	exposed map[int64]record   // Records that were ever below a high watermark.
 	top     map[[2]int32]int64 // High watermark by broker epoch and leader epoch.
 	starts  map[int32]int64
@@ -130,8 +130,8 @@ func (s *simulation) runOp(o op) error {
 		if s.answerISRProposal(m) == Accepted {
 			s.sometime[map[bool]string{true: "expand", false: "shrink"}[len(s.part.ISR) > before]]++
 		}
-		if slices.Contains(s.part.ISR, s.damaged) {
-			s.damaged = 0
+		if slices.Contains(s.part.ISR, s.corrupt) {
+			s.corrupt = 0
 		}
 	case o.Kind == opForgetISR && m.proposal != nil:
 		id := m.proposal.ID
@@ -194,12 +194,12 @@ func (s *simulation) losePower(m *testBroker, lose int) {
 	others := slices.ContainsFunc(s.part.ISR, func(id int32) bool {
 		return id != m.id && s.brokerByID(id).state != nil
 	})
-	if s.damaged != 0 || !others {
+	if s.corrupt != 0 || !others {
 		return
 	}
 	s.crashBroker(m, lose)
 	s.fence(m)
-	s.damaged = m.id
+	s.corrupt = m.id
 	s.sometime["power loss"]++
 }
 

@@ -108,9 +108,9 @@ type ReplicaStateMachine struct {
 	role           Role
 	// stale is the reason why compaction forces this follower to copy the whole log again, or NoRebuild.
 	stale RebuildReason
-	// sharesDamage is true if the last repair has shown that neither the leader nor, for a leader, any in-sync replica
+	// sharesCorruption is true if the last repair has shown that neither the leader nor, for a leader, any in-sync replica
 	// can read the corrupt ranges.
-	sharesDamage bool
+	sharesCorruption bool
 	// hasAskedForElection is true once the leader of the epoch askedInEpoch has stepped aside without a substitute.
 	hasAskedForElection bool
 	askedInEpoch        int32
@@ -163,8 +163,8 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		eff := s.updateWatermarks(now)
 		eff.Flush = s.needsFlush()
 		return eff
-	case DamageChanged:
-		return s.onDamageChanged(ev)
+	case CorruptionChanged:
+		return s.onCorruptionChanged(ev)
 	case RoomChanged:
 		s.cond.IsDiskFull = ev.Full
 		return newEmptyEffects()

@@ -44,15 +44,15 @@ type StallReason string
 
 // The reasons of a stall.
 const (
-	StallStore       StallReason = "store"       // A call fails, or an object is missing or damaged.
+	StallStore       StallReason = "store"       // A call fails, or an object is missing or corrupt.
 	StallMissing     StallReason = "missing"     // The bucket's manifest lacks records that have left this disk, or the leader has another bucket.
 	StallFenced      StallReason = "fenced"      // A newer leader or a restored cluster has the partition.
-	StallDamage      StallReason = "damage"      // The segment on this disk is damaged.
+	StallCorruption  StallReason = "damage"      // The segment on this disk is corrupt.
 	StallTransaction StallReason = "transaction" // An open transaction keeps the last stable offset in a closed segment.
 )
 
 // StallReasons lists all reasons.
-var StallReasons = []StallReason{StallStore, StallMissing, StallFenced, StallDamage, StallTransaction}
+var StallReasons = []StallReason{StallStore, StallMissing, StallFenced, StallCorruption, StallTransaction}
 
 // Status returns the status as of the last NextTask.
 func (p *Partition) Status() Status {
@@ -241,8 +241,8 @@ func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logs
 		s.Stall = StallMissing
 	case isErrorOfType[*manifest.FencedError](s.Err):
 		s.Stall = StallFenced
-	case isErrorOfType[*logstore.DamagedError](s.Err), isErrorOfType[*logstore.StorageError](s.Err):
-		s.Stall = StallDamage
+	case isErrorOfType[*logstore.CorruptRangeError](s.Err), isErrorOfType[*logstore.StorageError](s.Err):
+		s.Stall = StallCorruption
 	case s.Err != nil:
 		s.Stall = StallStore
 	case s.LagSegments > 0 && p.log.LastStableOffset() < min(backlog.Closed, p.log.HighWatermark()):

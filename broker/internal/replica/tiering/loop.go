@@ -57,7 +57,7 @@ func (l *loop) visit(ctx context.Context, now time.Time, partitions iter.Seq[*Pa
 	}
 	stalled := map[StallReason][]error{}
 	for p := range partitions {
-		p.DropUploadedDamage(now)
+		p.DropUploadedCorruption(now)
 		if task := p.NextTask(now); task != nil {
 			l.work.Go(func() { l.runTasks(ctx, task) })
 		}

@@ -41,10 +41,10 @@ type Replica interface {
 	ExpireRecords(now time.Time, epoch int32, start int64)
 	// BeginAt passes start.Event to the replication state of a follower, and calls start.ResetLog if that agrees.
 	BeginAt(now time.Time, start *Start)
-	// OnTaskEnded takes the error of a Task, or nil. An upload may have found damage on the disk.
+	// OnTaskEnded takes the error of a Task, or nil. An upload may have found corruption on the disk.
 	OnTaskEnded(now time.Time, err error)
-	// OnDamageDropped says that damaged segments have left the disk.
-	OnDamageDropped(now time.Time)
+	// OnCorruptionDropped says that corrupt segments have left the disk.
+	OnCorruptionDropped(now time.Time)
 }
 
 // Partition is the part of a replica that tiered storage needs. Any goroutine may use it.
@@ -132,20 +132,20 @@ func (p *Partition) AwaitsManifest() bool {
 	if p.service == nil || !p.replica.LogConfig().Tiered || v.Role != state.Leader && len(v.Replicas) > 1 || p.service.opt.ReadOnly() {
 		return false
 	}
-	if corrupt := p.log.Damage(); corrupt == nil || corrupt.From >= p.log.ActiveBaseOffset() {
+	if corrupt := p.log.Corruption(); corrupt == nil || corrupt.From >= p.log.ActiveBaseOffset() {
 		return false
 	}
 	epoch := p.bucket().knownIn.Load()
 	return epoch == nil || *epoch != v.LeaderEpoch
 }
 
-// DropUploadedDamage mends a tiered log whose corrupt ranges are in uploaded segments. Service.Run calls it each second.
-func (p *Partition) DropUploadedDamage(now time.Time) {
+// DropUploadedCorruption mends a tiered log whose corrupt ranges are in uploaded segments. Service.Run calls it each second.
+func (p *Partition) DropUploadedCorruption(now time.Time) {
 	if p.log.UploadedEnd() == 0 || p.replica.IsStalled() {
 		return
 	}
-	if local := p.log.LocalStartOffset(); p.log.DropUploadedDamage(now) == nil && p.log.LocalStartOffset() > local { // Retention reports errors.
-		p.replica.OnDamageDropped(now)
+	if local := p.log.LocalStartOffset(); p.log.DropUploadedCorruption(now) == nil && p.log.LocalStartOffset() > local { // Retention reports errors.
+		p.replica.OnCorruptionDropped(now)
 	}
 }
 

@@ -144,7 +144,7 @@ func (p *Partition) UploadedOffset(which int64) (offset int64, err error) {
 }
 
 // CheckBucket returns nil if the bucket has objects for all records that have left the disk, or that may leave it because
-// they were uploaded, and if no reader has found them damaged. Unlike the reads, it waits for the store.
+// they were uploaded, and if no reader has found them corrupt. Unlike the reads, it waits for the store.
 func (p *Partition) CheckBucket(ctx context.Context) error {
 	for {
 		start, end := p.log.StartOffsets()
@@ -158,7 +158,7 @@ func (p *Partition) CheckBucket(ctx context.Context) error {
 		if b == nil {
 			return errNoStore
 		}
-		if err := cmp.Or(b.reader.CheckComplete(ctx, start, end), b.reader.CheckMetDamage(ctx, start)); err == nil || p.log.StartOffset() == start {
+		if err := cmp.Or(b.reader.CheckComplete(ctx, start, end), b.reader.CheckMetCorruption(ctx, start)); err == nil || p.log.StartOffset() == start {
 			return err
 		}
 	}

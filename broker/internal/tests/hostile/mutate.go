@@ -15,7 +15,7 @@ import (
 func MutateRequest(rng *rand.Rand, f, other EncodedRequest) (body []byte, how string) {
 	m := mutations[rng.IntN(len(mutations))]
 	body = m.do(rng, f, other)
-	if rng.IntN(6) == 0 { // Damage it a second time.
+	if rng.IntN(6) == 0 { // Corrupt it a second time.
 		second := mutations[rng.IntN(len(mutations))]
 		g := f
 		g.Body = body

@@ -22,7 +22,7 @@ import (
 )
 
 // The simulation has sound disks, and one client at a time. Here producers write all the time, the sides change under them,
-// and one node of each cluster has a disk that damages the topic and the logs of the coordinators. Two sound replicas
+// and one node of each cluster has a disk that corrupts the topic and the logs of the coordinators. Two sound replicas
 // always have each record, so the check allows no loss and no recopy.
 
 // drawing is one run.
@@ -128,7 +128,7 @@ func (d *drawing) corrupt(c *cluster) {
 
 func (d *drawing) corruptLog(c *cluster, name string) {
 	n := c.nodes[d.badNode[c]-1]
-	what, err := drawn.Damage(d.rng, n.disk, "/data/"+name, n.broker == nil)
+	what, err := drawn.CorruptFile(d.rng, n.disk, "/data/"+name, n.broker == nil)
 	if d.must(err); what != "" {
 		d.note("damage", n.host, what)
 	}
@@ -170,13 +170,13 @@ func (d *drawing) takeOverWith(command mirrorstate.Command) {
 	}
 }
 
-// scrub requires that all damage of the bad nodes is repaired.
+// scrub requires that all corruption of the bad nodes is repaired.
 func (d *drawing) scrub() {
 	for _, c := range []*cluster{d.source, d.target} {
 		request := scrubstate.Request{Start: true, BytesPerSecond: -1}
 		d.expectSoon("repair", func() error {
 			s := c.cl.Scrub(d.ctx(), []int32{int32(d.badNode[c])}, request)[0].Scrub
-			if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < s.Replicas || s.Unread+s.Waiting+len(s.Damage) > 0 {
+			if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < s.Replicas || s.Unread+s.Waiting+len(s.Corruption) > 0 {
 				return fmt.Errorf("the scrub in %s is at %+v", c.name, s)
 			}
 			return nil

@@ -326,7 +326,7 @@ func TestConflictOutlivesRestart(t *testing.T) {
 		time.Sleep(time.Second)
 		for id := 1; id <= 3; id++ {
 			n.stopNode(id)
-			damageMetadataFiles(t, n.disks[id], "deleted", "*.log")
+			corruptMetadataFiles(t, n.disks[id], "deleted", "*.log")
 			mustSucceed(t, n.disks[id].Remove(syncedEndPath)) // With this file, they would not begin a new log.
 		}
 		n.launchThreeNodes("controller")

@@ -152,12 +152,12 @@ func (s *requestFuzzer) run(n int) {
 		s.send(frame)
 		for range min(n, 1+s.rng.IntN(12)) {
 			n--
-			damaged := frame
-			damaged.Body, s.current = hostile.MutateRequest(s.rng, frame, s.last)
+			corrupt := frame
+			corrupt.Body, s.current = hostile.MutateRequest(s.rng, frame, s.last)
 			if s.rng.IntN(20) == 0 { // Send the body with a random version number.
-				damaged.Version = key.MinVersion + int16(s.rng.IntN(int(key.MaxVersion-key.MinVersion)+1))
+				corrupt.Version = key.MinVersion + int16(s.rng.IntN(int(key.MaxVersion-key.MinVersion)+1))
 			}
-			s.send(damaged)
+			s.send(corrupt)
 		}
 		s.last = frame
 	}

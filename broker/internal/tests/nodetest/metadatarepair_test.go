@@ -68,8 +68,8 @@ func (n *testCluster) restartAll(whileDown func(id int)) {
 	}
 }
 
-// TestAllVotersAreDamagedInDifferentPlaces leaves no voter that could be elected before it has asked the others.
-func TestAllVotersAreDamagedInDifferentPlaces(t *testing.T) {
+// TestAllVotersAreCorruptInDifferentPlaces leaves no voter that could be elected before it has asked the others.
+func TestAllVotersAreCorruptInDifferentPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startWithThreeTopics(t)
 		n.restartAll(func(id int) { flipTextInPlace(t, n.disks[id], ".log", fmt.Sprint("topic-", id)) })
@@ -106,8 +106,8 @@ func TestRecordThatNoVoterHas(t *testing.T) {
 	})
 }
 
-// TestSnapshotComesFromADamagedVoter takes from two voters the only snapshot, and from the third a later record.
-func TestSnapshotComesFromADamagedVoter(t *testing.T) {
+// TestSnapshotComesFromACorruptVoter takes from two voters the only snapshot, and from the third a later record.
+func TestSnapshotComesFromACorruptVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.extra["metadata.log.max.snapshot.interval.ms"], n.extra["metadata.max.retention.bytes"] = "30000", "1"
@@ -171,7 +171,7 @@ func TestTailIsCutAfterPowerFailure(t *testing.T) {
 	})
 }
 
-// TestScrubRepairsTheOnlyVoter damages each kind of file while the node runs. The next start must find no damage.
+// TestScrubRepairsTheOnlyVoter corrupts each kind of file while the node runs. The next start must find no corruption.
 func TestScrubRepairsTheOnlyVoter(t *testing.T) {
 	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -180,9 +180,9 @@ func TestScrubRepairsTheOnlyVoter(t *testing.T) {
 		for i, harm := range []func(){
 			func() { flipTextInPlace(t, disk, ".log", "topic-0") },
 			func() { flipTextInPlace(t, disk, ".checkpoint", "topic-0") },
-			func() { damageMetadataFiles(t, disk, "deleted", "*.checkpoint") },
-			func() { damageMetadataFiles(t, disk, "deleted", "*.log") },
-			func() { damageMetadataFiles(t, disk, "garbage", "quorum-state") },
+			func() { corruptMetadataFiles(t, disk, "deleted", "*.checkpoint") },
+			func() { corruptMetadataFiles(t, disk, "deleted", "*.log") },
+			func() { corruptMetadataFiles(t, disk, "garbage", "quorum-state") },
 		} {
 			w.addRecords(fmt.Sprint("topic-", i), 0, 1)
 			harm()
@@ -202,8 +202,8 @@ func TestScrubRepairsTheOnlyVoter(t *testing.T) {
 	})
 }
 
-// TestLeaderFindsDamageWhenItSends damages the same record on all voters. A new broker then asks for it.
-func TestLeaderFindsDamageWhenItSends(t *testing.T) {
+// TestLeaderFindsCorruptionWhenItSends corrupts the same record on all voters. A new broker then asks for it.
+func TestLeaderFindsCorruptionWhenItSends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startWithThreeTopics(t)
 		leader := n.quorumLeader(1)
@@ -248,9 +248,9 @@ func (f rottingFile) WriteAt(p []byte, at int64) (int, error) {
 	return f.File.WriteAt(p, at)
 }
 
-// TestRecordIsDamagedBeforeItIsApplied lets the disk of each node in turn, also of the leader and of a broker
+// TestRecordIsCorruptBeforeItIsApplied lets the disk of each node in turn, also of the leader and of a broker
 // without a vote, write a wrong bit. Memory has no copy of that record.
-func TestRecordIsDamagedBeforeItIsApplied(t *testing.T) {
+func TestRecordIsCorruptBeforeItIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.faults = map[int]vfs.FS{}

@@ -166,7 +166,7 @@ func batchWith(segment []byte, text string) batch.Batch {
 	return b
 }
 
-// TestRepairMetadata damages the metadata log of a single node. The start must be refused, and the
+// TestRepairMetadata corrupts the metadata log of a single node. The start must be refused, and the
 // repair must bring back all topics and every user whose record is readable.
 func TestRepairMetadata(t *testing.T) {
 	slow.Test(t)
@@ -275,8 +275,8 @@ func TestRepairLeavesNoSettingThatDeletes(t *testing.T) {
 	})
 }
 
-// TestUnsyncedEndIsNoDamage appends what a power failure can leave after the synced end of the log.
-func TestUnsyncedEndIsNoDamage(t *testing.T) {
+// TestUnsyncedEndIsNoCorruption appends what a power failure can leave after the synced end of the log.
+func TestUnsyncedEndIsNoCorruption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fillNode(t)
 		for _, tail := range []func(last batch.Batch) []byte{
@@ -354,9 +354,9 @@ func (f hookedFS) SyncDir(name string) error {
 	return f.step(func() error { return f.FS.SyncDir(name) })
 }
 
-// TestCrashIsNoDamage crashes a single node at each change of a directory, while the node formats,
+// TestCrashIsNoCorruption crashes a single node at each change of a directory, while the node formats,
 // rolls its metadata log, takes snapshots and deletes old segments. No start may be refused.
-func TestCrashIsNoDamage(t *testing.T) {
+func TestCrashIsNoCorruption(t *testing.T) {
 	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		settings := map[string]string{"metadata.log.max.record.bytes.between.snapshots": "1", "metadata.max.retention.bytes": "1", "metadata.log.segment.ms": "1000"}
@@ -403,7 +403,7 @@ func TestRepairRefusals(t *testing.T) {
 			t.Errorf("on a running node: %v", err)
 		}
 		n.stopNode(1)
-		damageMetadataFiles(t, n.disks[1], "garbage", "*.log")
+		corruptMetadataFiles(t, n.disks[1], "garbage", "*.log")
 		if _, err := repairMetadata(n.disks[1], true); !strings.Contains(fmt.Sprint(err), "not the only voter") {
 			t.Errorf("on a node of a cluster: %v", err)
 		}
@@ -432,7 +432,7 @@ func TestKilledStartRemembersLostMetadata(t *testing.T) {
 			switch scan, err := quorum.ScanLog(left, metadataPath, unclean == nil, func(batch.Batch, bool) {}); {
 			case scan.CatchingUp:
 				remembered.Add(1)
-			case err != nil || scan.Damage == "":
+			case err != nil || scan.Corruption == "":
 				forgotten.Add(1)
 			}
 		})

@@ -322,9 +322,9 @@ func TestDirectoryOfAnother(t *testing.T) {
 	})
 }
 
-// TestDamagedMetaProperties checks that the broker names the file if it has no node id, and that it
+// TestCorruptMetaProperties checks that the broker names the file if it has no node id, and that it
 // starts after the user has done what the error says.
-func TestDamagedMetaProperties(t *testing.T) {
+func TestCorruptMetaProperties(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		startBroker(t, disk, nil).shutdown()

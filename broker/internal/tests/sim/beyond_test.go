@@ -134,7 +134,7 @@ func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate
 	if !w.history.hasLoss {
 		l.salvaged = log.CorruptRanges()
 	}
-	w.endHistory(k, log.Damage().From)
+	w.endHistory(k, log.Corruption().From)
 }
 
 // salvagedBatches returns the committed records that the node has in the ranges which a leader has given up.
@@ -244,7 +244,7 @@ func (p *process) salvage(k partitionIndex) {
 	if r == nil {
 		return
 	}
-	offered := slices.DeleteFunc(p.replicas.ScrubStatus(r.Dir()).Damage, func(d scrubstate.Damage) bool {
+	offered := slices.DeleteFunc(p.replicas.ScrubStatus(r.Dir()).Corruption, func(d scrubstate.Corruption) bool {
 		return d.Topic != parts[k] || d.Salvage == nil || len(d.Salvage.Unanswered) > 0
 	})
 	switch {

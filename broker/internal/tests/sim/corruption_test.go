@@ -338,7 +338,7 @@ func (p *process) readLocalRecords(k partitionIndex) {
 		res := readReplica(r, reads.Request{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 12, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
 		})
-		if gap, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
+		if gap, ok := errors.AsType[*logstore.CorruptRangeError](res.err); ok {
 			p.w.onReadRefused(p, gap)
 		}
 		last, offset = offset, p.w.checkRead(k, offset, replica.Committed, res)
@@ -346,7 +346,7 @@ func (p *process) readLocalRecords(k partitionIndex) {
 }
 
 // onReadRefused checks that a fault explains the corruption.
-func (w *simulation) onReadRefused(p *process, gap *logstore.DamagedError) {
+func (w *simulation) onReadRefused(p *process, gap *logstore.CorruptRangeError) {
 	w.countCoverage(readRefused)
 	if !p.isCorrupted() && !w.history.hasLoss {
 		failInvariant("no failure", "no file of node %d is corrupted, but %v", p.id, gap)

@@ -282,7 +282,7 @@ func readRestoredSnapshot(disk vfs.FS) (s metadataSnapshot) {
 		s.batches = append(s.batches, slices.Clone(b))
 	})
 	must(err)
-	if scan.Damage != "" || !scan.HasSnapshot {
+	if scan.Corruption != "" || !scan.HasSnapshot {
 		failInvariant("sound files", "the restored metadata log: %+v", scan)
 	}
 	s.SnapshotID = kraft.SnapshotID{End: scan.End, Epoch: scan.Epoch}

@@ -106,7 +106,7 @@ var faults = []injectedBug{
 	}},
 	{"a damaged replica counts as one that has lost its end, and may not be elected", []sourceEdit{
 		{controllerDir + "isr.go", "if !stepsAside {", "if FAULT || !stepsAside {"},
-		{controllerDir + "logorder.go", "logs = slices.Clone(logs)", "CODE; if rest := slices.DeleteFunc(slices.Clone(logs), func(l reportedLog) bool { return l.Damaged }); FAULT && len(rest) > 0 { logs = rest }"},
+		{controllerDir + "logorder.go", "logs = slices.Clone(logs)", "CODE; if rest := slices.DeleteFunc(slices.Clone(logs), func(l reportedLog) bool { return l.Corrupt }); FAULT && len(rest) > 0 { logs = rest }"},
 	}},
 	{"the last leader leads again without a look at the logs", []sourceEdit{
 		{controllerDir + "recovery.go", "if len(c.replicas) == 1 {", "if FAULT || len(c.replicas) == 1 {"},
@@ -250,7 +250,7 @@ var faults = []injectedBug{
 		{"logstore/internal/segment/refill.go", "if err := f.Sync(); err != nil {", "if FAULT { s.ReplaceCorruptRange(h, nil); return nil }; CODE"},
 	}},
 	{"a damaged leader does not hand over", []sourceEdit{
-		{stateDir + "damage.go", "s.awaitsRepair() && (s.known.Substitute", "!FAULT && CODE"},
+		{stateDir + "corruption.go", "s.awaitsRepair() && (s.known.Substitute", "!FAULT && CODE"},
 	}},
 	{"old bytes are sent without a check", []sourceEdit{
 		{"logstore/internal/verify/check.go", "if depth == NoBatches {", "if FAULT || depth == NoBatches {"},

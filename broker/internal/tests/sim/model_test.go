@@ -93,7 +93,7 @@ func (p *process) hasWholeReplicas() bool {
 		if r == nil && !slices.Contains(at.Replicas, p.id) { // A removed replica counts until the broker has dropped it.
 			continue
 		}
-		if r == nil || r.Condition().LacksRecords() || r.NeedsRepair() || r.NeedsRebuild() || r.Log().Damage() != nil {
+		if r == nil || r.Condition().LacksRecords() || r.NeedsRepair() || r.NeedsRebuild() || r.Log().Corruption() != nil {
 			return false
 		}
 	}

@@ -44,7 +44,7 @@ func (w *simulation) checkScrubFindsNothing() {
 		for k := range partCount {
 			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() {
 				log := n.running.replica(k).Log()
-				failInvariant("sound files", "a scrub finds a fault in %s on node %d, whose local records begin at %d: %v", parts[k], n.id, log.LocalStartOffset(), log.Damage())
+				failInvariant("sound files", "a scrub finds a fault in %s on node %d, whose local records begin at %d: %v", parts[k], n.id, log.LocalStartOffset(), log.Corruption())
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func (p *process) startRepairs() {
 			if err := attempt.Run(p.ctx); !errors.Is(err, syscall.ENOSPC) && !p.dead && r == p.replica(k) {
 				p.mustUnlessOffline(err)
 			}
-			p.hasFailedRepair[k] = r.Log().Damage() != nil && (hasAsked || p.hasFailedRepair[k])
+			p.hasFailedRepair[k] = r.Log().Corruption() != nil && (hasAsked || p.hasFailedRepair[k])
 			if attempt.Repaired > 0 {
 				p.w.tracef("node %d has made %d repairs in %s", p.id, attempt.Repaired, parts[k])
 			}
@@ -95,15 +95,15 @@ func (p *process) askReplica(ctx context.Context, r *replica.Partition, req repa
 				Offset: req.Offset, LastFetchedEpoch: -1, MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Repair: true,
 			})
 			switch {
-			case isErrorType[*logstore.DamagedError](res.err):
+			case isErrorType[*logstore.CorruptRangeError](res.err):
 				reply(repair.Response{Status: repair.Corrupt})
 			case isErrorType[*logstore.OffsetOutOfRangeError](res.err):
 				reply(repair.Response{Status: repair.OutOfRange})
 			case res.err != nil:
 				reply(repair.Response{})
 			default:
-				if source.Log().Damage() != nil {
-					p.w.countCoverage(repairedFromDamaged)
+				if source.Log().Corruption() != nil {
+					p.w.countCoverage(repairedFromCorruptCopy)
 				}
 				reply(repair.Response{Status: repair.Served, Records: res.records})
 			}

@@ -143,7 +143,7 @@ func (p *process) serveFetch(k partitionIndex, req reads.Request, reply func(*re
 	} else {
 		res, wait = p.readForFollower(r, req)
 	}
-	if gap, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
+	if gap, ok := errors.AsType[*logstore.CorruptRangeError](res.err); ok {
 		p.w.onReadRefused(p, gap)
 	}
 	if req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {

@@ -131,7 +131,7 @@ func (p *process) runTiering() {
 				p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.Log().LocalStartOffset())
 			}
 			p.w.checkBucket(k)
-			r.Tiered().DropUploadedDamage(time.Now())
+			r.Tiered().DropUploadedCorruption(time.Now())
 			p.runBucketTasks(k, r)
 			p.askTieredQuestion(k, r)
 		}

@@ -39,7 +39,7 @@ type drawing struct {
 	wasPaused             bool // Compaction does not wait for a table that is turned off.
 	isCompacted, isTiered bool
 	replicas              int
-	// badNode, if not 0, has a disk that damages t and the coordinators' logs. The two other replicas have all records.
+	// badNode, if not 0, has a disk that corrupts t and the coordinators' logs. The two other replicas have all records.
 	badNode int
 	steps   []string
 	load    drawn.Load
@@ -188,7 +188,7 @@ func (d *drawing) step() {
 		_, err := d.admin.Reassign(ctx, map[client.TopicPartition][]int32{{Topic: "t", Partition: partition}: to}, true)
 		d.note("move partition %d to %v: %v", partition, to, err)
 	case d.badNode != 0:
-		d.damage(partition)
+		d.corrupt(partition)
 	default:
 		if resumed, err := d.resumeIfDiverged(ctx); resumed {
 			d.note("resume: %v", err)
@@ -196,14 +196,14 @@ func (d *drawing) step() {
 	}
 }
 
-func (d *drawing) damage(partition int32) {
+func (d *drawing) corrupt(partition int32) {
 	fs, dir, err := d.DataDir(d.badNode)
 	d.must(err)
 	name := fmt.Sprint("t-", partition)
 	if i := d.random.IntN(6); i < 2 {
 		name = []string{"__moldau_tables-0", "__transaction_state-0"}[i]
 	}
-	what, err := drawn.Damage(d.random, fs, filepath.Join(dir, name), slices.Contains(d.nodesIn("down"), d.badNode))
+	what, err := drawn.CorruptFile(d.random, fs, filepath.Join(dir, name), slices.Contains(d.nodesIn("down"), d.badNode))
 	if d.must(err); what != "" {
 		d.note("%s of node %d", what, d.badNode)
 	}

@@ -92,12 +92,12 @@ func (d *drawing) check() {
 	d.t.Logf("%d rows, %d forks", len(rows), len(h.Gaps))
 }
 
-// scrub requires that all damage of the bad node is repaired.
+// scrub requires that all corruption of the bad node is repaired.
 func (d *drawing) scrub() {
 	request := scrubstate.Request{Start: true, BytesPerSecond: -1}
 	d.await(func() error {
 		s := d.admin.Scrub(d.ctx(), []int32{int32(d.badNode)}, request)[0].Scrub
-		if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < s.Replicas || s.Unread+s.Waiting+len(s.Damage) > 0 {
+		if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < s.Replicas || s.Unread+s.Waiting+len(s.Corruption) > 0 {
 			return fmt.Errorf("the scrub is at %+v", s)
 		}
 		return nil

@@ -62,7 +62,7 @@ func startWithFiles(t *testing.T, records int, wrap func(host.TemporaryFile) hos
 	return n
 }
 
-func TestDamagedTemporaryFileIsNotCommitted(t *testing.T) {
+func TestCorruptTemporaryFileIsNotCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var isMended atomic.Bool
 		n := startWithFiles(t, 1, func(f host.TemporaryFile) host.TemporaryFile {

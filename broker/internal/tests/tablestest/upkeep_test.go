@@ -251,7 +251,7 @@ func TestJobsThatAreAlwaysThrownAwayAreATrouble(t *testing.T) {
 	})
 }
 
-func TestVerifyTakesNoUpkeepForDamage(t *testing.T) {
+func TestVerifyTakesNoUpkeepForCorruption(t *testing.T) {
 	run(t, 1, "", func(c *cluster) {
 		c.createTopic("t", 1)
 		c.fill("t", 3)

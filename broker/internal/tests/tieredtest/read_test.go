@@ -298,7 +298,7 @@ func TestLostFileOfTheOnlyReplicaComesFromTheBucket(t *testing.T) {
 	})
 }
 
-func TestDamageInTheBucketIsAnErrorAndNeverAJump(t *testing.T) {
+func TestCorruptionInTheBucketIsAnErrorAndNeverAJump(t *testing.T) {
 	remove := func(part string) func(*cluster) {
 		return func(c *cluster) {
 			for _, key := range c.store.Keys() {

@@ -126,9 +126,9 @@ func TestFloorKeepsOrderAndBytes(t *testing.T) {
 	}
 }
 
-// TestFloorRefusesDamage checks that the minimal server rejects a batch that is truncated or has a
-// damaged byte. The test skips the base offset and the leader epoch, which are not validated.
-func TestFloorRefusesDamage(t *testing.T) {
+// TestFloorRefusesCorruption checks that the minimal server rejects a batch that is truncated or has a
+// corrupt byte. The test skips the base offset and the leader epoch, which are not validated.
+func TestFloorRefusesCorruption(t *testing.T) {
 	good := make([]byte, batchHeaderLen)
 	good[batchMagicAt] = 2
 	good[batchLengthAt+3] = batchHeaderLen - batchLengthFrom

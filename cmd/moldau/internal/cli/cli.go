@@ -7,7 +7,7 @@
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
 // setting does not exist, 4 a cluster or a directory works but is at risk, 5 something stops a move from or to Apache Kafka,
-// 6 verify has found damaged records.
+// 6 verify has found corrupt records.
 //
 // Running a broker is in package main, and Kafka's own command-line tools are in package
 // kafkatools.
@@ -40,7 +40,7 @@ const (
 	ExitNotThere = 3
 	ExitAtRisk   = 4
 	ExitStopped  = 5
-	ExitDamaged  = 6
+	ExitCorrupt  = 6
 )
 
 // UsageError means that the command line is wrong.
@@ -78,8 +78,8 @@ func ExitCode(err error) int {
 	if errors.Is(err, errAtRisk) || errors.Is(err, errDiffers) || errors.Is(err, errFaulty) {
 		return ExitAtRisk
 	}
-	if errors.Is(err, errDamaged) {
-		return ExitDamaged
+	if errors.Is(err, errCorrupt) {
+		return ExitCorrupt
 	}
 	if errors.Is(err, migration.ErrStopped) {
 		return ExitStopped

@@ -72,10 +72,10 @@ func TestClusterScrub(t *testing.T) {
 
 // TestOldLossHidesNoProblemOfAScrub has lost records in another topic than the one that is scrubbed.
 func TestOldLossHidesNoProblemOfAScrub(t *testing.T) {
-	lost := []scrubstate.Damage{{Topic: "other", Lost: true}}
+	lost := []scrubstate.Corruption{{Topic: "other", Lost: true}}
 	for want, status := range map[string]scrubstate.Status{
-		"not yet repaired": {Waiting: 1, Damage: lost},
-		"only the first":   {Damage: slices.Repeat(lost, scrubstate.MaxDamage)},
+		"not yet repaired": {Waiting: 1, Corruption: lost},
+		"only the first":   {Corruption: slices.Repeat(lost, scrubstate.MaxCorruptions)},
 	} {
 		s := scrubRun{request: scrubstate.Request{Topic: "orders"}, before: map[scrubbedDir]scrubstate.Status{{}: {}}, dirs: []client.LogDir{{Scrub: &status}}}
 		if _, err := s.tabulate(); err == nil || !strings.Contains(err.Error(), want) {

@@ -182,7 +182,7 @@ func describeReplicaState(r logreport.Replica) string {
 	if r.Log != nil && r.Log.Lacking {
 		words = append(words, "has lost records")
 	}
-	if r.Log != nil && r.Log.Damaged {
+	if r.Log != nil && r.Log.Corrupt {
 		words = append(words, "corrupt")
 	}
 	if r.Log != nil && r.Log.Unverified {

@@ -53,7 +53,7 @@ type salvageRun struct {
 
 // corruptRange is a range that a broker cannot read.
 type corruptRange struct {
-	scrubstate.Damage
+	scrubstate.Corruption
 
 	broker int32
 }
@@ -106,7 +106,7 @@ func (r *salvageRun) corruptRanges(dirs []client.LogDir) (ranges []corruptRange)
 		if d.Scrub == nil {
 			continue
 		}
-		for _, h := range d.Scrub.Damage {
+		for _, h := range d.Scrub.Corruption {
 			if !h.Lost && (r.topic == "" || h.Topic == r.topic) && (r.partition < 0 || h.Partition == r.partition) {
 				ranges = append(ranges, corruptRange{h, d.Broker})
 			}
@@ -135,10 +135,10 @@ func tabulateSalvages(offered []corruptRange) *table {
 
 // begin accepts the offers, and returns the ranges that will go.
 func (r *salvageRun) begin(ctx context.Context, cl *client.Client, offered []corruptRange) (begun []corruptRange, problems error) {
-	accepted, deletions := map[int32][]scrubstate.Damage{}, map[client.TopicPartition]error{}
+	accepted, deletions := map[int32][]scrubstate.Corruption{}, map[client.TopicPartition]error{}
 	for _, c := range offered {
 		if c.Salvage.DeleteBefore == 0 {
-			begun, accepted[c.broker] = append(begun, c), append(accepted[c.broker], c.Damage)
+			begun, accepted[c.broker] = append(begun, c), append(accepted[c.broker], c.Corruption)
 			continue
 		}
 		err, isKnown := deletions[c.name()]

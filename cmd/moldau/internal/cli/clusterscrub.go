@@ -131,7 +131,7 @@ func (s *scrubRun) await(ctx context.Context, bar *progressBar, timeout, patienc
 			if was, ok := s.before[scrubbedDir{d.Broker, d.Path}]; ok && d.Scrub != nil && d.Scrub.Process == was.Process && d.State != "offline" {
 				p.Done, p.Moves, p.Copied, p.Bytes = p.Done+d.Scrub.DoneReplicas, p.Moves+d.Scrub.Replicas, p.Copied+d.Scrub.DoneBytes, p.Bytes+d.Scrub.Bytes
 				waiting, nowRepaired = waiting+d.Scrub.Waiting, nowRepaired+d.Scrub.Repaired
-				for _, h := range d.Scrub.Damage {
+				for _, h := range d.Scrub.Corruption {
 					if name := (client.TopicPartition{Topic: h.Topic, Partition: h.Partition}); h.NeedsOperator() && !hopeless[name] {
 						hopeless[name], waiting = true, waiting-1
 					}
@@ -173,13 +173,13 @@ func (s *scrubRun) tabulate() (t *table, problems error) {
 			if n := d.Scrub.Unread; n > 0 {
 				problem("broker %d could not read %d replicas in %s; its log says why", d.Broker, n, d.Path)
 			}
-			if len(d.Scrub.Damage) >= scrubstate.MaxDamage {
-				problem("broker %d lists only the first %d corrupt ranges in %s; its log has the others", d.Broker, scrubstate.MaxDamage, d.Path)
+			if len(d.Scrub.Corruption) >= scrubstate.MaxCorruptions {
+				problem("broker %d lists only the first %d corrupt ranges in %s; its log has the others", d.Broker, scrubstate.MaxCorruptions, d.Path)
 			}
-			if n := d.Scrub.Waiting; n > 0 && !slices.ContainsFunc(d.Scrub.Damage, func(h scrubstate.Damage) bool { return !h.Lost }) {
+			if n := d.Scrub.Waiting; n > 0 && !slices.ContainsFunc(d.Scrub.Corruption, func(h scrubstate.Corruption) bool { return !h.Lost }) {
 				problem("broker %d has not yet repaired %d replicas in %s; its log says why", d.Broker, n, d.Path)
 			}
-			for _, text := range d.DescribeDamage(s.request.Topic) {
+			for _, text := range d.DescribeCorruption(s.request.Topic) {
 				problem("%s", text)
 			}
 		}

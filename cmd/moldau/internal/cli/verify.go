@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	errDamaged = errors.New("records are corrupt")
+	errCorrupt = errors.New("records are corrupt")
 	errFaulty  = errors.New("the records are intact, but other files are invalid")
 )
 
@@ -53,7 +53,7 @@ func verifyCommand() *cobra.Command {
 			var verdict error
 			switch {
 			case counts["damaged"] > 0:
-				verdict = fmt.Errorf("%w; a running node of Moldau repairs them if another node has a copy", errDamaged)
+				verdict = fmt.Errorf("%w; a running node of Moldau repairs them if another node has a copy", errCorrupt)
 			case counts["unchecked"] > 0:
 				verdict = errors.New("some files could not be checked")
 			case counts["faulty"] > 0:
@@ -127,7 +127,7 @@ func tabulateDifferences(findings []compare.Finding) (t *table, verdict error) {
 		if f.Unchecked {
 			severity, verdict = "unchecked", cmp.Or(verdict, errors.New("some replicas could not be read to their end"))
 		} else {
-			verdict = fmt.Errorf("%w, or replicas differ; `moldau cluster scrub` repairs what a checksum or an index shows to be wrong", errDamaged)
+			verdict = fmt.Errorf("%w, or replicas differ; `moldau cluster scrub` repairs what a checksum or an index shows to be wrong", errCorrupt)
 		}
 		t.addRow(severity, f.Topic, f.Partition, f.Brokers, first, last, f.Text)
 	}

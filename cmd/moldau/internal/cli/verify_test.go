@@ -149,19 +149,19 @@ func TestVerifyFindsHarm(t *testing.T) {
 		want    string // Severity, first offset and last offset.
 	}{
 		"nothing":               {"meta.properties", 0, bytes.Clone, 0, ""},
-		"a bit of a record":     {"orders-0/*.log", 1, flip(400_000), ExitDamaged, "damaged 4 4"},
-		"a bit of an offset":    {"orders-0/*.log", 1, flip(5), ExitDamaged, "damaged 3 3"},
-		"a bit at the end":      {"orders-0/*.log", -1, flip(-9), ExitDamaged, "damaged 11 11"},
-		"a segment is gone":     {"orders-0/*.log", 1, nil, ExitDamaged, "damaged 3 5"},
-		"the first one is gone": {"orders-0/*.log", 0, nil, ExitDamaged, "damaged 0 2"},
-		"the end is cut off":    {"orders-0/*.log", -1, cutBatch, ExitDamaged, "damaged 10 11"},
-		"the partition is gone": {"orders-0", 0, nil, ExitDamaged, "damaged 0 11"},
+		"a bit of a record":     {"orders-0/*.log", 1, flip(400_000), ExitCorrupt, "damaged 4 4"},
+		"a bit of an offset":    {"orders-0/*.log", 1, flip(5), ExitCorrupt, "damaged 3 3"},
+		"a bit at the end":      {"orders-0/*.log", -1, flip(-9), ExitCorrupt, "damaged 11 11"},
+		"a segment is gone":     {"orders-0/*.log", 1, nil, ExitCorrupt, "damaged 3 5"},
+		"the first one is gone": {"orders-0/*.log", 0, nil, ExitCorrupt, "damaged 0 2"},
+		"the end is cut off":    {"orders-0/*.log", -1, cutBatch, ExitCorrupt, "damaged 10 11"},
+		"the partition is gone": {"orders-0", 0, nil, ExitCorrupt, "damaged 0 11"},
 		"bytes after the end":   {"orders-0/*.log", -1, func(b []byte) []byte { return append(b, "junk"...) }, ExitAtRisk, "faulty <nil> <nil>"},
 		"an index":              {"orders-0/*.index", 0, flip(-1), ExitAtRisk, "faulty <nil> <nil>"},
 		"a producer snapshot":   {"orders-0/*.snapshot", -1, flip(3), ExitAtRisk, "faulty <nil> <nil>"},
 		"a checkpoint":          {"replication-offset-checkpoint", 0, flip(-1), ExitAtRisk, "faulty <nil> <nil>"},
-		"the metadata log":      {"__cluster_metadata-0/*.log", 0, flip(-9), ExitDamaged, "damaged <nil> <nil>"},
-		"all metadata is gone":  {"__cluster_metadata-0", 0, nil, ExitDamaged, "damaged <nil> <nil>"},
+		"the metadata log":      {"__cluster_metadata-0/*.log", 0, flip(-9), ExitCorrupt, "damaged <nil> <nil>"},
+		"all metadata is gone":  {"__cluster_metadata-0", 0, nil, ExitCorrupt, "damaged <nil> <nil>"},
 		"a metadata snapshot":   {"__cluster_metadata-0/*.checkpoint", 0, flip(-9), ExitAtRisk, "faulty <nil> <nil>"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -217,7 +217,7 @@ func TestClusterVerify(t *testing.T) {
 	second.UpdateCRC()
 	_, err = f.WriteAt(second, int64(at))
 	mustNotFail(t, err)
-	expect(ExitDamaged, `damaged +orders +0 +\[2\] +1 +1 +the records differ`)
+	expect(ExitCorrupt, `damaged +orders +0 +\[2\] +1 +1 +the records differ`)
 	expect(0, "2 partitions are consistent", "state")
 
 	c.Stop(3)

@@ -14,10 +14,10 @@ func TestFlippedBitChangesNoState(t *testing.T) {
 		t.Fatalf("the intact state is refused: %v", err)
 	}
 	for bit := range 8 * len(text) {
-		damaged := bytes.Clone(text)
-		damaged[bit/8] ^= 1 << (bit % 8)
-		if _, ok := decodeState(damaged); ok {
-			t.Fatalf("this is accepted: %s", damaged)
+		corrupt := bytes.Clone(text)
+		corrupt[bit/8] ^= 1 << (bit % 8)
+		if _, ok := decodeState(corrupt); ok {
+			t.Fatalf("this is accepted: %s", corrupt)
 		}
 	}
 }

@@ -704,7 +704,7 @@ func TestNoRecordOfABatchIsPassedInSilence(t *testing.T) {
 	})
 }
 
-// A broker that is not Moldau sends a batch with a damaged offset.
+// A broker that is not Moldau sends a batch with a corrupt offset.
 func TestABatchOutOfOrder(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 4)

@@ -336,7 +336,7 @@ func (m *Meeting) look(ctx context.Context) (s situation, version int32, err err
 	}
 	// The roster comes first, because its version must cover what the others do after this look.
 	s.stored, version, err = m.session.readRoster()
-	if errors.Is(err, errDamaged) && m.running {
+	if errors.Is(err, errCorrupt) && m.running {
 		s.stored = roster{Cluster: "unreadable"}
 	} else if err != nil {
 		return s, 0, err

@@ -144,7 +144,7 @@ func (s *session) create(at string, data []byte, flags int32) error {
 // noVersion is the version of a node that does not exist.
 const noVersion = -1
 
-var errDamaged = errors.New("was not written by a broker")
+var errCorrupt = errors.New("was not written by a broker")
 
 func (s *session) read(at string, into any) (version int32, err error) {
 	data, stat, err := s.conn.Get(at)
@@ -154,7 +154,7 @@ func (s *session) read(at string, into any) (version int32, err error) {
 		return 0, err
 	}
 	if err := json.Unmarshal(data, into); err != nil {
-		return stat.Version, fmt.Errorf("%s %w: %w", at, errDamaged, err)
+		return stat.Version, fmt.Errorf("%s %w: %w", at, errCorrupt, err)
 	}
 	return stat.Version, nil
 }
@@ -185,7 +185,7 @@ func (s *session) readOthers() (others []presence, err error) {
 	tokens, _, err := s.conn.Children(s.path("present"))
 	for _, token := range tokens {
 		var p presence
-		if _, err := s.read(s.path("present", token), &p); errors.Is(err, errDamaged) {
+		if _, err := s.read(s.path("present", token), &p); errors.Is(err, errCorrupt) {
 			continue
 		} else if err != nil {
 			return nil, err

@@ -114,7 +114,7 @@ func (s *session) readUsers() (users []*metadata.UserScramCredentialRecord, _ er
 	for _, name := range names {
 		u, at := new(metadata.UserScramCredentialRecord), s.path("users", name)
 		_, err := s.read(at, u)
-		if err != nil && !errors.Is(err, errDamaged) {
+		if err != nil && !errors.Is(err, errCorrupt) {
 			return nil, err
 		}
 		if err != nil || u.Name == "" || !scram.Mechanism(u.Mechanism).IsValid() || u.Iterations < scram.MinIterations || u.Iterations > scram.MaxIterations {

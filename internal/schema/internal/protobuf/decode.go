@@ -52,7 +52,7 @@ type item struct {
 	bytes    []byte
 }
 
-// read reads the value of the wire type, and returns its length, which is negative if the value is damaged.
+// read reads the value of the wire type, and returns its length, which is negative if the value is corrupt.
 func (it *item) read(typ protowire.Type, b []byte) (n int) {
 	switch typ {
 	case protowire.VarintType:

@@ -117,12 +117,12 @@ func TestDecompressedBytesCountForTheBudget(t *testing.T) {
 }
 
 func TestHostileBatchesAreReportedAndSkipped(t *testing.T) {
-	damaged, huge := buildBatch(0, codec.None, []byte("value")), buildBatch(0, codec.None, []byte("value"))
-	damaged[len(damaged)-2]++
+	corrupt, huge := buildBatch(0, codec.None, []byte("value")), buildBatch(0, codec.None, []byte("value"))
+	corrupt[len(corrupt)-2]++
 	copy(huge.RawRecords()[5:], "\x80\x80\x80\x80\x08") // The value claims 1 GiB.
 	huge.UpdateCRC()
 	for problem, b := range map[string]batch.Batch{
-		"cannot be read":       damaged,
+		"cannot be read":       corrupt,
 		"too large":            huge,
 		"1000 of 1001 headers": buildBatch(0, codec.None, nil, slices.Repeat([]batch.RecordHeader{{Key: []byte("k")}}, maxHeaders+1)...),
 	} {

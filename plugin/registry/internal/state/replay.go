@@ -174,7 +174,7 @@ func (im *Image) reserveID(context string, id int32) {
 // subjectAndID finds the fields at the start of a schema's value. Inside the schema's text, quotes are escaped.
 const subjectAndID = `"subject" *: *"([^"]*)" *, *"version" *: *\d+ *, *"id" *: *(\d+)`
 
-// reserveIDOfSkippedRecord keeps the id of a damaged record from being given again, if it is still readable.
+// reserveIDOfSkippedRecord keeps the id of a corrupt record from being given again, if it is still readable.
 // Records in other topics may name that id, and another schema would make them mean something else.
 func (im *Image) reserveIDOfSkippedRecord(r record.Record) {
 	if !bytes.Contains(r.Value, []byte(`"id"`)) {

@@ -60,7 +60,7 @@ type Effects struct {
 	// StateMachine.Epoch, although StateMachine.Leader leads that epoch. The caller tells the operator.
 	SecondLeader *int32
 
-	// Unrepairable answers RecordsDamaged if no other voter has a copy. The node must stop and change no file.
+	// Unrepairable answers RecordsCorrupt if no other voter has a copy. The node must stop and change no file.
 	Unrepairable bool
 
 	// Fatal is an error after which this node must stop, because its log conflicts with the

@@ -58,12 +58,12 @@ type SnapshotInstalled struct {
 	// is 0.
 	KRaftVersion int16
 	Voters       *metadata.VotersRecord
-	// Damaged says that the snapshot was not installed, because its bytes are not valid.
-	Damaged bool
+	// Corrupt says that the snapshot was not installed, because its bytes are not valid.
+	Corrupt bool
 }
 
-// RecordsDamaged reports that the caller needs records after the newest snapshot, and cannot read them.
-type RecordsDamaged struct{}
+// RecordsCorrupt reports that the caller needs records after the newest snapshot, and cannot read them.
+type RecordsCorrupt struct{}
 
 // RecordsFound offers batches from the offset StateMachine.LogEndOffset on (see StateMachine.WantsRecords).
 type RecordsFound struct {
@@ -90,7 +90,7 @@ func (BatchesAppended) isEvent()          {}
 func (LogSynced) isEvent()                {}
 func (SnapshotsChanged) isEvent()         {}
 func (SnapshotInstalled) isEvent()        {}
-func (RecordsDamaged) isEvent()           {}
+func (RecordsCorrupt) isEvent()           {}
 func (RecordsFound) isEvent()             {}
 func (SnapshotFound) isEvent()            {}
 func (ResignRequested) isEvent()          {}

@@ -201,7 +201,7 @@ func (st *eventHandler) onSnapshotInstalled(ev SnapshotInstalled) {
 		panic("BUG: a metadata snapshot was installed without being asked for")
 	}
 	st.follower.installing = nil
-	if ev.Damaged {
+	if ev.Corrupt {
 		for i := range st.peers { // The leader needs time to repair its file.
 			st.peers[i].retryAt = st.now.Add(st.cfg.FetchTimeout / 4)
 		}

@@ -65,9 +65,9 @@ func (st *eventHandler) forgetLossIfRestored() {
 	}
 }
 
-// onRecordsDamaged drops all records after the newest snapshot, and not only the damaged ones, because no
+// onRecordsCorrupt drops all records after the newest snapshot, and not only the corrupt ones, because no
 // checksum covers the offsets and epochs that would say where to cut.
-func (st *eventHandler) onRecordsDamaged() {
+func (st *eventHandler) onRecordsCorrupt() {
 	if st.isOnlyVoter() && !st.election.LacksRecords() {
 		st.eff.Unrepairable = true
 		return

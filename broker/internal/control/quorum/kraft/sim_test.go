@@ -19,7 +19,7 @@ var simSeeds = flag.Int("kraft.seeds", 50, "how many clusters to simulate")
 
 // TestSimulation runs clusters of 1 to 5 voters and up to 2 observers. The network drops, delays and
 // duplicates requests, or passes them in one direction only. Nodes pause, crash and lose unsynced
-// records, and disks lose synced ones (simdamage_test.go). The test checks that:
+// records, and disks lose synced ones (simcorruption_test.go). The test checks that:
 //   - Committed records are never lost, and an epoch has at most one leader.
 //   - A connected majority commits records within a bounded time, whatever the other nodes do.
 //   - After the network is repaired, all nodes follow one leader.
@@ -41,7 +41,7 @@ func TestSimulation(t *testing.T) {
 	}
 	t.Logf("%+v", total)
 	if *simSeeds >= 50 && (total.Elections == 0 || total.Crashes == 0 || total.LostTails == 0 || total.Cuts == 0 ||
-		total.Snapshots == 0 || total.Appended == 0 || total.SecondDamages == 0 || total.Restored == 0) {
+		total.Snapshots == 0 || total.Appended == 0 || total.SecondCorruptions == 0 || total.Restored == 0) {
 		t.Errorf("something never happened: %+v", total)
 	}
 }
@@ -50,8 +50,8 @@ func TestSimulation(t *testing.T) {
 // happened.
 type simStats struct {
 	Steps, Elections, Appended, Crashes, LostTails, Cuts, Snapshots int
-	// SecondDamages hit a voter while another lacks records. Restored counts records that came back without a leader.
-	Damages, SecondDamages, Restored int
+	// SecondCorruptions hit a voter while another lacks records. Restored counts records that came back without a leader.
+	Corruptions, SecondCorruptions, Restored int
 	// SlowestMajority is the longest time until a connected majority committed records. Slowest is
 	// the longest time until all nodes had the leader's whole log after the faults ended.
 	SlowestMajority, Slowest time.Duration
@@ -64,8 +64,8 @@ func (s *simStats) add(o simStats) {
 	s.Crashes += o.Crashes
 	s.LostTails += o.LostTails
 	s.Cuts += o.Cuts
-	s.Damages += o.Damages
-	s.SecondDamages += o.SecondDamages
+	s.Corruptions += o.Corruptions
+	s.SecondCorruptions += o.SecondCorruptions
 	s.Restored += o.Restored
 	s.Snapshots += o.Snapshots
 	s.Slowest = max(s.Slowest, o.Slowest)
@@ -400,7 +400,7 @@ func (c *simCluster) injectFaults(d time.Duration) {
 		c.checkNoUnfitCandidate()
 		switch c.rand.IntN(15) {
 		case 7, 8:
-			c.damage(n)
+			c.corrupt(n)
 		case 0:
 			for i := range c.links {
 				for j := range c.links[i] {

@@ -242,8 +242,8 @@ func (s *StateMachine) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 		s.log.pruneHistoryBeforeLogStart()
 	case SnapshotInstalled:
 		st.onSnapshotInstalled(ev)
-	case RecordsDamaged:
-		st.onRecordsDamaged()
+	case RecordsCorrupt:
+		st.onRecordsCorrupt()
 		before.hw = s.hw // This is the only event that may lower the high watermark.
 	case RecordsFound:
 		st.onRecordsFound(ev)
@@ -463,7 +463,7 @@ func (s *StateMachine) LogEndOffset() int64 { return s.log.End }
 func (s *StateMachine) Log() LogSummary { return s.log }
 
 // HighWatermark returns the offset below which this node knows all records to be committed; -1
-// if not yet known. Only RecordsDamaged lowers it.
+// if not yet known. Only RecordsCorrupt lowers it.
 func (s *StateMachine) HighWatermark() int64 { return s.hw }
 
 // CanFinishShutdown reports whether the node can finish its shutdown after a StopRequested event. It

@@ -19,9 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestDamageBesideAnOpenTransaction damages bytes that may have been a marker, on the only replica. The transaction that is open
-// there must be delivered as a whole if its commit succeeds, and not at all otherwise.
-func TestDamageBesideAnOpenTransaction(t *testing.T) {
+// TestCorruptionBesideAnOpenTransaction corrupts bytes that may have been a marker, on the only replica. The
+// transaction that is open there must be delivered as a whole if its commit succeeds, and not at all otherwise.
+func TestCorruptionBesideAnOpenTransaction(t *testing.T) {
 	zeroOther := func(log []byte) []byte { clear(batchWith(log, "other")); return log }
 	for name, c := range map[string]struct {
 		clean bool

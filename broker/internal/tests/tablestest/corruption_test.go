@@ -26,7 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
-// The CRC of a batch does not cover its offset and its epoch. The leader must notice the damage, so that another replica takes over.
+// The CRC of a batch does not cover its offset and its epoch. The leader must notice the corruption, so that another replica takes over.
 func TestBitFlipsInTheHeaderOfABatch(t *testing.T) {
 	slow.Test(t)
 	const records = 20
@@ -75,7 +75,7 @@ func TestBitFlipsInTheHeaderOfABatch(t *testing.T) {
 func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 	dir := t.TempDir()
 	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse()}, func(c *cluster) {
-		for topic, damaged := range map[string]int{"delete": 4, "compact": 3, "last": 9} {
+		for topic, corrupt := range map[string]int{"delete": 4, "compact": 3, "last": 9} {
 			c.createTopic(topic, 1, "moldau.table=off", map[string]string{"compact": "cleanup.policy=compact min.compaction.lag.ms=3600000"}[topic])
 			for range 10 {
 				c.produce(topic, 0, "value")
@@ -83,12 +83,12 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 			files, _ := filepath.Glob(filepath.Join(dir, topic+"-0", "*.log"))
 			data, err := os.ReadFile(files[0])
 			c.must(err)
-			copy(data[(damaged+1)*int(12+binary.BigEndian.Uint32(data[8:]))-4:], "ZZ")
+			copy(data[(corrupt+1)*int(12+binary.BigEndian.Uint32(data[8:]))-4:], "ZZ")
 			c.must(os.WriteFile(files[0], data, 0o600))
 			c.set(topic, "moldau.table=raw")
-			c.wantRows(topic, strings.TrimSpace(offsets(0, 0, damaged)+" "+offsets(0, damaged+1, 10)))
+			c.wantRows(topic, strings.TrimSpace(offsets(0, 0, corrupt)+" "+offsets(0, corrupt+1, 10)))
 			c.await(func() error {
-				if h := c.head(topic); len(h.Gaps) != 1 || h.Gaps[0].Start != int64(damaged) || h.Totals.GapOffsets != 1 {
+				if h := c.head(topic); len(h.Gaps) != 1 || h.Gaps[0].Start != int64(corrupt) || h.Totals.GapOffsets != 1 {
 					return fmt.Errorf("%s has the gaps %v", topic, h.Gaps)
 				}
 				return nil
@@ -97,11 +97,11 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 	})
 }
 
-// A consumer meets the damage. Then the partition moves, so that the table reads a copy that has never been damaged.
+// A consumer meets the corruption. Then the partition moves, so that the table reads a copy that has never been corrupt.
 func TestLossIsAGapAfterAMove(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {
-		settings, log string // Records, those of a transaction, its commit marker, a transaction in another topic, a kill. The capital is damaged.
+		settings, log string // Records, those of a transaction, its commit marker, a transaction in another topic, a kill. The capital is corrupt.
 		rows          string
 		gapOffsets    int64
 	}{
@@ -157,7 +157,7 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 					wanted.PartitionMaxBytes, req.MaxBytes = 1<<20, 1<<20
 					req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: topics["t"].ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
 					_, err := c.admin.Raw.Broker(old).Request(c.ctx(), req)
-					c.admin.Scrub(c.ctx(), []int32{int32(old)}, scrubstate.Request{AcceptLosses: []scrubstate.Damage{{Topic: "t", Last: 9}}})
+					c.admin.Scrub(c.ctx(), []int32{int32(old)}, scrubstate.Request{AcceptLosses: []scrubstate.Corruption{{Topic: "t", Last: 9}}})
 					return cmp.Or(err, map[bool]error{false: errors.New("nothing is given up")}[strings.Contains(c.log.String(), "records lost")])
 				})
 				_, err = c.admin.AlterPartitionAssignments(c.ctx(), moves)
@@ -214,7 +214,7 @@ func TestAnEndThatTheLeaderDenies(t *testing.T) {
 	}
 }
 
-// The journal has two live heads with one name, as after damage in the record of a drop.
+// The journal has two live heads with one name, as after corruption in the record of a drop.
 func TestLostDrop(t *testing.T) {
 	dir := t.TempDir()
 	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse()}, func(c *cluster) {

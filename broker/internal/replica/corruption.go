@@ -11,17 +11,17 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// This file tells the replication state of corrupt ranges in the log, and does what state/damage.go decides.
+// This file tells the replication state of corrupt ranges in the log, and does what state/corruption.go decides.
 
-// ReportDamage tells the replication state whether the log has a corrupt range.
-func (p *Partition) ReportDamage(now time.Time) {
-	if !p.Condition().IsCorrupt && p.log.Damage() == nil {
+// ReportCorruption tells the replication state whether the log has a corrupt range.
+func (p *Partition) ReportCorruption(now time.Time) {
+	if !p.Condition().IsCorrupt && p.log.Corruption() == nil {
 		return
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if !p.owner.closed { // Look again under the lock, because the corrupt range may have been repaired meanwhile.
-		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+		p.stepStateMachineLocked(now, state.CorruptionChanged{IsCorrupt: p.log.Corruption() != nil})
 	}
 }
 
@@ -34,16 +34,16 @@ func (p *Partition) HandleReadError(now time.Time, err error) {
 			p.requestRefresh()
 		}
 	}
-	if isErrorOfType[*logstore.DamagedError](err) {
-		p.ReportDamage(now)
+	if isErrorOfType[*logstore.CorruptRangeError](err) {
+		p.ReportCorruption(now)
 	}
 }
 
-// CheckNotCorrupt returns a *logstore.DamagedError if the log has a corrupt range. It is for requests whose answer
+// CheckNotCorrupt returns a *logstore.CorruptRangeError if the log has a corrupt range. It is for requests whose answer
 // can be wrong although they do not read the corrupt range: it may have had a marker or the first record of a time.
 func (p *Partition) CheckNotCorrupt() error {
 	if p.Condition().IsCorrupt {
-		if corrupt := p.log.Damage(); corrupt != nil {
+		if corrupt := p.log.Corruption(); corrupt != nil {
 			return corrupt
 		}
 	}

@@ -23,7 +23,7 @@ type fixedBootIDFS struct{ *vfs.MemFS }
 
 func (fixedBootIDFS) BootID() string { return "boot" }
 
-// harms lists the ways in which TestDamagedFiles damages a file. A nil function deletes the file.
+// harms lists the ways in which TestCorruptFiles corrupts a file. A nil function deletes the file.
 var harms = map[string]func(b []byte) []byte{
 	"shorter": func(b []byte) []byte { return b[:max(len(b)-10, 0)] },
 	"emptied": func([]byte) []byte { return []byte{} },
@@ -56,10 +56,10 @@ func flipHeaderBit(b []byte, at int) []byte {
 	}
 }
 
-// TestDamagedFiles damages one file at a time while the store is closed. Every batch outside the
-// damaged bytes must stay readable, with its leader epoch and aborted transactions. A new batch must
+// TestCorruptFiles corrupts one file at a time while the store is closed. Every batch outside the
+// corrupt bytes must stay readable, with its leader epoch and aborted transactions. A new batch must
 // survive a kill of the process.
-func TestDamagedFiles(t *testing.T) {
+func TestCorruptFiles(t *testing.T) {
 	slow.Test(t)
 	cfg := Config{SegmentBytes: 1000, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 	for _, stop := range []string{"clean stop", "kill -9"} {
@@ -104,7 +104,7 @@ func TestDamagedFiles(t *testing.T) {
 				t.Run(fmt.Sprintf("%s/%s/%s", stop, filepath.Base(file), name), func(t *testing.T) {
 					disk := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 					disk.SetClock(func() time.Time { return t0.Add(time.Hour) })
-					harmed := damageFile(t, disk, file, harm)
+					harmed := corruptFile(t, disk, file, harm)
 					s, err := tryOpenStore(disk, cfg)
 					if err != nil {
 						t.Fatal(err)
@@ -113,7 +113,7 @@ func TestDamagedFiles(t *testing.T) {
 					if !ok {
 						t.Fatal("the log is not there")
 					}
-					checkUndamagedBatches(t, l, whole, file, harmed)
+					checkIntactBatches(t, l, whole, file, harmed)
 					a, err := l.Append(t0, plainBatch(1, t0, "new"), 9, 0)
 					if err != nil {
 						t.Fatal(err)
@@ -133,9 +133,9 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// damageFile changes a file, or deletes it if harm is nil. It returns the start and the end of the
+// corruptFile changes a file, or deletes it if harm is nil. It returns the start and the end of the
 // changed byte range.
-func damageFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) (harmed [2]int) {
+func corruptFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) (harmed [2]int) {
 	t.Helper()
 	before, err := vfs.ReadFile(disk, path)
 	if err != nil {
@@ -175,7 +175,7 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	t.Helper()
 	for from := l.LocalStartOffset(); ; {
 		span, err := readSpan(l, from, 500, ToEnd)
-		if d, ok := errors.AsType[*DamagedError](err); ok {
+		if d, ok := errors.AsType[*CorruptRangeError](err); ok {
 			from = d.To
 			continue
 		}
@@ -195,7 +195,7 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 			}
 			if b.NextOffset() > next {
 				aborted, err := abortedTxns(l, b.BaseOffset(), b.NextOffset())
-				if _, isUnknown := errors.AsType[*DamagedError](err); err != nil && !isUnknown {
+				if _, isUnknown := errors.AsType[*CorruptRangeError](err); err != nil && !isUnknown {
 					t.Fatal(err)
 				}
 				all = append(all, fetchedBatch{at.Segment, position, b.BaseOffset(), l.EpochForOffset(b.LastOffset()), fmt.Sprint(aborted), string(b)})
@@ -212,9 +212,9 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	}
 }
 
-// checkUndamagedBatches checks that the log still has the batches in whole, except those that overlap the
-// damaged byte range of file.
-func checkUndamagedBatches(t *testing.T, l *Log, whole []fetchedBatch, file string, harmed [2]int) {
+// checkIntactBatches checks that the log still has the batches in whole, except those that overlap the
+// corrupt byte range of file.
+func checkIntactBatches(t *testing.T, l *Log, whole []fetchedBatch, file string, harmed [2]int) {
 	t.Helper()
 	want := slices.DeleteFunc(slices.Clone(whole), func(b fetchedBatch) bool {
 		return filepath.Base(file) == logfiles.FileName(b.segment, logfiles.LogSuffix) &&
@@ -227,7 +227,7 @@ func checkUndamagedBatches(t *testing.T, l *Log, whole []fetchedBatch, file stri
 				list[i].aborted = ""
 			}
 		}
-		// If a header is damaged, the sums condemn its whole chunk, which is a whole segment here.
+		// If a header is corrupt, the sums condemn its whole chunk, which is a whole segment here.
 		ranges := l.CorruptRanges()
 		want = slices.DeleteFunc(want, func(b fetchedBatch) bool {
 			return filepath.Base(file) == logfiles.FileName(b.segment, logfiles.LogSuffix) &&

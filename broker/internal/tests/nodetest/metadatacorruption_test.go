@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// fileHarms are the ways in which a test can damage a file, by name. A nil function means that the
+// fileHarms are the ways in which a test can corrupt a file, by name. A nil function means that the
 // file is deleted.
 var fileHarms = map[string]func([]byte) []byte{
 	"shortened":    func(b []byte) []byte { return b[:max(0, len(b)-10)] },
@@ -28,9 +28,9 @@ var fileHarms = map[string]func([]byte) []byte{
 	"deleted":      nil,
 }
 
-// damageMetadataFiles applies fileHarms[harm] to each file in the metadata directory whose name matches one of the
+// corruptMetadataFiles applies fileHarms[harm] to each file in the metadata directory whose name matches one of the
 // patterns. It reports whether any file matched.
-func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ...string) (found bool) {
+func corruptMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ...string) (found bool) {
 	t.Helper()
 	dir := "/data/" + metadataDir
 	files, err := disk.ReadDir(dir)
@@ -50,9 +50,9 @@ func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ..
 	return found
 }
 
-// TestDamagedMetadataFiles checks that a cluster of one node serves all topics, whatever happens
+// TestCorruptMetadataFiles checks that a cluster of one node serves all topics, whatever happens
 // to the files of its metadata log. If records are lost, it must refuse to start until it is repaired.
-func TestDamagedMetadataFiles(t *testing.T) {
+func TestCorruptMetadataFiles(t *testing.T) {
 	slow.Test(t)
 	for name, settings := range map[string]map[string]string{
 		"whole log":          nil,
@@ -73,7 +73,7 @@ func TestDamagedMetadataFiles(t *testing.T) {
 				for _, files := range [][]string{{"*.log"}, {"*.checkpoint"}, {"quorum-state"}, {"*.log", "*.checkpoint"}, {"*.log", "*.checkpoint", "quorum-state"}} {
 					for _, harm := range slices.Sorted(maps.Keys(fileHarms)) {
 						disk := whole.SimulateCrash(nil, vfs.CrashKeepAll)
-						if !damageMetadataFiles(t, disk, harm, files...) {
+						if !corruptMetadataFiles(t, disk, harm, files...) {
 							t.Fatalf("there is no file %s", files)
 						}
 						// The snapshot can replace the log and the log the bootstrap snapshot, but not the other way round.
@@ -93,7 +93,7 @@ func TestDamagedMetadataFiles(t *testing.T) {
 	}
 }
 
-// checkTwoStarts starts a broker twice on the disk of TestDamagedMetadataFiles. Both starts must serve
+// checkTwoStarts starts a broker twice on the disk of TestCorruptMetadataFiles. Both starts must serve
 // all topics, and the second must repair nothing. It returns a description of the first problem, or
 // "".
 func checkTwoStarts(t *testing.T, disk *vfs.MemFS, settings map[string]string) (problem string) {
@@ -120,9 +120,9 @@ func checkTwoStarts(t *testing.T, disk *vfs.MemFS, settings map[string]string) (
 	return ""
 }
 
-// TestDamagedMetadataInCluster checks that a controller with damaged metadata files gets the log
+// TestCorruptMetadataInCluster checks that a controller with corrupt metadata files gets the log
 // from the other controllers.
-func TestDamagedMetadataInCluster(t *testing.T) {
+func TestCorruptMetadataInCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("broker,controller")
@@ -132,7 +132,7 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 				n.createTopic(1, fmt.Sprint("t", topics), 1, 3)
 				topics++
 				n.stopNode(2)
-				damageMetadataFiles(t, n.disks[2], harm, files...)
+				corruptMetadataFiles(t, n.disks[2], harm, files...)
 				n.launch(2, "broker,controller")
 				n.awaitReady(2)
 				got, err := n.admin(2).ListTopics(t.Context())
@@ -144,7 +144,7 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 		// A controller that has lost its recorded vote must not start, because it could help to elect
 		// a second leader.
 		n.stopNode(2)
-		damageMetadataFiles(t, n.disks[2], "garbage", "quorum-state")
+		corruptMetadataFiles(t, n.disks[2], "garbage", "quorum-state")
 		m := n.launch(2, "broker,controller")
 		delete(n.all, 2)
 		if err := m.Wait(); err == nil || !strings.Contains(err.Error(), "quorum-state is corrupt") {
@@ -218,15 +218,15 @@ func TestAllVotersLoseTheirLogs(t *testing.T) {
 	})
 }
 
-// TestDamagedMetadataBatchHeader checks that a controller recovers from a flipped bit in each byte of
+// TestCorruptMetadataBatchHeader checks that a controller recovers from a flipped bit in each byte of
 // a batch's offset, length, leader epoch and magic. The checksum does not cover these fields.
-func TestDamagedMetadataBatchHeader(t *testing.T) {
+func TestCorruptMetadataBatchHeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("broker,controller")
 		for at := range 17 {
 			topic := fmt.Sprintf("topic-%02d", at)
-			for _, name := range []string{topic, topic + "-next"} { // Only a following batch reveals a damaged epoch.
+			for _, name := range []string{topic, topic + "-next"} { // Only a following batch reveals a corrupt epoch.
 				n.createTopic(2, name, 1, 1)
 			}
 			time.Sleep(time.Second) // Node 2 copies the records.

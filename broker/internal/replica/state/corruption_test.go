@@ -15,10 +15,10 @@ func (l oneEpoch) Horizon() compact.Horizon             { return l.horizon }
 func (oneEpoch) LastEpoch() int32                       { return 1 }
 func (oneEpoch) EndOffsetForEpoch(int32) (int32, int64) { return 1, 10 }
 
-func newDamagedReplica(leader int32) *ReplicaStateMachine {
+func newCorruptReplica(leader int32) *ReplicaStateMachine {
 	s := New(1, Config{MinISR: 1, LagTime: time.Minute, Backoff: time.Second}, oneEpoch{}, InitialLogOffsets{End: 10, Flushed: 10, HighWatermark: 2})
 	s.Step(time.Time{}, PartitionMetadataReceived{Leader: leader, LeaderEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{max(leader, 1)}})
-	s.Step(time.Time{}, DamageChanged{Damaged: true})
+	s.Step(time.Time{}, CorruptionChanged{IsCorrupt: true})
 	return s
 }
 
@@ -40,7 +40,7 @@ func TestAfterAFailedRefill(t *testing.T) {
 		"the leader lacks the offsets":             {2, repair.Result{OutOfRange: two}, outcome{fetches: true}},
 		"there is no leader":                       {-1, repair.Result{Different: two}, outcome{isCandidate: true}},
 	} {
-		s, now := newDamagedReplica(c.leader), time.Unix(1, 0)
+		s, now := newCorruptReplica(c.leader), time.Unix(1, 0)
 		eff := s.Step(now, RepairAttempted{c.result, 1, []int32{1, 2}, OffsetRange{4, 5}})
 		_, fetches := s.NextFetchRequest(now)
 		dir, _ := s.DirectoryToAssign()
@@ -52,7 +52,7 @@ func TestAfterAFailedRefill(t *testing.T) {
 
 // Otherwise the replicas would pass the leadership round for ever.
 func TestLeaderHandsOverOnlyIfThatCanHelp(t *testing.T) {
-	s, now := newDamagedReplica(1), time.Unix(1, 0)
+	s, now := newCorruptReplica(1), time.Unix(1, 0)
 	s.Step(now, RepairAttempted{repair.Result{Corrupt: []int32{2}}, 1, []int32{1, 2}, OffsetRange{4, 5}})
 	s.Step(now, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Substitute: true})
 	if dir, _ := s.DirectoryToAssign(); dir != DirHere {
@@ -66,7 +66,7 @@ func TestLeaderHandsOverOnlyIfThatCanHelp(t *testing.T) {
 
 // Replica 3 has compacted the range differently. It is corrupt elsewhere, so it stays outside the ISR, and cannot be elected.
 func TestLeaderStaysUntilAReplicaThatCanReadTheRangeIsInSync(t *testing.T) {
-	s, now, replicas := newDamagedReplica(1), time.Unix(1, 0), []int32{1, 2, 3}
+	s, now, replicas := newCorruptReplica(1), time.Unix(1, 0), []int32{1, 2, 3}
 	for i, isr := range [][]int32{{1}, {1, 2}, {1, 2, 3}} {
 		s.Step(now, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: int32(i + 1), Replicas: replicas, ISR: isr, Substitute: len(isr) > 1})
 		eff := s.Step(now, RepairAttempted{repair.Result{Corrupt: []int32{2}, Different: []int32{3}}, 1, replicas, OffsetRange{4, 5}})
@@ -77,8 +77,8 @@ func TestLeaderStaysUntilAReplicaThatCanReadTheRangeIsInSync(t *testing.T) {
 	}
 }
 
-func TestDamagedFollowerComparesItsLogButAppendsNothing(t *testing.T) {
-	s, now := newDamagedReplica(2), time.Unix(1, 0)
+func TestCorruptFollowerComparesItsLogButAppendsNothing(t *testing.T) {
+	s, now := newCorruptReplica(2), time.Unix(1, 0)
 	if _, ok := s.NextFetchRequest(now); ok {
 		t.Fatal("a damaged follower fetches")
 	}
@@ -92,7 +92,7 @@ func TestDamagedFollowerComparesItsLogButAppendsNothing(t *testing.T) {
 
 // The other replicas may have all committed records of the range, but can refill it only as a whole.
 func TestRebuildDoesNotWaitForNewRecordsAfterATruncation(t *testing.T) {
-	s, now := newDamagedReplica(2), time.Unix(1, 0)
+	s, now := newCorruptReplica(2), time.Unix(1, 0)
 	s.Step(now, RepairAttempted{repair.Result{Different: []int32{2}}, 1, []int32{1, 2}, OffsetRange{4, 5}})
 	diverging := &EpochEndOffset{Epoch: 1, End: 8}
 	req, _ := s.NextCopyRequest(nil)
@@ -109,7 +109,7 @@ func TestRebuildDoesNotWaitForNewRecordsAfterATruncation(t *testing.T) {
 }
 
 func TestLeaderAsksOnceForAnElectionIfItsRangeIsBeyondAllOtherLogs(t *testing.T) {
-	s, now := newDamagedReplica(1), time.Unix(1, 0)
+	s, now := newCorruptReplica(1), time.Unix(1, 0)
 	for epoch, wantsElection := range []bool{true, false} {
 		epoch := int32(epoch + 1)
 		s.Step(now, PartitionMetadataReceived{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: epoch, Replicas: []int32{1, 2}, ISR: []int32{1}})

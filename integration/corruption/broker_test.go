@@ -1,4 +1,4 @@
-package damage
+package corruption
 
 import (
 	"context"
@@ -24,19 +24,19 @@ import (
 
 var big = binary.BigEndian
 
-// answerIn is the time limit for one request, including retries, to a broker with damaged files.
+// answerIn is the time limit for one request, including retries, to a broker with corrupt files.
 const answerIn = 20 * time.Second
 
-// damageTestBroker starts a broker on damaged data directories. The field name selects the broker:
+// corruptionTestBroker starts a broker on corrupt data directories. The field name selects the broker:
 // "Moldau" or "Apache".
-type damageTestBroker struct {
+type corruptionTestBroker struct {
 	t    *testing.T
 	name string
 }
 
 // start starts the broker on dir and waits until it answers. ok is false if the broker does not
 // start. The function end kills the broker and returns its log output.
-func (b damageTestBroker) start(dir string) (addr string, end func() string, ok bool) {
+func (b corruptionTestBroker) start(dir string) (addr string, end func() string, ok bool) {
 	b.t.Helper()
 	port, controller := integration.FindFreePort(b.t), integration.FindFreePort(b.t)
 	addr = "127.0.0.1:" + port
@@ -59,7 +59,7 @@ func (b damageTestBroker) start(dir string) (addr string, end func() string, ok 
 		p.Kill()
 		return p.Log.String()
 	}
-	client := newDamageTestClient(b.t, addr)
+	client := newCorruptionTestClient(b.t, addr)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(b.t.Context(), integration.ReadyIn)
 	defer cancel()
@@ -79,13 +79,13 @@ func (b damageTestBroker) start(dir string) (addr string, end func() string, ok 
 	return addr, end, ok
 }
 
-// measureRecovery starts the broker on dir and reports how much data survived the damage. It reads each topic
+// measureRecovery starts the broker on dir and reports how much data survived the corruption. It reads each topic
 // and writes one new record to it. For Moldau, it then kills and restarts the broker and checks that
 // the new records are still there.
 //
-// Some names in topics are not real topics, but stand for a damaged partition of a coordinator. For
+// Some names in topics are not real topics, but stand for a corrupt partition of a coordinator. For
 // these names it counts the surviving groups or transactional ids.
-func (b damageTestBroker) measureRecovery(dir string, topics []string) recoveryResult {
+func (b corruptionTestBroker) measureRecovery(dir string, topics []string) recoveryResult {
 	addr, end, ok := b.start(dir)
 	if !ok {
 		return recoveryResult{}
@@ -93,7 +93,7 @@ func (b damageTestBroker) measureRecovery(dir string, topics []string) recoveryR
 	defer end()
 	out := recoveryResult{started: true, topics: make(map[string]topicRecovery)}
 	ends := make(map[string]int64)
-	client := newDamageTestClient(b.t, addr)
+	client := newCorruptionTestClient(b.t, addr)
 	defer client.Close()
 	list, err := kadm.NewClient(client).ListTopics(b.t.Context())
 	if err != nil {
@@ -101,7 +101,7 @@ func (b damageTestBroker) measureRecovery(dir string, topics []string) recoveryR
 		return recoveryResult{}
 	}
 	for _, topic := range topics {
-		s := topicRecovery{topics: 1, total: damageTotal}
+		s := topicRecovery{topics: 1, total: corruptionTotal}
 		if list.Has(topic) {
 			s.records, s.notes = countReadableRecords(b.t, client, list[topic], 0)
 			if ends[topic], err = produceOne(b.t, client, topic); err != nil {
@@ -113,7 +113,7 @@ func (b damageTestBroker) measureRecovery(dir string, topics []string) recoveryR
 		}
 		out.topics[topic] = s
 	}
-	countCoordinatorState(b.t, client, damagedTopicName(partitionFiles[0], harmNames[0]), topics, out.topics)
+	countCoordinatorState(b.t, client, corruptTopicName(partitionFiles[0], harmNames[0]), topics, out.topics)
 	end()
 	if b.name == "Apache" { // Skip the restart, because Apache Kafka starts slowly.
 		for topic, s := range out.topics {
@@ -126,7 +126,7 @@ func (b damageTestBroker) measureRecovery(dir string, topics []string) recoveryR
 		return out
 	}
 	defer end()
-	client = newDamageTestClient(b.t, addr)
+	client = newCorruptionTestClient(b.t, addr)
 	defer client.Close()
 	for topic, offset := range ends {
 		if n, _ := countReadableRecords(b.t, client, list[topic], offset); n > 0 {

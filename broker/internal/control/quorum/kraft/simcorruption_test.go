@@ -7,7 +7,7 @@ import (
 
 // This file adds disks that lose synced records to TestSimulation.
 
-// keptLog is the copy that a node makes of its damaged log. The records in [from, to) cannot be read.
+// keptLog is the copy that a node makes of its corrupt log. The records in [from, to) cannot be read.
 type keptLog struct {
 	log             []entry
 	start, from, to int64
@@ -29,8 +29,8 @@ func (n *simNode) copies() []keptLog {
 	return append([]keptLog{{log: n.log, start: n.oldest.End}}, n.kept...)
 }
 
-// damage destroys one record of a node, or all from one on. The node finds that while it runs, or after a crash.
-func (c *simCluster) damage(n *simNode) {
+// corrupt destroys one record of a node, or all from one on. The node finds that while it runs, or after a crash.
+func (c *simCluster) corrupt(n *simNode) {
 	end := int64(len(n.log))
 	if n.down || c.now.Before(n.pausedTo) || end <= n.newest.End {
 		return
@@ -42,13 +42,13 @@ func (c *simCluster) damage(n *simNode) {
 	if !c.maySurvive(n, k) {
 		return
 	}
-	c.stats.Damages++
+	c.stats.Corruptions++
 	if c.countLacking() > 0 && n.id < c.voters && !n.election.LacksRecords() {
-		c.stats.SecondDamages++
+		c.stats.SecondCorruptions++
 	}
 	n.kept = append(n.kept, k)
 	if c.rand.IntN(2) == 0 {
-		c.step(n, RecordsDamaged{}, nil)
+		c.step(n, RecordsCorrupt{}, nil)
 		return
 	}
 	if n.id < c.voters {
@@ -58,7 +58,7 @@ func (c *simCluster) damage(n *simNode) {
 	n.log, n.oldest = c.committed[:n.newest.End], n.newest
 }
 
-// maySurvive reports whether the quorum must be able to go on after the damage. Any number of voters may lose
+// maySurvive reports whether the quorum must be able to go on after the corruption. Any number of voters may lose
 // committed records that another voter still has. Only one at a time may lose other records.
 func (c *simCluster) maySurvive(n *simNode, k keptLog) bool {
 	if n.id >= c.voters {

@@ -94,11 +94,11 @@ func (c diskCluster) salvage() {
 }
 
 // wantRepaired makes each node the leader until it serves the offsets below end, and then checks that no
-// damage is left.
+// corruption is left.
 func (c diskCluster) wantRepaired(end int64, check func()) {
 	c.Helper()
 	for id := int32(1); id <= 3; id++ {
-		for try := 0; ; try++ { // A replica that finds damage only now must first hand over.
+		for try := 0; ; try++ { // A replica that finds corruption only now must first hand over.
 			wait(5 * time.Second)
 			c.reassign(id, id%3+1, (id+1)%3+1)
 			_ = c.electLeader(preferred)
@@ -122,8 +122,8 @@ func (c diskCluster) wantRepaired(end int64, check func()) {
 	}
 }
 
-func TestDamagedReplicasAreRepaired(t *testing.T) {
-	for name, damaged := range map[string]map[int]string{
+func TestCorruptReplicasAreRepaired(t *testing.T) {
+	for name, corrupt := range map[string]map[int]string{
 		"the leader":                          {1: "second"},
 		"a follower":                          {2: "second"},
 		"the leader's newest record":          {1: "fourth"},
@@ -140,17 +140,17 @@ func TestDamagedReplicasAreRepaired(t *testing.T) {
 					}
 					var nodes []int
 					for node := 1; node <= 3; node++ {
-						if damaged[node] != "" {
+						if corrupt[node] != "" {
 							nodes = append(nodes, node)
 						}
 					}
 					// Without a seal, a corrupt last batch is a torn write, and only an intact replica can repair the others.
-					if len(nodes) == 3 || damaged[1] == "fourth" {
+					if len(nodes) == 3 || corrupt[1] == "fourth" {
 						wait(10 * time.Second)
 					}
 					end(c, nodes...)
 					for _, node := range nodes {
-						c.changeSegment(node, flipBitIn(damaged[node]))
+						c.changeSegment(node, flipBitIn(corrupt[node]))
 					}
 					c.Restart(nodes...)
 					c.wantRepaired(int64(len(values)), func() { c.wantValues(values...) })
@@ -160,7 +160,7 @@ func TestDamagedReplicasAreRepaired(t *testing.T) {
 	}
 }
 
-func TestDamagedAbortMarkerIsCopiedAgain(t *testing.T) {
+func TestCorruptAbortMarkerIsCopiedAgain(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1, 2, 3})
 		c.writeAbortedThenCommitted()
@@ -171,7 +171,7 @@ func TestDamagedAbortMarkerIsCopiedAgain(t *testing.T) {
 	})
 }
 
-// TestOnlyReplicaKeepsAbortedRecordsHidden also checks the replicas that copy the damaged log later.
+// TestOnlyReplicaKeepsAbortedRecordsHidden also checks the replicas that copy the corrupt log later.
 func TestOnlyReplicaKeepsAbortedRecordsHidden(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1})
@@ -189,9 +189,9 @@ func TestOnlyReplicaKeepsAbortedRecordsHidden(t *testing.T) {
 	})
 }
 
-// TestDamagedLastLeaderWaitsForOtherCopies damages the only replica that runs. It must not skip records
+// TestCorruptLastLeaderWaitsForOtherCopies corrupts the only replica that runs. It must not skip records
 // that a stopped replica has, and waits for the operator even if that replica lacks them.
-func TestDamagedLastLeaderWaitsForOtherCopies(t *testing.T) {
+func TestCorruptLastLeaderWaitsForOtherCopies(t *testing.T) {
 	for name, otherIsEmpty := range map[string]bool{"the other replica has the records": false, "it has a new disk": true} {
 		t.Run(name, func(t *testing.T) {
 			runOnDisks(t, 5, func(c diskCluster) {

@@ -44,7 +44,7 @@ func TestFlippedBitInAnIndexChangesNoAnswer(t *testing.T) {
 		for bit := range 8*len(index) + 1 {
 			disk := fixedBootIDFS{stopped.SimulateCrash(nil, vfs.CrashKeepAll)}
 			disk.SetClock(func() time.Time { return t0 })
-			damageFile(t, disk, path, func(b []byte) []byte {
+			corruptFile(t, disk, path, func(b []byte) []byte {
 				if bit == 8*len(b) { // The last harm takes entries away, and the manifest that would tell.
 					_ = disk.Remove(filepath.Join(dir, "..", JournalFile))
 					return b[:24]
@@ -104,7 +104,7 @@ func TestCutTimeIndex(t *testing.T) {
 	l.SetHighWatermark(l.EndOffset())
 	closeStore(t, s)
 	_ = disk.Remove(filepath.Join(l.Dir(), "..", JournalFile)) // It would tell.
-	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.TimeIndexSuffix)), func(b []byte) []byte { return b[:2*12] })
+	corruptFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.TimeIndexSuffix)), func(b []byte) []byte { return b[:2*12] })
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	l.SetHighWatermark(l.EndOffset())

@@ -23,13 +23,13 @@ func editFile(disk vfs.FS, path string, edit func([]byte) []byte) error {
 	return vfs.WriteFileAtomic(disk, path, edit(content))
 }
 
-// TestDamagedReplicaDoesNotLead checks that no record is lost if one of two replicas is damaged after
-// a clean shutdown and then starts first. If the damaged replica became the leader, the intact
+// TestCorruptReplicaDoesNotLead checks that no record is lost if one of two replicas is corrupt after
+// a clean shutdown and then starts first. If the corrupt replica became the leader, the intact
 // replica would delete its records.
-func TestDamagedReplicaDoesNotLead(t *testing.T) {
+func TestCorruptReplicaDoesNotLead(t *testing.T) {
 	slow.Test(t)
 	const dir, segment = "/data/lines-0", "/data/lines-0/00000000000000000000.log"
-	for name, damage := range map[string]func(vfs.FS) error{
+	for name, corruption := range map[string]func(vfs.FS) error{
 		"the directory is deleted": func(disk vfs.FS) error { return disk.RemoveAll(dir) },
 		"the segment is deleted":   func(disk vfs.FS) error { return disk.Remove(segment) },
 		"the segment is shortened": func(disk vfs.FS) error {
@@ -53,7 +53,7 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 				n.stopNode(5)
 				n.stopNode(4)
 				time.Sleep(time.Minute)
-				mustSucceed(t, damage(n.disks[4]))
+				mustSucceed(t, corruption(n.disks[4]))
 				for _, id := range []int{4, 5} {
 					n.launch(id, "broker")
 					n.awaitReady(id)
@@ -140,7 +140,7 @@ func TestWrongListOfEpochsCutsNoFollower(t *testing.T) {
 }
 
 // TestControllerWithShortenedLogDoesNotVote checks that a controller does not vote after it has lost
-// the end of its log. Only nodes 1 and 2 have a committed topic, so the damaged node 2 must not elect
+// the end of its log. Only nodes 1 and 2 have a committed topic, so the corrupt node 2 must not elect
 // node 3.
 func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -157,10 +157,10 @@ func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 		n.launch(3, "broker,controller")
 		for range 2 { // The node must remember the loss after a restart.
 			n.stopNode(2)
-			damaged := n.launch(2, "broker,controller")
+			corrupt := n.launch(2, "broker,controller")
 			time.Sleep(30 * time.Second)
-			if damaged.Waiting() == "" || !strings.Contains(damaged.log.String(), "cannot vote") {
-				t.Fatalf("the damaged node serves, or does not say why it waits:\n%s", damaged.log)
+			if corrupt.Waiting() == "" || !strings.Contains(corrupt.log.String(), "cannot vote") {
+				t.Fatalf("the damaged node serves, or does not say why it waits:\n%s", corrupt.log)
 			}
 		}
 		n.launch(1, "broker,controller")

@@ -22,7 +22,7 @@ import (
 // OffsetRange is the range of offsets [From, To).
 type OffsetRange struct{ From, To int64 }
 
-// RepairAttempted reports the result of repair.Refill, after the DamageChanged event that follows from it.
+// RepairAttempted reports the result of repair.Refill, after the CorruptionChanged event that follows from it.
 type RepairAttempted struct {
 	repair.Result
 
@@ -33,7 +33,7 @@ type RepairAttempted struct {
 }
 
 // awaitsRepair reports whether another replica may be able to repair the log.
-func (s *ReplicaStateMachine) awaitsRepair() bool { return s.cond.IsCorrupt && !s.sharesDamage }
+func (s *ReplicaStateMachine) awaitsRepair() bool { return s.cond.IsCorrupt && !s.sharesCorruption }
 
 // stepsAside reports whether the replica must be no candidate for leadership because of a corrupt range.
 func (s *ReplicaStateMachine) stepsAside() bool {
@@ -53,11 +53,11 @@ func (s *ReplicaStateMachine) mayAskForElection() bool {
 	return !s.hasAskedForElection && len(s.known.ISR) == 1 && s.known.Directory != DirUnsupported
 }
 
-func (s *ReplicaStateMachine) onDamageChanged(ev DamageChanged) Effects {
+func (s *ReplicaStateMachine) onCorruptionChanged(ev CorruptionChanged) Effects {
 	eff := newEmptyEffects()
-	s.cond.IsCorrupt, eff.Fetch = ev.Damaged, s.cond.IsCorrupt && !ev.Damaged
+	s.cond.IsCorrupt, eff.Fetch = ev.IsCorrupt, s.cond.IsCorrupt && !ev.IsCorrupt
 	if !s.cond.IsCorrupt {
-		s.sharesDamage, s.unrepairable, s.fetch.compare, s.hasAskedForElection = false, nil, false, false
+		s.sharesCorruption, s.unrepairable, s.fetch.compare, s.hasAskedForElection = false, nil, false, false
 	}
 	return eff
 }
@@ -69,9 +69,9 @@ func (s *ReplicaStateMachine) onRepairAttempted(ev RepairAttempted) Effects {
 	}
 	if s.role == Leader {
 		// A replica outside the ISR cannot be elected. Stepping aside for it would pass the leadership between corrupt replicas forever.
-		s.sharesDamage = !slices.ContainsFunc(ev.Different, func(id int32) bool { return slices.Contains(s.known.ISR, id) })
+		s.sharesCorruption = !slices.ContainsFunc(ev.Different, func(id int32) bool { return slices.Contains(s.known.ISR, id) })
 		if len(ev.OutOfRange) > 0 && len(ev.Silent) == 0 && s.mayAskForElection() {
-			s.sharesDamage, s.hasAskedForElection, s.askedInEpoch = false, true, s.known.LeaderEpoch
+			s.sharesCorruption, s.hasAskedForElection, s.askedInEpoch = false, true, s.known.LeaderEpoch
 		}
 		eff.OfferSalvage = s.MayRepair()
 		return eff
@@ -81,14 +81,14 @@ func (s *ReplicaStateMachine) onRepairAttempted(ev RepairAttempted) Effects {
 	case s.known.Leader < 0 || hasLeader(ev.Silent):
 	case hasLeader(ev.OutOfRange):
 		// The range may be in records that have diverged or expired. An ordinary fetch finds that out.
-		s.sharesDamage, s.fetch.compare, eff.Fetch = false, true, true
+		s.sharesCorruption, s.fetch.compare, eff.Fetch = false, true, true
 	case hasLeader(ev.Corrupt): // A rebuild would stop at the same offsets.
-		s.sharesDamage, s.unrepairable, eff.Fetch = !hasLeader(ev.Different), nil, true
+		s.sharesCorruption, s.unrepairable, eff.Fetch = !hasLeader(ev.Different), nil, true
 	case s.MayHaveOverruledRecords(s.known.LastUncleanEpoch):
 		// An ordinary fetch must first quarantine what an unclean election has discarded. A rebuild would drop it.
-		s.sharesDamage, s.fetch.compare, eff.Fetch = false, true, true
+		s.sharesCorruption, s.fetch.compare, eff.Fetch = false, true, true
 	default:
-		s.sharesDamage, s.unrepairable = false, new(ev.FirstRange)
+		s.sharesCorruption, s.unrepairable = false, new(ev.FirstRange)
 	}
 	return eff
 }

@@ -84,7 +84,7 @@ func TestCleanerNoticesAWrongOffset(t *testing.T) {
 			}
 			_, _ = f.WriteAt([]byte{byte(i ^ 1<<bit)}, at)
 			_ = f.Close()
-			if compactNow(s); l.Damage() == nil {
+			if compactNow(s); l.Corruption() == nil {
 				t.Errorf("batch %d, bit %d: no hole; the values are the same: %v", i, bit, maps.Equal(readLatestValues(t, l), want))
 			}
 			closeStore(t, s)
@@ -105,12 +105,12 @@ func TestLostSegmentIsFoundAfterAnInterruptedCompaction(t *testing.T) {
 	mustSucceed(t, errors.Join(l.Flush(), s.RunMaintenance(t0)))
 	for i, after := range crashAtEachChange(mem, disk, func() { compactNow(s) }) {
 		s, l := openLog(t, after, compacted)
-		if scrubAll(t, l); l.Damage() != nil || len(readLatestValues(t, l)) != 15 {
+		if scrubAll(t, l); l.Corruption() != nil || len(readLatestValues(t, l)) != 15 {
 			t.Fatalf("crash %d: the log has %d keys, and the holes %v", i, len(readLatestValues(t, l)), l.CorruptRanges())
 		}
 		closeWithoutFlush(t, s)
 		mustSucceed(t, after.Remove(dataFileOf(l, 0)))
-		if _, l = openLog(t, after, compacted); l.Damage() == nil {
+		if _, l = openLog(t, after, compacted); l.Corruption() == nil {
 			t.Fatalf("crash %d: the log has no hole", i)
 		}
 	}
@@ -138,10 +138,10 @@ func TestLostSegmentWithoutAFinalSeal(t *testing.T) {
 			}
 			_, l = openLog(t, map[bool]vfs.FS{false: fixedBootIDFS{after}, true: after}[afterPowerCut], compacted)
 			if files, _, _ := listFiles(after, l.Dir()); afterPowerCut {
-				if _, isKept := files[recovery.KeptName(to, 0)]; !isKept || l.EndOffset() >= to || l.EndOffset() > from && l.Damage() == nil {
-					t.Errorf("the log ends at %d with the hole %v, and has the files %v", l.EndOffset(), l.Damage(), files)
+				if _, isKept := files[recovery.KeptName(to, 0)]; !isKept || l.EndOffset() >= to || l.EndOffset() > from && l.Corruption() == nil {
+					t.Errorf("the log ends at %d with the hole %v, and has the files %v", l.EndOffset(), l.Corruption(), files)
 				}
-			} else if corrupt := l.Damage(); corrupt == nil || corrupt.From != from || corrupt.To != to || l.EndOffset() != 60 {
+			} else if corrupt := l.Corruption(); corrupt == nil || corrupt.From != from || corrupt.To != to || l.EndOffset() != 60 {
 				t.Errorf("power cut %v: the log ends at %d with the hole %+v, want one from %d to %d", afterPowerCut, l.EndOffset(), corrupt, from, to)
 			}
 		}

@@ -1,5 +1,5 @@
 // Package drawn has what the tests share that play drawn faults on whole brokers: a load whose records tell their own
-// fate, and damage to the files of a partition. It needs the clock of a synctest bubble.
+// fate, and corruption to the files of a partition. It needs the clock of a synctest bubble.
 package drawn
 
 import (
@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Damage harms one file in the folder of a partition, and says how. It returns "" if the drawn kind of file is absent or
+// CorruptFile harms one file in the folder of a partition, and says how. It returns "" if the drawn kind of file is absent or
 // empty. Files are cut or removed only if the node is down.
-func Damage(r *rand.Rand, fs vfs.FS, dir string, isDown bool) (what string, err error) {
+func CorruptFile(r *rand.Rand, fs vfs.FS, dir string, isDown bool) (what string, err error) {
 	entries, _ := fs.ReadDir(dir)
 	suffix := []string{".log", ".log", ".log", "index", ".txnindex", ".snapshot", "checkpoint"}[r.IntN(7)]
 	if entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), suffix) }); len(entries) == 0 {

@@ -10,32 +10,34 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// DamagedError means that the metadata log of the only voter has lost records.
-type DamagedError struct {
+// CorruptLogError means that the metadata log of the only voter has lost records.
+type CorruptLogError struct {
 	Dir, Reason string
 
 	several bool // The node has several directories, and --data-dir would replace them by one.
 }
 
-func (d *Dir) damaged(reason string) error { return &DamagedError{d.Path, reason, len(d.Set.All) > 1} }
+func (d *Dir) corruptLogError(reason string) error {
+	return &CorruptLogError{d.Path, reason, len(d.Set.All) > 1}
+}
 
-func (e *DamagedError) Error() string {
+func (e *CorruptLogError) Error() string {
 	command := "`moldau repair-metadata --data-dir " + e.Dir + "` (add the node's --config)"
 	if e.several {
 		command = "`moldau repair-metadata --config FILE`"
 	}
 	return fmt.Sprintf("metadata log %s is damaged: %s. The node does not start, because it might serve without some topics, ACLs or users. "+
 		"Restore the whole data directory from a backup, or see what can be saved with %s. See %s",
-		filepath.Join(e.Dir, MetadataDir), e.Reason, command, runbook.MetadataDamaged.URL())
+		filepath.Join(e.Dir, MetadataDir), e.Reason, command, runbook.MetadataCorrupt.URL())
 }
 
-// findLogDamage says why the metadata log has lost records. It returns "" if there is no sign of that.
-func (d *directory) findLogDamage() string {
+// findLogCorruption says why the metadata log has lost records. It returns "" if there is no sign of that.
+func (d *directory) findLogCorruption() string {
 	switch l := d.log; {
 	case l.End == 0 && l.Highest > 0 && !d.reader.Has(MetadataDir):
 		return "its directory is missing"
-	case l.Damage != "":
-		return l.Damage
+	case l.Corruption != "":
+		return l.Corruption
 	case l.End > 0:
 		return ""
 	case l.SyncedEnd == 0 && len(d.Set.All) == 1:
@@ -49,23 +51,23 @@ func (d *directory) findLogDamage() string {
 	return ""
 }
 
-// checkVotersKnown returns an error if an intact log leaves its voters to a setting that is missing. That is no damage,
+// checkVotersKnown returns an error if an intact log leaves its voters to a setting that is missing. That is no corruption,
 // and a repair would only do harm.
 func (d *directory) checkVotersKnown() error {
-	if d.log.End == 0 || d.log.Voters != nil || len(d.Settings.Quorum.Voters) > 0 || d.findLogDamage() != "" {
+	if d.log.End == 0 || d.log.Voters != nil || len(d.Settings.Quorum.Voters) > 0 || d.findLogCorruption() != "" {
 		return nil
 	}
 	return fmt.Errorf("the data in %s was written with controller.quorum.voters, and this setting is missing now. "+
 		"Start the node with its earlier settings file, or set controller.quorum.voters=%d@HOST:PORT with the address of its controller listener", d.Path, d.Meta.NodeID)
 }
 
-// findDamage is findLogDamage for the only voter. Such a node commits a change before its partitions
-// see it, so partitions that are newer than the log show damage, too. If thorough is false, it reads
+// findCorruption is findLogCorruption for the only voter. Such a node commits a change before its partitions
+// see it, so partitions that are newer than the log show corruption, too. If thorough is false, it reads
 // batches only to confirm a suspicion.
-func (d *directory) findDamage(thorough bool) string {
+func (d *directory) findCorruption(thorough bool) string {
 	l := d.log
 	formattedByKafka := d.reader.Has("bootstrap.checkpoint")
-	switch reason := d.findLogDamage(); {
+	switch reason := d.findLogCorruption(); {
 	case reason != "":
 		return reason
 	case l.End == 0 && l.SyncedEnd < 0 && l.Epoch > 0:
@@ -119,13 +121,13 @@ func (d *directory) belongsToTopic(im *controller.Image, dir foundDir) bool {
 	return id == t.ID || logstore.IsCorruptedTopicID(id, t.ID)
 }
 
-// CheckLeaderEpochs returns a *DamagedError if an open log of the only voter has a higher leader epoch
+// CheckLeaderEpochs returns a *CorruptRangeError if an open log of the only voter has a higher leader epoch
 // than the metadata. Check can miss this after a crash, because the epoch file is written late. The node
-// must not append with the lower epoch, because recovery would drop those batches as damaged.
+// must not append with the lower epoch, because recovery would drop those batches as corrupt.
 func (d *Dir) CheckLeaderEpochs(im *controller.Image) error {
 	for _, l := range d.Set.Logs() {
 		if p, ok := im.Partition(l.Topic(), l.Partition()); ok && l.LastEpoch() > p.LeaderEpoch {
-			return d.damaged(describeNewerEpoch(filepath.Base(l.Dir()), l.LastEpoch(), p.LeaderEpoch))
+			return d.corruptLogError(describeNewerEpoch(filepath.Base(l.Dir()), l.LastEpoch(), p.LeaderEpoch))
 		}
 	}
 	return nil

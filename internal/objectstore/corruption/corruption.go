@@ -1,6 +1,6 @@
-// Package damage has the error that a store and the formats of its objects share. Those formats are pure, so they cannot
+// Package corruption has the error that a store and the formats of its objects share. Those formats are pure, so they cannot
 // import package objectstore.
-package damage
+package corruption
 
 import "errors"
 

@@ -1,5 +1,5 @@
-// Package damage damages the files of a stopped broker, and checks what the next start does with them.
-package damage
+// Package corruption corrupts the files of a stopped broker, and checks what the next start does with them.
+package corruption
 
 import (
 	"bytes"
@@ -21,13 +21,13 @@ import (
 )
 
 var (
-	damageAll    = flag.Bool("damage", false, "TestDamagedFiles harms every kind of file in every way, and not only a few")
-	damageApache = flag.Bool("damage.apache", false, "TestDamagedFiles also starts Apache Kafka on copies of the harmed directories")
-	damageFiles  = flag.String("damage.files", "", "TestDamagedFiles harms only the files whose names contain this")
-	damageReport = flag.String("damage.report", "", "the file to which TestDamagedFiles writes its table")
+	corruptAll       = flag.Bool("damage", false, "TestCorruptFiles harms every kind of file in every way, and not only a few")
+	corruptApache    = flag.Bool("damage.apache", false, "TestCorruptFiles also starts Apache Kafka on copies of the harmed directories")
+	corruptFiles     = flag.String("damage.files", "", "TestCorruptFiles harms only the files whose names contain this")
+	corruptionReport = flag.String("damage.report", "", "the file to which TestCorruptFiles writes its table")
 )
 
-// harmNames lists the kinds of damage. The map below has the function that causes each kind; a nil
+// harmNames lists the kinds of corruption. The map below has the function that causes each kind; a nil
 // function means that the file is deleted.
 var harmNames = []string{"shortened", "emptied", "longer", "bits flipped", "garbage", "deleted"}
 
@@ -45,15 +45,15 @@ var harms = map[string]func(b []byte) []byte{
 	"deleted": nil,
 }
 
-// partitionFiles lists the files of a partition that the test damages. Each combination of file and
-// kind of damage has its own topic, so that one broker start tests all combinations.
+// partitionFiles lists the files of a partition that the test corrupts. Each combination of file and
+// kind of corruption has its own topic, so that one broker start tests all combinations.
 var partitionFiles = []string{
 	"newest .log", "older .log", "newest .index", "older .index", "older .timeindex", "older .txnindex",
 	"newest .snapshot", "leader-epoch-checkpoint", "partition.metadata",
 }
 
 // directoryFiles lists the files that affect the whole broker. Each combination of file and kind of
-// damage needs its own broker start.
+// corruption needs its own broker start.
 var directoryFiles = []string{
 	"*-offset-checkpoint", "meta.properties", ".kafka_cleanshutdown", "moldau-journal", ".moldau_metadata_end",
 	"__cluster_metadata-0/*.log", "__cluster_metadata-0/*.checkpoint", "__cluster_metadata-0/quorum-state",
@@ -62,22 +62,22 @@ var directoryFiles = []string{
 // filesOfCleanStop lists the directoryFiles that exist only after a clean stop.
 var filesOfCleanStop = []string{".kafka_cleanshutdown"}
 
-// Every test topic has three segments. Each segment has damageBatches batches of committed records.
+// Every test topic has three segments. Each segment has corruptBatches batches of committed records.
 const (
-	damageBatches = 10
-	damageRecords = 5 // Records per batch.
-	damageTotal   = 3 * damageBatches * damageRecords
+	corruptBatches  = 10
+	corruptRecords  = 5 // Records per batch.
+	corruptionTotal = 3 * corruptBatches * corruptRecords
 )
 
 // coordinatorTopics lists the internal topics of the group and transaction coordinators. Each kind of
-// damage uses its own partition of these topics. That partition holds the state of coordinatorKeys
+// corruption uses its own partition of these topics. That partition holds the state of coordinatorKeys
 // groups or transactional ids.
 var coordinatorTopics = []string{"__consumer_offsets", "__transaction_state"}
 
 const coordinatorKeys = 5
 
-// coordinatorKey returns the nth group id or transactional id for a kind of damage. The id hashes to
-// the coordinator partition that gets this kind of damage.
+// coordinatorKey returns the nth group id or transactional id for a kind of corruption. The id hashes to
+// the coordinator partition that gets this kind of corruption.
 func coordinatorKey(harm string, n int) string {
 	for i := 0; ; i++ {
 		key := fmt.Sprintf("key-%d-%d", n, i)
@@ -92,7 +92,7 @@ func coordinatorKey(harm string, n int) string {
 }
 
 // maxLostRecords returns how many records a partition may lose if the given file suffers the given kind of
-// damage.
+// corruption.
 func maxLostRecords(file, harm string) int {
 	if slices.Contains(coordinatorTopics, file) {
 		return map[string]int{"longer": 0, "shortened": 1, "bits flipped": 1}[harm] + map[string]int{"emptied": coordinatorKeys, "garbage": coordinatorKeys, "deleted": coordinatorKeys}[harm]
@@ -104,51 +104,51 @@ func maxLostRecords(file, harm string) int {
 	case "longer":
 		return 0
 	case "shortened", "bits flipped":
-		return damageRecords
+		return corruptRecords
 	}
-	return damageBatches * damageRecords
+	return corruptBatches * corruptRecords
 }
 
-// TestDamagedFiles checks that a broker recovers from damaged files. It damages the files of a
-// stopped broker, starts the broker, and counts the readable records. All records outside the damaged
-// bytes must be readable, and a new record must survive kill -9. With -damage.apache, Moldau must not
+// TestCorruptFiles checks that a broker recovers from corrupt files. It corrupts the files of a
+// stopped broker, starts the broker, and counts the readable records. All records outside the corrupt
+// bytes must be readable, and a new record must survive kill -9. With -corruption.apache, Moldau must not
 // lose more than Apache Kafka does.
-func TestDamagedFiles(t *testing.T) {
-	brokers := []damageTestBroker{{t: t, name: "Moldau"}}
-	if *damageApache {
+func TestCorruptFiles(t *testing.T) {
+	brokers := []corruptionTestBroker{{t: t, name: "Moldau"}}
+	if *corruptApache {
 		integration.ApacheToolPath(t, "kafka-run-class")
-		brokers = append(brokers, damageTestBroker{t: t, name: "Apache"})
+		brokers = append(brokers, corruptionTestBroker{t: t, name: "Apache"})
 	}
-	table := &damageTable{}
+	table := &corruptionTable{}
 	for _, stop := range []string{"clean stop", "kill -9"} {
 		base := filepath.Join(t.TempDir(), "base")
 		fillDataDir(t, base, stop)
 		for _, b := range brokers {
-			s := damageRunner{b, base, stop, table}
-			s.damagePartitionFiles(selectFilesToDamage(slices.Concat(coordinatorTopics, partitionFiles)), harmNames)
-			s.damageBrokerFiles(selectFilesToDamage(directoryFiles))
+			s := corruptionRunner{b, base, stop, table}
+			s.corruptPartitionFiles(selectFilesToCorrupt(slices.Concat(coordinatorTopics, partitionFiles)), harmNames)
+			s.corruptBrokerFiles(selectFilesToCorrupt(directoryFiles))
 		}
 	}
 	table.checkDataLoss(t)
 }
 
-// selectFilesToDamage returns the files that -damage.files selects.
-func selectFilesToDamage(files []string) []string {
-	return slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.Contains(file, *damageFiles) })
+// selectFilesToCorrupt returns the files that -corruption.files selects.
+func selectFilesToCorrupt(files []string) []string {
+	return slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.Contains(file, *corruptFiles) })
 }
 
-// damageRunner starts a broker on damaged copies of the data directory base, and adds the results to a
+// corruptionRunner starts a broker on corrupt copies of the data directory base, and adds the results to a
 // table.
-type damageRunner struct {
-	damageTestBroker
+type corruptionRunner struct {
+	corruptionTestBroker
 	base, stop string
-	table      *damageTable
+	table      *corruptionTable
 }
 
-// damagePartitionFiles applies each kind of damage to each of the files. Every combination uses its own
+// corruptPartitionFiles applies each kind of corruption to each of the files. Every combination uses its own
 // partition, so one broker start tests them all. If that start fails, the method tries each file
-// separately, and then each kind of damage.
-func (s damageRunner) damagePartitionFiles(files, harms []string) {
+// separately, and then each kind of corruption.
+func (s corruptionRunner) corruptPartitionFiles(files, harms []string) {
 	if len(files) == 0 {
 		return
 	}
@@ -156,12 +156,12 @@ func (s damageRunner) damagePartitionFiles(files, harms []string) {
 	var topics []string
 	for _, file := range files {
 		for _, harm := range harms {
-			topics = append(topics, damagedTopicName(file, harm))
-			partition, target := damagedTopicName(file, harm)+"-0", file
+			topics = append(topics, corruptTopicName(file, harm))
+			partition, target := corruptTopicName(file, harm)+"-0", file
 			if slices.Contains(coordinatorTopics, file) {
 				partition, target = fmt.Sprintf("%s-%d", file, slices.Index(harmNames, harm)), "newest .log"
 			}
-			if !damageFile(s.t, filepath.Join(dir, partition), target, harm) {
+			if !corruptFile(s.t, filepath.Join(dir, partition), target, harm) {
 				s.t.Errorf("after %s, %s has no %s to damage", s.stop, partition, target)
 			}
 		}
@@ -169,38 +169,38 @@ func (s damageRunner) damagePartitionFiles(files, harms []string) {
 	switch got := s.measureRecovery(dir, topics); {
 	case !got.started && len(files) > 1:
 		for _, file := range files {
-			s.damagePartitionFiles([]string{file}, harms)
+			s.corruptPartitionFiles([]string{file}, harms)
 		}
 	case !got.started && len(harms) > 1:
 		for _, harm := range harms {
-			s.damagePartitionFiles(files, []string{harm})
+			s.corruptPartitionFiles(files, []string{harm})
 		}
 	default:
 		for _, file := range files {
 			for _, harm := range harms {
-				s.table.add(file, harm, s.stop, s.name, got.forTopic(damagedTopicName(file, harm)))
+				s.table.add(file, harm, s.stop, s.name, got.forTopic(corruptTopicName(file, harm)))
 			}
 		}
 		s.table.writeReport(s.t)
 	}
 }
 
-// damageBrokerFiles damages the files that affect the whole broker. It starts the broker once for each
-// combination of file and kind of damage. It reads only a sample of six topics.
-func (s damageRunner) damageBrokerFiles(files []string) {
+// corruptBrokerFiles corrupts the files that affect the whole broker. It starts the broker once for each
+// combination of file and kind of corruption. It reads only a sample of six topics.
+func (s corruptionRunner) corruptBrokerFiles(files []string) {
 	var topics []string
 	for _, harm := range harmNames {
-		topics = append(topics, damagedTopicName("partition.metadata", harm))
+		topics = append(topics, corruptTopicName("partition.metadata", harm))
 	}
 	for _, file := range files {
 		if s.name == "Apache" && strings.Contains(file, "moldau") {
 			continue // Apache Kafka does not read it.
 		}
 		for _, harm := range harmNames {
-			if !*damageAll && harm != "shortened" && harm != "garbage" {
+			if !*corruptAll && harm != "shortened" && harm != "garbage" {
 				continue
 			}
-			if dir := integration.CopyDir(s.t, s.base); damageFile(s.t, dir, file, harm) {
+			if dir := integration.CopyDir(s.t, s.base); corruptFile(s.t, dir, file, harm) {
 				got := s.measureRecovery(dir, topics).sumOfTopics()
 				if !got.started && s.name == "Moldau" && strings.HasPrefix(file, "__cluster_metadata") {
 					playMetadataRepair(s.t, dir)
@@ -236,8 +236,8 @@ func playMetadataRepair(t *testing.T, dir string) {
 	}
 }
 
-// damagedTopicName returns the name of the topic in which the given file gets the given kind of damage.
-func damagedTopicName(file, harm string) string {
+// corruptTopicName returns the name of the topic in which the given file gets the given kind of corruption.
+func corruptTopicName(file, harm string) string {
 	return strings.NewReplacer(" ", "_").Replace("d_" + file + "_" + harm)
 }
 
@@ -248,13 +248,13 @@ func fillDataDir(t *testing.T, dir, stop string) {
 	m := integration.NewMoldauBroker(t)
 	m.DataDir = dir
 	m.Start(t)
-	client, transactional := newDamageTestClient(t, m.Address), newDamageTestClient(t, m.Address, kgo.TransactionalID("damage"))
+	client, transactional := newCorruptionTestClient(t, m.Address), newCorruptionTestClient(t, m.Address, kgo.TransactionalID("damage"))
 	defer client.Close()
 	defer transactional.Close()
 	var topics []string
 	for _, file := range partitionFiles {
 		for _, harm := range harmNames {
-			topics = append(topics, damagedTopicName(file, harm))
+			topics = append(topics, corruptTopicName(file, harm))
 		}
 	}
 	// With the default interval, the indexes of such small segments would be empty.
@@ -277,8 +277,8 @@ func fillDataDir(t *testing.T, dir, stop string) {
 	began := time.Now()
 	for segment := range 3 {
 		at := began.Add(time.Duration(segment) * 20 * time.Minute) // Further apart than segment.ms.
-		for i := range damageBatches {
-			write(client, at, damageRecords)
+		for i := range corruptBatches {
+			write(client, at, corruptRecords)
 			if i > 0 {
 				continue
 			}
@@ -317,7 +317,7 @@ func createCoordinatorState(t *testing.T, client *kgo.Client, addr, topic string
 			if err := kadm.NewClient(client).CommitAllOffsets(t.Context(), key, offsets); err != nil {
 				t.Fatal(err)
 			}
-			producer := newDamageTestClient(t, addr, kgo.TransactionalID(key))
+			producer := newCorruptionTestClient(t, addr, kgo.TransactionalID(key))
 			_, _, err := producer.ProducerID(t.Context())
 			producer.Close()
 			if err != nil {
@@ -328,12 +328,12 @@ func createCoordinatorState(t *testing.T, client *kgo.Client, addr, topic string
 }
 
 // countCoordinatorState counts the groups and transactional ids that a broker still knows, and stores the
-// counts in found. It skips a kind of damage if wanted has no coordinator entry for it.
+// counts in found. It skips a kind of corruption if wanted has no coordinator entry for it.
 func countCoordinatorState(t *testing.T, client *kgo.Client, topic string, wanted []string, found map[string]topicRecovery) {
 	t.Helper()
 	adm := kadm.NewClient(client)
 	for _, harm := range harmNames {
-		if !slices.ContainsFunc(coordinatorTopics, func(file string) bool { return slices.Contains(wanted, damagedTopicName(file, harm)) }) {
+		if !slices.ContainsFunc(coordinatorTopics, func(file string) bool { return slices.Contains(wanted, corruptTopicName(file, harm)) }) {
 			continue
 		}
 		groups, ids := topicRecovery{topics: 1, kept: 1, total: coordinatorKeys}, topicRecovery{topics: 1, kept: 1, total: coordinatorKeys}
@@ -350,11 +350,11 @@ func countCoordinatorState(t *testing.T, client *kgo.Client, topic string, wante
 			}
 			cancel()
 		}
-		found[damagedTopicName(coordinatorTopics[0], harm)], found[damagedTopicName(coordinatorTopics[1], harm)] = groups, ids
+		found[corruptTopicName(coordinatorTopics[0], harm)], found[corruptTopicName(coordinatorTopics[1], harm)] = groups, ids
 	}
 }
 
-func newDamageTestClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
+func newCorruptionTestClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
@@ -367,9 +367,9 @@ func newDamageTestClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client
 	return client
 }
 
-// damageFile damages a file below dir, and reports whether such a file exists. In file, the prefix
+// corruptFile corrupts a file below dir, and reports whether such a file exists. In file, the prefix
 // "newest" or "older" selects the segment.
-func damageFile(t *testing.T, dir, file, harm string) bool {
+func corruptFile(t *testing.T, dir, file, harm string) bool {
 	t.Helper()
 	which, pattern, ok := strings.Cut(file, " ")
 	if !ok {
@@ -387,7 +387,7 @@ func damageFile(t *testing.T, dir, file, harm string) bool {
 	switch {
 	case which == "older":
 		found = found[len(found)/3:][:1]
-	case pattern != "*-offset-checkpoint": // All offset checkpoint files are damaged together.
+	case pattern != "*-offset-checkpoint": // All offset checkpoint files are corrupt together.
 		found = found[len(found)-1:]
 	}
 	for _, path := range found {

@@ -1,4 +1,4 @@
-package damage
+package corruption
 
 import (
 	"fmt"
@@ -8,17 +8,17 @@ import (
 	"testing"
 )
 
-// topicRecovery describes how much of one or more topics a broker could serve after the damage.
+// topicRecovery describes how much of one or more topics a broker could serve after the corruption.
 type topicRecovery struct {
 	started bool
 	topics  int
-	total   int // The number of records before the damage.
+	total   int // The number of records before the corruption.
 	records int
 	kept    int      // The number of topics whose new record survived kill -9.
 	notes   []string // Problems that would have blocked a client.
 }
 
-// recoveryResult is the result of starting a broker on a damaged data directory, with details for each
+// recoveryResult is the result of starting a broker on a corrupt data directory, with details for each
 // topic.
 type recoveryResult struct {
 	started bool
@@ -58,37 +58,37 @@ func (s topicRecovery) String() string {
 	return strings.Join(append([]string{text}, s.notes...), "; ")
 }
 
-// damageTable collects the result of each broker for each file and each kind of damage.
-type damageTable struct{ rows []damageRow }
+// corruptionTable collects the result of each broker for each file and each kind of corruption.
+type corruptionTable struct{ rows []corruptionRow }
 
-type damageRow struct {
+type corruptionRow struct {
 	file, harm, stop string
 	seen             map[string]topicRecovery
 }
 
-func (d *damageTable) add(file, harm, stop, broker string, s topicRecovery) {
-	i := slices.IndexFunc(d.rows, func(r damageRow) bool { return r.file == file && r.harm == harm && r.stop == stop })
+func (d *corruptionTable) add(file, harm, stop, broker string, s topicRecovery) {
+	i := slices.IndexFunc(d.rows, func(r corruptionRow) bool { return r.file == file && r.harm == harm && r.stop == stop })
 	if i < 0 {
 		i = len(d.rows)
-		d.rows = append(d.rows, damageRow{file, harm, stop, make(map[string]topicRecovery)})
+		d.rows = append(d.rows, corruptionRow{file, harm, stop, make(map[string]topicRecovery)})
 	}
 	d.rows[i].seen[broker] = s
 }
 
-// writeReport writes the table to the file that -damage.report names.
-func (d *damageTable) writeReport(t *testing.T) {
+// writeReport writes the table to the file that -corruption.report names.
+func (d *corruptionTable) writeReport(t *testing.T) {
 	t.Helper()
-	if *damageReport == "" {
+	if *corruptionReport == "" {
 		return
 	}
-	if err := os.WriteFile(*damageReport, []byte(d.String()), 0o600); err != nil {
+	if err := os.WriteFile(*corruptionReport, []byte(d.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// String formats the results as a Markdown table. Kinds of damage share a row if they have the same
+// String formats the results as a Markdown table. Kinds of corruption share a row if they have the same
 // results for the same file.
-func (d *damageTable) String() string {
+func (d *corruptionTable) String() string {
 	type result struct{ file, stop, ours, apache string }
 	var order []result
 	harms := make(map[result][]string)
@@ -110,9 +110,9 @@ func (d *damageTable) String() string {
 	return b.String()
 }
 
-// checkDataLoss fails the test if Moldau loses data outside the damaged bytes. If the table has results of
+// checkDataLoss fails the test if Moldau loses data outside the corrupt bytes. If the table has results of
 // Apache Kafka, it also fails the test if Moldau does worse than Apache Kafka.
-func (d *damageTable) checkDataLoss(t *testing.T) {
+func (d *corruptionTable) checkDataLoss(t *testing.T) {
 	t.Helper()
 	for _, r := range d.rows {
 		ours := r.seen["Moldau"]

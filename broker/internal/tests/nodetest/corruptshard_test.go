@@ -13,10 +13,10 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestDamagedCoordinatorLogs flips a bit in the logs of the group coordinator and the transaction
+// TestCorruptCoordinatorLogs flips a bit in the logs of the group coordinator and the transaction
 // coordinator. It checks that only one group loses its offsets and that all transactional ids still
 // work.
-func TestDamagedCoordinatorLogs(t *testing.T) {
+func TestCorruptCoordinatorLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		settings := map[string]string{"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
