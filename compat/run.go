@@ -201,14 +201,14 @@ func (s *session) skips(id string) bool {
 // runGroup gives each scenario a result, unless it returns an error or Runner.FailFast applies.
 func (s *session) runGroup(ctx context.Context, queue []scenario.Scenario, workers int) error {
 	for len(queue) > 0 && !(s.FailFast && s.unexpected) {
-		var doubtful []attempt
-		doubtful, queue = s.runConcurrently(ctx, queue, workers, func(a attempt) bool {
+		var uncertain []attempt
+		uncertain, queue = s.runConcurrently(ctx, queue, workers, func(a attempt) bool {
 			return !a.result.Outcome.IsFailure() || !a.result.Unexpected() || s.NoRetry
 		})
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := s.retry(ctx, doubtful, workers); err != nil {
+		if err := s.retry(ctx, uncertain, workers); err != nil {
 			return err
 		}
 	}
@@ -217,13 +217,13 @@ func (s *session) runGroup(ctx context.Context, queue []scenario.Scenario, worke
 
 // runConcurrently runs the queue until it is empty or the broker is not healthy. It records the attempts that
 // isFinal accepts, and returns the other attempts and the scenarios that have not started.
-func (s *session) runConcurrently(ctx context.Context, queue []scenario.Scenario, workers int, isFinal func(attempt) bool) (doubtful []attempt, rest []scenario.Scenario) {
+func (s *session) runConcurrently(ctx context.Context, queue []scenario.Scenario, workers int, isFinal func(attempt) bool) (uncertain []attempt, rest []scenario.Scenario) {
 	ctx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	next := func() (one scenario.Scenario, ok bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if len(queue) == 0 || ctx.Err() != nil || s.FailFast && (s.unexpected || len(doubtful) > 0) {
+		if len(queue) == 0 || ctx.Err() != nil || s.FailFast && (s.unexpected || len(uncertain) > 0) {
 			return one, false
 		}
 		one, queue = queue[0], queue[1:]
@@ -246,33 +246,33 @@ func (s *session) runConcurrently(ctx context.Context, queue []scenario.Scenario
 				if a.inOutage = ctx.Err() != nil; !a.inOutage && isFinal(a) {
 					s.record(a.result)
 				} else {
-					doubtful = append(doubtful, a)
+					uncertain = append(uncertain, a)
 				}
 				s.mu.Unlock()
 			}
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(doubtful, func(a, b attempt) int { return strings.Compare(a.scenario.ID, b.scenario.ID) })
-	return doubtful, queue
+	slices.SortFunc(uncertain, func(a, b attempt) int { return strings.Compare(a.scenario.ID, b.scenario.ID) })
+	return uncertain, queue
 }
 
 // retry gives a result to each doubtful attempt, and leaves the broker healthy. A scenario that has failed or was
 // running during an outage runs again alone, and only this second attempt counts.
-func (s *session) retry(ctx context.Context, doubtful []attempt, workers int) (err error) {
+func (s *session) retry(ctx context.Context, uncertain []attempt, workers int) (err error) {
 	outage := s.outage
 	var suspects []string
-	for _, a := range doubtful {
+	for _, a := range uncertain {
 		if a.inOutage {
 			suspects = append(suspects, a.scenario.ID)
 		}
 	}
-	defer func() { s.settleRetries(doubtful, suspects, outage, err != nil) }()
+	defer func() { s.settleRetries(uncertain, suspects, outage, err != nil) }()
 
-	if err := s.retryTimeoutsTogether(ctx, doubtful, workers); err != nil {
+	if err := s.retryTimeoutsTogether(ctx, uncertain, workers); err != nil {
 		return err
 	}
-	for _, first := range doubtful {
+	for _, first := range uncertain {
 		if _, ok := s.results[first.scenario.ID]; ok || s.FailFast && s.unexpected {
 			continue
 		}
@@ -295,9 +295,9 @@ func (s *session) retry(ctx context.Context, doubtful []attempt, workers int) (e
 
 // retryTimeoutsTogether repeats the scenarios that ran into the time limit. They run concurrently, because they
 // mostly wait, and would take 20 seconds each if they ran alone.
-func (s *session) retryTimeoutsTogether(ctx context.Context, doubtful []attempt, workers int) error {
+func (s *session) retryTimeoutsTogether(ctx context.Context, uncertain []attempt, workers int) error {
 	var queue []scenario.Scenario
-	for _, a := range doubtful {
+	for _, a := range uncertain {
 		if a.timedOut && !a.inOutage {
 			queue = append(queue, a.scenario)
 		}
@@ -314,9 +314,9 @@ func (s *session) retryTimeoutsTogether(ctx context.Context, doubtful []attempt,
 
 // settleRetries completes the results after the retries. The suspects were running when the outage began, and
 // ended says that the retries could not all take place.
-func (s *session) settleRetries(doubtful []attempt, suspects []string, outage error, ended bool) {
+func (s *session) settleRetries(uncertain []attempt, suspects []string, outage error, ended bool) {
 	explained := false
-	for _, first := range doubtful {
+	for _, first := range uncertain {
 		second, retried := s.results[first.scenario.ID]
 		switch {
 		case retried && !first.inOutage && !second.Outcome.IsFailure():

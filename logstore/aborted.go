@@ -15,7 +15,7 @@ import (
 func (v View) AbortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
 	l, segs := v.log, v.st.segments
 	for i, more := v.st.segmentIndexOf(from), true; more && i < len(segs); i++ {
-		if d := segs[i].TxnDoubt(); d != nil && d.From < upTo {
+		if d := segs[i].TxnUncertainty(); d != nil && d.From < upTo {
 			return nil, l.staleOr(v.st, cmp.Or(l.Corruption(), &CorruptRangeError{Dir: l.Dir(), From: d.From, To: v.st.endOfSegment(i)}))
 		} else if d != nil && d.IsUnverified {
 			break
@@ -56,7 +56,7 @@ func (v View) AbortedTxnsForOversizedBatch(from int64, upTo ReadLimit) ([]produc
 // abortedTxnsBefore returns the aborted transactions from an offset on, for at least the batches of seg that begin
 // before the given byte position.
 func (v View) abortedTxnsBefore(from int64, seg *segment.Segment, position int64) ([]producer.AbortedTxn, error) {
-	mayHaveAborts := func(s *segment.Segment) bool { return s.HasAbortedTxns() || s.TxnDoubt() != nil }
+	mayHaveAborts := func(s *segment.Segment) bool { return s.HasAbortedTxns() || s.TxnUncertainty() != nil }
 	next := v.st.segmentIndexOf(seg.BaseOffset()) + 1
 	if !slices.ContainsFunc(v.st.segments[v.st.segmentIndexOf(from):], mayHaveAborts) { // The bound costs a read.
 		return nil, v.log.staleOr(v.st, nil)

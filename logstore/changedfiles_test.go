@@ -114,7 +114,7 @@ func TestForeignSegmentHidesNoNewRecords(t *testing.T) {
 	}
 }
 
-func TestStartDoubtsAnyWrongOffsetOfTheLastBatch(t *testing.T) {
+func TestStartDistrustsAnyWrongOffsetOfTheLastBatch(t *testing.T) {
 	cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1}
 	for _, how := range []ending{byStop, byKill} {
 		for _, wrong := range []int64{7 | 1<<10, 7 | 3<<10} {

@@ -14,8 +14,8 @@ import (
 // holds the higher offset of each log, because an offset that is too high can cause data loss after a
 // crash. The store also rewrites the file at the next checkpoint, even if no offset has changed.
 type offsetCheckpointFile struct {
-	name     string
-	doubtful bool // The last write failed.
+	name       string
+	mayBeStale bool // The last write failed.
 
 	// mu lets mayExceed read the following fields while the file is written. It is never held during a
 	// system call.
@@ -72,7 +72,7 @@ func (f *offsetCheckpointFile) writeCollected(s *Store, collect func(empty offse
 	f.writing = values
 	f.mu.Unlock()
 	var err error
-	if f.doubtful || !slices.Equal(values, f.most) {
+	if f.mayBeStale || !slices.Equal(values, f.most) {
 		write := checkpoint.WriteOffsets
 		if f.needsChecksum() {
 			write = checkpoint.WriteCheckedOffsets
@@ -81,7 +81,7 @@ func (f *offsetCheckpointFile) writeCollected(s *Store, collect func(empty offse
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.writing, f.doubtful = nil, err != nil
+	f.writing, f.mayBeStale = nil, err != nil
 	if err != nil {
 		// The rename may have happened, and an offset that is too high would skip recovery.
 		f.most = mergeByHighest(f.most, values)

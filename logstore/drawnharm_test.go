@@ -320,7 +320,7 @@ func (h *harmedLog) liveOn() {
 		default:
 			h.tell("flip in the index of %d,", seg.BaseOffset())
 			overwrite(h.t, h.disk, h.log.filePath(logfiles.FileName(seg.BaseOffset(), logfiles.TxnIndexSuffix)), 2, []byte{1})
-			seg.DoubtTxnIndex()
+			seg.ForgetTxnIndexCheck()
 		}
 		h.scrub()
 		h.maybeCompact()

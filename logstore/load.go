@@ -164,7 +164,7 @@ func (ld *logLoader) recoverSegments() (segs []*segment.Segment, scanned []recov
 }
 
 // replay builds the indexes of the scanned segments, and completes the leader epochs. It returns the producer state at the end of the
-// log if it has got there without a doubt, or nil.
+// log if it has got there without any uncertainty, or nil.
 func (ld *logLoader) replay(segs []*segment.Segment, scanned []recovery.Scanned) (*producer.StateManager, error) {
 	l := ld.log
 	tail := len(segs) // All segments from this index on were scanned.
@@ -343,7 +343,7 @@ func (ld *logLoader) loadProducers(st *logState, replayed *producer.StateManager
 	} else if err := l.loadProducerState(st, end); err != nil {
 		return err
 	}
-	if st.activeSegment().TxnDoubt() != nil {
+	if st.activeSegment().TxnUncertainty() != nil {
 		return nil
 	}
 	if end > 0 && !l.snapshots.Has(end) {

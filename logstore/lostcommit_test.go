@@ -221,7 +221,7 @@ func TestRebuiltIndexProvesNoCommit(t *testing.T) {
 		overwrite(t, stopped.disk, dataFileOf(l, 0), f.position+int64(len(f.bytes))-1, []byte{9})
 	}
 	overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7})
-	l.state.Load().segments[0].DoubtTxnIndex()
+	l.state.Load().segments[0].ForgetTxnIndexCheck()
 	scrubAll(t, l)
 	for i := 2; i < 4; i++ {
 		if stopped.batches = all[i : i+1]; stopped.mend(l) != nil {

@@ -77,7 +77,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 		return nil
 	})
 	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, func() error {
-		defer func() { s.upkeep.changed = nil }() // After an error the file is doubtful, and all logs are read.
+		defer func() { s.upkeep.changed = nil }() // After an error the file may be stale, and all logs are read.
 		recordSeals(slices.SortedFunc(maps.Keys(s.upkeep.changed), compareLogs)...)
 		return s.updateHighWatermarks(s.upkeep.changed)
 	})

@@ -133,9 +133,9 @@ func TestScrubAndRefillOfOpenLog(t *testing.T) {
 	}
 }
 
-// TestRefillEndsTheDoubtOfTheStart loses batches together with the transaction index, and cuts the power at each
+// TestRefillEndsTheUncertaintyOfTheStart loses batches together with the transaction index, and cuts the power at each
 // step of the repair.
-func TestRefillEndsTheDoubtOfTheStart(t *testing.T) {
+func TestRefillEndsTheUncertaintyOfTheStart(t *testing.T) {
 	slow.Test(t)
 	stopped, random := newStoppedLog(t, true), rand.New(rand.NewPCG(1, 2))
 	newest, crashes := stopped.batches[len(stopped.batches)-1].segment, 0

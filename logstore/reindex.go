@@ -15,13 +15,13 @@ func (l *Log) afterRangeIsRepairedLocked() error {
 	return l.reindexLocked()
 }
 
-// reindexLocked replays the segments whose indexes are wrong or in doubt. Call it after a corrupt range has gone.
+// reindexLocked replays the segments whose indexes are wrong or uncertain. Call it after a corrupt range has gone.
 func (l *Log) reindexLocked() error {
 	st := l.state.Load()
 	if !l.verifier.HasSeenFault() {
 		return nil
 	}
-	todo, wasInDoubt := l.verifier.SegmentsToReindex(true), st.activeSegment().TxnDoubt() != nil
+	todo, wasUncertain := l.verifier.SegmentsToReindex(true), st.activeSegment().TxnUncertainty() != nil
 	if len(todo) == 0 {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (l *Log) reindexLocked() error {
 			return l.wrapIOError("rebuild the indexes", err)
 		}
 	}
-	if wasInDoubt {
+	if wasUncertain {
 		return l.reloadProducerState(st.end.Offset)
 	}
 	return nil

@@ -56,8 +56,8 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
 		return l.removePartlyCreatedSegment(fresh, err)
 	}
-	if d := old.TxnDoubt(); d != nil {
-		fresh.SetTxnDoubt(&segment.TxnDoubt{From: d.From, Known: segment.TxnSeal{End: base}})
+	if d := old.TxnUncertainty(); d != nil {
+		fresh.SetTxnUncertainty(&segment.TxnUncertainty{From: d.From, Known: segment.TxnSeal{End: base}})
 	}
 	l.sync.activeNamed.Store(l.sync.names.recordChange())
 	l.sealSegment(old)

@@ -20,7 +20,7 @@ func (l *Log) takeProducerSnapshot(offset int64) error {
 	if offset <= 0 || l.snapshots.Newest() >= offset {
 		return nil
 	}
-	if l.state.Load().activeSegment().TxnDoubt() != nil { // See snapshots.Replay.
+	if l.state.Load().activeSegment().TxnUncertainty() != nil { // See snapshots.Replay.
 		return nil
 	}
 	l.mu.Lock()
@@ -38,12 +38,12 @@ func (l *Log) loadProducerState(st *logState, end int64) error {
 	if err := l.snapshots.Delete(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
-	p, doubtFrom, err := l.snapshots.Rebuild(st.list(), end)
+	p, uncertainFrom, err := l.snapshots.Rebuild(st.list(), end)
 	if err != nil {
 		return err
 	}
-	if active := st.activeSegment(); doubtFrom != snapshots.NoDoubt && active.TxnDoubt() == nil { // The entries of later aborts will come from this state.
-		active.SetTxnDoubt(&segment.TxnDoubt{From: doubtFrom, Known: active.KnownTxns(end)})
+	if active := st.activeSegment(); uncertainFrom != snapshots.NoUncertainty && active.TxnUncertainty() == nil { // The entries of later aborts will come from this state.
+		active.SetTxnUncertainty(&segment.TxnUncertainty{From: uncertainFrom, Known: active.KnownTxns(end)})
 	}
 	p.RemoveTxnsBelowHighWatermark(st.hw.Offset) // The replay has ended them. They would hold the last stable offset back.
 	l.loadedEnd.Store(end)

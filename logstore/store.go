@@ -323,14 +323,14 @@ func (s *Store) readDataDirMetadata(hadNoLockFile bool) error {
 		if reason := errIfCheckpointCorrupt(err); reason != nil {
 			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.pathInDataDir(c.name)), slog.Any("reason", reason))
 			hasLostStarts = hasLostStarts || c.name == checkpoint.LogStarts
-			c.file.doubtful = true
+			c.file.mayBeStale = true
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		if len(list) > 0 && !hasChecksum && c.file.needsChecksum() { // Apache Kafka drops the checksum.
-			kafkaHasRun, c.file.doubtful = true, true
+			kafkaHasRun, c.file.mayBeStale = true, true
 		}
 		stored := make(map[partitionKey]int64, len(list))
 		for _, o := range list {

@@ -98,11 +98,11 @@ func (l *Log) ProducerSnapshotAt(offset int64) ([]byte, error) {
 	if err := l.checkWritableLocked(); err != nil {
 		return nil, err
 	}
-	p, doubtFrom, err := l.snapshots.Rebuild(l.state.Load().list(), offset)
+	p, uncertainFrom, err := l.snapshots.Rebuild(l.state.Load().list(), offset)
 	if err != nil {
 		return nil, l.wrapIOError("read", err)
-	} else if doubtFrom != snapshots.NoDoubt {
-		return nil, &CorruptRangeError{Dir: l.Dir(), From: doubtFrom, To: offset}
+	} else if uncertainFrom != snapshots.NoUncertainty {
+		return nil, &CorruptRangeError{Dir: l.Dir(), From: uncertainFrom, To: offset}
 	}
 	return p.EncodeSnapshot(), nil
 }

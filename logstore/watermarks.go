@@ -38,7 +38,7 @@ func (s *Store) collectAllHighWatermarks(empty offsetList) offsetList {
 // collectChangedHighWatermarks returns false if an entry of the file must come or go.
 func (s *Store) collectChangedHighWatermarks(empty offsetList, changed map[*Log]struct{}) (all offsetList, ok bool) {
 	logs := s.pointsFile.watermarksOf
-	if logs == nil || s.highWatermarks.doubtful || s.hasFailedLogs() || !slices.Equal(logs, s.sortedLogs()) {
+	if logs == nil || s.highWatermarks.mayBeStale || s.hasFailedLogs() || !slices.Equal(logs, s.sortedLogs()) {
 		return nil, false
 	}
 	all = slices.Insert(empty, 0, s.highWatermarks.most...)

@@ -215,16 +215,16 @@ func (c *partitionChange) haveLogsVanished(logs []reportedLog) bool {
 	if slices.ContainsFunc(logs, c.isWhole) { // No power cut takes anything from a flushed topic.
 		return false
 	}
-	doubtful := 0
+	uncertain := 0
 	for _, l := range logs {
 		switch {
 		case !c.hasKeptItsWrites(l):
-			doubtful++
+			uncertain++
 		case l.broker == c.lastLeader():
 			return false
 		}
 	}
-	return doubtful >= c.minISR
+	return uncertain >= c.minISR
 }
 
 // maySilentLogBeBetter reports whether Kafka's rule forbids an election, if a replica cannot report. That rule waits for

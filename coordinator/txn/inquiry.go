@@ -14,8 +14,8 @@ type OpenTxn struct {
 	Epoch       int16  `json:"epoch"`
 	// BeginsEpoch is true if no earlier transaction of the epoch has written to the partition.
 	BeginsEpoch bool `json:"begins_epoch,omitempty"`
-	// Doubted is true if the partition may have lost records or the marker of the transaction.
-	Doubted bool `json:"doubted,omitempty"`
+	// OutcomeUnknown is true if the partition may have lost records or the marker of the transaction.
+	OutcomeUnknown bool `json:"doubted,omitempty"`
 	// HasAllAborts is true if that loss cannot have taken an abort marker which a coordinator has counted as written.
 	HasAllAborts bool `json:"has_all_aborts,omitempty"`
 	// Superseded is true if the producer has gone on to a later transaction.
@@ -100,12 +100,12 @@ func (e *transactionalIDState) judge(t OpenTxn) (_ Verdict, mustRetire bool) {
 	listed := isCurrent && e.containsPartition(t.Topic, t.Partition)
 	switch {
 	case listed && e.status == ongoing && e.epoch == t.Epoch:
-		if !t.Doubted {
+		if !t.OutcomeUnknown {
 			return Leave, false
 		}
 		// The transaction may lack records, or the open records may be of an earlier one with the same epoch.
 	case listed && e.status == prepareCommit && e.epochOfRecords() == t.Epoch:
-		if t.Doubted && !t.HasAllAborts && e.history.mayBeAborted(t, e.clientVersion < epochBump) {
+		if t.OutcomeUnknown && !t.HasAllAborts && e.history.mayBeAborted(t, e.clientVersion < epochBump) {
 			return Abort, false // The marker would commit both transactions.
 		}
 		return Leave, false

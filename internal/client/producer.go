@@ -95,7 +95,7 @@ type Producer struct {
 	OnStored func(Outgoing)
 	// OnRejected is called for each record that the topic does not allow. An error ends Run.
 	OnRejected func(Outgoing, *RejectedError) error
-	// OnWarning is called if a record was stored with a doubtful timestamp, once for each doubt. It may be nil.
+	// OnWarning is called if a record was stored with a suspicious timestamp, once for each reason. It may be nil.
 	OnWarning func(text string)
 
 	// Sent, Stored and Rejected count records. Sent is set when Run returns, and includes those that wait for their round.

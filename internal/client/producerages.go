@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// minDoubtfulAge spares a request to the producers whose records have the current time.
-	minDoubtfulAge = time.Minute
+	// minAgeToCheck spares a request to the producers whose records have the current time.
+	minAgeToCheck = time.Minute
 	// maxSecondsAsMs is in April 1970 as milliseconds, and in the year 2286 as seconds.
 	maxSecondsAsMs = 10_000_000_000
 )
@@ -25,7 +25,7 @@ type ageWatch struct {
 // warnOfAge tells the user if a stored record is already beyond the topic's retention, or seems to have a timestamp in seconds.
 func (p *Producer) warnOfAge(ctx context.Context, o Outgoing) {
 	w, age := &p.ages, time.Since(o.Timestamp)
-	if p.OnWarning == nil || age < minDoubtfulAge {
+	if p.OnWarning == nil || age < minAgeToCheck {
 		return
 	}
 	if w.retentionMs == nil {

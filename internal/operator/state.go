@@ -142,7 +142,7 @@ func describeQuorum(ctx context.Context, cl *client.Client) (quorum, error) {
 //
 // Only the controller tells the moves, and only a broker tells the replicas. A broker that has not heard of
 // the end of a move lists the old and the new replicas, which looks like a higher replication factor with a
-// replica out of sync. So readPartitions asks the broker with the newest metadata, and in doubt asks twice.
+// replica out of sync. So readPartitions asks the broker with the newest metadata, and asks twice if the answer is unclear.
 func (s *State) readPartitions(ctx context.Context, cl *client.Client) (via int32, m *kmsg.MetadataResponse, err error) {
 	for attempt := 0; ; attempt++ {
 		before, err := cl.ListReassignments(ctx)
@@ -162,8 +162,8 @@ func (s *State) readPartitions(ctx context.Context, cl *client.Client) (via int3
 			return 0, nil, err
 		}
 		s.setPartitions(m, slices.Concat(after, before))
-		inDoubt := slices.ContainsFunc(s.Partitions, func(p placement.Partition) bool { return !p.Moving && len(p.ISR) < len(p.Replicas) })
-		if !inDoubt || attempt > 0 {
+		isUnsettled := slices.ContainsFunc(s.Partitions, func(p placement.Partition) bool { return !p.Moving && len(p.ISR) < len(p.Replicas) })
+		if !isUnsettled || attempt > 0 {
 			return via, m, nil
 		}
 		if err := retry.Sleep(ctx, 2*retryPause); err != nil {

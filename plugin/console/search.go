@@ -37,8 +37,8 @@ type recordList struct {
 
 	totalOffsets int64
 	found        int
-	doubts       records.Doubts // Of the earlier scanners.
-	err          error          // Why a search has ended early.
+	unsearched   records.Unsearched // Of the earlier scanners.
+	err          error              // Why a search has ended early.
 }
 
 func newRecordList(v *userRequest, t topic, query topicRecordsQuery, columns []serde.Column) *recordList {
@@ -62,7 +62,7 @@ func (l *recordList) isFinished() bool {
 func (l *recordList) takeStep(ctx context.Context, fetch records.FetchFunc) (err error) {
 	if l.step.CountRemainingOffsets() == 0 && len(l.query.laterRanges) > 0 {
 		l.query.Ranges, l.query.laterRanges = splitRanges(l.query.laterRanges)
-		l.query.Limit, l.doubts = rowsPerPage-l.found, l.doubts.Plus(l.step.Doubts)
+		l.query.Limit, l.unsearched = rowsPerPage-l.found, l.unsearched.Plus(l.step.Unsearched)
 		l.scanner = records.NewScanner(l.query.Query)
 	}
 	l.step, err = l.scanner.Next(ctx, fetch)
@@ -156,11 +156,11 @@ func (l *recordList) renderEnd() g.Node {
 		} else if l.err != nil {
 			out = append(out, ui.NoticeBox(ui.Bad, fmt.Sprintf("The search has ended early: %v. The next page continues from there.", l.err)))
 		}
-		doubts := l.doubts.Plus(l.step.Doubts)
-		warnIf(doubts.Truncated > 0, fmt.Sprintf("The search saw only the first %s of %s keys or values. An export searches all bytes.",
-			ui.FormatBytes(records.MaxSearchBytes), ui.FormatCount(doubts.Truncated)))
-		warnIf(doubts.Undecoded > 0, fmt.Sprintf("The search saw %s keys or values only as bytes. The first was not decoded, because %v.",
-			ui.FormatCount(doubts.Undecoded), doubts.FirstErr))
+		unsearched := l.unsearched.Plus(l.step.Unsearched)
+		warnIf(unsearched.Truncated > 0, fmt.Sprintf("The search saw only the first %s of %s keys or values. An export searches all bytes.",
+			ui.FormatBytes(records.MaxSearchBytes), ui.FormatCount(unsearched.Truncated)))
+		warnIf(unsearched.Undecoded > 0, fmt.Sprintf("The search saw %s keys or values only as bytes. The first was not decoded, because %v.",
+			ui.FormatCount(unsearched.Undecoded), unsearched.FirstErr))
 		label := "Newer"
 		if l.query.NewestFirst {
 			label = "Older"

@@ -57,7 +57,7 @@ func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logsto
 	}
 	p.opt.losses.addRecent(p.ID(), lost)
 	now := time.Now()
-	p.txns.doubtSalvagedLocked(wasOpen, lost[len(lost)-1].To)
+	p.txns.markSalvagedOutcomesUnknownLocked(wasOpen, lost[len(lost)-1].To)
 	if p.internal { // Its coordinator never sees the lost records.
 		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset()})
 	}

@@ -180,7 +180,7 @@ type foundReplica struct {
 	moveTo     *logdir.Dir
 	earlier    logstore.Future // Of the unfinished move to moveTo.
 	unverified bool            // It is copied again if a leader exists, although nothing shows a loss. See loader.markIfUnverified.
-	// isLossProven is like lost, but false if the metadata has never named a directory, and only a change of the disks raises a doubt.
+	// isLossProven is like lost, but false if the metadata has never named a directory, and only a change of the disks calls it into question.
 	isLossProven bool
 	shortLog     bool // The log is missing or ends before its checkpoint, or its directory is an older copy.
 }

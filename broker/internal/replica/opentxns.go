@@ -39,7 +39,7 @@ type txnLeaders struct {
 }
 
 // txnGuard is the part of a Partition that watches its open transactions. It holds back the batches and markers that
-// could end a doubted transaction in the wrong way. Partition.owner guards watch, markers and inLeaders.
+// could end a transaction with an unknown outcome in the wrong way. Partition.owner guards watch, markers and inLeaders.
 type txnGuard struct {
 	replica *Partition
 
@@ -67,7 +67,7 @@ func (m *Manager) TxnsToCheck(periodic bool) (due []OpenTxn) {
 		due = p.(*Partition).txns.appendDue(due, periodic)
 		return true
 	})
-	if slices.ContainsFunc(due, func(t OpenTxn) bool { return t.Doubted || t.Superseded }) {
+	if slices.ContainsFunc(due, func(t OpenTxn) bool { return t.OutcomeUnknown || t.Superseded }) {
 		leaders.urgent.Store(true)
 	}
 	slices.SortFunc(due, func(a, b OpenTxn) int {
@@ -126,21 +126,21 @@ func (g *txnGuard) inheritLocked(afterLoss bool) {
 		g.joinLeadersLocked()
 		switch {
 		case c.IsBeforeLoss(t.First, p.log.EpochForOffset), p.StoredLosses().reachBeyond(t.First), afterLoss && !c.HasAllAborts:
-			g.watch.Doubt(t)
+			g.watch.MarkOutcomeUnknown(t)
 		case afterLoss:
-			g.watch.DoubtUnsynced(t)
+			g.watch.MarkUnsyncedOutcomeUnknown(t)
 		}
-		p.opt.txnLeaders.urgent.Store(true) // There may also be doubts from an earlier epoch.
+		p.opt.txnLeaders.urgent.Store(true) // There may also be unknown outcomes from an earlier epoch.
 	}
 }
 
-// doubtSalvagedLocked makes the coordinators decide about the transactions that may have had records below lostEnd.
+// markSalvagedOutcomesUnknownLocked makes the coordinators decide about the transactions that may have had records below lostEnd.
 // wasOpen is listOpen from before the salvage, which may have changed their first offsets.
-func (g *txnGuard) doubtSalvagedLocked(wasOpen []state.OpenTxn, lostEnd int64) {
+func (g *txnGuard) markSalvagedOutcomesUnknownLocked(wasOpen []state.OpenTxn, lostEnd int64) {
 	for _, t := range g.listOpen() {
 		if slices.ContainsFunc(wasOpen, func(was state.OpenTxn) bool { return was.ProducerID == t.ProducerID && was.First < lostEnd }) {
 			g.joinLeadersLocked()
-			g.watch.Doubt(t)
+			g.watch.MarkOutcomeUnknown(t)
 			g.replica.opt.txnLeaders.urgent.Store(true)
 		}
 	}

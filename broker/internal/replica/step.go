@@ -183,7 +183,7 @@ func (p *Partition) beginLeaderEpochLocked(now time.Time) {
 		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset(), AtEpochStart: true})
 	}
 	p.txns.inheritLocked(afterLoss)
-	if len(p.log.OpenTransactions()) == 0 { // Otherwise the next startup must doubt them again. An idle log may never append.
+	if len(p.log.OpenTransactions()) == 0 { // Otherwise the next startup must treat them as uncertain again. An idle log may never append.
 		p.log.AcceptLostEnd()
 	}
 }

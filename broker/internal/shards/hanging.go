@@ -69,7 +69,7 @@ func (h *HangingTxns) inquire(ctx context.Context, open []replica.OpenTxn, bindi
 		asked = append(asked, t)
 		in.Txns = append(in.Txns, txn.OpenTxn{
 			Topic: t.Partition.Topic(), Partition: t.Partition.Index(), LeaderEpoch: t.LeaderEpoch, ProducerID: t.ProducerID, Epoch: t.Epoch,
-			BeginsEpoch: beginsEpoch, Doubted: t.Doubted, HasAllAborts: t.HasAllAborts, Superseded: t.Superseded,
+			BeginsEpoch: beginsEpoch, OutcomeUnknown: t.OutcomeUnknown, HasAllAborts: t.HasAllAborts, Superseded: t.Superseded,
 		})
 	}
 	for i, verdict := range in.Conclude(h.Ask(ctx, in)) {

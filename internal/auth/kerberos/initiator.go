@@ -24,9 +24,9 @@ var ErrNoTicket = errors.New("no Kerberos ticket")
 const (
 	// kdcRetryInterval is the shortest time between two requests for the same ticket.
 	kdcRetryInterval = time.Second
-	// doubtInterval is how long a ticket stays in use although no login with it succeeds. The service
+	// unprovenTicketLifetime is how long a ticket stays in use although no login with it succeeds. The service
 	// may have a new key.
-	doubtInterval = 5 * time.Second
+	unprovenTicketLifetime = 5 * time.Second
 )
 
 // Initiator logs in to brokers and controllers. It implements sasl.Mechanism, and is safe for concurrent use.
@@ -125,8 +125,8 @@ func (in *Initiator) lookUp(host string) (_ *ticket, fetching <-chan struct{}, _
 		h.fetching = make(chan struct{})
 		go in.refresh(host, h) // The library takes no context. It gives each KDC five seconds.
 	}
-	if doubt := now.Add(doubtInterval); doubt.Before(h.fetchAt) {
-		h.fetchAt = doubt // Until confirm is called.
+	if renewAt := now.Add(unprovenTicketLifetime); renewAt.Before(h.fetchAt) {
+		h.fetchAt = renewAt // Until confirm is called.
 	}
 	switch {
 	case h.ticket != nil && now.Before(h.ticket.expires):

@@ -209,7 +209,7 @@ func TestInitiator(t *testing.T) {
 			{"a failure is not repeated at once", 0, "down", 0, "ann@A"},
 			{"the ticket expires", 11 * time.Minute, "down", 1, "no Kerberos ticket for the host host: down"},
 			{"the node refuses the new ticket", time.Second, "has an old key", 1, "decrypts"},
-			{"that ticket is replaced", doubtInterval, "", 1, ""},
+			{"that ticket is replaced", unprovenTicketLifetime, "", 1, ""},
 			{"the next login has the new one", 0, "", 0, "ann@A"},
 		} {
 			time.Sleep(step.wait)

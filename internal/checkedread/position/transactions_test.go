@@ -63,7 +63,7 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-func TestDoubt(t *testing.T) {
+func TestUnverified(t *testing.T) {
 	listed := []Txn{{1, 2}, {2, 3}, {3, 6}, {4, 7}}
 	o := Begin(5)
 	o.Aborted = listed[:1]

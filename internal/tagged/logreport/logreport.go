@@ -71,7 +71,7 @@ type Report struct {
 	// Kept says that the start of this process has found all that the process before it had written: that process has
 	// stopped cleanly, or the machine has not restarted.
 	Kept bool `json:"kept,omitempty"`
-	// Whole says that no start has found a reason to doubt the end of the log since the replica was last in sync. A log
+	// Whole says that no start has found a reason to distrust the end of the log since the replica was last in sync. A log
 	// that is Lacking can be whole only if its replica has lost nothing but the means to verify it.
 	Whole bool `json:"whole,omitempty"`
 	// Unreadable says that the log is not open or has failed. Log, Dir and Kept then mean nothing.

@@ -13,7 +13,7 @@ import (
 func (r *Round) makePlan() error {
 	segs, now, rules := r.list.Segments, r.now, r.settings.Settings
 	if rules.MinLag > 0 {
-		rules.MinLag = retention.Sum(rules.MinLag, r.doubt(rules.MinLag))
+		rules.MinLag = retention.Sum(rules.MinLag, r.clockMargin(rules.MinLag))
 	}
 	if rules.MaxLag > 0 || rules.MinLag > 0 { // Segment.FirstBatchTimestamp and CorrectMaxTimestamp require the lock.
 		r.snapshot.Lock()
@@ -49,11 +49,11 @@ func (r *Round) makePlan() error {
 	p := compact.NewPlan(infos, rules, now, r.log.Progress().Confirmed(), r.list.Start, r.list.End.Offset, min(r.snapshot.DecidedEnd(), r.hold.End, held))
 	if rules.MinLag > 0 && p.ShouldRun(rules) {
 		// No checksum covers the time index. With a flipped bit, a young segment would be compacted at once.
-		doubted := slices.DeleteFunc(slices.Clone(segs[r.list.IndexOf(p.From):r.list.IndexOf(p.UpTo)]), func(seg *segment.Segment) bool {
+		uncertain := slices.DeleteFunc(slices.Clone(segs[r.list.IndexOf(p.From):r.list.IndexOf(p.UpTo)]), func(seg *segment.Segment) bool {
 			isOld, _ := seg.IsOlderThan(now.Add(-rules.MinLag).UnixMilli() + 1) // It reads a segment only once.
 			return isOld
 		})
-		if n, err := r.log.Verifier().CountSegmentsWithTrueTimes(doubted); err != nil || n < len(doubted) {
+		if n, err := r.log.Verifier().CountSegmentsWithTrueTimes(uncertain); err != nil || n < len(uncertain) {
 			return err // The next plan has the true time.
 		}
 	}

@@ -67,8 +67,10 @@ func (r *Round) Execute() error {
 	return err
 }
 
-// doubt returns how far the round's time may be ahead, when the round asks whether something is older than age.
-func (r *Round) doubt(age time.Duration) time.Duration { return r.now.Sub(r.log.Trusted(r.now, age)) }
+// clockMargin returns how far the round's time may be ahead, when the round asks whether something is older than age.
+func (r *Round) clockMargin(age time.Duration) time.Duration {
+	return r.now.Sub(r.log.Trusted(r.now, age))
+}
 
 // errIfStopped returns an error if the round must end early.
 func (r *Round) errIfStopped() error {
@@ -107,7 +109,7 @@ func (r *Round) run() (compact.Stats, int64, error) {
 		return compact.Stats{}, 0, err
 	}
 	filter := compact.NewRecordFilter(keys, r.now, r.settings.DeleteRetention, r.snapshot.ProducerStates(), r.snapshot.LastStableOffset())
-	filter.KeepDeletionsLonger(retention.Sum(r.hold.Deletions, r.doubt(retention.Sum(r.settings.DeleteRetention, r.hold.Deletions))))
+	filter.KeepDeletionsLonger(retention.Sum(r.hold.Deletions, r.clockMargin(retention.Sum(r.settings.DeleteRetention, r.hold.Deletions))))
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(r.infos[:below], r.settings.SizeLimits) {
 		if err := r.compactSegments(filter, r.list.Segments[from:to], r.list.Segments[to].BaseOffset()); err != nil {

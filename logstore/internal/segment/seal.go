@@ -77,7 +77,7 @@ func (s *Segment) Seal() (seal Seal, ok bool) {
 		return Seal{}, false
 	}
 	seal.Txns = s.KnownTxns(seal.Written.Offset)
-	seal.IsFinal = seal.IsFinal && isStored && seal.Txns.End == seal.Written.Offset && s.doubt.Load() == nil
+	seal.IsFinal = seal.IsFinal && isStored && seal.Txns.End == seal.Written.Offset && s.uncertainty.Load() == nil
 	for _, h := range s.CorruptRanges() { // A startup would stop at an unreadable one.
 		seal.IsFinal = seal.IsFinal && h.Unreadable
 	}

@@ -53,7 +53,7 @@ type Segment struct {
 	sawOld atomic.Bool  // See HasSeenOldMessages.
 
 	corruptRanges atomic.Pointer[[]CorruptRange] // Changed under checks.
-	doubt         atomic.Pointer[TxnDoubt]
+	uncertainty   atomic.Pointer[TxnUncertainty]
 	checks        checkedBytes
 
 	// Only the goroutine that writes the log uses the following fields.

@@ -146,8 +146,8 @@ func (s *Segment) truncateIndexes(to int64) error {
 		return err
 	}
 	s.dirty.Store(true)
-	if d := s.doubt.Load(); d != nil && to < d.Known.End {
-		s.doubt.Store(&TxnDoubt{d.From, TxnSeal{End: s.BaseOffset()}, d.IsUnverified})
+	if d := s.uncertainty.Load(); d != nil && to < d.Known.End {
+		s.uncertainty.Store(&TxnUncertainty{d.From, TxnSeal{End: s.BaseOffset()}, d.IsUnverified})
 	}
 	return errors.Join(s.offsets.truncate(i), s.times.truncate(j), s.txns.truncate(to))
 }

@@ -79,31 +79,31 @@ func (s *Segment) TxnIndexIsIntact(now time.Time) bool {
 	return same
 }
 
-// DoubtTxnIndex makes the next TxnIndexIsIntact read the file.
-func (s *Segment) DoubtTxnIndex() {
+// ForgetTxnIndexCheck makes the next TxnIndexIsIntact read the file.
+func (s *Segment) ForgetTxnIndexCheck() {
 	s.txns.sum.Lock()
 	defer s.txns.sum.Unlock()
 	s.txns.sum.checked = nil
 }
 
-// TxnDoubt says that the transaction index of a segment may lack entries or have wrong ones, because the producer state from which
+// TxnUncertainty says that the transaction index of a segment may lack entries or have wrong ones, because the producer state from which
 // they were derived has passed a corrupt range.
-type TxnDoubt struct {
+type TxnUncertainty struct {
 	From  int64   // No transaction that begins below this offset is concerned.
 	Known TxnSeal // The entries that are right all the same, if the file has them.
 	// IsUnverified says that nobody may read the file. From is then also below all transactions that end in the segment.
 	IsUnverified bool
 }
 
-// TxnDoubt returns nil if the transaction index can be believed.
-func (s *Segment) TxnDoubt() *TxnDoubt { return s.doubt.Load() }
+// TxnUncertainty returns nil if the transaction index can be believed.
+func (s *Segment) TxnUncertainty() *TxnUncertainty { return s.uncertainty.Load() }
 
-// SetTxnDoubt takes nil for an index that can be believed. Only the goroutine that writes the log may call it.
-func (s *Segment) SetTxnDoubt(d *TxnDoubt) { s.doubt.Store(d) }
+// SetTxnUncertainty takes nil for an index that can be believed. Only the goroutine that writes the log may call it.
+func (s *Segment) SetTxnUncertainty(d *TxnUncertainty) { s.uncertainty.Store(d) }
 
 // KnownTxns describes the entries of the transaction index that are known to be right. end is the end offset of the segment.
 func (s *Segment) KnownTxns(end int64) TxnSeal {
-	if d := s.doubt.Load(); d != nil {
+	if d := s.uncertainty.Load(); d != nil {
 		return d.Known
 	}
 	if _, _, err := s.TxnIndexChecksum(); err != nil {

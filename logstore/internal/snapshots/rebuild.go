@@ -11,13 +11,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// NoDoubt stands for a producer state that has passed no corrupt range.
-const NoDoubt = math.MaxInt64
+// NoUncertainty stands for a producer state that has passed no corrupt range.
+const NoUncertainty = math.MaxInt64
 
 // Rebuild returns the producer state as of the offset "end". It loads the newest valid
-// producer snapshot at or below that offset, and replays the batches after the snapshot. doubtFrom is NoDoubt unless
-// they have a corrupt range; see segment.TxnDoubt.
-func (f *Files) Rebuild(list segment.List, end int64) (_ *producer.StateManager, doubtFrom int64, _ error) {
+// producer snapshot at or below that offset, and replays the batches after the snapshot. uncertainFrom is NoUncertainty unless
+// they have a corrupt range; see segment.TxnUncertainty.
+func (f *Files) Rebuild(list segment.List, end int64) (_ *producer.StateManager, uncertainFrom int64, _ error) {
 	p := producer.New(f.log.ProducerIDExpiry())
 	p.Reset(min(list.FirstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
 	at := len(f.offsets)
@@ -46,7 +46,7 @@ func (f *Files) Rebuild(list segment.List, end int64) (_ *producer.StateManager,
 	from := p.AppliedEndOffset()
 	f.hasBegunEmpty = f.hasBegunEmpty || !isLoaded
 	if from >= end || len(list.Segments) == 0 {
-		return p, NoDoubt, nil
+		return p, NoUncertainty, nil
 	}
 	first := list.IndexOf(from)
 	segs := list.Segments[:list.IndexOf(end-1)+1]
@@ -55,14 +55,14 @@ func (f *Files) Rebuild(list segment.List, end int64) (_ *producer.StateManager,
 			return nil, 0, err
 		}
 	}
-	doubtFrom = NoDoubt
+	uncertainFrom = NoUncertainty
 	if ranges := verify.RangesOf(segs[first:], max(from, list.Start)); len(ranges) > 0 && ranges[0].From < end {
 		if err := applyBatches(p, list, ranges[0].From); err != nil {
 			return nil, 0, err
 		}
-		doubtFrom = firstOpenOffset(p, ranges[0].From)
+		uncertainFrom = firstOpenOffset(p, ranges[0].From)
 	}
-	return p, doubtFrom, applyBatches(p, list, end)
+	return p, uncertainFrom, applyBatches(p, list, end)
 }
 
 // applyBatches applies the batches up to offset end to the producer state p.

@@ -16,10 +16,10 @@ import (
 
 // Replay builds the indexes of segments again from their batches, in ascending order. The caller holds the log's lock, or is loading the log.
 //
-// A corrupt range may have had transaction markers, so the producer state behind it proves nothing, and a replay never guesses. It writes no
-// snapshot of such a state, and derives no transaction index from it. If the old index does not match its seal, the segment gets a
-// segment.TxnDoubt. So does the active segment while the log's own state is in doubt. Reads of aborted transactions fail there, until
-// a refill or a salvage has removed the range, and the log has replayed these segments.
+// A corrupt range may have had transaction markers, so the producer state behind it proves nothing, and a replay never guesses.
+// It writes no snapshot of such a state, and derives no transaction index from it. If the old index does not match its seal,
+// the segment gets a segment.TxnUncertainty. So does the active segment while the log's own state is uncertain. Reads of
+// aborted transactions fail there, until a refill or a salvage has removed the range, and the log has replayed these segments.
 type Replay struct {
 	// Visit gets each batch. It may be nil.
 	Visit func(batch.Batch)
@@ -28,9 +28,9 @@ type Replay struct {
 	segs  []*segment.Segment
 	start int64 // The log start offset. Corrupt ranges below it do not count.
 
-	state     *producer.StateManager // Nil before the first segment.
-	next      int                    // The index of the segment at whose beginning the state is.
-	doubtFrom int64                  // See segment.TxnDoubt.From.
+	state         *producer.StateManager // Nil before the first segment.
+	next          int                    // The index of the segment at whose beginning the state is.
+	uncertainFrom int64                  // See segment.TxnUncertainty.From.
 }
 
 // NewReplay returns a replay for the segments of a log that begins at the offset start.
@@ -38,9 +38,9 @@ func (f *Files) NewReplay(segs []*segment.Segment, start int64) *Replay {
 	return &Replay{files: f, segs: segs, start: start}
 }
 
-// State returns the producer state behind the last replayed segment, or nil if that is in doubt.
+// State returns the producer state behind the last replayed segment, or nil if that is uncertain.
 func (r *Replay) State() *producer.StateManager {
-	if r.doubtFrom != NoDoubt {
+	if r.uncertainFrom != NoUncertainty {
 		return nil
 	}
 	return r.state
@@ -57,8 +57,8 @@ func (r *Replay) Reindex(i int, known segment.TxnSeal) error {
 	firstOpen := firstOpenOffset(r.state, seg.BaseOffset())
 	var aborts []producer.AbortedTxn
 	err := seg.Reindex(func(b batch.Batch) error {
-		if len(ranges) > 0 && ranges[0].From <= b.BaseOffset() && r.doubtFrom == NoDoubt {
-			r.doubtFrom = firstOpenOffset(r.state, ranges[0].From)
+		if len(ranges) > 0 && ranges[0].From <= b.BaseOffset() && r.uncertainFrom == NoUncertainty {
+			r.uncertainFrom = firstOpenOffset(r.state, ranges[0].From)
 		}
 		if r.Visit != nil {
 			r.Visit(b)
@@ -74,10 +74,10 @@ func (r *Replay) Reindex(i int, known segment.TxnSeal) error {
 	if err != nil {
 		return err
 	}
-	if r.next = i + 1; len(ranges) > 0 && r.doubtFrom == NoDoubt {
-		r.doubtFrom = firstOpenOffset(r.state, ranges[0].From)
+	if r.next = i + 1; len(ranges) > 0 && r.uncertainFrom == NoUncertainty {
+		r.uncertainFrom = firstOpenOffset(r.state, ranges[0].From)
 	}
-	if r.doubtFrom == NoDoubt {
+	if r.uncertainFrom == NoUncertainty {
 		return storeTxnIndex(seg, aborts)
 	}
 	sealed, ok, err := seg.ReadSealedTxns(known)
@@ -87,7 +87,7 @@ func (r *Replay) Reindex(i int, known segment.TxnSeal) error {
 	if ok && !hasLaterAborts && (len(ranges) == 0 || ranges[len(ranges)-1].To <= known.End) {
 		return storeTxnIndex(seg, sealed)
 	}
-	seg.SetTxnDoubt(&segment.TxnDoubt{From: min(r.doubtFrom, firstOpen), Known: known, IsUnverified: true})
+	seg.SetTxnUncertainty(&segment.TxnUncertainty{From: min(r.uncertainFrom, firstOpen), Known: known, IsUnverified: true})
 	return nil
 }
 
@@ -108,14 +108,14 @@ func (r *Replay) moveTo(i int) error {
 		if i > 0 {
 			before.End = segment.LogPosition{Offset: base, Segment: r.segs[i-1].BaseOffset(), Position: r.segs[i-1].Size()}
 		}
-		r.state, r.doubtFrom, err = r.files.Rebuild(before, base)
+		r.state, r.uncertainFrom, err = r.files.Rebuild(before, base)
 	}
 	switch {
 	case err != nil:
 		return err
 	case hasSnapshot:
 		r.files.QueueSync(base)
-	case i > 0 && r.doubtFrom == NoDoubt:
+	case i > 0 && r.uncertainFrom == NoUncertainty:
 		r.state.SetAppliedEndOffset(base)
 		return r.files.Add(base, r.state.EncodeSnapshot())
 	}
@@ -128,7 +128,7 @@ func storeTxnIndex(seg *segment.Segment, aborts []producer.AbortedTxn) error {
 		err = seg.StoreTxnIndex(aborts, false)
 	}
 	if err == nil {
-		seg.SetTxnDoubt(nil)
+		seg.SetTxnUncertainty(nil)
 	}
 	return err
 }

@@ -71,7 +71,7 @@ func Inspect(seg *segment.Segment, in segment.Inspector, compacted bool, visit f
 	if len(aborts.entries) > 0 && (in.Sealed || aborts.entries[0].Last < found.End) {
 		aborts.fault = cmp.Or(aborts.fault, fmt.Errorf("offset %d is no abort marker of its producer", aborts.entries[0].Last))
 	}
-	if len(found.CorruptRanges) == 0 && len(seg.CorruptRanges()) == 0 && seg.TxnDoubt() == nil {
+	if len(found.CorruptRanges) == 0 && len(seg.CorruptRanges()) == 0 && seg.TxnUncertainty() == nil {
 		fault = cmp.Or(fault, aborts.fault)
 	}
 	if fault != nil {

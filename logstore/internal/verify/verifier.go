@@ -119,10 +119,10 @@ func (v *Verifier) NeedsRewrite() bool {
 	return v.HasSeenFault() && len(v.SegmentsToReindex(v.CorruptionFrom(0) == nil)) > 0
 }
 
-// SegmentsToReindex returns the segments whose indexes or sums are wrong, and optionally those with a segment.TxnDoubt.
-func (v *Verifier) SegmentsToReindex(withDoubts bool) (segs []*segment.Segment) {
+// SegmentsToReindex returns the segments whose indexes or sums are wrong, and optionally those with a segment.TxnUncertainty.
+func (v *Verifier) SegmentsToReindex(withUncertain bool) (segs []*segment.Segment) {
 	for _, seg := range v.log.List().Segments {
-		if seg.NeedsRewrite() || withDoubts && seg.TxnDoubt() != nil {
+		if seg.NeedsRewrite() || withUncertain && seg.TxnUncertainty() != nil {
 			segs = append(segs, seg)
 		}
 	}

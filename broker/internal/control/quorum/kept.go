@@ -131,19 +131,19 @@ func (k keptLog) read(from int64) (records []byte) {
 // batchesWithConfirmedOffsets returns the readable batches of a segment whose offset fits what comes directly
 // before or after them. The segment begins at the offset base, and should end at the offset end.
 func batchesWithConfirmedOffsets(content []byte, base, end int64) (confirmed []batch.Batch) {
-	var doubtful batch.Batch
+	var unverified batch.Batch
 	next := base
 	forEachReadableBatch(content, func(b batch.Batch) {
 		fits := b.BaseOffset() == next
-		if fits && doubtful != nil {
-			confirmed = append(confirmed, doubtful)
+		if fits && unverified != nil {
+			confirmed = append(confirmed, unverified)
 		}
-		if doubtful, next = b, b.NextOffset(); fits {
-			confirmed, doubtful = append(confirmed, b), nil
+		if unverified, next = b, b.NextOffset(); fits {
+			confirmed, unverified = append(confirmed, b), nil
 		}
-	}, func(int) { doubtful, next = nil, -1 })
-	if doubtful != nil && next == end {
-		confirmed = append(confirmed, doubtful)
+	}, func(int) { unverified, next = nil, -1 })
+	if unverified != nil && next == end {
+		confirmed = append(confirmed, unverified)
 	}
 	return confirmed
 }

@@ -11,9 +11,9 @@ type OpenTxn struct {
 type WatchedTxn struct {
 	OpenTxn
 
-	Doubted      bool // The log may have lost its marker or some of its records.
-	HasAllAborts bool // It is doubted only because of a power cut, and its abort marker would have been synced.
-	Superseded   bool // Its producer has sent a batch or a marker of a later transaction.
+	OutcomeUnknown bool // The log may have lost its marker or some of its records.
+	HasAllAborts   bool // Its outcome is unknown only because of a power cut, and its abort marker would have been synced.
+	Superseded     bool // Its producer has sent a batch or a marker of a later transaction.
 }
 
 // TxnWatch decides about which open transactions a leader asks their coordinators, and what must wait for the answer.
@@ -40,17 +40,17 @@ func (w *TxnWatch) put(t WatchedTxn) {
 	w.txns[t.OpenTxn] = t
 }
 
-// Doubt says that the log may have lost records since the transaction began.
-func (w *TxnWatch) Doubt(t OpenTxn) {
+// MarkOutcomeUnknown says that the log may have lost records since the transaction began.
+func (w *TxnWatch) MarkOutcomeUnknown(t OpenTxn) {
 	watched := w.get(t)
-	watched.Doubted, watched.HasAllAborts = true, false
+	watched.OutcomeUnknown, watched.HasAllAborts = true, false
 	w.put(watched)
 }
 
-// DoubtUnsynced is Doubt for a log that has lost nothing that was synced, and has synced each abort marker.
-func (w *TxnWatch) DoubtUnsynced(t OpenTxn) {
-	if watched := w.get(t); !watched.Doubted {
-		watched.Doubted, watched.HasAllAborts = true, true
+// MarkUnsyncedOutcomeUnknown is MarkOutcomeUnknown for a log that has lost nothing that was synced, and has synced each abort marker.
+func (w *TxnWatch) MarkUnsyncedOutcomeUnknown(t OpenTxn) {
+	if watched := w.get(t); !watched.OutcomeUnknown {
+		watched.OutcomeUnknown, watched.HasAllAborts = true, true
 		w.put(watched)
 	}
 }
@@ -75,7 +75,7 @@ func (w *TxnWatch) Admit(open OpenTxn, a TxnAppend) bool {
 	case a.Marker && !a.Commit && ahead == 0:
 		return true // An operator can always abort.
 	}
-	return !watched.Doubted
+	return !watched.OutcomeUnknown
 }
 
 // Due returns the transactions to ask about, and forgets those that are not open any more. Those that hold something
@@ -85,7 +85,7 @@ func (w *TxnWatch) Due(open []OpenTxn, periodic bool) (due []WatchedTxn) {
 	w.txns = nil
 	for _, t := range open {
 		watched, known := before[t]
-		if watched.Doubted || watched.Superseded || known && periodic {
+		if watched.OutcomeUnknown || watched.Superseded || known && periodic {
 			due = append(due, watched)
 		}
 		if known || periodic {

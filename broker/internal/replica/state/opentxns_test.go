@@ -5,8 +5,8 @@ import "testing"
 func TestTxnWatchAdmits(t *testing.T) {
 	open := OpenTxn{ProducerID: 1, Epoch: 5, First: 10}
 	for name, tc := range map[string]struct {
-		append         TxnAppend
-		sound, doubted bool
+		append                TxnAppend
+		sound, outcomeUnknown bool
 	}{
 		"a batch of the transaction":    {TxnAppend{Epoch: 5}, true, false},
 		"a batch of the next one":       {TxnAppend{Epoch: 6}, false, false},
@@ -17,9 +17,9 @@ func TestTxnWatchAdmits(t *testing.T) {
 		"a commit with its epoch":       {TxnAppend{Epoch: 5, Marker: true, Commit: true}, true, false},
 		"what the log refuses for good": {TxnAppend{Epoch: 4}, true, true},
 	} {
-		var sound, doubted TxnWatch
-		doubted.Doubt(open)
-		if a, b := sound.Admit(open, tc.append), doubted.Admit(open, tc.append); a != tc.sound || b != tc.doubted {
+		var sound, outcomeUnknown TxnWatch
+		outcomeUnknown.MarkOutcomeUnknown(open)
+		if a, b := sound.Admit(open, tc.append), outcomeUnknown.Admit(open, tc.append); a != tc.sound || b != tc.outcomeUnknown {
 			t.Errorf("%s: admitted %v, and after a loss %v", name, a, b)
 		}
 		if due := sound.Due([]OpenTxn{open}, false); (len(due) == 0) != tc.sound {
@@ -43,10 +43,10 @@ func TestTxnWatchAsksAboutOldTransactions(t *testing.T) {
 	}
 }
 
-func TestOldAnswerEndsNoNewDoubt(t *testing.T) {
+func TestOldAnswerSettlesNoNewUnknownOutcome(t *testing.T) {
 	var w TxnWatch
 	open := OpenTxn{ProducerID: 1, First: 10}
-	w.Doubt(open)
+	w.MarkOutcomeUnknown(open)
 	if w.Trust(WatchedTxn{OpenTxn: open}); w.Admit(open, TxnAppend{Marker: true, Commit: true}) {
 		t.Error("a commit is admitted, although the coordinator was not told of the loss")
 	}

@@ -24,7 +24,7 @@ func (p *process) endHangingTxns() {
 				}, func(verdicts []txn.Verdict) {
 					if in.Binding {
 						p.w.tracef("node %d asks about %+v: %v", p.id, in.Txns, verdicts)
-						p.w.noteDoubtedAborts(in.Txns, verdicts)
+						p.w.noteAbortsOfUnknownOutcomes(in.Txns, verdicts)
 					}
 					done(verdicts)
 				})
@@ -43,11 +43,11 @@ func (p *process) endHangingTxns() {
 	p.after(0, check)
 }
 
-// noteDoubtedAborts is for shared epochs beyond the fault model. A leader that may have lost records can abort a transaction that is being
+// noteAbortsOfUnknownOutcomes is for shared epochs beyond the fault model. A leader that may have lost records can abort a transaction that is being
 // committed. docs/reference/known-issues.md lists that.
-func (w *simulation) noteDoubtedAborts(asked []txn.OpenTxn, verdicts []txn.Verdict) {
+func (w *simulation) noteAbortsOfUnknownOutcomes(asked []txn.OpenTxn, verdicts []txn.Verdict) {
 	for i, verdict := range verdicts {
-		if !w.sharesEpochs || w.scope == withinModel || verdict != txn.Abort || !asked[i].Doubted {
+		if !w.sharesEpochs || w.scope == withinModel || verdict != txn.Abort || !asked[i].OutcomeUnknown {
 			continue
 		}
 		w.endHistory(txnPart, w.history.parts[txnPart].end)
@@ -56,7 +56,7 @@ func (w *simulation) noteDoubtedAborts(asked []txn.OpenTxn, verdicts []txn.Verdi
 		})
 		slices.SortFunc(own, func(a, b *transaction) int { return int(b.number - a.number) })
 		for _, t := range own[:min(len(own), 2)] { // The producer begins its next transaction before the markers are written.
-			t.isDoubted = true
+			t.isOutcomeUnknown = true
 		}
 	}
 }

@@ -27,7 +27,7 @@ type transaction struct {
 	commitSent, committed bool
 	seen                  int // How many of its batches read_committed consumers have received.
 
-	isDoubted bool // See noteDoubtedAborts.
+	isOutcomeUnknown bool // See noteAbortsOfUnknownOutcomes.
 }
 
 func (t *transaction) String() string { return fmt.Sprintf("%s-%d", t.id, t.number) }
@@ -247,7 +247,7 @@ func (w *simulation) checkTransactions() {
 	offsets := map[string]int64{}
 	for _, t := range slices.SortedFunc(maps.Values(w.load.transactions), func(a, b *transaction) int { return int(a.number - b.number) }) {
 		switch {
-		case t.isDoubted:
+		case t.isOutcomeUnknown:
 			delete(offsets, t.id) // Its offset may or may not count.
 		case t.seen == dataParts:
 			offsets[t.id] = max(offsets[t.id], t.number)

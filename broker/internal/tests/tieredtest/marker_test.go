@@ -111,7 +111,7 @@ func TestReopenedTransactionIsHiddenBeforeTheManifestKnows(t *testing.T) {
 }
 
 // The end of a move lets the replica into the ISR and makes it the leader in one change. It has lost nothing by then, so it
-// has no reason to doubt the open transaction of a producer with one epoch.
+// has no reason to distrust the open transaction of a producer with one epoch.
 func TestReplicaThatAMoveElectsAfterItsPowerCutKeepsAnOpenTransaction(t *testing.T) {
 	run(t, 3, "min.insync.replicas=1", "remote.storage.enable=false", func(c *cluster) {
 		c.reassign(2)

@@ -33,17 +33,17 @@ func (f *Filter) Format(part serde.Part) DisplayFormat {
 	return f.ValueFormat
 }
 
-// Doubts counts the keys and values that a filter did not see whole. A record with one may match although the
+// Unsearched counts the keys and values that a filter did not see whole. A record with one may match although the
 // scan did not return it.
-type Doubts struct {
+type Unsearched struct {
 	Truncated int64 // Larger than MaxSearchBytes.
 	Undecoded int64
 	FirstErr  error // Why the first of Undecoded was not decoded.
 }
 
 // Plus returns the sum of two counts.
-func (d Doubts) Plus(later Doubts) Doubts {
-	return Doubts{d.Truncated + later.Truncated, d.Undecoded + later.Undecoded, cmp.Or(d.FirstErr, later.FirstErr)}
+func (d Unsearched) Plus(later Unsearched) Unsearched {
+	return Unsearched{d.Truncated + later.Truncated, d.Undecoded + later.Undecoded, cmp.Or(d.FirstErr, later.FirstErr)}
 }
 
 // compiledFilter has the texts of a Filter in the form that needs no allocation for each record.
@@ -71,10 +71,10 @@ func (s *Scanner) matches(ctx context.Context, r *Record) bool {
 		}
 		switch s.decode(ctx, r, part); {
 		case field.IsTruncated():
-			s.doubts.Truncated++
+			s.unsearched.Truncated++
 		case field.Decoded != nil && field.Decoded.Err != nil:
-			if s.doubts.Undecoded++; s.doubts.FirstErr == nil {
-				s.doubts.FirstErr = field.Decoded.Err
+			if s.unsearched.Undecoded++; s.unsearched.FirstErr == nil {
+				s.unsearched.FirstErr = field.Decoded.Err
 			}
 		}
 		if len(text) > 0 && !field.Shown().contains(text, f.Format(part)) {

@@ -59,7 +59,7 @@ type Page struct {
 	// OutOfBudget is true if the scan stopped early because it reached Query.BudgetBytes. Records of
 	// different partitions may then be out of order.
 	OutOfBudget bool
-	Doubts      Doubts // Of all steps so far.
+	Unsearched  Unsearched // Of all steps so far.
 }
 
 // CountRemainingOffsets returns the number of offsets that later pages would read.
@@ -72,14 +72,14 @@ func (p Page) CountRemainingOffsets() (n int64) {
 
 // Scanner answers a query in steps. One goroutine at a time may use it.
 type Scanner struct {
-	query   Query
-	filter  compiledFilter
-	cursors []*partitionCursor
-	turn    int // The cursor that fetches next. It lasts across steps, so that all partitions advance.
-	found   int
-	doubts  Doubts
-	reader  batchReader
-	decoded [2]Decoded // By serde.Part.
+	query      Query
+	filter     compiledFilter
+	cursors    []*partitionCursor
+	turn       int // The cursor that fetches next. It lasts across steps, so that all partitions advance.
+	found      int
+	unsearched Unsearched
+	reader     batchReader
+	decoded    [2]Decoded // By serde.Part.
 
 	// These fields belong to the current step.
 	fetch      FetchFunc
@@ -139,7 +139,7 @@ func (s *Scanner) Next(ctx context.Context, fetch FetchFunc) (page Page, err err
 		}
 		page.Rest = append(page.Rest, rest)
 	}
-	page.Doubts = s.doubts
+	page.Unsearched = s.unsearched
 	return page, err
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // A partition loses an abort marker while the coordinator is away. The leader that knows of the loss ends before it can ask.
-func TestDoubtsOutliveTheirLeader(t *testing.T) {
+func TestUnknownOutcomesOutliveTheirLeader(t *testing.T) {
 	const coordinator = 5
 	cutPower := func(c cluster, abort func()) {
 		c.setFlush(false, topic)
