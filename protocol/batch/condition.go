@@ -25,7 +25,7 @@ func (b Batch) AppendCondition() (offset int64, ok bool) {
 }
 
 // SkipsOffsets reports whether a batch has a condition, and fewer records than offsets. Such a batch lets a copy of a
-// log keep its offsets. It looks like one that compaction has thinned or emptied.
+// log keep its offsets. It looks like one that compaction has emptied in part or in full.
 func (b Batch) SkipsOffsets() bool {
 	_, conditional := b.AppendCondition()
 	return conditional && int64(b.RecordCount()) <= int64(b.LastOffsetDelta())

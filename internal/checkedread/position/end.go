@@ -140,13 +140,13 @@ func (e End) GapEnd() int64 {
 // none exists, the result is at or below the first offset that was read. The result has no outcomes of transactions.
 func (e End) Rewind(offset int64) End {
 	e = e.rewindRuns(offset)
-	var thinned []CompactedRange
+	var compacted []CompactedRange
 	for _, t := range e.Compacted {
 		if t.First < e.Offset {
-			thinned = append(thinned, t)
+			compacted = append(compacted, t)
 		}
 	}
-	e.Compacted = thinned
+	e.Compacted = compacted
 	return e
 }
 

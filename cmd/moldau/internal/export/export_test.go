@@ -1107,9 +1107,9 @@ func TestAStopWithinABatchWithWrongOffsets(t *testing.T) {
 		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
 		r.registryDown, r.options.FileBytes = true, 1
 		r.fails("error 503")
-		thinned, err := batches[0].FilterRecords(func(index int32) bool { return index >= 3 }, batch.NoTimestamp)
+		compacted, err := batches[0].FilterRecords(func(index int32) bool { return index >= 3 }, batch.NoTimestamp)
 		r.must(err)
-		r.registryDown, batches[0] = false, thinned
+		r.registryDown, batches[0] = false, compacted
 		if s := r.gives("0/0", "0/1", "0/2"); s.ErrorRows != 3 {
 			r.t.Errorf("%d of the last three records have rows", s.ErrorRows)
 		}
