@@ -25,10 +25,10 @@ const (
 const maxPermitHolders = 500
 
 const (
-	// permitReview is the shortest time between two looks whether the holders are back.
+	// permitReview is the shortest time between two checks whether the holders are back.
 	permitReview = 250 * time.Millisecond
-	// permitReviewPerReplica lengthens it, because a look may visit all partitions for each holder. A visit takes about
-	// 12 ns for each replica, so the looks take less than a hundredth of the controller's time.
+	// permitReviewPerReplica lengthens it, because a check may visit all partitions for each holder. A visit takes about
+	// 12 ns for each replica, so the checks take less than a hundredth of the controller's time.
 	permitReviewPerReplica = 3 * time.Microsecond
 )
 

@@ -108,7 +108,7 @@ func (h pluginHost) NewTemporaryFile() (host.TemporaryFile, error) {
 	return &temporaryFile{File: f, node: h.node}, nil
 }
 
-// temporaryStepBytes is how much a temporary file may grow after one look at the disk.
+// temporaryStepBytes is how much a temporary file may grow after one check of the disk.
 const temporaryStepBytes = 1 << 20
 
 // temporaryFile leaves half of the free space to the logs, because producers must not wait for tables.

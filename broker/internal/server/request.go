@@ -140,8 +140,8 @@ func (c *conn) readDeadline(began time.Time) time.Time {
 	if idle := c.server.cfg.IdleTimeout; idle > 0 {
 		deadline = began.Add(idle)
 	}
-	if look := time.Now().Add(c.server.cfg.QueuedWait); c.holdsReadMemory() && (deadline.IsZero() || look.Before(deadline)) {
-		deadline = look
+	if nextPoll := time.Now().Add(c.server.cfg.QueuedWait); c.holdsReadMemory() && (deadline.IsZero() || nextPoll.Before(deadline)) {
+		deadline = nextPoll
 	}
 	return deadline
 }

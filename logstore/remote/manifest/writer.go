@@ -307,9 +307,9 @@ func (w *Writer) beginFirstManifest(nowMs int64, f Facts) Task {
 		next.Start = min(next.Start, max(end, f.Start))
 	}
 	namedEnd := next.End
-	if look := w.dropAbsent(next, f); look.Kind != None {
+	if check := w.dropAbsent(next, f); check.Kind != None {
 		w.puts, w.notices = nil, w.notices[:notices] // The next call begins anew.
-		return look
+		return check
 	}
 	clear(w.isStored)
 	hasDropped := next.End < namedEnd

@@ -89,20 +89,20 @@ type sighting struct {
 }
 
 // seesLeadersStore reports whether this follower has seen its leader's claim. Without that, a leader whose volume is
-// not mounted would make all replicas delete their records. If looks is true, the caller must call lookForClaim.
-func (q Question) seesLeadersStore() (shared, looks bool) {
+// not mounted would make all replicas delete their records. If looks is true, the caller must call pollForClaim.
+func (q Question) seesLeadersStore() (shared, isPolling bool) {
 	b := q.Partition.bucket()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if s := b.mu.sighting; s.shared && s.epoch == q.LeaderEpoch {
 		return true, false
 	}
-	looks, b.mu.looking = !b.mu.looking, true
-	return false, looks
+	isPolling, b.mu.isPolling = !b.mu.isPolling, true
+	return false, isPolling
 }
 
-// lookForClaim waits for the store, and reports whether that has the leader's claim.
-func (q Question) lookForClaim(ctx context.Context) bool {
+// pollForClaim waits for the store, and reports whether that has the leader's claim.
+func (q Question) pollForClaim(ctx context.Context) bool {
 	service, b := q.Partition.service, q.Partition.bucket()
 	s := sighting{epoch: q.LeaderEpoch}
 	service.chores.run(ctx, func() {
@@ -113,7 +113,7 @@ func (q Question) lookForClaim(ctx context.Context) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.sighting, b.mu.looking = s, false
+	b.mu.sighting, b.mu.isPolling = s, false
 	return s.shared
 }
 

@@ -126,7 +126,7 @@ func (l *loop) onUploadedOffset(ctx context.Context, q Question, last int64) {
 		q.OnUploadedOffset(last)
 	} else if looks {
 		l.work.Go(func() {
-			if q.lookForClaim(ctx) {
+			if q.pollForClaim(ctx) {
 				q.OnUploadedOffset(last)
 			}
 		})

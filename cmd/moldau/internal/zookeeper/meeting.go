@@ -214,7 +214,7 @@ func (m *Meeting) step(ctx context.Context) (d decision, err error) {
 	if err := m.checkNoKafka(); err != nil {
 		return d, err
 	}
-	s, version, err := m.look(ctx)
+	s, version, err := m.poll(ctx)
 	if err != nil {
 		return d, err
 	}
@@ -322,8 +322,8 @@ func (m *Meeting) presence() presence {
 	}
 }
 
-// look shows this broker to the others, and returns what it sees, with the version of the roster.
-func (m *Meeting) look(ctx context.Context) (s situation, version int32, err error) {
+// poll shows this broker to the others, and returns what it sees, with the version of the roster.
+func (m *Meeting) poll(ctx context.Context) (s situation, version int32, err error) {
 	if m.state.Token == "" {
 		m.state.Token = newToken()
 		if err := m.state.save(m.dir); err != nil {
