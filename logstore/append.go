@@ -314,11 +314,11 @@ func (l *Log) publishBatches(now time.Time, batches []byte, gapEpochs []EpochEnt
 }
 
 func removeUnpublished(active *segment.Segment, from int64, now time.Time) error {
-	cut, err := active.PlanTruncation(from)
+	truncation, err := active.PlanTruncation(from)
 	if err != nil {
 		return err
 	}
-	return active.Truncate(from, cut, now)
+	return active.Truncate(from, truncation, now)
 }
 
 // indexAbort adds the transaction that an abort marker ends, if there is one, to the transaction index.

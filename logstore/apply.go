@@ -14,7 +14,7 @@ type editKind uint8
 const (
 	rollEdit       editKind = iota // Adds the newest segment, whose file exists.
 	retentionEdit                  // Drops the oldest segments. Their files stay until the new start is durable.
-	truncationEdit                 // Drops the newest segments, or none. The caller may then cut the active one.
+	truncationEdit                 // Drops the newest segments, or none. The caller may then truncate the active one.
 	resetEdit                      // Drops all segments, and adds one. The caller then creates its file.
 	compactionEdit                 // Replaces adjacent closed segments by synced ones with logfiles.CleanedSuffix. A salvage does that, too.
 )

@@ -29,8 +29,8 @@ func (l *Log) CorruptionFrom(offset int64) *CorruptRangeError {
 	return l.verifier.CorruptionFrom(offset)
 }
 
-// CheckEnd cuts off the corrupt ranges that end the log above its high watermark, and quarantines their bytes. The other replicas may never
-// have had these records, so no refill would come. LostEnd then reports the cut. Call it after Load, and only if other replicas exist.
+// CheckEnd truncates the corrupt ranges that end the log above its high watermark, and quarantines their bytes. The other replicas may never
+// have had these records, so no refill would come. LostEnd then reports the truncation. Call it after Load, and only if other replicas exist.
 func (l *Log) CheckEnd() error {
 	st := l.state.Load()
 	from := st.end.Offset
@@ -65,8 +65,8 @@ func (l *Log) AcceptLostEnd() {
 	l.forgetLostEnd()
 }
 
-// setLostEnd must come before the cut. Otherwise a startup after a second crash would see a whole log, and the replica could lead
-// without committed records. The caller holds l.writer, or is loading the log.
+// setLostEnd must come before the truncation. Otherwise a startup after a second crash would see a whole log,
+// and the replica could lead without committed records. The caller holds l.writer, or is loading the log.
 func (l *Log) setLostEnd() {
 	l.writer.lostEnd = true
 	var b journal.Batch

@@ -55,9 +55,9 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	}
 }
 
-// TestEpochOfTailThatWasCut checks that recovery drops a stale leader epoch whose start offset is now
+// TestEpochOfTruncatedTail checks that recovery drops a stale leader epoch whose start offset is now
 // in the middle of a batch of an older epoch. Every record must have the epoch of its batch.
-func TestEpochOfTailThatWasCut(t *testing.T) {
+func TestEpochOfTruncatedTail(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	for epoch := range int32(2) {

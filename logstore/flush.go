@@ -34,8 +34,8 @@ type diskSyncState struct {
 		// sealed lists the rolled segments whose index files are not synced yet. The recovery point must
 		// not advance past them, so that recovery can rebuild their indexes after a crash.
 		sealed []*sealedSegment
-		// cut spans the offsets that truncations have left without batches. It counts until a later batch is synced.
-		cut struct{ from, to int64 }
+		// truncated spans the offsets that truncations have left without batches. It counts until a later batch is synced.
+		truncated struct{ from, to int64 }
 	}
 	epochs sync.Mutex // Held while the leader epoch file is written.
 }
@@ -102,8 +102,8 @@ func (l *Log) recoveryPoint() int64 {
 	}
 	// A follower often truncates above the high watermark, which need not rewrite the checkpoint.
 	end := min(flushed, st.hw.Offset, tail)
-	if cut := l.sync.mu.cut; flushed <= cut.to { // A start would take a torn batch after the gap for corruption.
-		end = min(end, cut.from)
+	if truncated := l.sync.mu.truncated; flushed <= truncated.to { // A start would take a torn batch after the gap for corruption.
+		end = min(end, truncated.from)
 	}
 	if next := st.segmentIndexOf(base) + 1; next < len(st.segments) {
 		end = min(end, st.segments[next].BaseOffset())
@@ -112,7 +112,7 @@ func (l *Log) recoveryPoint() int64 {
 }
 
 // passCorruptRanges makes the stored recovery point pass the known corrupt ranges. Otherwise the start
-// after a power cut would take such a corrupt range for a torn write, and cut off all records after it.
+// after a power cut would take such a corrupt range for a torn write, and truncate all records after it.
 func (l *Log) passCorruptRanges() error {
 	if !l.dir.HasSeenCorruption() {
 		return nil
@@ -323,11 +323,11 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 // rewindFlushedOffset lowers the flushed offset after a truncation. The caller must then run rewindCheckpoints.
 func (l *Log) rewindFlushedOffset(offset int64) {
 	l.sync.mu.Lock()
-	cut, from := &l.sync.mu.cut, l.writer.tail.Load()
-	if cut.from < cut.to && l.sync.flushed.Load() <= cut.to {
-		from = min(from, cut.from)
+	truncated, from := &l.sync.mu.truncated, l.writer.tail.Load()
+	if truncated.from < truncated.to && l.sync.flushed.Load() <= truncated.to {
+		from = min(from, truncated.from)
 	}
-	cut.from, cut.to = from, l.EndOffset()
+	truncated.from, truncated.to = from, l.EndOffset()
 	l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))
 	l.sync.mu.Unlock()
 	l.cleaning.Rewind(offset)

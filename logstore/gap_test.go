@@ -332,10 +332,10 @@ func TestSpreadAppend(t *testing.T) {
 	}
 }
 
-// TestCutBelowGapKeepsMark checks that a batch appended after a truncation does not count as
+// TestTruncationBelowGapKeepsMark checks that a batch appended after a truncation does not count as
 // committed. The high watermark is in an offset gap, so its position is in the segment after the gap,
 // and the truncation removes that segment.
-func TestCutBelowGapKeepsMark(t *testing.T) {
+func TestTruncationBelowGapKeepsMark(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{Compact: true})
 	defer closeStore(t, s)
 	near := mustReplicate(t, l, leaderBatch(0, 1, "near"))

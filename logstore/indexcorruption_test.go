@@ -89,8 +89,8 @@ func firstUnlistedBatch(t *testing.T, l *Log, from int64) (offset int64, ok bool
 	return offset, ok
 }
 
-// TestCutTimeIndex takes the entries of the newest batches away. The last batch is older than those, so it shows nothing.
-func TestCutTimeIndex(t *testing.T) {
+// TestTruncatedTimeIndex takes the entries of the newest batches away. The last batch is older than those, so it shows nothing.
+func TestTruncatedTimeIndex(t *testing.T) {
 	config := Config{SegmentBytes: 700, IndexIntervalBytes: 1, RetentionAge: -1}
 	disk := fixedBootIDFS{vfs.NewMemFS()}
 	disk.SetClock(func() time.Time { return t0 })

@@ -136,7 +136,7 @@ func TestWhatATruncationKeeps(t *testing.T) {
 }
 
 // TestPowerCutWhileRecordsAreKept cuts the power before each change of the disk. Each record must then be in the log or
-// aside. After the replica has made the same cut again, each is in the quarantine once.
+// aside. After the replica has made the same truncation again, each is in the quarantine once.
 func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {
@@ -398,8 +398,8 @@ func TestShortenedFileOfATailIsAGap(t *testing.T) {
 	}
 }
 
-// TestInterruptedCutDoesNotBlameTheDisk crashes before each change of the disk. The checkpoints are then ahead of the log.
-func TestInterruptedCutDoesNotBlameTheDisk(t *testing.T) {
+// TestInterruptedTruncationDoesNotBlameTheDisk crashes before each change of the disk. The checkpoints are then ahead of the log.
+func TestInterruptedTruncationDoesNotBlameTheDisk(t *testing.T) {
 	for name, cut := range map[string]func(*Log) error{
 		"records are kept":       func(l *Log) error { return l.QuarantineAndTruncate(10) },
 		"an ordinary truncation": func(l *Log) error { return l.Truncate(10) },

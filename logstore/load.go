@@ -298,8 +298,8 @@ func (ld *logLoader) buildState(segs []*segment.Segment) (*logState, error) {
 	last := segs[len(segs)-1]
 	st := &logState{segments: segs, start: max(p.start, segs[0].BaseOffset()), end: logPosition{end, last.BaseOffset(), last.Size()}}
 	st.edits = l.state.Load().edits
-	cutEnd, cutStart := l.mu.epochs.TruncateFromEnd(end), l.mu.epochs.TruncateFromStart(st.start)
-	l.mu.epochsDirty = l.mu.epochsDirty || cutEnd || cutStart
+	truncatedEnd, truncatedStart := l.mu.epochs.TruncateFromEnd(end), l.mu.epochs.TruncateFromStart(st.start)
+	l.mu.epochsDirty = l.mu.epochsDirty || truncatedEnd || truncatedStart
 	var err error
 	hw := min(max(p.hw, st.start), end)
 	st.hw, err = l.positionOfOffset(st, hw)

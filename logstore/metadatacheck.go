@@ -30,7 +30,7 @@ func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) 
 			l.store.logger.Warn("metadata log is damaged", slog.String("dir", l.Dir()), slog.Any("reason", reason))
 		}
 		if position >= 0 {
-			err = seg.CutAt(position)
+			err = seg.TruncateAt(position)
 		}
 		return false, err
 	}

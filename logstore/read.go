@@ -101,7 +101,7 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
 	l.store.pool.Lend(1)
-	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, cuts: seg.Truncations()}}, nil
+	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, truncations: seg.Truncations()}}, nil
 }
 
 // BytesInSegment returns the size of the batches from an offset up to a limit, without reading them. It returns -1 if

@@ -200,9 +200,9 @@ func (s sealer) begin() *journal.Batch {
 	return b
 }
 
-// beginTruncation must succeed before the newest segments are dropped, or a segment is cut. Otherwise an old seal could fetch the
-// removed batches back. cut is nil if no segment is shortened.
-func (s sealer) beginTruncation(drop []*segment.Segment, cut *segmentCut) error {
+// beginTruncation must succeed before the newest segments are dropped, or a segment is truncated.
+// Otherwise an old seal could fetch the removed batches back. cut is nil if no segment is shortened.
+func (s sealer) beginTruncation(drop []*segment.Segment, cut *segmentTruncation) error {
 	if s.isOff() {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (s sealer) beginTruncation(drop []*segment.Segment, cut *segmentCut) error 
 	if len(drop) == len(l.state.Load().segments) {
 		s.update(b, journal.Epochs, 0, nil)
 	} else if cut != nil {
-		s.addCut(b, cut)
+		s.addTruncation(b, cut)
 	}
 	l.writer.announcedEpoch = noEpoch
 	if cut != nil || slices.ContainsFunc(drop, func(seg *segment.Segment) bool { return seg.Size() > 0 }) {
@@ -243,14 +243,14 @@ func (s sealer) beginReplacement(e edit) error {
 	return l.Store().journal.Commit(s.finish(b))
 }
 
-// segmentCut is a segment with the mark at which it is about to end.
-type segmentCut struct {
+// segmentTruncation is a segment with the mark at which it is about to end.
+type segmentTruncation struct {
 	seg *segment.Segment
 	end segment.Mark
 }
 
-// addCut adds the seal of a segment that is about to be truncated.
-func (s sealer) addCut(b *journal.Batch, cut *segmentCut) {
+// addTruncation adds the seal of a segment that is about to be truncated.
+func (s sealer) addTruncation(b *journal.Batch, cut *segmentTruncation) {
 	seal, ok := cut.seg.Seal()
 	if !ok {
 		return

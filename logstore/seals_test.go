@@ -191,7 +191,7 @@ func TestTruncationIntoACorruptRangeLeavesACorruptRange(t *testing.T) {
 	}
 }
 
-// The journal passes its checksums, but is older than the files: its end is cut off, or Apache Kafka has run and left no sign.
+// The journal passes its checksums, but is older than the files: its end is truncated, or Apache Kafka has run and left no sign.
 func TestStaleJournalDestroysNoBatch(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(s *Store, l *Log)

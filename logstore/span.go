@@ -14,23 +14,23 @@ import (
 )
 
 // BatchSpan is a byte range of a segment file that contains whole batches. The file stays open
-// until Release is called, even if the log is truncated or deleted. But if a truncation cuts this
+// until Release is called, even if the log is truncated or deleted. But if a truncation shortens this
 // file, the methods that copy from it return ErrStale.
 //
 // The zero BatchSpan is empty. Calling Release on one copy of a BatchSpan releases all copies.
 type BatchSpan struct{ r *openSegmentByteRange }
 
 type openSegmentByteRange struct {
-	log      *Log
-	seg      *segment.Segment
-	handle   *logfiles.Handle
-	bytes    []byte      // The batches, if they are in memory.
-	loaded   *[]byte     // Set by BatchSpan.Load.
-	lent     mmap.Range  // Set by BatchSpan.Mapped.
-	at       logPosition // First offset asked for, and position of the first batch.
-	n        int64
-	cuts     uint32 // The truncations of seg when the span was made.
-	released atomic.Bool
+	log         *Log
+	seg         *segment.Segment
+	handle      *logfiles.Handle
+	bytes       []byte      // The batches, if they are in memory.
+	loaded      *[]byte     // Set by BatchSpan.Load.
+	lent        mmap.Range  // Set by BatchSpan.Mapped.
+	at          logPosition // First offset asked for, and position of the first batch.
+	n           int64
+	truncations uint32 // The truncations of seg when the span was made.
+	released    atomic.Bool
 }
 
 // NewMemorySpan returns a span of whole batches that are in memory, and that nobody changes. offset is where the read
@@ -122,7 +122,7 @@ func (s BatchSpan) Mapped() []byte {
 		return nil
 	}
 	r.lent.Release()
-	if r.lent = r.handle.Lend(r.at.Position, int(r.n)); r.seg.Truncations() != r.cuts {
+	if r.lent = r.handle.Lend(r.at.Position, int(r.n)); r.seg.Truncations() != r.truncations {
 		return nil
 	}
 	return r.lent.Bytes
@@ -171,7 +171,7 @@ func (r *openSegmentByteRange) readAt(p []byte, off int64) (int, error) {
 		return copy(p, r.bytes[off:]), nil
 	}
 	n, err := r.handle.ReadAt(p, r.at.Position+off)
-	if r.seg.Truncations() != r.cuts { // After the read, which may have met the cut or newer batches.
+	if r.seg.Truncations() != r.truncations { // After the read, which may have met the truncation or newer batches.
 		return 0, ErrStale
 	}
 	return n, err

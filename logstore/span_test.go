@@ -220,7 +220,7 @@ func TestSpanEndsWithBatch(t *testing.T) {
 	}
 }
 
-func TestSpanOfACutSegmentIsStale(t *testing.T) {
+func TestSpanOfATruncatedSegmentIsStale(t *testing.T) {
 	_, l := openLogOnDisk(t, Options{}, Config{})
 	appendCopies(t, l, 2, plainBatch(1, t0, "older"))
 	span, err := readSpan(l, 0, 1000, ToEnd)

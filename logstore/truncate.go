@@ -50,24 +50,24 @@ func (l *Log) truncateToLocked(to int64) error {
 		return l.resetToEmptyAt(now, min(to, start))
 	}
 	i := st.segmentIndexOf(to)
-	// A corrupt header could move the cut to an earlier batch, and the log would have a gap.
+	// A corrupt header could move the truncation to an earlier batch, and the log would have a gap.
 	if err := l.check(st).BatchAt(i, to); err != nil {
 		return l.markFailed(err)
 	}
 	if err := l.allowWideGapBefore(st, i); err != nil {
 		return l.wrapIOError("truncate", err)
 	}
-	cut, err := st.segments[i].PlanTruncation(to)
+	truncation, err := st.segments[i].PlanTruncation(to)
 	if err != nil {
 		return l.wrapIOError("locate", err) // The log is unchanged, so the quorum can still repair its metadata log.
 	}
-	if err := (sealer{l}).beginTruncation(st.segments[i+1:], &segmentCut{st.segments[i], cut}); err != nil {
+	if err := (sealer{l}).beginTruncation(st.segments[i+1:], &segmentTruncation{st.segments[i], truncation}); err != nil {
 		return l.failUnlessDiskFull("truncate", err)
 	}
 	if to < st.start {
 		l.bucket.Reset(to)
 	}
-	if err := l.truncateLocked(now, st, i, to, cut); err != nil {
+	if err := l.truncateLocked(now, st, i, to, truncation); err != nil {
 		return l.failIf("truncation", err) // The state in memory no longer matches the files.
 	}
 	l.checkInvariants()
@@ -97,9 +97,9 @@ func (l *Log) allowWideGapBefore(st *logState, i int) error {
 }
 
 // truncateLocked truncates the log to the offset "to", and makes the i-th segment the active one.
-func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64, cut segment.Mark) error {
+func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64, truncation segment.Mark) error {
 	seg := st.segments[i]
-	end := logPosition{to, seg.BaseOffset(), cut.Position}
+	end := logPosition{to, seg.BaseOffset(), truncation.Position}
 	reopened := firstAbortedAcross(st, to)
 	l.mu.Lock()
 	l.mu.producers.KeepUnstable(reopened, to) // Readers lose those aborts long before the producers are loaded again.
@@ -116,7 +116,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64, cut s
 		return err
 	}
 	// A span that is being sent may get wrong bytes, which the client detects with the batch checksum.
-	if err := seg.Truncate(to, cut, now); err != nil {
+	if err := seg.Truncate(to, truncation, now); err != nil {
 		return err
 	}
 	tail, err := seg.ScanForEndOffset()

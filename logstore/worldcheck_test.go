@@ -163,7 +163,7 @@ func (w *world) checkStart(when string, disk vfs.FS) {
 	}
 }
 
-// checkQuarantine looks for the committed records that a truncation has cut off.
+// checkQuarantine looks for the committed records that a truncation has removed.
 func (w *world) checkQuarantine(when string, stores [2]*Store) {
 	first, _, err1 := readQuarantine(stores[0])
 	second, _, err2 := readQuarantine(stores[1])

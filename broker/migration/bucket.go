@@ -76,7 +76,7 @@ func (b *Bucket) read(ctx context.Context, p *TieredPartition) error {
 	}
 	if err == nil {
 		p.Imported = max(l.Start, l.End)
-		if at := l.DivergesAt(p.epochs, l.End); at < min(l.End, p.Needed) { // A leader would cut the segment manifest there.
+		if at := l.DivergesAt(p.epochs, l.End); at < min(l.End, p.Needed) { // A leader would truncate the segment manifest there.
 			p.Imported = at
 		}
 	}

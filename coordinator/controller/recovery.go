@@ -320,7 +320,7 @@ func (s *Shard) describeOfflinePartition(t *Topic, p *Partition) logreport.Offli
 					from = other.Epochs[0].Start // An empty log does not show where the two differ. This epoch is later, in any case.
 				}
 				if from < other.End {
-					r.Cuts = append(r.Cuts, logreport.Cut{Broker: other.broker, From: from, To: other.End})
+					r.Truncations = append(r.Truncations, logreport.Truncation{Broker: other.broker, From: from, To: other.End})
 				}
 			}
 		}

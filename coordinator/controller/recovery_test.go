@@ -448,7 +448,7 @@ func TestUncleanElectionAndItsPreview(t *testing.T) {
 	logreport.AskOffline.Put(&req.UnknownTags, logreport.Question{})
 	got, _ := logreport.Offline.Get(&mustSend[*kmsg.ListPartitionReassignmentsResponse](c.cluster, req).UnknownTags)
 	if diff := cmp.Diff([]logreport.OfflinePartition{{Topic: "t", Choice: 2, Replicas: []logreport.Replica{
-		{Broker: 1, State: logreport.Reported, Log: new(logOf(4, 0, 0)), Cuts: []logreport.Cut{{Broker: 2, From: 4, To: 9}}},
+		{Broker: 1, State: logreport.Reported, Log: new(logOf(4, 0, 0)), Truncations: []logreport.Truncation{{Broker: 2, From: 4, To: 9}}},
 		{Broker: 2, State: logreport.Reported, Log: new(logOf(9, 1, 6, 0, 0))},
 		{Broker: 3, State: logreport.Away, Eligible: true},
 	}}}, got); diff != "" {

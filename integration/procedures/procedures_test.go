@@ -106,7 +106,7 @@ var plays = map[string]struct {
 	"runbook.md: Records are corrupt":                            {long, playRecordsCorrupt},
 	"runbook.md: Consumers stop at corrupt records":              {long, playReadersStop},
 	"runbook.md: A partition has no leader":                      {quick, playUncleanElection},
-	"runbook.md: Records were truncated":                         {quick, playRecordsCutOff},
+	"runbook.md: Records were truncated":                         {quick, playRecordsTruncated},
 	"runbook.md: A topic was deleted by mistake":                 {quick, playTopicDeleted},
 	"runbook.md: Schemas are lost":                               {quick, playSchemasLost},
 	"runbook.md: The metadata log is corrupt":                    {quick, playMetadataCorrupt},

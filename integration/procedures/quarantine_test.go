@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/integration/cluster"
 )
 
-// playRecordsCutOff lets one replica alone acknowledge records, kills it, and elects the other one. It runs no other
+// playRecordsTruncated lets one replica alone acknowledge records, kills it, and elects the other one. It runs no other
 // clients, because their checks allow no loss.
-func playRecordsCutOff(p *player) {
+func playRecordsTruncated(p *player) {
 	file := p.pageFile()
 	p.configure(file, file, file)
 	p.Start(p.t)

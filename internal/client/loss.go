@@ -114,21 +114,21 @@ func (cl *Client) LossOfSettings(ctx context.Context, changes SettingChanges) ([
 	if topics != nil && len(topics) == 0 {
 		return nil, nil
 	}
-	return cl.countWorstCuts(ctx, topics, needsBrokers, func(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings) []cut {
-		return findCuts(topic, current, hosts, changes)
+	return cl.countWorstDeletions(ctx, topics, needsBrokers, func(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings) []deletionRule {
+		return findDeletionRules(topic, current, hosts, changes)
 	})
 }
 
 // LossByAge is like LossOfSettings for the records whose timestamps are already beyond retention.ms, as those of a mirror can be.
 func (cl *Client) LossByAge(ctx context.Context, topics []string) ([]Loss, error) {
-	return cl.countWorstCuts(ctx, append([]string{}, topics...), false, findAgeCuts)
+	return cl.countWorstDeletions(ctx, append([]string{}, topics...), false, findAgeRules)
 }
 
-// A cutFinder gets the settings of a topic, and those of the brokers with its replicas, as far as they could be read.
-type cutFinder func(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings) []cut
+// A ruleFinder gets the settings of a topic, and those of the brokers with its replicas, as far as they could be read.
+type ruleFinder func(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings) []deletionRule
 
-// countWorstCuts returns the largest loss of each topic. nil stands for all topics.
-func (cl *Client) countWorstCuts(ctx context.Context, topics []string, needsBrokers bool, find cutFinder) (losses []Loss, _ error) {
+// countWorstDeletions returns the largest loss of each topic. nil stands for all topics.
+func (cl *Client) countWorstDeletions(ctx context.Context, topics []string, needsBrokers bool, find ruleFinder) (losses []Loss, _ error) {
 	m, err := cl.ReadMetadata(ctx, AnyBroker, topics)
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (cl *Client) countWorstCuts(ctx context.Context, topics []string, needsBrok
 		}
 		var worst Loss
 		for _, c := range find(*t.Topic, settings[TopicResource(*t.Topic)], hosts) {
-			if l := cl.countCut(ctx, partitions, c); cmp.Or(cmp.Compare(l.Records, worst.Records), l.Uncounted-worst.Uncounted) > 0 {
+			if l := cl.countDeleted(ctx, partitions, c); cmp.Or(cmp.Compare(l.Records, worst.Records), l.Uncounted-worst.Uncounted) > 0 {
 				worst = l
 			}
 		}
@@ -195,19 +195,19 @@ func (cl *Client) readBrokerLayers(ctx context.Context, id int32) (config.Layere
 // as deleted by a change.
 const retentionCheckInterval = 5 * time.Minute
 
-// countCut counts the records of one topic that a cut deletes.
-func (cl *Client) countCut(ctx context.Context, partitions []TopicPartition, c cut) Loss {
+// countDeleted counts the records of one topic that a rule deletes.
+func (cl *Client) countDeleted(ctx context.Context, partitions []TopicPartition, c deletionRule) Loss {
 	before := map[TopicPartition]int64{}
 	switch c.kind {
-	case cutByAge:
+	case deletesByAge:
 		if oldest := time.Now().Add(retentionCheckInterval).UnixMilli() - c.limit; oldest > 0 {
 			before = cl.lookUpOffsets(ctx, partitions, oldest)
 		} else {
 			return Loss{}
 		}
-	case cutRemote:
+	case deletesRemote:
 		before = cl.lookUpOffsets(ctx, partitions, earliestLocalOffset)
-	case cutBySize:
+	case deletesBySize:
 		before = cl.findPartitionsWithinSize(ctx, partitions, c)
 	}
 	for _, p := range partitions {
@@ -222,7 +222,7 @@ func (cl *Client) countCut(ctx context.Context, partitions []TopicPartition, c c
 
 // findPartitionsWithinSize returns the offset 0 for each partition that certainly fits a size. Any record of another
 // partition may go, because no request tells where its bytes are, and one record can hold most of them.
-func (cl *Client) findPartitionsWithinSize(ctx context.Context, partitions []TopicPartition, c cut) map[TopicPartition]int64 {
+func (cl *Client) findPartitionsWithinSize(ctx context.Context, partitions []TopicPartition, c deletionRule) map[TopicPartition]int64 {
 	var asked kadm.TopicsSet
 	for _, p := range partitions {
 		asked.Add(p.Topic, p.Partition)

@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
-// Tail is what a replica has cut off in one truncation, and its broker has quarantined.
+// Tail is what a replica has removed in one truncation, and its broker has quarantined.
 type Tail struct {
 	quarantinestate.Tail
 
@@ -106,5 +106,5 @@ func (h *Health) judgeTails(d LogDir) {
 	if missing > 0 {
 		what += fmt.Sprintf("; %d offsets could not be quarantined", missing)
 	}
-	h.addWithSteps(Warning, runbook.RecordsCutOff, what, "`moldau cluster quarantine` shows what is kept, and until when")
+	h.addWithSteps(Warning, runbook.RecordsTruncated, what, "`moldau cluster quarantine` shows what is kept, and until when")
 }

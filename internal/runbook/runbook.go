@@ -22,7 +22,7 @@ const (
 	RecordsCorrupt       Entry = "Records are corrupt"
 	ReadersStop          Entry = "Consumers stop at corrupt records"
 	NoLeader             Entry = "A partition has no leader"
-	RecordsCutOff        Entry = "Records were truncated"
+	RecordsTruncated     Entry = "Records were truncated"
 	SchemasLost          Entry = "Schemas are lost"
 	MetadataCorrupt      Entry = "The metadata log is corrupt"
 	TwoLeaders           Entry = "The quorum has two leaders"

@@ -73,7 +73,7 @@ func (s *Shelf) loadTail(name string, now time.Time) (Tail, error) {
 }
 
 // describeFiles makes a description from the name and the data files of a folder. They do not tell the topic id, the high
-// watermark and the time of the cut.
+// watermark and the time of the truncation.
 func (s *Shelf) describeFiles(name string, now time.Time) (Tail, error) {
 	parts := regexp.MustCompile(`^(.+)-(0|[1-9]\d{0,8})\.([0-9a-f]{12})$`).FindStringSubmatch(name)
 	if parts == nil {

@@ -18,12 +18,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Source is the end of a segment that a log is about to cut off. Its bytes are synced.
+// Source is the end of a segment that a log is about to truncate. Its bytes are synced.
 type Source struct {
 	Extent
 
 	Segment  *segment.Segment
-	Position int64 // Of the first batch that is cut off.
+	Position int64 // Of the first batch that is truncated.
 	Stop     int64 // If it is above 0, the source ends at this position, because only a corrupt range leaves the log.
 	// Leaves says that the log will pass the segment to Keeper.Take. Otherwise its batches are copied.
 	Leaves bool
@@ -70,7 +70,7 @@ var errNoRoom = errors.New("they need more than moldau.quarantine.bytes leaves, 
 // Keep must be called before a truncation changes anything. t needs no id and no pieces, and sources has at least one
 // element. The caller then passes each segment that leaves the log to Take, and at last calls Finish.
 //
-// probe must fail while the disk reads nothing. An error means that the sources cannot be read now, and must not be cut off.
+// probe must fail while the disk reads nothing. An error means that the sources cannot be read now, and must not be truncated.
 func (s *Shelf) Keep(t Tail, sources []Source, probe func() error) (*Keeper, error) {
 	k := &Keeper{shelf: s, tail: t, probe: probe, leaving: map[*segment.Segment]int{}}
 	for i, from := range sources {
@@ -269,9 +269,9 @@ func (k *Keeper) hasFile(p *Piece) bool {
 }
 
 // Finish ends the work, and logs its result. isCut says that the truncation has succeeded.
-func (k *Keeper) Finish(isCut bool) {
+func (k *Keeper) Finish(isTruncated bool) {
 	s, t := k.shelf, &k.tail
-	if t.Finished = isCut; t.Bytes() > 0 {
+	if t.Finished = isTruncated; t.Bytes() > 0 {
 		k.why = errors.Join(k.why, t.writeDescription(k.dir))
 	}
 	s.put(t)
@@ -281,10 +281,10 @@ func (k *Keeper) Finish(isCut bool) {
 	}
 	if missing := t.MissingOffsets(); missing > 0 {
 		s.opt.Logger.Error("records that may have been committed were cut off, and not all could be kept aside; run: moldau cluster quarantine",
-			append(attrs, slog.Int64("missing_offsets", missing), runbook.RecordsCutOff.Attr())...)
+			append(attrs, slog.Int64("missing_offsets", missing), runbook.RecordsTruncated.Attr())...)
 		s.removeRootIfEmpty()
 		return
 	}
 	s.opt.Logger.Warn("records that may have been committed were cut off and kept aside; run: moldau cluster quarantine",
-		append(attrs, runbook.RecordsCutOff.Attr())...)
+		append(attrs, runbook.RecordsTruncated.Attr())...)
 }

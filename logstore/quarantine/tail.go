@@ -1,4 +1,4 @@
-// Package quarantine keeps the records that a log cuts off although they may have been committed. The records of one
+// Package quarantine keeps the records that a log truncates although they may have been committed. The records of one
 // truncation are a Tail, and a Shelf has the tails of one data directory.
 //
 // A tail is a folder with a description and data files in Kafka's format, so `moldau dump-log` reads them. After a power
@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
-// Tail describes the records that one truncation has cut off.
+// Tail describes the records that one truncation has removed.
 type Tail struct {
 	ID        string   `json:"id"`
 	NodeID    int32    `json:"node_id"`
@@ -26,7 +26,7 @@ type Tail struct {
 	Partition int32    `json:"partition"`
 	// From is the first offset. The first batch may also have earlier ones, which were deleted.
 	From int64 `json:"from"`
-	// HighWatermark is that of the log before the cut. Records above it may have been committed, too.
+	// HighWatermark is that of the log before the truncation. Records above it may have been committed, too.
 	HighWatermark int64     `json:"high_watermark"`
 	Time          time.Time `json:"time"`
 	Pieces        []Piece   `json:"pieces"` // Ascending, and at least one.
@@ -57,7 +57,7 @@ func (p *Piece) fileName() string { return logfiles.FileName(p.Base, logfiles.Lo
 
 func (p *Piece) giveUp() { p.KeptEnd, p.Bytes, p.CorruptOffsets = p.Base, 0, 0 }
 
-// End returns the offset after the last one that was cut off.
+// End returns the offset after the last one that was truncated.
 func (t *Tail) End() int64 { return t.Pieces[len(t.Pieces)-1].End }
 
 // Bytes returns the size of the kept batches.
@@ -68,7 +68,7 @@ func (t *Tail) Bytes() (n int64) {
 	return n
 }
 
-// MissingOffsets returns how many offsets were cut off and could not be kept, or were lost before.
+// MissingOffsets returns how many offsets were truncated and could not be kept, or were lost before.
 func (t *Tail) MissingOffsets() (n int64) {
 	for _, p := range t.Pieces {
 		n += p.End - max(p.KeptEnd, t.From) + p.CorruptOffsets

@@ -49,7 +49,7 @@ func (f Folder) ManifestOf(ctx context.Context, h History) (best *manifest.Manif
 	case !errors.Is(err, ErrNoManifest):
 		return nil, 0, err
 	}
-	for _, folder := range []string{manifest.CutFolder, manifest.OffFolder} {
+	for _, folder := range []string{manifest.TruncatedFolder, manifest.OffFolder} {
 		if start <= h.Start {
 			break
 		}
@@ -81,12 +81,12 @@ func (f Folder) agreeingManifest(ctx context.Context, end int64) (*manifest.Mani
 			return nil, err
 		}
 	}
-	l.Cut(fork, entries)
+	l.Truncate(fork, entries)
 	l.Start, l.Deleted = min(l.Start, fork), min(l.Deleted, fork) // The other history has not deleted our records.
 	return l, nil
 }
 
-// forEachQuarantined visits the manifests in CutFolder or OffFolder, newest first.
+// forEachQuarantined visits the manifests in TruncatedFolder or OffFolder, newest first.
 func (f Folder) forEachQuarantined(ctx context.Context, folder string, visit func(*manifest.Manifest)) error {
 	keys, err := f.list(ctx, folder, "")
 	if err != nil {

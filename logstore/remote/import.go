@@ -179,7 +179,7 @@ func (m *importer) readSegment(ctx context.Context) (*importedSegment, error) {
 }
 
 // addEpochs adds the epochs that begin with the batch, or in the gap before it. They must be those of the replicas' files,
-// because a leader cuts a manifest where they differ.
+// because a leader truncates a manifest where they differ.
 func (m *importer) addEpochs(ctx context.Context, s *importedSegment, h batch.Batch) (err error) {
 	at := len(s.epochs)
 	for epoch := h.LeaderEpoch(); epoch > m.epoch; {

@@ -31,7 +31,7 @@ type Reader struct {
 		sync.Mutex
 
 		manifest *manifest.Manifest
-		// asOf is the offset below which the manifest counts. Above it, a new leader may still cut the manifest.
+		// asOf is the offset below which the manifest counts. Above it, a new leader may still truncate the manifest.
 		asOf int64
 		// loads counts the manifests that were loaded. It is part of the key of the next load.
 		loads    int64

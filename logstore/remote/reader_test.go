@@ -157,7 +157,7 @@ func TestManifestCountsOnlyBelowTheLocalStartOfItsLoad(t *testing.T) {
 		r := newWaitingReader(t, f)
 		r.mustRead(t, 0, 1)
 		cut, err := f.NewestManifest(t.Context())
-		cut.Cut(1, nil)
+		cut.Truncate(1, nil)
 		cut.Version.Epoch++
 		if err := errors.Join(err, f.PutManifest(t.Context(), cut)); err != nil {
 			t.Fatal(err)

@@ -56,16 +56,16 @@ type FileSystemCall struct {
 	To   string // The new name, for OpRename.
 	Off  int64  // Position, for OpRead, OpWrite and OpAllocate; new size, for OpTruncate.
 	Len  int64  // Number of bytes, for OpRead, OpWrite and OpAllocate.
-	// Creates is true if an OpOpen call may create the file. Cuts is true if the call truncates the
+	// Creates is true if an OpOpen call may create the file. Truncates is true if the call truncates the
 	// file.
-	Creates, Cuts bool
+	Creates, Truncates bool
 }
 
 // IsMutation reports whether the call changes files or directories.
 func (e FileSystemCall) IsMutation() bool {
 	switch e.Op {
 	case OpOpen:
-		return e.Creates || e.Cuts
+		return e.Creates || e.Truncates
 	case OpWrite, OpTruncate, OpSync, OpRemove, OpRemoveAll, OpRename, OpMkdir, OpSyncDir:
 		return true
 	}
@@ -254,7 +254,7 @@ func (f *FaultFS) formatCallLocked(e FileSystemCall) string {
 		if e.Creates {
 			line += " create"
 		}
-		if e.Cuts {
+		if e.Truncates {
 			line += " truncate"
 		}
 	case OpRead, OpWrite, OpAllocate:
@@ -306,7 +306,7 @@ func runWithFaultInjection[T any](f *FaultFS, e FileSystemCall, do func() (T, er
 
 // OpenFile implements FS.
 func (f *FaultFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
-	e := FileSystemCall{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
+	e := FileSystemCall{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Truncates: flag&os.O_TRUNC != 0}
 	return runWithFaultInjection(f, e, func() (File, error) {
 		file, err := f.inner.OpenFile(name, flag, perm)
 		if err != nil {

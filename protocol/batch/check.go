@@ -95,7 +95,7 @@ func (c *recordValidator) checkUncompressedRecords(p []byte) error {
 func scanNextRecord(p []byte) (s recordDeltasAndKeyLength, n int, err error) {
 	size, at := decodeVarint32(p)
 	if at == 0 || size < 0 || int(size) > len(p)-at {
-		return s, 0, errRecordCut
+		return s, 0, errRecordIncomplete
 	}
 	n = at + int(size)
 	s, err = scanRecord(p[at:n])

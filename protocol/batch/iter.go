@@ -97,7 +97,7 @@ func (it *RecordIterator) readRecordBody() ([]byte, error) {
 	if it.win == nil {
 		size, n := decodeVarint32(it.flat)
 		if n == 0 || size < 0 || int(size) > len(it.flat)-n {
-			return nil, errRecordCut
+			return nil, errRecordIncomplete
 		}
 		body := it.flat[n : n+int(size)]
 		it.flat = it.flat[n+int(size):]
@@ -113,7 +113,7 @@ func (w *decompressingReader) readRecordBody(maxBytes int64) ([]byte, error) {
 		return nil, &recordSizeError{int64(size), maxBytes}
 	}
 	if !ok || size < 0 || !w.growBuffer(int(size)) {
-		return nil, w.preferReadError(errRecordCut)
+		return nil, w.preferReadError(errRecordIncomplete)
 	}
 	body := w.unreadBytes()[:size]
 	w.consumeBufferedBytes(int(size))

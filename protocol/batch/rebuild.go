@@ -130,12 +130,12 @@ func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit fun
 	offsetDelta, okOffset := w.readVarint32()
 	rest := end - w.consumed
 	if !ok || !okTimestamp || !okOffset || rest < 0 {
-		return scratch, w.preferReadError(errRecordCut)
+		return scratch, w.preferReadError(errRecordIncomplete)
 	}
 	rec := timestampAndOffsetDeltas{timestampDelta, offsetDelta}
 	if !edit(&rec) {
 		if !w.skip(rest) {
-			return scratch, w.preferReadError(errRecordCut)
+			return scratch, w.preferReadError(errRecordIncomplete)
 		}
 		return scratch, nil
 	}
@@ -157,7 +157,7 @@ func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit fun
 		return scratch, err
 	}
 	if !w.copyTo(dst, rest) {
-		return scratch, w.preferReadError(errRecordCut)
+		return scratch, w.preferReadError(errRecordIncomplete)
 	}
 	return scratch, nil
 }

@@ -26,13 +26,13 @@ type RecordHeader struct {
 
 // Errors for malformed records. Callers add the record's position in the batch.
 var (
-	errRecordCut     = errors.New("a record reaches past the end of the batch")
-	errRecordLength  = errors.New("a record's length is not that of its fields")
-	errRecordFields  = errors.New("a record's fields reach past its end")
-	errHeaderCount   = errors.New("a record's header count is negative or larger than the record")
-	errHeaderKey     = errors.New("a record header has no key")
-	errRecordsRemain = errors.New("bytes follow the last record")
-	errCount         = errors.New("the record count is negative")
+	errRecordIncomplete = errors.New("a record reaches past the end of the batch")
+	errRecordLength     = errors.New("a record's length is not that of its fields")
+	errRecordFields     = errors.New("a record's fields reach past its end")
+	errHeaderCount      = errors.New("a record's header count is negative or larger than the record")
+	errHeaderKey        = errors.New("a record header has no key")
+	errRecordsRemain    = errors.New("bytes follow the last record")
+	errCount            = errors.New("the record count is negative")
 )
 
 // recordSizeError means that a record of a compressed batch exceeds the record size limit.

@@ -164,7 +164,7 @@ func (w *decompressingReader) scanRecord(maxBytes int64) (recordDeltasAndKeyLeng
 	}
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return recordDeltasAndKeyLength{}, w.preferReadError(errRecordCut)
+		return recordDeltasAndKeyLength{}, w.preferReadError(errRecordIncomplete)
 	}
 	if int64(size) > maxBytes {
 		return recordDeltasAndKeyLength{}, &recordSizeError{int64(size), maxBytes}
@@ -174,7 +174,7 @@ func (w *decompressingReader) scanRecord(maxBytes int64) (recordDeltasAndKeyLeng
 		return s, err
 	}
 	if !w.fillBuffer(int(size)) {
-		return recordDeltasAndKeyLength{}, w.preferReadError(errRecordCut)
+		return recordDeltasAndKeyLength{}, w.preferReadError(errRecordIncomplete)
 	}
 	s, err := scanRecord(w.unreadBytes()[:size])
 	w.consumeBufferedBytes(int(size))
@@ -186,13 +186,13 @@ func (w *decompressingReader) scanRecord(maxBytes int64) (recordDeltasAndKeyLeng
 func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s recordDeltasAndKeyLength, hasValue bool, err error) {
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return s, false, w.preferReadError(errRecordCut)
+		return s, false, w.preferReadError(errRecordIncomplete)
 	}
 	if int(size) > len(w.buf) {
 		return w.scanLargeRecord(int64(size), key)
 	}
 	if !w.fillBuffer(int(size)) {
-		return s, false, w.preferReadError(errRecordCut)
+		return s, false, w.preferReadError(errRecordIncomplete)
 	}
 	body := w.unreadBytes()[:size]
 	w.consumeBufferedBytes(int(size))
@@ -214,7 +214,7 @@ func (w *decompressingReader) scanLargeRecord(size int64, key io.Writer) (s reco
 	end := w.consumed + size
 	s, hasValue, err = w.scanRecordFields(end, key)
 	if err != nil && w.consumed < end && !w.fillBuffer(1) {
-		err = errRecordCut // The data ended in the middle of the record.
+		err = errRecordIncomplete // The data ended in the middle of the record.
 	}
 	if err != nil {
 		err = w.preferReadError(err)

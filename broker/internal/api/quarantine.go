@@ -33,7 +33,7 @@ func (e *HandlerEnv) listTails(dir *logdir.Dir, r quarantinestate.Request) (list
 			exists = exists || t.TopicID == [16]byte{} // A description that was made again does not have the id.
 			list.Tails = append(list.Tails, quarantinestate.Tail{
 				ID: t.ID, Topic: t.Topic, Partition: t.Partition, First: t.From, Last: t.End() - 1, HighWatermark: t.HighWatermark,
-				Bytes: t.Bytes(), MissingOffsets: t.MissingOffsets(), CutAt: t.Time, Until: shelf.Expiry(&t),
+				Bytes: t.Bytes(), MissingOffsets: t.MissingOffsets(), TruncatedAt: t.Time, Until: shelf.Expiry(&t),
 				Unfinished: !t.Finished, TopicDeleted: !exists,
 			})
 		}

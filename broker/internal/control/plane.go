@@ -315,6 +315,6 @@ func logUncleanElections(log *slog.Logger, partitions []string) {
 	const maxNamed = 20
 	if len(partitions) > 0 {
 		log.Warn("unclean leader election: the new leaders may lack acknowledged records, for example after a reboot without a clean shutdown",
-			slog.Int("count", len(partitions)), slog.Any("partitions", partitions[:min(len(partitions), maxNamed)]), runbook.RecordsCutOff.Attr())
+			slog.Int("count", len(partitions)), slog.Any("partitions", partitions[:min(len(partitions), maxNamed)]), runbook.RecordsTruncated.Attr())
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // FlushRule says which topics have flush.messages=1, and so sync their records before they commit them. Each directory
 // stores the rule of the running broker. The settings at a start do not tell what a power cut has taken: an operator may
-// well turn the sync on because of that cut.
+// well turn the sync on because of that power cut.
 type FlushRule struct {
 	ByDefault bool     `json:"by_default"`
 	Except    []string `json:"except,omitempty"` // Sorted.

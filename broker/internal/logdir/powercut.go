@@ -8,7 +8,7 @@ import (
 
 // The store knows of a power cut only at the first start after it. A partition may get its next leader several starts
 // later, and that leader must still know. The fact logstore.MayBeShort carries the news from one start to the next. Its
-// value is the FlushRule that held at each of the cuts.
+// value is the FlushRule that held at each of the power cuts.
 
 // NotePowerCut must run before the store has loaded its logs, because the store then forgets the power cut.
 func (d *Dir) NotePowerCut() {

@@ -437,7 +437,7 @@ func (a *metadataImageApplier) hasSubstitute(p *controller.Partition) bool {
 	return p.Leader == a.m.opt.NodeID && slices.ContainsFunc(p.ISR, func(id int32) bool { return id != p.Leader && a.im.IsReplicaDirOnline(p, id) })
 }
 
-// checkEnd cuts off the corrupt end of a log before it becomes a replica. The leader has those records, or they were never committed.
+// checkEnd truncates the corrupt end of a log before it becomes a replica. The leader has those records, or they were never committed.
 func checkEnd(log *logstore.Log, p *controller.Partition) error {
 	if len(p.Replicas) == 1 {
 		return nil // Only a salvage may give its records up.

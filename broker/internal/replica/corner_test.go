@@ -16,9 +16,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestRecordsOfALaterEpochAreCutOff checks that a follower drops fetched batches whose leader epoch
+// TestRecordsOfALaterEpochAreTruncated checks that a follower drops fetched batches whose leader epoch
 // is later than the epoch of its fetch request.
-func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
+func TestRecordsOfALaterEpochAreTruncated(t *testing.T) {
 	a, b := batchOf("a"), batchOf("b")
 	a.SetLeaderEpoch(3)
 	b.SetLeaderEpoch(4)

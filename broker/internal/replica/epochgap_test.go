@@ -114,7 +114,7 @@ func TestGapHidesNoDivergence(t *testing.T) {
 	}
 }
 
-func TestOverruledLogIsCutBeforeItIsRepaired(t *testing.T) {
+func TestOverruledLogIsTruncatedBeforeItIsRepaired(t *testing.T) {
 	runWithCompactedTopic(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "both")

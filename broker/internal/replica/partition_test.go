@@ -245,9 +245,9 @@ func TestFollowerSeesOnlyWhatIsCommitted(t *testing.T) {
 	})
 }
 
-// TestOldLeaderCutsWhatNobodyElseHas checks log truncation (KIP-101) on real logs. After an election,
+// TestOldLeaderTruncatesWhatNobodyElseHas checks log truncation (KIP-101) on real logs. After an election,
 // the old leader must drop the records that it had not replicated.
-func TestOldLeaderCutsWhatNobodyElseHas(t *testing.T) {
+func TestOldLeaderTruncatesWhatNobodyElseHas(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "both")

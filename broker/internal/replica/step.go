@@ -135,11 +135,11 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	if t.BelowHW {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were truncated, because the new leader does not have them",
-			p.LogAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsCutOff.Attr())...)
+			p.LogAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsTruncated.Attr())...)
 	}
 	defer p.tiered.ForgetManifest()
 	truncate, truncateFully := p.log.Truncate, p.log.TruncateFully
-	if p.owner.state.MayCutCommitted(t) {
+	if p.owner.state.MayTruncateCommitted(t) {
 		truncate, truncateFully = p.log.QuarantineAndTruncate, p.log.QuarantineAndTruncateFully
 	}
 	var err error
@@ -193,7 +193,7 @@ func (p *Partition) limitHorizonLocked() {
 	if p.owner.state.IsIncomplete() {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"replica was elected without all records that compaction had seen, so keys whose newest value is lost may lack their older value too",
-			p.LogAttrs(slog.Int64("log_end", p.log.EndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsCutOff.Attr())...)
+			p.LogAttrs(slog.Int64("log_end", p.log.EndOffset()), slog.Int64("compacted_to", p.log.Horizon().Values), runbook.RecordsTruncated.Attr())...)
 	}
 	if err := p.log.LimitHorizon(); err != nil {
 		_ = p.handleLogErrorLocked(err)

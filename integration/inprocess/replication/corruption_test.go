@@ -257,8 +257,8 @@ func TestFollowersReturnAfterRecordsAreLost(t *testing.T) {
 	})
 }
 
-// TestConsumerFindsACutFile cuts records that the leader has already checked, so only their sending fails.
-func TestConsumerFindsACutFile(t *testing.T) {
+// TestConsumerFindsATruncatedFile cuts records that the leader has already checked, so only their sending fails.
+func TestConsumerFindsATruncatedFile(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1, 2, 3})
 		values := []string{"first", strings.Repeat("x", 200_000)}

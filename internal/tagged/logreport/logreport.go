@@ -100,8 +100,8 @@ type Replica struct {
 	Log *Log `json:"log,omitempty"`
 	// Eligible says that the replica is known to have all committed records. It is elected as soon as it can lead.
 	Eligible bool `json:"eligible,omitempty"`
-	// Cuts lists what the replicas with a Log would cut off if this replica were elected.
-	Cuts []Cut `json:"cuts,omitempty"`
+	// Truncations lists what the replicas with a Log would truncate if this replica were elected.
+	Truncations []Truncation `json:"cuts,omitempty"`
 }
 
 // State says whether the controller knows the log of a replica.
@@ -116,8 +116,8 @@ const (
 	Silent     State = "silent"     // Its broker is Apache Kafka, which sends no reports.
 )
 
-// Cut is the offsets [From, To) of one replica.
-type Cut struct {
+// Truncation is the offsets [From, To) of one replica.
+type Truncation struct {
 	Broker int32 `json:"broker"`
 	From   int64 `json:"from"`
 	To     int64 `json:"to"`

@@ -44,7 +44,7 @@ type List struct {
 	More  int    `json:"more,omitempty"` // How many are left out.
 }
 
-// Tail describes the records that one truncation has cut off.
+// Tail describes the records that one truncation has removed.
 type Tail struct {
 	ID        string `json:"id"`
 	Topic     string `json:"topic"`
@@ -55,7 +55,7 @@ type Tail struct {
 	HighWatermark  int64     `json:"high_watermark"`
 	Bytes          int64     `json:"bytes"`
 	MissingOffsets int64     `json:"missing_offsets"` // They could not be kept.
-	CutAt          time.Time `json:"cut_at"`
+	TruncatedAt    time.Time `json:"cut_at"`
 	Until          time.Time `json:"until"`
 	// Unfinished says that the truncation runs or was interrupted, so the replica may still have some of the records.
 	Unfinished bool `json:"unfinished,omitempty"`

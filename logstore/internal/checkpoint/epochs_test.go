@@ -81,7 +81,7 @@ func TestAssignEpoch(t *testing.T) {
 	}
 }
 
-func TestCutEpochs(t *testing.T) {
+func TestTruncateEpochs(t *testing.T) {
 	all := LeaderEpochList{{2, 6}, {3, 10}, {5, 20}}
 	for end, want := range map[int64]LeaderEpochList{0: {}, 6: {}, 7: all[:1], 10: all[:1], 11: all[:2], 20: all[:2], 21: all} {
 		got := all.Clone()

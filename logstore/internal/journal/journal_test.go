@@ -146,7 +146,7 @@ func (h hookedFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, e
 	return h.FS.OpenFile(name, flag, perm)
 }
 
-func TestFlippedBitOrCutNeverChangesAnEntry(t *testing.T) {
+func TestFlippedBitOrTruncationNeverChangesAnEntry(t *testing.T) {
 	disk := vfs.NewMemFS()
 	j, _ := open(t, disk, false)
 	for i := range int64(4) {

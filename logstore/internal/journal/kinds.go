@@ -46,7 +46,7 @@ const (
 	GapEnd Kind = 36
 	// Compacted is the offset up to which this replica's cleaner has compacted the log.
 	Compacted Kind = 37
-	// LostEnd is empty. It exists from before a corrupt end is cut off until the log goes on.
+	// LostEnd is empty. It exists from before a corrupt end is truncated until the log goes on.
 	LostEnd Kind = 38
 	// Idle describes a log that has not changed since a clean shutdown; see logstore/idle.go.
 	Idle Kind = 39

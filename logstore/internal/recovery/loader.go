@@ -96,7 +96,7 @@ func (ld *Loader) Recover(segs []*segment.Segment) (_ []*segment.Segment, scanne
 		}
 		scanned = append(scanned, Scanned{seg, seal.Txns})
 		if end.Reason != "" {
-			return segs[:i+1], scanned, ld.cut(segs[i:], end)
+			return segs[:i+1], scanned, ld.truncate(segs[i:], end)
 		}
 	}
 	if n := len(segs); n > 1 && ld.isUnconfirmed(segs, n-1) {
@@ -211,8 +211,8 @@ func endsEarly(end int64, rules segment.Rules) (bool, error) {
 	return rules.IsLoss(end)
 }
 
-// cut makes the first of the segments the last one of the log, and removes its invalid end.
-func (ld *Loader) cut(segs []*segment.Segment, end segment.InvalidEnd) error {
+// truncate makes the first of the segments the last one of the log, and removes its invalid end.
+func (ld *Loader) truncate(segs []*segment.Segment, end segment.InvalidEnd) error {
 	seg, later := segs[0], segs[1:]
 	ld.Logger.Warn("log truncated at the first invalid batch", slog.String("dir", ld.Dir.Path()),
 		slog.Int64("cut_bytes", end.SizeBytes), slog.Int("segments_removed", len(later)), slog.String("reason", end.Reason))
@@ -228,10 +228,10 @@ func (ld *Loader) cut(segs []*segment.Segment, end segment.InvalidEnd) error {
 	if err := ld.Drop(later); err != nil {
 		return err
 	}
-	return seg.CutInvalidEnd()
+	return seg.TruncateInvalidEnd()
 }
 
-// keepEnd keeps what cut removes. It was not known to be synced, but it may be old, and the invalid bytes may be a bad sector.
+// keepEnd keeps what truncate removes. It was not known to be synced, but it may be old, and the invalid bytes may be a bad sector.
 func (ld *Loader) keepEnd(segs []*segment.Segment, end segment.InvalidEnd) error {
 	hasBatches, err := segs[0].HasBatchesIn(end.CorruptRange)
 	if err != nil {

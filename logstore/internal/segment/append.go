@@ -22,8 +22,8 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	defer f.Unpin()
 	pos := s.size.Load()
 	if _, err := f.WriteAt(batches, pos); err != nil {
-		if cut := f.Truncate(pos); cut != nil {
-			return &TornWriteError{Path: s.DataFilePath(), Position: pos, Write: err, Cut: cut}
+		if truncateErr := f.Truncate(pos); truncateErr != nil {
+			return &TornWriteError{Path: s.DataFilePath(), Position: pos, Write: err, TruncateErr: truncateErr}
 		}
 		return err
 	}

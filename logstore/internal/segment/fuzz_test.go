@@ -81,7 +81,7 @@ func FuzzRecoverSegment(f *testing.F) {
 			seen = append(seen, [2]int64{b.BaseOffset(), b.LastOffset()})
 			return nil
 		})
-		if err := errors.Join(err, s.CutInvalidEnd(), s.StoreIndexes()); err != nil {
+		if err := errors.Join(err, s.TruncateInvalidEnd(), s.StoreIndexes()); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.SanityCheckIndexes(true); err != nil {

@@ -20,7 +20,7 @@ type InvalidEnd struct {
 // their sums, and checks the later ones by the rules. The segment then has its corrupt ranges and its
 // sums, and ends before any invalid end. synced is the end of the batches that are known to be durable.
 //
-// Recover changes no batch. The caller must call CutInvalidEnd if there is one, and then Reindex.
+// Recover changes no batch. The caller must call TruncateInvalidEnd if there is one, and then Reindex.
 func (s *Segment) Recover(sealed, synced Mark, rules Rules) (end InvalidEnd, _ error) {
 	f, err := s.data().Pin(true)
 	if err != nil {
@@ -50,11 +50,11 @@ func (s *Segment) Recover(sealed, synced Mark, rules Rules) (end InvalidEnd, _ e
 	return end, s.replaceSums(c.marks)
 }
 
-// CutInvalidEnd durably removes the bytes behind the end of the segment.
-func (s *Segment) CutInvalidEnd() error { return s.truncateData(s.Size()) }
+// TruncateInvalidEnd durably removes the bytes behind the end of the segment.
+func (s *Segment) TruncateInvalidEnd() error { return s.truncateData(s.Size()) }
 
-// CutAt durably removes the bytes from a position on, before the segment is recovered.
-func (s *Segment) CutAt(position int64) error {
+// TruncateAt durably removes the bytes from a position on, before the segment is recovered.
+func (s *Segment) TruncateAt(position int64) error {
 	s.size.Store(position)
 	return s.truncateData(position)
 }

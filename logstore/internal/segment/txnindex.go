@@ -78,7 +78,7 @@ func (x *txnIndex) forEachAbortedTxn(i int64, visit func(producer.AbortedTxn) bo
 	for i < n {
 		chunk := buf[:min(n-i, int64(len(buf))/txnEntryBytes)*txnEntryBytes]
 		if got, err := f.ReadAt(chunk, i*txnEntryBytes); errors.Is(err, io.EOF) {
-			// The index was truncated meanwhile. The entries before the cut still count.
+			// The index was truncated meanwhile. The entries before the truncation still count.
 			chunk, n = chunk[:got-got%txnEntryBytes], i+int64(got/txnEntryBytes)
 		} else if err != nil {
 			return err

@@ -52,7 +52,7 @@ type Log struct {
 	// RepairFrom is the base offset of the first segment that an interrupted repair may have replaced, or math.MaxInt64.
 	// The indexes and the producer snapshots from there on may be those of the old batches.
 	RepairFrom int64
-	// HasLostEnd says that a corrupt end was cut off.
+	// HasLostEnd says that a corrupt end was truncated.
 	HasLostEnd bool
 	// AwaitsComparison says that the replica may differ from the others: it may have missed a deletion, or has a batch with a
 	// wrong leader epoch.

@@ -52,7 +52,7 @@ func (s State) JoinEpochs(from int64, onDisk checkpoint.LeaderEpochList, localSt
 		return onDisk
 	}
 	if len(onDisk) > 0 {
-		localStart = max(localStart, onDisk[0].Start) // Retention cuts the epochs before it publishes the new start.
+		localStart = max(localStart, onDisk[0].Start) // Retention truncates the epochs before it publishes the new start.
 	}
 	all := slices.Grow(slices.Clone(s.Epochs), len(onDisk))
 	all.TruncateFromEnd(localStart)

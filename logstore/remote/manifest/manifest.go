@@ -108,9 +108,9 @@ func sumBytes(entries []Entry) (n int64) {
 	return n
 }
 
-// Cut removes the offsets from end on. An entry that holds both sides gets shorter, and keeps its object. If
+// Truncate removes the offsets from end on. An entry that holds both sides gets shorter, and keeps its object. If
 // PageAt(end) returns a page, the caller must pass that page's entries.
-func (l *Manifest) Cut(end int64, page []Entry) {
+func (l *Manifest) Truncate(end int64, page []Entry) {
 	if end >= l.End {
 		return
 	}

@@ -11,9 +11,9 @@ import (
 const (
 	// Folder holds the manifests and the claims.
 	Folder = "ledger/"
-	// CutFolder holds the last manifest from before each unclean election that cut it. While it is not empty, the
-	// segments that were cut off stay in the bucket.
-	CutFolder = "cut/"
+	// TruncatedFolder holds the last manifest from before each unclean election that truncated it. While
+	// it is not empty, the segments that were truncated stay in the bucket.
+	TruncatedFolder = "cut/"
 	// OffFolder holds the last manifest from before tiering was switched off, until no restore point of a backup needs its segments.
 	OffFolder = "off/"
 	// PageFolder holds the pages.
@@ -51,7 +51,7 @@ func (v Version) Key() string {
 	return fmt.Sprintf("%s%08x-%08x-%016x", Folder, math.MaxInt32-v.Generation, math.MaxInt32-v.Epoch, math.MaxInt64-v.Number)
 }
 
-// QuarantineKey returns the key of the manifest's copy in CutFolder or OffFolder.
+// QuarantineKey returns the key of the manifest's copy in TruncatedFolder or OffFolder.
 func (v Version) QuarantineKey(folder string) string { return folder + v.Key()[len(Folder):] }
 
 // ParseVersion is the reverse of Version.Key. ok is false for any other key.

@@ -5,14 +5,14 @@ import (
 	"fmt"
 )
 
-// A second unclean election can bring back a leader whose records the first has cut from the manifest. If they have left its
-// disk, only a manifest in CutFolder still names them. The writer then goes on from that one, and quarantines the newest.
+// A second unclean election can bring back a leader whose records the first has removed from the manifest. If they have left its
+// disk, only a manifest in TruncatedFolder still names them. The writer then goes on from that one, and quarantines the newest.
 
 // recall is the search for such a manifest.
 type recall struct {
 	missing    *MissingError // What the writer reports if there is none.
 	isListed   bool
-	left       []Version // The manifests in CutFolder that were not read yet, newest first.
+	left       []Version // The manifests in TruncatedFolder that were not read yet, newest first.
 	candidate  *Manifest
 	corruption error // Of a manifest that was passed over.
 }
@@ -21,7 +21,7 @@ type recall struct {
 func (w *Writer) beginRecalledManifest(nowMs int64, f Facts) Task {
 	r := w.recall
 	if !r.isListed {
-		return Task{Kind: List, Key: CutFolder}
+		return Task{Kind: List, Key: TruncatedFolder}
 	}
 	if r.candidate != nil && r.candidate.leadsToDisk(f) {
 		if task, ok := w.goOnFrom(nowMs, r.candidate.Clone(), f); ok {
@@ -29,7 +29,7 @@ func (w *Writer) beginRecalledManifest(nowMs int64, f Facts) Task {
 		}
 	}
 	if r.candidate = nil; len(r.left) > 0 {
-		return Task{Kind: Get, Key: r.left[0].QuarantineKey(CutFolder)}
+		return Task{Kind: Get, Key: r.left[0].QuarantineKey(TruncatedFolder)}
 	}
 	w.endRecall(nowMs, nil)
 	return Task{}
@@ -51,7 +51,7 @@ func (w *Writer) goOnFrom(nowMs int64, l *Manifest, f Facts) (_ Task, ok bool) {
 	if deleted := min(newest.Deleted, fork); deleted > l.Deleted {
 		l.dropBelow(deleted)
 	}
-	// The oldest objects go first. This one may have gone with a segment that the fork has cut, or by a third history.
+	// The oldest objects go first. This one may have gone with a segment that the fork has removed, or by a third history.
 	start := max(l.Start, f.Start)
 	entries, load := w.pageOf(l, start)
 	if entries = Above(entries, start); len(entries) == 0 {
@@ -65,7 +65,7 @@ func (w *Writer) goOnFrom(nowMs int64, l *Manifest, f Facts) (_ Task, ok bool) {
 	if load.Kind != None {
 		return load, true
 	}
-	l.Cut(end, page)
+	l.Truncate(end, page)
 	if fork < newest.End {
 		w.quarantine(newest, fork)
 	}
@@ -74,13 +74,13 @@ func (w *Writer) goOnFrom(nowMs int64, l *Manifest, f Facts) (_ Task, ok bool) {
 	return Task{}, true
 }
 
-// applyRecall takes the result of a task that reads CutFolder.
+// applyRecall takes the result of a task that reads TruncatedFolder.
 func (w *Writer) applyRecall(t Task, result Result) error {
 	r := w.recall
 	if t.Kind == List {
 		for _, key := range result.Keys {
 			// In another generation, the same epoch does not mean the same records.
-			if v, ok := ParseVersion(Folder + key[len(CutFolder):]); ok && v.Generation == w.term.Generation {
+			if v, ok := ParseVersion(Folder + key[len(TruncatedFolder):]); ok && v.Generation == w.term.Generation {
 				r.left = append(r.left, v)
 			}
 		}

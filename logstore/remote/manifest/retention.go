@@ -218,8 +218,8 @@ func isOff(key string) bool { return strings.HasPrefix(key, OffFolder) }
 // unnamed returns the keys of the objects that no manifest names or ever will. A lower term can confirm nothing
 // more, and a higher one goes on from a confirmed manifest of this writer.
 func (w *Writer) unnamed(keys []string, skipsPages bool) (garbage []string) {
-	l, isCut := w.current, func(key string) bool { return strings.HasPrefix(key, CutFolder) }
-	if len(l.Pages) > 0 && !skipsPages || slices.ContainsFunc(keys, isCut) && !w.chores.sweepsAll {
+	l, isTruncatedCopy := w.current, func(key string) bool { return strings.HasPrefix(key, TruncatedFolder) }
+	if len(l.Pages) > 0 && !skipsPages || slices.ContainsFunc(keys, isTruncatedCopy) && !w.chores.sweepsAll {
 		return nil
 	}
 	named := map[ObjectID]bool{}
@@ -233,7 +233,7 @@ func (w *Writer) unnamed(keys []string, skipsPages bool) (garbage []string) {
 			isNamed = slices.ContainsFunc(l.Pages, func(p Entry) bool { return p.ID == id })
 		}
 		// An older generation's objects may serve another restore.
-		if isCut(key) || isOff(key) || ok && !isNamed && id.Generation == w.term.Generation && id.Epoch <= w.term.Epoch {
+		if isTruncatedCopy(key) || isOff(key) || ok && !isNamed && id.Generation == w.term.Generation && id.Epoch <= w.term.Epoch {
 			garbage = append(garbage, key)
 		}
 	}

@@ -175,8 +175,8 @@ func (e *FencedError) Error() string {
 	return fmt.Sprintf("a leader with epoch %d has claimed the partition in the bucket, and this leader has epoch %d", e.Theirs.Epoch, e.Ours.Epoch)
 }
 
-// MissingError means that the offsets from From to End have left a disk, and that the manifest does not have them. The
-// bucket is another one or an old copy, or an unclean election has cut the manifest and no copy in CutFolder has them.
+// MissingError means that the offsets from From to End have left a disk, and that the manifest does not have them. The bucket
+// is another one or an old copy, or an unclean election has truncated the manifest and no copy in TruncatedFolder has them.
 type MissingError struct{ From, End int64 }
 
 func (e *MissingError) Error() string {
@@ -302,7 +302,7 @@ func (w *Writer) beginFirstManifest(nowMs int64, f Facts) Task {
 			if _, paged := next.PageAt(at); paged && load.Kind != None {
 				return load
 			}
-			w.cut(next, at, page, f)
+			w.truncate(next, at, page, f)
 		}
 		next.Start = min(next.Start, max(end, f.Start))
 	}
@@ -339,7 +339,7 @@ func (w *Writer) storeFirst(nowMs int64, l *Manifest) {
 	w.store(nowMs, l)
 }
 
-// dropAbsent cuts off the newest entries of a manifest as long as their objects are not in the bucket. A copy that was made while
+// dropAbsent truncates the newest entries of a manifest as long as their objects are not in the bucket. A copy that was made while
 // brokers ran has such a manifest. It stops at the first entry that has left the disk. It may return a task that must come first.
 func (w *Writer) dropAbsent(l *Manifest, f Facts) Task {
 	for start := max(l.Start, f.Start, l.Deleted); l.End > start; {
@@ -355,7 +355,7 @@ func (w *Writer) dropAbsent(l *Manifest, f Facts) Task {
 		case isStored:
 			return Task{}
 		}
-		if l.Cut(max(e.Base, start), page); l.End < f.LocalStart {
+		if l.Truncate(max(e.Base, start), page); l.End < f.LocalStart {
 			break
 		}
 	}
@@ -382,7 +382,7 @@ func (w *Writer) takeOver(nowMs int64, l *Manifest, f Facts) Task {
 	if load.Kind != None {
 		return load
 	}
-	l.Cut(at, entries)
+	l.Truncate(at, entries)
 	start := max(l.Deleted, f.Start) // The old cluster's trims do not count, because the restore may have undone them.
 	if f.StartIsGuess {
 		start = max(start, l.Start)
@@ -394,19 +394,19 @@ func (w *Writer) takeOver(nowMs int64, l *Manifest, f Facts) Task {
 	return Task{}
 }
 
-// cut removes from a manifest what an unclean election has made void. It deletes no object.
-func (w *Writer) cut(l *Manifest, at int64, page []Entry, f Facts) {
+// truncate removes from a manifest what an unclean election has made void. It deletes no object.
+func (w *Writer) truncate(l *Manifest, at int64, page []Entry, f Facts) {
 	w.quarantine(l, at)
 	if at <= max(l.Start, l.Deleted) {
 		*l = Manifest{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
 		return
 	}
-	l.Cut(at, page)
+	l.Truncate(at, page)
 }
 
 // quarantine keeps a copy of a manifest that has other records than the log from an offset on.
 func (w *Writer) quarantine(l *Manifest, at int64) {
-	key := l.Version.QuarantineKey(CutFolder)
+	key := l.Version.QuarantineKey(TruncatedFolder)
 	w.puts = append(w.puts, Task{Kind: Put, Key: key, Data: l.Encode()})
 	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
 		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, key))
@@ -463,7 +463,7 @@ func (w *Writer) Done(nowMs int64, r Result) {
 		w.onLastAux(r)
 		return
 	}
-	if t.Kind == Get && strings.HasPrefix(t.Key, CutFolder) && errors.Is(r.Err, ErrCorrupt) { // An encrypted store notices that itself.
+	if t.Kind == Get && strings.HasPrefix(t.Key, TruncatedFolder) && errors.Is(r.Err, ErrCorrupt) { // An encrypted store notices that itself.
 		r = Result{}
 	}
 	if r.Err == nil {
@@ -516,7 +516,7 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 	case confirming:
 		return w.onListedAfterManifest(r.Keys)
 	case deciding, fenced:
-		if strings.HasPrefix(t.Key, CutFolder) {
+		if strings.HasPrefix(t.Key, TruncatedFolder) {
 			return w.applyRecall(t, r)
 		}
 		if t.Kind == List && !w.confirmed {

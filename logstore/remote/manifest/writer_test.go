@@ -270,7 +270,7 @@ func TestLeaderRecallsTheQuarantinedManifest(t *testing.T) {
 			if _, stalls := errors.AsType[*MissingError](w.Err()); w.Start(3000, f) != c.wantStart || w.End() != c.wantEnd || stalls != (c.wantEnd == 0) {
 				t.Fatalf("the ledger has the offsets %d to %d, and the error is %v", w.Start(3000, f), w.End(), w.Err())
 			}
-			if _, isKept := b[other.Confirmed().Version.QuarantineKey(CutFolder)]; isKept != (c.wantEnd > 0) {
+			if _, isKept := b[other.Confirmed().Version.QuarantineKey(TruncatedFolder)]; isKept != (c.wantEnd > 0) {
 				t.Errorf("the other leader's ledger is set aside: %v", isKept)
 			}
 			for offset := c.wantStart; offset < c.wantEnd; offset += 10 {

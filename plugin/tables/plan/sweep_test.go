@@ -19,14 +19,14 @@ func TestARestoredClusterWaitsAnewBeforeItEmptiesADroppedTable(t *testing.T) {
 func TestFilesWaitForTheOldestRestorePoint(t *testing.T) {
 	r := Rules{Grace: 10}
 	for name, c := range map[string]struct {
-		cut   RestorePoint
-		isDue bool
+		restorePoint RestorePoint
+		isDue        bool
 	}{
 		"it is new enough":                    {RestorePoint{110, 210}, true},
 		"the job has slept since it was seen": {RestorePoint{109, 210}, false},
 		"the broker's clock is behind":        {RestorePoint{110, 209}, false},
 	} {
-		p := Policy{BackupReach: 90, OldestRestorePoint: c.cut}
+		p := Policy{BackupReach: 90, OldestRestorePoint: c.restorePoint}
 		_, isRipe := new(Head).Mark(100, 200, p, r).RipeMark(1000, p, r)
 		isEmptied := new(Head).Drop(100, 0).TimeDrop(100, 200, 0).Dropped.chore(1000, p, r) == EmptyChore
 		if isRipe != c.isDue || isEmptied != c.isDue {

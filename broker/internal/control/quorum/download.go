@@ -74,7 +74,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	dir := n.log.Dir()
 	// A diverged log may be longer than the snapshot that replaces it.
 	err = n.writeWhenSpaceIsFree(func() error {
-		return n.synced.cut(kraft.EpochEndOffset{Epoch: id.Epoch, End: id.End}, func() error {
+		return n.synced.truncateTo(kraft.EpochEndOffset{Epoch: id.Epoch, End: id.End}, func() error {
 			return n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id)))
 		})
 	})

@@ -13,7 +13,7 @@ import (
 
 // A majority of the voters can begin a second metadata log with the same cluster id: their disks were replaced and
 // formatted, and the voter with the first log was away. Raft compares only offsets and epochs, which both logs use. So it
-// would cut the first log off, or continue it with the records of the second. This file keeps the first log.
+// would truncate the first log, or continue it with the records of the second. This file keeps the first log.
 
 // findCommittedOffset returns an offset below which the log is known to be committed, or 0. A controller appends records
 // only after the first batch of its epoch is committed.

@@ -31,7 +31,7 @@ func keptPrefix(dir string, directoryID [16]byte) string {
 }
 
 // KeepCorruptLog copies the metadata log in dir to a directory beside it. Call it before the corrupt log is
-// opened, because that cuts the log.
+// opened, because that truncates the log.
 func KeepCorruptLog(fsys vfs.FS, dir string, directoryID [16]byte) error {
 	files, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -447,7 +447,7 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 func (n *Node) truncateLog(offset int64) error {
 	to := kraft.EpochEndOffset{Epoch: n.epochBefore(offset), End: offset}
 	truncate := func() error { return n.log.Truncate(offset) }
-	err := n.writeWhenSpaceIsFree(func() error { return n.synced.cut(to, truncate) })
+	err := n.writeWhenSpaceIsFree(func() error { return n.synced.truncateTo(to, truncate) })
 	if _, fromLog := errors.AsType[*logstore.StorageError](err); !fromLog || n.log.Err() != nil || n.isDiskFull(err) || !isCorruption(err) {
 		return err
 	}

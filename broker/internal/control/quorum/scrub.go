@@ -82,7 +82,7 @@ func (n *Node) checkFiles(log kraft.LogSummary) error {
 }
 
 // checkSegments reads the files by their names, because an open file hides that it was deleted or replaced. It
-// also reads the records below the start of the log, because a start cuts the log at any corruption.
+// also reads the records below the start of the log, because a start truncates the log at any corruption.
 func checkSegments(fsys vfs.FS, dir string, log kraft.LogSummary) error {
 	bases, err := listSegments(fsys, dir)
 	if err != nil {

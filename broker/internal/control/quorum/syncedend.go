@@ -61,8 +61,8 @@ func WriteSyncedEnd(fsys vfs.FS, logDir string, end int64) error {
 	return vfs.WriteFileAtomic(fsys, syncedEndPath(logDir), encodeSyncedEnd(kraft.EpochEndOffset{Epoch: -1, End: end}))
 }
 
-// KeepSignOfCorruption must come before a corrupt log is opened. That cuts the corruption off, and the node stores its
-// loss only afterwards. If syncedEndFile cannot show the loss meanwhile, it gets an offset that the log does not reach.
+// KeepSignOfCorruption must come before a corrupt log is opened. That truncates the log at the corruption, and the node stores
+// its loss only afterwards. If syncedEndFile cannot show the loss meanwhile, it gets an offset that the log does not reach.
 func KeepSignOfCorruption(fsys vfs.FS, logDir string, log LogScan) error {
 	if log.Corruption == "" {
 		return nil
@@ -100,9 +100,9 @@ func (s *syncedEnd) syncLog() error {
 	return s.storeLocked(at)
 }
 
-// cut calls truncate, after which the log must end at "to". In the other order, a crash in between would look
+// truncateTo calls truncate, after which the log must end at "to". In the other order, a crash in between would look
 // like a loss of synced records.
-func (s *syncedEnd) cut(to kraft.EpochEndOffset, truncate func() error) error {
+func (s *syncedEnd) truncateTo(to kraft.EpochEndOffset, truncate func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if to.End < s.mu.at.End {
@@ -114,7 +114,7 @@ func (s *syncedEnd) cut(to kraft.EpochEndOffset, truncate func() error) error {
 }
 
 // emptyLog lets the log begin again after a snapshot that is on disk. A crash in between looks like a loss of
-// records, so the caller has stored the loss, or has called cut.
+// records, so the caller has stored the loss, or has called truncateTo.
 func (s *syncedEnd) emptyLog(after kraft.SnapshotID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

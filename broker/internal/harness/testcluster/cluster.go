@@ -39,7 +39,7 @@ type Cluster struct {
 		sync.Mutex
 
 		running     map[int]*runningBroker // By node.
-		cut         bool                   // Clients are cut off; stays set across restarts.
+		isCutOff    bool                   // Clients are cut off; stays set across restarts.
 		maxVersions VersionLimits
 		advertise   []string // See Config.Advertise.
 	}

@@ -76,7 +76,7 @@ func (c *Cluster) PartitionNetwork(ids ...int) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.cut = true
+	c.mu.isCutOff = true
 	for _, n := range c.nodes {
 		n.forEachClientListener(clientNetwork.blockConnections)
 	}
@@ -88,7 +88,7 @@ func (c *Cluster) HealNetwork() {
 	c.links.restoreAllLinks()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.cut = false
+	c.mu.isCutOff = false
 	for id := range c.mu.running {
 		c.nodes[id-1].forEachClientListener(clientNetwork.allowConnections)
 	}

@@ -32,14 +32,14 @@ type interNodeNetwork struct {
 	mu struct {
 		sync.Mutex
 
-		plugged map[int]bool
-		cut     map[[2]int]bool // Disconnected node pairs, in both orders.
+		plugged      map[int]bool
+		disconnected map[[2]int]bool // Disconnected node pairs, in both orders.
 	}
 }
 
 func newInterNodeNetwork(nodes int) *interNodeNetwork {
 	l := &interNodeNetwork{mem: memnet.New(), ids: map[string]int{}}
-	l.mu.plugged, l.mu.cut = map[int]bool{}, map[[2]int]bool{}
+	l.mu.plugged, l.mu.disconnected = map[int]bool{}, map[[2]int]bool{}
 	for id := 1; id <= nodes; id++ {
 		l.ids[nodeHostAddress(id)] = id
 	}
@@ -89,7 +89,7 @@ func (l *interNodeNetwork) disconnectNode(id int) {
 // disconnectNodePair disconnects two nodes from each other until restoreAllLinks is called.
 func (l *interNodeNetwork) disconnectNodePair(a, b int) {
 	l.mu.Lock()
-	l.mu.cut[[2]int{a, b}], l.mu.cut[[2]int{b, a}] = true, true
+	l.mu.disconnected[[2]int{a, b}], l.mu.disconnected[[2]int{b, a}] = true, true
 	l.mu.Unlock()
 	l.mem.ResetConnsBetween(nodeHostAddress(a), nodeHostAddress(b))
 }
@@ -97,7 +97,7 @@ func (l *interNodeNetwork) disconnectNodePair(a, b int) {
 func (l *interNodeNetwork) restoreAllLinks() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	clear(l.mu.cut)
+	clear(l.mu.disconnected)
 }
 
 // reachableNodes returns the nodes that a node can connect to, including itself.
@@ -106,7 +106,7 @@ func (l *interNodeNetwork) reachableNodes(from int) []int {
 	defer l.mu.Unlock()
 	var ids []int
 	for to := range l.mu.plugged {
-		if l.mu.plugged[from] && !l.mu.cut[[2]int{from, to}] {
+		if l.mu.plugged[from] && !l.mu.disconnected[[2]int{from, to}] {
 			ids = append(ids, to)
 		}
 	}

@@ -234,7 +234,7 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.running[n.id] = p
-	if !c.mu.cut {
+	if !c.mu.isCutOff {
 		n.forEachClientListener(clientNetwork.allowConnections)
 	}
 	return nil

@@ -30,7 +30,7 @@ func (c *Cluster) SetMaxVersions(limits VersionLimits) {
 	defer c.mu.Unlock()
 	c.mu.maxVersions = limits
 	for id := range c.mu.running {
-		if c.nodes[id-1].forEachClientListener(clientNetwork.blockConnections); !c.mu.cut {
+		if c.nodes[id-1].forEachClientListener(clientNetwork.blockConnections); !c.mu.isCutOff {
 			c.nodes[id-1].forEachClientListener(clientNetwork.allowConnections)
 		}
 	}

@@ -60,7 +60,7 @@ type Verdict struct {
 // Locate decides which log a replica uses at the start.
 //
 // A log gets its directory with its first record, so only the metadata can tell an empty replica from one on
-// an offline disk. Such a replica must never be made again empty: it could lead, and cut off the others.
+// an offline disk. Such a replica must never be made again empty: it could lead, and truncate the others.
 func Locate(e Evidence) Verdict {
 	anyOffline := slices.Contains(e.Online, false)
 	switch {

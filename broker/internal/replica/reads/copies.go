@@ -12,7 +12,7 @@ import (
 
 // This file has what only the reads of other replicas need.
 
-// divergenceInGap returns where a follower must cut its log because a gap hides the end of its leader epoch, or nil.
+// divergenceInGap returns where a follower must truncate its log because a gap hides the end of its leader epoch, or nil.
 // state/epochgap.go has the reasons. byEpochs is the result of state.CheckLogDivergence, which it may lower.
 func divergenceInGap(p *replica.Partition, q *Request, byEpochs *state.EpochEndOffset) (*state.EpochEndOffset, error) {
 	f, v := q.Follower, p.LeaderAndISR()
@@ -60,7 +60,7 @@ func endOfBatches(p *replica.Partition, from, to int64) (int64, error) {
 func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, byEpochs *state.EpochEndOffset) error {
 	// A second crash makes the log forget a corrupt range, but not the epochs that it has guessed for it.
 	if byEpochs != nil {
-		// The read also records any corrupt range. With a wrong list, the follower would cut off committed records.
+		// The read also records any corrupt range. With a wrong list, the follower would truncate committed records.
 		if isCorrected, err := p.Log().CorrectEpochsAt(byEpochs.End); err != nil {
 			return err
 		} else if isCorrected {

@@ -44,11 +44,11 @@ type fetcher struct {
 	mu struct {
 		sync.Mutex
 
-		at   peer.Endpoint
-		news map[*replica.Partition]partitionNews
-		cut  context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
-		// cutOnArrival is nil unless a new partition must end the in-flight fetch; see arrivals.go.
-		cutOnArrival func()
+		at        peer.Endpoint
+		news      map[*replica.Partition]partitionNews
+		interrupt context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
+		// interruptOnArrival is nil unless a new partition must end the in-flight fetch; see arrivals.go.
+		interruptOnArrival func()
 	}
 
 	// The following fields are used only by the fetcher's goroutine.
@@ -101,9 +101,9 @@ func (f *fetcher) notifyPartitionChanged(p *replica.Partition, news partitionNew
 	if news != changes || f.mu.news[p] != arrives { // A change must not hide an arrival.
 		f.mu.news[p] = news
 	}
-	if cut := f.mu.cutOnArrival; cut != nil && news == arrives {
-		f.mu.cutOnArrival = nil
-		cut()
+	if interrupt := f.mu.interruptOnArrival; interrupt != nil && news == arrives {
+		f.mu.interruptOnArrival = nil
+		interrupt()
 	}
 	f.mu.Unlock()
 	f.wakeUp()
@@ -119,8 +119,8 @@ func (f *fetcher) wakeUp() {
 // setAddress updates the leader's address and cancels an in-flight fetch to the old address.
 func (f *fetcher) setAddress(at peer.Endpoint) {
 	f.mu.Lock()
-	if cut := f.mu.cut; cut != nil && f.mu.at != at {
-		cut(errNews) // The old address may never answer.
+	if interrupt := f.mu.interrupt; interrupt != nil && f.mu.at != at {
+		interrupt(errNews) // The old address may never answer.
 	}
 	f.mu.at = at
 	f.mu.Unlock()
@@ -277,16 +277,16 @@ func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.Partition
 
 // fetch sends one Fetch request and delivers the response to the partitions.
 func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
-	ctx, cut := context.WithCancelCause(ctx)
-	defer cut(nil)
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
 	hurries := f.expectsArrivals(time.Now()) || !f.newLogs.isEmpty()
 	f.mu.Lock()
 	if len(f.mu.news) > 0 && !hurries || f.mu.at != f.client.Endpoint() {
 		f.mu.Unlock()
 		return // Partitions or the leader's address just changed; apply that first.
 	}
-	if f.mu.cut = cut; !hurries {
-		f.mu.cutOnArrival = delayedCut(cut, f.session.Len(), f.opt.MaxWait)
+	if f.mu.interrupt = interrupt; !hurries {
+		f.mu.interruptOnArrival = delayedInterrupt(interrupt, f.session.Len(), f.opt.MaxWait)
 	}
 	f.mu.Unlock()
 	resp, err := f.client.Do(ctx, f.buildFetchRequest(maxBytes, hurries))
@@ -294,7 +294,7 @@ func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 		f.answered.Add(time.Now(), 1)
 	}
 	f.mu.Lock()
-	f.mu.cut, f.mu.cutOnArrival = nil, nil
+	f.mu.interrupt, f.mu.interruptOnArrival = nil, nil
 	f.mu.Unlock()
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)

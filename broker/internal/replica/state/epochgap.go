@@ -7,7 +7,7 @@ import "slices"
 // before that one, the epoch seems to begin late, and the epoch before it seems to end late. A follower can have records of
 // that earlier epoch in the gap which the next leader never had. Apache Kafka lets it keep them, and join the ISR.
 //
-// So a gap before the end of an epoch proves nothing. The follower cuts off what it has there, unless it knows that this is
+// So a gap before the end of an epoch proves nothing. The follower truncates what it has there, unless it knows that this is
 // committed. That costs nothing: the leader has removed these offsets, and a comparison would remove them from the follower.
 
 // TrustedEnd returns up to which offset the leader may trust a follower's records in a gap before the end of a leader epoch.

@@ -25,11 +25,11 @@ type followerFetchState struct {
 	caughtUp time.Time
 	// The log's end offset and last epoch before the current truncation. They are used to
 	// detect a truncation that changed nothing.
-	cutEnd   int64
-	cutEpoch int32
-	// sameCuts counts consecutive truncations to the same offset, lastCut. It stops at maxSameCuts.
-	sameCuts int32
-	lastCut  int64
+	truncatedEnd   int64
+	truncatedEpoch int32
+	// sameTruncations counts consecutive truncations to the same offset, lastTruncation. It stops at maxSameTruncations.
+	sameTruncations int32
+	lastTruncation  int64
 	// compare lets a corrupt or rebuilding follower fetch once, to learn where it must truncate. It appends nothing.
 	compare bool
 	// isPrefix is true once the leader has told a rebuilding follower that its old log has not diverged.
@@ -50,10 +50,10 @@ type followerFetchPhase int8
 const (
 	notFetching followerFetchPhase = iota // There is no leader.
 	fetching
-	writing // A response is being appended.
-	cutting // The log is being truncated.
-	asking  // The leader was asked for its earliest and latest offset.
-	failed  // No fetch until the next leader epoch.
+	writing    // A response is being appended.
+	truncating // The log is being truncated.
+	asking     // The leader was asked for its earliest and latest offset.
+	failed     // No fetch until the next leader epoch.
 )
 
 // becomeFollower makes this broker a follower. If it is already a follower, becomeFollower updates
@@ -231,17 +231,17 @@ func (s *ReplicaStateMachine) requestTruncation(kind TruncationKind, offset int6
 	if kind == To && offset < s.end && s.lacksValuesAt(offset) {
 		s.stale = LacksValues
 	}
-	s.fetch.status = cutting
-	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.log.LastEpoch()
+	s.fetch.status = truncating
+	s.fetch.truncatedEnd, s.fetch.truncatedEpoch = s.end, s.log.LastEpoch()
 	eff.Truncate = LogTruncationRequest{Kind: kind, Offset: offset, BelowHW: max(offset, s.start) < s.hw}
 }
 
-// maxSameCuts is the number of identical truncations after which a follower backs off. Finding the point of
+// maxSameTruncations is the number of identical truncations after which a follower backs off. Finding the point of
 // divergence normally takes fewer.
-const maxSameCuts = 4
+const maxSameTruncations = 4
 
 func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Effects {
-	if s.fetch.status != cutting {
+	if s.fetch.status != truncating {
 		panic("BUG: log truncated, which was not asked for")
 	}
 	eff := newEmptyEffects()
@@ -258,11 +258,11 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	s.flushed = max(min(s.flushed, s.end), ev.LocalStart)
 	s.hw = max(min(s.hw, s.end), s.start, ev.LocalStart)
 	s.fetch.status = fetching
-	if s.fetch.lastCut != s.end {
-		s.fetch.lastCut, s.fetch.sameCuts = s.end, 0
+	if s.fetch.lastTruncation != s.end {
+		s.fetch.lastTruncation, s.fetch.sameTruncations = s.end, 0
 	}
-	s.fetch.sameCuts = min(s.fetch.sameCuts+1, maxSameCuts)
-	if s.fetch.cutEnd == s.end && s.fetch.cutEpoch == s.log.LastEpoch() || s.fetch.sameCuts == maxSameCuts {
+	s.fetch.sameTruncations = min(s.fetch.sameTruncations+1, maxSameTruncations)
+	if s.fetch.truncatedEnd == s.end && s.fetch.truncatedEpoch == s.log.LastEpoch() || s.fetch.sameTruncations == maxSameTruncations {
 		// Back off if the truncation changed nothing, or keeps removing the same records. The leader would
 		// only send the same response again.
 		s.startFetchBackoff(now)

@@ -1,8 +1,8 @@
 package state
 
-// MayCutCommitted reports whether a truncation may remove committed records that the leader lacks. The caller must then
+// MayTruncateCommitted reports whether a truncation may remove committed records that the leader lacks. The caller must then
 // quarantine them. It asks before it truncates. docs/internals/adr/0024-quarantined-records.md has the reasons.
-func (s *ReplicaStateMachine) MayCutCommitted(t LogTruncationRequest) bool {
+func (s *ReplicaStateMachine) MayTruncateCommitted(t LogTruncationRequest) bool {
 	if t.IsRedundant || t.Kind == ToBucket || t.Offset >= s.end { // The leader has these offsets, or has deleted them.
 		return false
 	}

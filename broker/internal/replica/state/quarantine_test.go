@@ -19,7 +19,7 @@ func (epochsTwoAndFive) EndOffsetForEpoch(epoch int32) (int32, int64) {
 	return -1, -1
 }
 
-func TestMayCutCommitted(t *testing.T) {
+func TestMayTruncateCommitted(t *testing.T) {
 	for name, tc := range map[string]struct {
 		unclean int32
 		kind    TruncationKind
@@ -40,7 +40,7 @@ func TestMayCutCommitted(t *testing.T) {
 		s := New(1, Config{}, epochsTwoAndFive{}, InitialLogOffsets{Start: 5, End: 30, HighWatermark: 10})
 		s.known.LastUncleanEpoch = tc.unclean
 		var eff Effects
-		if s.requestTruncation(tc.kind, tc.offset, &eff); s.MayCutCommitted(eff.Truncate) != tc.want {
+		if s.requestTruncation(tc.kind, tc.offset, &eff); s.MayTruncateCommitted(eff.Truncate) != tc.want {
 			t.Errorf("%s: want %v", name, tc.want)
 		}
 	}

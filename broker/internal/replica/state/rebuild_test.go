@@ -135,7 +135,7 @@ func TestOldLogIsTruncatedBeforeItIsCopied(t *testing.T) {
 	s.copyFrom(nil, FetchResponseReceived{Diverging: diverging}, PauseCopy)
 	request, _ := s.NextFetchRequest(epoch0)
 	cut := s.Step(epoch0, FetchResponseReceived{Request: request, Diverging: diverging}).Truncate
-	if cut.Offset != 6 || !s.MayCutCommitted(cut) {
+	if cut.Offset != 6 || !s.MayTruncateCommitted(cut) {
 		t.Fatalf("the truncation is %+v", cut)
 	}
 	s.Step(epoch0, LogTruncated{End: 6})
@@ -166,7 +166,7 @@ func TestLogWithoutASecondCopyIsDroppedOnlyIfThatIsSafe(t *testing.T) {
 		}
 		s.copyFrom(nil, FetchResponseReceived{}, BeginCopy)
 		cut := s.Step(epoch0, CopyImpossible{IsTiered: c.isTiered}).Truncate
-		if cut.Kind != c.want || c.want == To && (cut.Offset != 4 || !s.cond.LacksRecords() || s.MayCutCommitted(cut)) {
+		if cut.Kind != c.want || c.want == To && (cut.Offset != 4 || !s.cond.LacksRecords() || s.MayTruncateCommitted(cut)) {
 			t.Errorf("%s: the truncation is %+v", name, cut)
 		}
 	}

@@ -128,7 +128,7 @@ type Start struct {
 	at            time.Time
 }
 
-// A leader that cannot correct the manifest makes its follower cut off what that has taken from there. Without a pause,
+// A leader that cannot correct the manifest makes its follower truncate what that has taken from there. Without a pause,
 // the follower would empty its log and sync without end.
 const startAgainAfter = time.Minute
 

@@ -272,7 +272,7 @@ func (p *Partition) publishManifestLocked(b *partitionBucket) {
 }
 
 // setUploadedEnd lets segments leave the disk, unless the leader has changed. After an unclean election, the new
-// leader may cut the manifest.
+// leader may truncate the manifest.
 func (p *Partition) setUploadedEnd(epoch int32, end int64) {
 	p.log.SetUploadedEnd(end)
 	if p.replica.LeaderAndISR().LeaderEpoch != epoch { // Afterwards, so that either this line or the change of the view comes last.

@@ -108,7 +108,7 @@ func (p *Partition) bucket() *partitionBucket {
 	return p.used.Load()
 }
 
-// drillHistory names the tiered records of a drill's cut.
+// drillHistory names the tiered records of a drill's restore point.
 func (p *Partition) drillHistory() (h remote.History, ok bool) {
 	if !p.service.opt.ReadOnly() {
 		return h, false
@@ -118,7 +118,7 @@ func (p *Partition) drillHistory() (h remote.History, ok bool) {
 	return h, h.Start < h.End
 }
 
-// ForgetManifest is for a truncation. After an unclean election, the manifest in memory may have the records that were cut off.
+// ForgetManifest is for a truncation. After an unclean election, the manifest in memory may have the records that were truncated.
 func (p *Partition) ForgetManifest() {
 	if b := p.used.Load(); b != nil {
 		b.reader.SetManifest(nil)

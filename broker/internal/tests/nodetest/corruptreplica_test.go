@@ -95,8 +95,8 @@ func TestLogOfDeletedTopicIsNotAdopted(t *testing.T) {
 	})
 }
 
-// TestWrongListOfEpochsCutsNoFollower flips a bit in the leader's leader-epoch-checkpoint, and gives its follower a new disk.
-func TestWrongListOfEpochsCutsNoFollower(t *testing.T) {
+// TestWrongListOfEpochsTruncatesNoFollower flips a bit in the leader's leader-epoch-checkpoint, and gives its follower a new disk.
+func TestWrongListOfEpochsTruncatesNoFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.extra["log.roll.ms"], n.extra["replica.fetch.max.bytes"], n.extra["min.insync.replicas"] = "1000", "100", "1"

@@ -128,8 +128,8 @@ func TestSnapshotComesFromACorruptVoter(t *testing.T) {
 	})
 }
 
-// TestTailIsCutAfterPowerFailure cuts the log between two batches, so that only the stored end shows the loss.
-func TestTailIsCutAfterPowerFailure(t *testing.T) {
+// TestTailIsTruncatedAfterPowerFailure cuts the log between two batches, so that only the stored end shows the loss.
+func TestTailIsTruncatedAfterPowerFailure(t *testing.T) {
 	cut := func(t *testing.T, disk *vfs.MemFS) {
 		mustSucceed(t, editFile(disk, firstSegment, func(b []byte) []byte { return b[:len(b)-len(batchWith(b, "committed"))] }))
 	}

@@ -107,7 +107,7 @@ func (w *simulation) isActive(id int32) bool {
 func (w *simulation) onLeaderLacks(p *process, k partitionIndex, from int64) {
 	l := &w.history.parts[k]
 	for _, id := range w.history.assigned[k].Replicas {
-		if n := w.nodes[id-1]; !slices.Contains(w.history.elections[k].passedOver, id) && !n.hasLostJournal() && !p.hadCutSegment[k] {
+		if n := w.nodes[id-1]; !slices.Contains(w.history.elections[k].passedOver, id) && !n.hasLostJournal() && !p.hadTruncatedSegment[k] {
 			if stored := n.storedBatches(k, l, from, l.end); len(stored) > 0 {
 				failInvariant("nothing destroyed", "node %d leads %s without the committed offset %d, which the disk of node %d has", p.id, parts[k], stored[0].BaseOffset(), id)
 			}

@@ -161,7 +161,7 @@ func (a action) corruptOneOf(files []string) {
 		a.hadCorruptIndex[a.Part] = true
 	}
 	if path.Ext(file) == ".log" && (how == "cut" || how == "deleted") {
-		a.hadCutSegment[a.Part] = true
+		a.hadTruncatedSegment[a.Part] = true
 	}
 	switch how {
 	case "bit":

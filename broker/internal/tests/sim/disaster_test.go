@@ -455,6 +455,6 @@ var restoreFaults = []injectedBug{
 	}},
 	{"a restore forgets the tiered records", []sourceEdit{{restoreDir + "tiered.go", "if t.start == t.end {", "if FAULT || t.start == t.end {"}}},
 	{"a restored leader keeps what was tiered after the restore point", []sourceEdit{
-		{"logstore/remote/manifest/writer.go", "l.Cut(at, entries)", "if !FAULT { CODE }"},
+		{"logstore/remote/manifest/writer.go", "l.Truncate(at, entries)", "if !FAULT { CODE }"},
 	}},
 }

@@ -124,13 +124,13 @@ type node struct {
 	wantsToStop bool // It asks for the permission to stop.
 
 	// Only the invariant checks and fault actions use these fields.
-	syncedMetadata   int64
-	metadataEpoch    int32    // The last epoch of the metadata log.
-	lostMetadata     int64    // How much metadata the node had synced when it lost its disk.
-	corruptFilePaths []string // Empty again when the node has scrubbed its logs, and takes them for whole.
-	hadCorruptIndex  [partCount]bool
-	hadCutSegment    [partCount]bool
-	removedEnd       [partCount]int64 // See noteRemovedLog.
+	syncedMetadata      int64
+	metadataEpoch       int32    // The last epoch of the metadata log.
+	lostMetadata        int64    // How much metadata the node had synced when it lost its disk.
+	corruptFilePaths    []string // Empty again when the node has scrubbed its logs, and takes them for whole.
+	hadCorruptIndex     [partCount]bool
+	hadTruncatedSegment [partCount]bool
+	removedEnd          [partCount]int64 // See noteRemovedLog.
 }
 
 // process is a broker process on a node, from its start to its stop or crash. It is a simplified

@@ -208,7 +208,7 @@ func (w *simulation) readAgain(v verifiedPoint) {
 			w.countCoverage(pointOutlivesLog)
 		}
 	}
-	if slices.ContainsFunc(w.backup.store.Keys(), func(key string) bool { return strings.Contains(key, "/"+manifest.CutFolder) }) {
+	if slices.ContainsFunc(w.backup.store.Keys(), func(key string) bool { return strings.Contains(key, "/"+manifest.TruncatedFolder) }) {
 		w.countCoverage(pointOutlivesLoss)
 	}
 }

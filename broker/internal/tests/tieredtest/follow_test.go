@@ -171,7 +171,7 @@ func TestReplicasThatRollDifferently(t *testing.T) {
 	})
 }
 
-func TestUncleanLeaderCutsTheManifestAndKeepsTheObjects(t *testing.T) {
+func TestUncleanLeaderTruncatesTheManifestAndKeepsTheObjects(t *testing.T) {
 	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
 		c.reassign(1, 2)
 		c.awaitReplicas(1, 2)

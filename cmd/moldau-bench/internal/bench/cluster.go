@@ -43,7 +43,7 @@ var clusterParts = []clusterMeasurementGroup{
 	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
-	{"cut", "A producer's longest pause at a node that is cut off", true, (*clusterBench).measureCut},
+	{"cut", "A producer's longest pause at a node that is cut off", true, (*clusterBench).measureCutOff},
 	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }

@@ -107,7 +107,7 @@ type comparisonResults struct {
 	rows    []workloadReportRow
 	atRest  map[string]*startupAndIdleResult
 	machine machineInfo
-	cut     error // Why the comparison ended early, or nil.
+	endedBy error // Why the comparison ended early, or nil.
 }
 
 // run runs the whole comparison. If a broker fails, run reports the failure and continues. It

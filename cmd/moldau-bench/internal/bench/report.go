@@ -37,7 +37,7 @@ func (f comparisonResults) writeReport(out io.Writer) error {
 // printPartialReport prints the results collected so far. It is for a comparison that ends early. It
 // does not write the report file or the chart file, because those must hold only complete results.
 func (f comparisonResults) printPartialReport(out io.Writer, cause error) error {
-	f.cut = cause
+	f.endedBy = cause
 	_, err := io.WriteString(out, f.renderMarkdown())
 	return errors.Join(cause, err)
 }
@@ -61,8 +61,8 @@ func (f comparisonResults) renderMarkdown() string {
 	fmt.Fprintf(&b, "# Speed of one node\n\n")
 	fmt.Fprintf(&b, "Written by `make bench` on %s. Scale %g, sum of %d or more runs; of at most 3 for kfake and Apache Kafka.\n\n",
 		m.when.Format(time.DateOnly), f.scale, f.runs)
-	if f.cut != nil {
-		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows), f.cut)
+	if f.endedBy != nil {
+		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows), f.endedBy)
 	}
 	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers.\n\n",
 		m.model, m.cores, units.FormatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion)

@@ -58,7 +58,7 @@ func tabulateTails(tails []client.Tail) *table {
 			notes = append(notes, "the topic was deleted")
 		}
 		t.addRow(tail.ID, tail.Topic, tail.Partition, tail.Broker, tail.First, tail.Last, tail.HighWatermark, tail.Bytes,
-			tail.CutAt.UTC().Format(time.RFC3339), tail.Until.UTC().Format(time.RFC3339), strings.Join(notes, "; "))
+			tail.TruncatedAt.UTC().Format(time.RFC3339), tail.Until.UTC().Format(time.RFC3339), strings.Join(notes, "; "))
 	}
 	return t
 }

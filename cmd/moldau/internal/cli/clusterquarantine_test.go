@@ -66,7 +66,7 @@ func runClusterCommand(t *testing.T, mb *brokertest.Cluster, args ...string) (st
 	return out.String(), err
 }
 
-func TestRecordsThatAnUncleanElectionCutsOffAreReadBack(t *testing.T) {
+func TestRecordsThatAnUncleanElectionTruncatesAreReadBack(t *testing.T) {
 	slow.Test(t)
 	synctest.Test(t, func(t *testing.T) {
 		var lost []brokertest.Record

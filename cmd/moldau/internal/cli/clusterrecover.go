@@ -200,7 +200,7 @@ func describeLoss(p logreport.OfflinePartition, r logreport.Replica) string {
 		return "all records, which return if the disk or the directory does"
 	}
 	var losses []string
-	for _, c := range r.Cuts {
+	for _, c := range r.Truncations {
 		losses = append(losses, fmt.Sprintf("offsets %d to %d of broker %d", c.From, c.To-1, c.Broker))
 	}
 	for _, other := range p.Replicas {

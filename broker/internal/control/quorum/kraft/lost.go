@@ -66,7 +66,7 @@ func (st *eventHandler) forgetLossIfRestored() {
 }
 
 // onRecordsCorrupt drops all records after the newest snapshot, and not only the corrupt ones, because no
-// checksum covers the offsets and epochs that would say where to cut.
+// checksum covers the offsets and epochs that would say where to truncate.
 func (st *eventHandler) onRecordsCorrupt() {
 	if st.isOnlyVoter() && !st.election.LacksRecords() {
 		st.eff.Unrepairable = true

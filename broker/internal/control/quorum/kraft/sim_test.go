@@ -40,7 +40,7 @@ func TestSimulation(t *testing.T) {
 		total.add(c.stats)
 	}
 	t.Logf("%+v", total)
-	if *simSeeds >= 50 && (total.Elections == 0 || total.Crashes == 0 || total.LostTails == 0 || total.Cuts == 0 ||
+	if *simSeeds >= 50 && (total.Elections == 0 || total.Crashes == 0 || total.LostTails == 0 || total.Truncations == 0 ||
 		total.Snapshots == 0 || total.Appended == 0 || total.SecondCorruptions == 0 || total.Restored == 0) {
 		t.Errorf("something never happened: %+v", total)
 	}
@@ -49,7 +49,7 @@ func TestSimulation(t *testing.T) {
 // simStats counts the events of a simulation, so that the test can fail if a kind of event never
 // happened.
 type simStats struct {
-	Steps, Elections, Appended, Crashes, LostTails, Cuts, Snapshots int
+	Steps, Elections, Appended, Crashes, LostTails, Truncations, Snapshots int
 	// SecondCorruptions hit a voter while another lacks records. Restored counts records that came back without a leader.
 	Corruptions, SecondCorruptions, Restored int
 	// SlowestMajority is the longest time until a connected majority committed records. Slowest is
@@ -63,7 +63,7 @@ func (s *simStats) add(o simStats) {
 	s.Appended += o.Appended
 	s.Crashes += o.Crashes
 	s.LostTails += o.LostTails
-	s.Cuts += o.Cuts
+	s.Truncations += o.Truncations
 	s.Corruptions += o.Corruptions
 	s.SecondCorruptions += o.SecondCorruptions
 	s.Restored += o.Restored
@@ -233,7 +233,7 @@ func (c *simCluster) applyEffects(n *simNode, eff Effects, entries []entry) {
 	}
 	if eff.Truncate != nil {
 		n.log = n.log[:*eff.Truncate]
-		c.stats.Cuts++
+		c.stats.Truncations++
 	}
 	if eff.EmptyLog {
 		n.log, n.oldest = n.log[:n.newest.End], n.newest

@@ -9,21 +9,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A cut is a rule by which a change of settings lets brokers delete records that they have kept so far.
-type cut struct {
-	kind     cutKind
+// A deletionRule is a rule by which a change of settings lets brokers delete records that they have kept so far.
+type deletionRule struct {
+	kind     deletionKind
 	limit    int64 // Milliseconds or bytes.
 	isTiered bool
 	cause    string
 }
 
-type cutKind int
+type deletionKind int
 
 const (
-	cutAny    cutKind = iota // Any record may go.
-	cutByAge                 // The records that are older than the limit.
-	cutBySize                // The oldest records beyond the limit.
-	cutRemote                // The records that are only in the bucket.
+	deletesAny    deletionKind = iota // Any record may go.
+	deletesByAge                      // The records that are older than the limit.
+	deletesBySize                     // The oldest records beyond the limit.
+	deletesRemote                     // The records that are only in the bucket.
 )
 
 // deletingSettings are the topic settings that decide which records stay.
@@ -47,9 +47,9 @@ func (c SettingChanges) findAffectedTopics() (topics []string, needsBrokers bool
 	return topics, needsBrokers
 }
 
-// findCuts compares the settings of a topic before and after changes. hosts has the settings of the brokers with its
+// findDeletionRules compares the settings of a topic before and after changes. hosts has the settings of the brokers with its
 // replicas, because each of them deletes by its own defaults. It is empty if they are not needed, or cannot be read.
-func findCuts(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings, changes SettingChanges) (cuts []cut) {
+func findDeletionRules(topic string, current map[string]Setting, hosts map[int32]config.LayeredSettings, changes SettingChanges) (rules []deletionRule) {
 	own, effective := map[string]string{}, map[string]string{}
 	for name, s := range current {
 		if effective[name] = s.Value; s.IsOwn {
@@ -63,7 +63,7 @@ func findCuts(topic string, current map[string]Setting, hosts map[int32]config.L
 	}
 	if len(hosts) == 0 {
 		if changed == nil || slices.ContainsFunc(deletingSettings, func(name string) bool { value, ok := changed[name]; return ok && value == nil && current[name].IsOwn }) {
-			return []cut{{cause: "the topic takes a default of the brokers, which could not be read"}}
+			return []deletionRule{{cause: "the topic takes a default of the brokers, which could not be read"}}
 		}
 		return compareRetention(config.LayeredSettings{Topic: effective}, config.LayeredSettings{Topic: withChanges(effective, changed)}, takesTimestamps())
 	}
@@ -75,12 +75,12 @@ func findCuts(topic string, current map[string]Setting, hosts map[int32]config.L
 			ClusterDefault: withChanges(before.ClusterDefault, changes[AllBrokers]), Static: before.Static,
 		}
 		for _, c := range compareRetention(before, after, takesTimestamps(changes[BrokerResource(id)], changes[AllBrokers])) {
-			if !slices.Contains(cuts, c) {
-				cuts = append(cuts, c)
+			if !slices.Contains(rules, c) {
+				rules = append(rules, c)
 			}
 		}
 	}
-	return cuts
+	return rules
 }
 
 // isDefaultRetention reports whether nobody has set retention.ms. The default retention also waits for the age of the write.
@@ -128,7 +128,7 @@ func newRetention(l config.LayeredSettings) retention {
 	return r
 }
 
-func compareRetention(beforeLayers, afterLayers config.LayeredSettings, takesTimestamps bool) (cuts []cut) {
+func compareRetention(beforeLayers, afterLayers config.LayeredSettings, takesTimestamps bool) (rules []deletionRule) {
 	before, after := newRetention(beforeLayers), newRetention(afterLayers)
 	isLower := func(before, after int64) bool { return after >= 0 && (before < 0 || after < before) }
 	describe := func(name string, limit int64) string {
@@ -136,27 +136,27 @@ func compareRetention(beforeLayers, afterLayers config.LayeredSettings, takesTim
 		return fmt.Sprintf("%s (%s)", name, readable)
 	}
 	if isLower(before.ms, after.ms) || takesTimestamps && after.ms >= 0 {
-		cuts = append(cuts, cut{kind: cutByAge, limit: after.ms, cause: "they are beyond " + describe(config.RetentionMs, after.ms)})
+		rules = append(rules, deletionRule{kind: deletesByAge, limit: after.ms, cause: "they are beyond " + describe(config.RetentionMs, after.ms)})
 	}
 	if isLower(before.bytes, after.bytes) {
 		cause := "the oldest records go until each partition fits " + describe(config.RetentionBytes, after.bytes)
-		cuts = append(cuts, cut{kind: cutBySize, limit: after.bytes, isTiered: before.isTiered, cause: cause})
+		rules = append(rules, deletionRule{kind: deletesBySize, limit: after.bytes, isTiered: before.isTiered, cause: cause})
 	}
 	if after.compacts && (!before.compacts || after.compactionLagMs < before.compactionLagMs) {
-		c := cut{cause: "compaction keeps only the last record of each key"}
+		c := deletionRule{cause: "compaction keeps only the last record of each key"}
 		if after.compactionLagMs > 0 {
-			c.kind, c.limit = cutByAge, after.compactionLagMs
+			c.kind, c.limit = deletesByAge, after.compactionLagMs
 		}
-		cuts = append(cuts, c)
+		rules = append(rules, c)
 	}
 	if before.isTiered && !after.isTiered {
-		cuts = append(cuts, cut{kind: cutRemote, cause: "they are only in the bucket, and tiered storage is turned off"})
+		rules = append(rules, deletionRule{kind: deletesRemote, cause: "they are only in the bucket, and tiered storage is turned off"})
 	}
-	return cuts
+	return rules
 }
 
-// findAgeCuts is a cutFinder for the retention time that a topic has now.
-func findAgeCuts(_ string, current map[string]Setting, _ map[int32]config.LayeredSettings) []cut {
+// findAgeRules is a ruleFinder for the retention time that a topic has now.
+func findAgeRules(_ string, current map[string]Setting, _ map[int32]config.LayeredSettings) []deletionRule {
 	layers := config.LayeredSettings{Topic: map[string]string{}}
 	for name, s := range current {
 		layers.Topic[name] = s.Value

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// measureCut is like measureFreeze for a leader that keeps running while the network drops its packets.
-func (b *clusterBench) measureCut(ctx context.Context) ([]kafkaComparisonRow, error) {
+// measureCutOff is like measureFreeze for a leader that keeps running while the network drops its packets.
+func (b *clusterBench) measureCutOff(ctx context.Context) ([]kafkaComparisonRow, error) {
 	cut := func(p *brokerProcess) error {
 		host, _, _ := strings.Cut(p.addr, ":")
 		_, err := runOnRouter(ctx, fmt.Sprintf("add rule ip bench cuts ip saddr %s counter drop; add rule ip bench cuts ip daddr %[1]s counter drop", host))
