@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func wantStartAfterRetention(t *testing.T, l *Log, want int64) {
@@ -115,7 +116,7 @@ func TestNothingExpiresByATimeThatIsNotTrusted(t *testing.T) {
 		defer closeStore(t, s)
 		clock := &stoppedClock{time.Now()}
 		s.opt.Clock = clock
-		idle := createLog(t, s, "idle", 0, [16]byte{9}, Config{})
+		idle := createLog(t, s, "idle", 0, kafkaid.ID{9}, Config{})
 		mustAppend(t, idle, producerBatch(5, 0, 0, 1, false, time.Now()))
 		mustAppend(t, l, batchOfKey("deleted", nil, time.Now()))
 		pass := func() (hasTombstone bool, producers int) {

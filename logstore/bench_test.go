@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // BenchmarkAppend appends batches of typical producer sizes to a log on the real file system.
@@ -103,7 +104,7 @@ func BenchmarkOpen(b *testing.B) {
 	for b.Loop() {
 		began := time.Now()
 		s := mustOpen(b, Options{Dir: dir})
-		if err := s.Load(b.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }); err != nil {
+		if err := s.Load(b.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return Config{}, KeepLog }); err != nil {
 			b.Fatal(err)
 		}
 		b.ReportMetric(float64(time.Since(began).Microseconds())/partitions, "µs/partition")

@@ -7,10 +7,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestLogNeverTakesTheDirectoryOfAnother(t *testing.T) {
-	otherID := [16]byte{2}
+	otherID := kafkaid.ID{2}
 	for name, addLog := range map[string]func(*testing.T, *Store) error{
 		"by its creation": func(_ *testing.T, s *Store) error {
 			l, err := s.CreateLog("T", 0, otherID, Config{})

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var corruptLogConfig = Config{SegmentBytes: 700, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
@@ -674,7 +675,7 @@ func TestOnlyAVanishedLogIsExpectedAtEachStart(t *testing.T) {
 			if got := s.ExpectedLogEnds()[PartitionDir{l.topic, l.partition}]; got != want {
 				t.Errorf("at start %d the log must reach the offset %d, want %d", start, got, want)
 			}
-			if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }); err != nil {
+			if err := s.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return Config{}, KeepLog }); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // HasFiles reports whether the log has a directory. If not, the next append must create it, which takes much longer
@@ -73,7 +74,7 @@ func (l *Log) createFiles() error {
 // createTopicIDFile writes partition.metadata before any data, and does not sync it.
 func (l *Log) createTopicIDFile() error {
 	id := l.TopicID()
-	if id == ([16]byte{}) {
+	if id == (kafkaid.ID{}) {
 		return nil
 	}
 	if err := l.dir.WriteTemp(checkpoint.PartitionMetadata, checkpoint.EncodeTopicID(id)); err != nil {
@@ -192,13 +193,13 @@ func (s *Store) strayIfExists(l *Log) error {
 }
 
 // SetTopicID sets the topic id of a log whose directory has none.
-func (l *Log) SetTopicID(id [16]byte) error {
+func (l *Log) SetTopicID(id kafkaid.ID) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	l.mu.Lock()
 	l.mu.topicID = id
 	l.mu.Unlock()
-	if !l.onDisk.Load() || id == ([16]byte{}) {
+	if !l.onDisk.Load() || id == (kafkaid.ID{}) {
 		return nil // The id is written when the directory is created.
 	}
 	return l.dir.ReplaceFile(checkpoint.PartitionMetadata, checkpoint.EncodeTopicID(id))

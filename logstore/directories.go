@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // DirReader reads a data directory without opening a Store, and changes no file.
@@ -125,10 +126,10 @@ func (r *DirReader) CheckpointedPartitions() map[string]bool {
 }
 
 // TopicID returns the id in a partition's partition.metadata, or zero if that file cannot be read.
-func (r *DirReader) TopicID(d FoundDir) [16]byte {
+func (r *DirReader) TopicID(d FoundDir) kafkaid.ID {
 	id, err := checkpoint.ReadTopicID(r.fs, filepath.Join(r.dir, d.Name, checkpoint.PartitionMetadata))
 	if err != nil {
-		return [16]byte{}
+		return kafkaid.ID{}
 	}
 	return id
 }
@@ -232,11 +233,11 @@ func isDirOrLinkToDir(fsys vfs.FS, parent string, e fs.DirEntry) bool {
 // was read from a partition's directory. It counts as corrupted if it is zero, or if it differs from
 // want in only a few bits. The ids of two different topics differ in many bits, because topic ids are
 // random.
-func IsCorruptedTopicID(id, want [16]byte) bool {
+func IsCorruptedTopicID(id, want kafkaid.ID) bool {
 	const oneCharacter = 6 // Bits per character; the file stores the id in base64.
 	differ := 0
 	for i := range id {
 		differ += bits.OnesCount8(id[i] ^ want[i])
 	}
-	return id == [16]byte{} || differ > 0 && differ <= oneCharacter
+	return id == (kafkaid.ID{}) || differ > 0 && differ <= oneCharacter
 }

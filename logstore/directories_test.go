@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestLoadUnusualDirectories checks that Load opens a topic whose name begins with a dot and a
@@ -16,7 +17,7 @@ func TestLoadUnusualDirectories(t *testing.T) {
 	load := func() *Store {
 		s, err := Open(Options{Dir: dir, FS: fsys})
 		if err == nil {
-			err = s.Load(t.Context(), func(topic string, _ int32, _ [16]byte) (Config, PartitionDirAction) {
+			err = s.Load(t.Context(), func(topic string, _ int32, _ kafkaid.ID) (Config, PartitionDirAction) {
 				if topic == "mounted" {
 					return Config{}, KeepStray
 				}

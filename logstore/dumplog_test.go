@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestKafkaDumpLog checks that Apache Kafka's kafka-dump-log tool finds no errors in files that this
@@ -84,7 +85,7 @@ func writeMixedLog(t *testing.T, dir string) {
 		if s, err = Open(Options{Dir: dir}); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
+		if err := s.Load(context.Background(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
 			t.Fatal(err)
 		}
 		var ok bool

@@ -61,14 +61,14 @@ func reencodeEpochs(in []byte, n *formattest.FieldNameValueList) ([]byte, error)
 func reencodeTopicID(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	id, err := checkpoint.DecodeTopicID(in)
 	n.Add("version:", 0)
-	n.Add("topic_id:", checkpoint.FormatUUID(id))
+	n.Add("topic_id:", id.String())
 	return checkpoint.EncodeTopicID(id), err
 }
 
 func reencodeMetaProperties(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	m, err := checkpoint.DecodeMetaProperties(in)
 	n.Add("cluster.id", m.ClusterID)
-	n.Add("directory.id", checkpoint.FormatUUID(m.Directory))
+	n.Add("directory.id", m.Directory.String())
 	n.Add("node.id", m.NodeID)
 	n.Add("version", m.Version)
 	return checkpoint.EncodeMetaProperties(m), err

@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Future is the directory of an unfinished move to this store, by Apache Kafka or by a Move. It may lack
@@ -17,7 +18,7 @@ type Future struct {
 	PartitionDir
 
 	Path    string
-	TopicID [16]byte // Zero if unknown.
+	TopicID kafkaid.ID // Zero if unknown.
 	points  checkpointOffsets
 }
 

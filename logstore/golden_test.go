@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // goldenLog is the content of a partition directory as Apache Kafka's own classes read it. See
@@ -126,7 +127,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 				expiry = 24*time.Hour + time.Since(goldenWritten)
 			}
 			s := openGoldenStore(t, m, expiry)
-			if m, ok := s.MetaProperties(); !ok || m.NodeID != 1 || m.ClusterID == "" || m.DirectoryID == ([16]byte{}) {
+			if m, ok := s.MetaProperties(); !ok || m.NodeID != 1 || m.ClusterID == "" || m.DirectoryID == (kafkaid.ID{}) {
 				t.Errorf("meta.properties: %+v %v", m, ok)
 			}
 			if _, clean := s.WasCleanShutdown(); clean != (left == "clean") {
@@ -162,8 +163,8 @@ func openGoldenStore(t *testing.T, fsys vfs.FS, expiry time.Duration) *Store {
 	if _, err := s.OpenMetadataLog(keep); err != nil {
 		t.Fatal(err)
 	}
-	err := s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, PartitionDirAction) {
-		if id == ([16]byte{}) {
+	err := s.Load(context.Background(), func(topic string, _ int32, id kafkaid.ID) (Config, PartitionDirAction) {
+		if id == (kafkaid.ID{}) {
 			t.Errorf("%s has no topic id", topic)
 		}
 		c := keep

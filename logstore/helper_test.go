@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const dataDir = "/data"
@@ -21,7 +22,7 @@ const dataDir = "/data"
 var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // testID is the topic id of tests.
-var testID = [16]byte{1, 2, 3}
+var testID = kafkaid.ID{1, 2, 3}
 
 // openStore opens the store in dataDir of fs and loads its logs, all with cfg.
 func openStore(t testing.TB, fs vfs.FS, cfg Config) *Store {
@@ -38,7 +39,7 @@ func tryOpenStore(fs vfs.FS, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog })
+	err = s.Load(context.Background(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return cfg, KeepLog })
 	return s, err
 }
 
@@ -52,7 +53,7 @@ func mustOpen(t testing.TB, o Options) *Store {
 	return s
 }
 
-func createLog(t testing.TB, s *Store, topic string, partition int32, id [16]byte, cfg Config) *Log {
+func createLog(t testing.TB, s *Store, topic string, partition int32, id kafkaid.ID, cfg Config) *Log {
 	t.Helper()
 	l, err := s.CreateLog(topic, partition, id, cfg)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/journal"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // JournalFile is the name of the journal in a data directory.
@@ -91,13 +92,13 @@ func (s *Store) forgetLog(key partitionKey) error {
 }
 
 // forgetOtherTopic removes the entries under a log's name if they were written for another topic id.
-func (s *Store) forgetOtherTopic(key partitionKey, id [16]byte) error {
-	var unknown [16]byte
+func (s *Store) forgetOtherTopic(key partitionKey, id kafkaid.ID) error {
+	var unknown kafkaid.ID
 	recorded, ok := s.journal.Get(key.topicIDKey())
 	if !ok || id == unknown {
 		return nil
 	}
-	if was := [16]byte(recorded); was == unknown || was == id || IsCorruptedTopicID(id, was) {
+	if was := kafkaid.ID(recorded); was == unknown || was == id || IsCorruptedTopicID(id, was) {
 		return nil
 	}
 	return s.forgetLog(key)

@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/journal"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // logWithDeletedRecords returns a synced log with the offsets 0 to 9, of which the first 4 are deleted since.
@@ -117,7 +118,7 @@ func TestMoveTakesTheEntriesAlong(t *testing.T) {
 	}
 	for i, after := range crashed {
 		from := mustOpen(t, Options{Dir: dataDir, FS: after})
-		mustSucceed(t, from.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return tieredConfig, KeepLog }))
+		mustSucceed(t, from.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return tieredConfig, KeepLog }))
 		to := openSibling(t, after, from, tieredConfig)
 		if from.LogCount()+to.LogCount() == 0 {
 			mustSucceed(t, to.PromoteFuture(to.Futures()[0], tieredConfig))

@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var quarantineConfig = Config{SegmentBytes: 400, RetentionAge: -1}
@@ -425,7 +426,7 @@ func TestInterruptedTruncationDoesNotBlameTheDisk(t *testing.T) {
 			for i, crashed := range crashes {
 				var lines strings.Builder
 				s := mustOpen(t, Options{Dir: dataDir, FS: crashed, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
-				err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return quarantineConfig, KeepLog })
+				err := s.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return quarantineConfig, KeepLog })
 				if err != nil || strings.Contains(lines.String(), "check the disk") {
 					t.Fatalf("crash %d: %v\n%s", i, err, &lines)
 				}

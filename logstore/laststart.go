@@ -8,15 +8,17 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Start describes a start of a broker.
 type Start struct {
 	BrokerEpoch int64
-	Incarnation [16]byte
+	Incarnation kafkaid.ID
 	// Dirs has, by directory id, the broker epoch of the last start in which each directory of the node
 	// took part. Only the directory of the metadata log has it, and only if there are others.
-	Dirs map[[16]byte]int64
+	Dirs map[kafkaid.ID]int64
 }
 
 // startEntryBytes is the size of a broker epoch and an id. A stored Start has one such entry with the incarnation id,
@@ -27,11 +29,11 @@ const startEntryBytes = 8 + 16
 func (s *Store) LastStart() (last Start, ok bool) {
 	value, _ := s.Fact(lastStart)
 	for entry := range slices.Chunk(value, startEntryBytes) {
-		epoch, id := int64(binary.BigEndian.Uint64(entry)), [16]byte(entry[8:])
+		epoch, id := int64(binary.BigEndian.Uint64(entry)), kafkaid.ID(entry[8:])
 		if ok {
 			last.Dirs[id] = epoch
 		} else {
-			last, ok = Start{epoch, id, map[[16]byte]int64{}}, true
+			last, ok = Start{epoch, id, map[kafkaid.ID]int64{}}, true
 		}
 	}
 	return last, ok
@@ -42,7 +44,7 @@ func (s *Store) LastStart() (last Start, ok bool) {
 // able to start on a full disk.
 func (s *Store) RecordStart(start Start) {
 	value := append(binary.BigEndian.AppendUint64(nil, uint64(start.BrokerEpoch)), start.Incarnation[:]...)
-	for _, id := range slices.SortedFunc(maps.Keys(start.Dirs), func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }) {
+	for _, id := range slices.SortedFunc(maps.Keys(start.Dirs), func(a, b kafkaid.ID) int { return bytes.Compare(a[:], b[:]) }) {
 		value = append(binary.BigEndian.AppendUint64(value, uint64(start.Dirs[id])), id[:]...)
 	}
 	if err := s.SetFact(lastStart, value); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // These tests lose all files of a segment. A log that does not notice, or forgets it, makes the other replicas lose the records too.
@@ -195,7 +196,7 @@ func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
 func TestFlushNeedsNoMetadataSegmentBelowTheStart(t *testing.T) {
 	for start, mustFail := range map[int64]bool{1: true, 2: false} {
 		disk := vfs.NewMemFS()
-		l := createLog(t, openStore(t, disk, Config{}), metadataTopic, 0, [16]byte{1}, Config{})
+		l := createLog(t, openStore(t, disk, Config{}), metadataTopic, 0, kafkaid.ID{1}, Config{})
 		appendCopies(t, l, 2, plainBatch(1, t0, "v"))
 		l.SetHighWatermark(2)
 		mustSucceed(t, errors.Join(l.Flush(), l.AdvanceStartOffset(start), l.rollUnlessEmpty(t0)))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestNewLogDoesNotInheritAHighWatermark crashes soon after a topic was deleted and created again. The
@@ -18,7 +19,7 @@ func TestNewLogDoesNotInheritAHighWatermark(t *testing.T) {
 	if err := errors.Join(appended, s.writeHighWatermarks(), s.DeleteLog(old)); err != nil {
 		t.Fatal(err)
 	}
-	l := createLog(t, s, "t", 0, [16]byte{9}, Config{})
+	l := createLog(t, s, "t", 0, kafkaid.ID{9}, Config{})
 	if err := errors.Join(l.AppendAsFollower(time.Now(), plainBatch(2, time.Now(), "new")), s.CloseWithoutFlush()); err != nil {
 		t.Fatal(err)
 	}

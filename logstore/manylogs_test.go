@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // openStoreWithLogs returns a store with n logs that have no files.
@@ -22,7 +23,7 @@ func openStoreWithLogs(t *testing.T, n int) *Store {
 		t.Fatal(err)
 	}
 	for i := range n {
-		if _, err := s.CreateLog(fmt.Sprint("t", i/1000), int32(i%1000), [16]byte{1}, Config{}); err != nil {
+		if _, err := s.CreateLog(fmt.Sprint("t", i/1000), int32(i%1000), kafkaid.ID{1}, Config{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -52,7 +53,7 @@ func TestLogsStaySorted(t *testing.T) {
 				if l, ok := s.Log(topic, partition); ok {
 					err = s.DeleteLog(l)
 				} else {
-					_, err = s.CreateLog(topic, partition, [16]byte{1}, Config{})
+					_, err = s.CreateLog(topic, partition, kafkaid.ID{1}, Config{})
 				}
 				if err != nil {
 					r.Fatal(err)

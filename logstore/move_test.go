@@ -17,12 +17,13 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func openSibling(t *testing.T, fsys vfs.FS, of *Store, cfg Config) *Store {
 	t.Helper()
 	s := mustOpen(t, Options{Dir: "/other", FS: fsys, Sibling: of})
-	if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
+	if err := s.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -33,7 +34,7 @@ func openSibling(t *testing.T, fsys vfs.FS, of *Store, cfg Config) *Store {
 func TestNoLogBeginsInAnEmptyMountPoint(t *testing.T) {
 	for name, begin := range map[string]func(*Store, *Log) error{
 		"a new log": func(s *Store, _ *Log) error {
-			l, err := s.CreateLog("new", 0, [16]byte{9}, Config{SegmentBytes: 400})
+			l, err := s.CreateLog("new", 0, kafkaid.ID{9}, Config{SegmentBytes: 400})
 			if err != nil {
 				return err
 			}

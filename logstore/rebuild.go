@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // A Rebuild holds a new copy of a log beside the old one, until the new copy can replace it. The copy is an ordinary Log
@@ -188,7 +190,7 @@ func (r *Rebuild) Close() (err error) {
 
 // recover completes the switch if a crash has interrupted it, and deletes the folder. It must run after the other logs
 // are loaded, because it writes the checkpoints.
-func (f rebuildFolder) recover(ctx context.Context, cfg func(string, int32, [16]byte) (Config, PartitionDirAction)) (err error) {
+func (f rebuildFolder) recover(ctx context.Context, cfg func(string, int32, kafkaid.ID) (Config, PartitionDirAction)) (err error) {
 	if _, err := f.home.fs.Stat(f.oldPath()); errors.Is(err, fs.ErrNotExist) {
 		f.deleteAt(time.Time{})
 		return nil

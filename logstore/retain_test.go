@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestRetainKeepsWhatIsNotCommitted(t *testing.T) {
@@ -77,7 +78,7 @@ func TestFirstRetention(t *testing.T) {
 	if err := s.WriteMetaProperties(MetaProperties{ClusterID: "c", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
-	l := createLog(t, s, "t", 0, [16]byte{1}, Config{Delete: true, RetentionAge: time.Hour})
+	l := createLog(t, s, "t", 0, kafkaid.ID{1}, Config{Delete: true, RetentionAge: time.Hour})
 	start := t0.Add(100 * time.Hour)
 	mustAppend(t, l, plainBatch(2, t0, "x"))
 	l.SetHighWatermark(2)

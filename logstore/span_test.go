@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // openLogOnDisk opens a store with one empty log in a temporary directory of the real file system.
@@ -21,7 +22,7 @@ func openLogOnDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	o.Dir = t.TempDir()
 	s := mustOpen(t, o)
 	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
-	if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
+	if err := s.Load(context.Background(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
 		t.Fatal(err)
 	}
 	l := createLog(t, s, "t", 0, testID, cfg)

@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestStopIsDurable runs random, mostly unsynced operations on several logs, and then closes the
@@ -92,7 +93,7 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 	mem := vfs.NewMemFS()
 	disk := vfs.NewFaultFS(mem)
 	s, l, _ := newQuarantineLog(t, disk, quarantine.Limits{})
-	other := createLog(t, s, "u", 0, [16]byte{9}, quarantineConfig)
+	other := createLog(t, s, "u", 0, kafkaid.ID{9}, quarantineConfig)
 	for other.SegmentCount() < 2 {
 		mustAppend(t, other, plainBatch(3, t0, "value"))
 	}
@@ -116,7 +117,7 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 			if s.ExpectedLogEnds()[PartitionDir{"u", 0}] == 0 {
 				t.Fatalf("crash %d: the checkpoint has lost another log", i)
 			}
-			if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return quarantineConfig, KeepLog }); err != nil {
+			if err := s.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return quarantineConfig, KeepLog }); err != nil {
 				t.Fatal(err)
 			}
 			l, _ := s.Log("t", 0)
@@ -148,7 +149,7 @@ func TestStartOffsetOfAnotherLogDeletesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := mustOpen(t, Options{Dir: dataDir, FS: disk.SimulateCrash(nil, vfs.CrashKeepAll)})
-		if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return quarantineConfig, KeepLog }); err != nil {
+		if err := s.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return quarantineConfig, KeepLog }); err != nil {
 			t.Fatal(err)
 		}
 		if after, _ := s.Log("t", 0); after.StartOffset() != l.StartOffset() || after.EndOffset() != l.EndOffset() {

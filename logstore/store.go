@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Options configures a Store. Dir is required. In every other field, the zero value selects the
@@ -204,8 +205,8 @@ func (l *Log) key() partitionKey { return partitionKey{l.topic, l.partition} }
 type MetaProperties struct {
 	ClusterID   string
 	NodeID      int32
-	DirectoryID [16]byte // Zero if the file has none, as before Kafka 3.7.
-	OfZooKeeper bool     // A broker with ZooKeeper wrote the file (version 0). Only a DirReader sets it.
+	DirectoryID kafkaid.ID // Zero if the file has none, as before Kafka 3.7.
+	OfZooKeeper bool       // A broker with ZooKeeper wrote the file (version 0). Only a DirReader sets it.
 }
 
 // lockName is the file that is locked while the store is open.
@@ -526,7 +527,7 @@ func (s *Store) setLogLocked(key partitionKey, l *Log) {
 // no disk space. If the log exists, the error is a *LogExistsError. If Load failed to open this
 // partition's log, CreateLog returns the error of that failure. If its directory would be that of another
 // log, the error is a *NameCollisionError.
-func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config) (*Log, error) {
+func (s *Store) CreateLog(topic string, partition int32, id kafkaid.ID, cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("create %s: %w", partitionDirName(topic, partition), err)
 	}
@@ -551,7 +552,7 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 	if _, taken := s.mu.logs[key]; taken {
 		return nil, &LogExistsError{partitionDirName(topic, partition)}
 	}
-	if f, failed := s.mu.failed[key]; failed && (f.id == id || f.id == [16]byte{}) {
+	if f, failed := s.mu.failed[key]; failed && (f.id == id || f.id == (kafkaid.ID{})) {
 		return nil, f.err
 	}
 	if err := s.checkDirNameLocked(key); err != nil {

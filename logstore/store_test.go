@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestStoreIsLocked(t *testing.T) {
@@ -138,7 +139,7 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	s = mustOpen(t, Options{Dir: dataDir, FS: fs})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(stop)
-	keep := func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }
+	keep := func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return Config{}, KeepLog }
 	if err := s.Load(ctx, keep); !errors.Is(err, stop) {
 		t.Fatal("load:", err)
 	}
@@ -173,7 +174,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	if _, err := l.Append(t0, plainBatch(1, t0, "x"), 1, 0); !errors.As(err, &closed) {
 		t.Errorf("append to a deleted log: %v", err)
 	}
-	again := createLog(t, s, "t", 0, [16]byte{9}, Config{})
+	again := createLog(t, s, "t", 0, kafkaid.ID{9}, Config{})
 	if a := mustAppend(t, again, plainBatch(1, t0, "new")); a.Base != 0 {
 		t.Errorf("new log begins at %d", a.Base)
 	}
@@ -193,7 +194,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 		t.Errorf("%d directories were not removed", n)
 	}
 	var exists *LogExistsError
-	if _, err := s.CreateLog("t", 0, [16]byte{9}, Config{}); !errors.As(err, &exists) {
+	if _, err := s.CreateLog("t", 0, kafkaid.ID{9}, Config{}); !errors.As(err, &exists) {
 		t.Errorf("create twice: %v", err)
 	}
 }
@@ -223,7 +224,7 @@ func TestStrays(t *testing.T) {
 	}
 	closeStore(t, s)
 	s = mustOpen(t, Options{Dir: dataDir, FS: fs})
-	err := s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, PartitionDirAction) {
+	err := s.Load(context.Background(), func(_ string, partition int32, id kafkaid.ID) (Config, PartitionDirAction) {
 		if id != testID {
 			t.Errorf("topic id %v", id)
 		}
@@ -284,7 +285,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 	if err := s.DeleteLog(l); err == nil {
 		t.Fatal("delete succeeded")
 	}
-	l = createLog(t, s, "t", 0, [16]byte{9}, Config{})
+	l = createLog(t, s, "t", 0, kafkaid.ID{9}, Config{})
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
 	if _, err := l.Append(t0, plainBatch(1, t0, "new"), 1, 0); err == nil {
 		t.Fatal("append without partition.metadata succeeded")
@@ -295,7 +296,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, disk, Config{})
-	if l.EndOffset() != 1 || l.TopicID() != [16]byte{9} {
+	if l.EndOffset() != 1 || l.TopicID() != (kafkaid.ID{9}) {
 		t.Errorf("log ends at %d, topic id %v", l.EndOffset(), l.TopicID())
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
 	"github.com/moldau-broker/moldau/logstore/quarantine"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // metadataTopic is the topic of the metadata log, which OpenMetadataLog opens. Load ignores it.
@@ -43,7 +44,7 @@ const progressInterval = 10 * time.Second
 // partition, with the topic id from the partition's directory, or zero if the id is unknown.
 // After an unclean shutdown, Load scans the segments that may not have been synced and logs
 // its progress.
-func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, PartitionDirAction)) error {
+func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id kafkaid.ID) (Config, PartitionDirAction)) error {
 	began := s.now()
 	s.loadBegun = true
 	entries, err := s.fs.ReadDir(s.dir)
@@ -144,18 +145,18 @@ func isIgnoredDir(name string) bool {
 
 // logLoadFailure is a log that Load could not open.
 type logLoadFailure struct {
-	id     [16]byte          // The topic id; zero if unknown.
+	id     kafkaid.ID        // The topic id; zero if unknown.
 	points checkpointOffsets // Copied unchanged into later checkpoints.
 	err    error
 }
 
 // loadPartition opens the log of one partition. If its files are corrupt beyond repair, only that
 // partition stays offline. A later CreateLog call for the partition returns the load error.
-func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, PartitionDirAction)) error {
+func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, kafkaid.ID) (Config, PartitionDirAction)) error {
 	path := s.pathInDataDir(partitionDirName(key.topic, key.partition))
 	// An unreadable directory, such as a copy that belongs to root, stops the start only if it is needed.
 	failIfAssigned := func(err error) error {
-		if _, keep := cfg(key.topic, key.partition, [16]byte{}); keep != KeepLog && errors.Is(err, fs.ErrPermission) {
+		if _, keep := cfg(key.topic, key.partition, kafkaid.ID{}); keep != KeepLog && errors.Is(err, fs.ErrPermission) {
 			s.logger.Warn("directory ignored: it is not readable, and its partition is not assigned to this broker", slog.String("path", path))
 			return nil
 		}
@@ -165,7 +166,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	if err != nil {
 		return failIfAssigned(err)
 	}
-	var id [16]byte
+	var id kafkaid.ID
 	if recorded, _ := s.journal.Get(journal.Key{Log: key.journalID(), Kind: journal.TopicID}); !s.isAdopted {
 		copy(id[:], recorded)
 	}
@@ -177,7 +178,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	c, keep := cfg(key.topic, key.partition, id)
 	unsynced := s.MayHaveLostWrites() && s.points[key].mayBeUnsynced()
-	if keep == KeepLog && id == [16]byte{} && unsynced {
+	if keep == KeepLog && id == (kafkaid.ID{}) && unsynced {
 		// The records may belong to an earlier topic with this name. No sync has promised to keep them.
 		s.logger.Warn("a power cut has hit a new partition before its first sync, it starts empty", slog.String("path", path))
 		return s.dirAt(path).MoveDurablyTo(s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix)))
@@ -217,7 +218,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 }
 
 // failLogLocked leaves a partition offline until the next start.
-func (s *Store) failLogLocked(l *Log, id [16]byte, err error) {
+func (s *Store) failLogLocked(l *Log, id kafkaid.ID, err error) {
 	key := partitionKey{l.topic, l.partition}
 	l.closeIdleFiles()
 	s.mu.failed[key] = &logLoadFailure{id, s.points[key], err}
@@ -235,11 +236,11 @@ func isCorruptionError(err error) bool {
 // readTopicID reads the topic id from the partition.metadata file in dir. The parameter "recorded" is the id in the
 // journal, or zero. It replaces a file that is missing or corrupt. It replaces a file with another id only if the journal
 // is known to describe the same batches. Without any id, readTopicID returns zero.
-func (s *Store) readTopicID(dir string, recorded [16]byte, hasSameBatches bool) ([16]byte, error) {
+func (s *Store) readTopicID(dir string, recorded kafkaid.ID, hasSameBatches bool) (kafkaid.ID, error) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadata)
 	id, err := checkpoint.ReadTopicID(s.fs, path)
 	reason := errIfCheckpointCorrupt(err)
-	none := [16]byte{}
+	none := kafkaid.ID{}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		reason = err
@@ -276,7 +277,7 @@ func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("configuration of %s: %w", metadataTopic, err)
 	}
 	l := s.newLog(metadataTopic, 0, cfg)
-	l.mu.topicID = [16]byte{15: 1} // Kafka's fixed id of the metadata topic.
+	l.mu.topicID = kafkaid.ID{15: 1} // Kafka's fixed id of the metadata topic.
 	l.initEmpty(s.now())
 	switch dir, err := recovery.List(s.fs, l.Dir()); {
 	case errors.Is(err, fs.ErrNotExist):

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
 	"github.com/moldau-broker/moldau/logstore/internal/tiered"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // KafkaTieredLog is a tiered log, as the files of Apache Kafka describe it.
@@ -21,7 +22,7 @@ type KafkaTieredLog struct {
 
 	reader *DirReader
 	log    journal.LogID
-	id     [16]byte
+	id     kafkaid.ID
 }
 
 // LogStarts returns the entries of log-start-offset-checkpoint. It ignores a corrupt file, but not one that it cannot read.

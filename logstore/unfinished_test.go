@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // tidyUp deletes or empties the files of a kind for which isUnfinished is true, and returns their number.
@@ -132,7 +133,7 @@ func tidyUpAtStep(t *testing.T, step int, run func(l *Log, away *Store), tidy fu
 	_, _ = away.Close(0), home.Close(0) // The log may have failed.
 	s, err := Open(Options{Dir: dir, FS: disk})
 	if err == nil {
-		err = s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return compacted, KeepLog })
+		err = s.Load(t.Context(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return compacted, KeepLog })
 	}
 	if err != nil {
 		t.Fatalf("before %+v: %v", at, err)

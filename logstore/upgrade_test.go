@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // replaceJournal makes a data directory look like one of release 0.2.0. The keys of files are below that directory.
@@ -56,7 +57,7 @@ func TestUpgradeSurvivesACrashAtEachStep(t *testing.T) {
 			got = append(got, fmt.Sprint(exists, string(value)))
 		}
 		want := []any{
-			Start{7, [16]byte{1}, map[[16]byte]int64{{2}: 5}},
+			Start{7, kafkaid.ID{1}, map[kafkaid.ID]int64{{2}: 5}},
 			int64(2), int64(6), int64(9), int32(1), false, true,
 			`true{"by_default":true}`, "true", "true", "true{}",
 		}
@@ -120,7 +121,7 @@ func TestUpgradeOfATieredLog(t *testing.T) {
 func TestUpgradeOfUnfinishedWork(t *testing.T) {
 	compacted := corruptLogConfig
 	compacted.Compact = true
-	owner := fmt.Sprintf("t 0 %x\n", testID)
+	owner := fmt.Sprintf("t 0 %x\n", testID[:])
 	for name, c := range map[string]struct {
 		file, content           string
 		start                   int64

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestMaintenanceWritesAllHighWatermarks compares the file that is made from the changes with one from all logs.
@@ -26,7 +27,7 @@ func TestMaintenanceWritesAllHighWatermarks(t *testing.T) {
 			l, ok := s.Log("w", partition)
 			if !ok {
 				var err error
-				l, err = s.CreateLog("w", partition, [16]byte{1}, Config{})
+				l, err = s.CreateLog("w", partition, kafkaid.ID{1}, Config{})
 				must(err)
 			}
 			return l

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // recordClass begins the value of a record, and says what a read_committed consumer must do with it.
@@ -97,7 +98,7 @@ func (w *world) open(disk vfs.FS) (stores [2]*Store, err error) {
 		if stores[i], err = Open(Options{Dir: dir, FS: disk, Sibling: stores[0], LoadThreads: 1, MaxFiles: w.scenario.maxFiles}); err != nil {
 			return stores, err
 		}
-		if err := stores[i].Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return w.cfg, KeepLog }); err != nil {
+		if err := stores[i].Load(context.Background(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return w.cfg, KeepLog }); err != nil {
 			return stores, err
 		}
 	}
@@ -214,7 +215,7 @@ func (w *world) createAgain() error {
 		if err := w.log().Store().DeleteLog(w.log()); err != nil {
 			return err
 		}
-		l, err := w.stores[0].CreateLog("t", 0, [16]byte{7}, w.cfg)
+		l, err := w.stores[0].CreateLog("t", 0, kafkaid.ID{7}, w.cfg)
 		if err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package migration
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,12 +11,13 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TieredPartition is a partition that Apache Kafka has tiered.
 type TieredPartition struct {
 	Topic     string
-	TopicID   [16]byte
+	TopicID   kafkaid.ID
 	Partition int32
 	// Start is the log start offset. The bucket must have the offsets from there to Needed, because a disk may lack them.
 	Start, Needed int64
@@ -94,12 +94,12 @@ func (b *Bucket) Import(ctx context.Context, p *TieredPartition, o Import) error
 	return remote.FolderOf(b.writes, p.TopicID, p.Partition).Import(ctx, o)
 }
 
-func settingsKey(topicID [16]byte) string {
-	return "imports/" + base64.RawURLEncoding.EncodeToString(topicID[:])
+func settingsKey(topicID kafkaid.ID) string {
+	return "imports/" + topicID.String()
 }
 
 // SaveSettings stores the settings that a topic had before its uploads were paused. Nil means that one was not set.
-func (b *Bucket) SaveSettings(ctx context.Context, topicID [16]byte, settings map[string]*string) error {
+func (b *Bucket) SaveSettings(ctx context.Context, topicID kafkaid.ID, settings map[string]*string) error {
 	data, err := json.Marshal(settings)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (b *Bucket) SaveSettings(ctx context.Context, topicID [16]byte, settings ma
 }
 
 // SavedSettings returns what SaveSettings has stored, or nil.
-func (b *Bucket) SavedSettings(ctx context.Context, topicID [16]byte) (settings map[string]*string, err error) {
+func (b *Bucket) SavedSettings(ctx context.Context, topicID kafkaid.ID) (settings map[string]*string, err error) {
 	data, err := objectstore.GetAll(ctx, b.reads, settingsKey(topicID))
 	if errors.Is(err, objectstore.ErrNotFound) {
 		return nil, nil
@@ -123,6 +123,6 @@ func (b *Bucket) SavedSettings(ctx context.Context, topicID [16]byte) (settings 
 }
 
 // DropSettings deletes what SaveSettings has stored.
-func (b *Bucket) DropSettings(ctx context.Context, topicID [16]byte) error {
+func (b *Bucket) DropSettings(ctx context.Context, topicID kafkaid.ID) error {
 	return b.writes.Delete(ctx, settingsKey(topicID))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -30,7 +31,7 @@ func checkRecord(value []byte) error {
 	}
 	switch r := record.(type) {
 	case *metadata.TopicRecord:
-		if controller.CheckTopicName(r.Name) != "" || r.Name+"-0" == datadir.MetadataDir || r.TopicID == [16]byte{} {
+		if controller.CheckTopicName(r.Name) != "" || r.Name+"-0" == datadir.MetadataDir || r.TopicID == (kafkaid.ID{}) {
 			return fmt.Errorf("the topic %.300q has an invalid name or id", r.Name)
 		}
 	case *metadata.PartitionRecord:

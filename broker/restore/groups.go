@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const offsetsTopic = "__consumer_offsets"
@@ -47,7 +48,7 @@ func (t *Topic) replayCommit(groups map[string]map[int32]int64, r *batch.Record)
 			return err
 		}
 	}
-	if isOfEarlierTopic := value.TopicID != [16]byte{} && value.TopicID != t.ID; value.Offset < 0 || isOfEarlierTopic {
+	if isOfEarlierTopic := value.TopicID != (kafkaid.ID{}) && value.TopicID != t.ID; value.Offset < 0 || isOfEarlierTopic {
 		if delete(groups[key.Group], key.Partition); len(groups[key.Group]) == 0 {
 			delete(groups, key.Group)
 		}

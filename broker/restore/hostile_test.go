@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -30,7 +31,7 @@ type forgery struct {
 	pack, manifest          []byte // Without the checksum of the batch and of the segment manifest.
 }
 
-var forgedID = [16]byte{7}
+var forgedID = kafkaid.ID{7}
 
 const forgedLevel = 25
 

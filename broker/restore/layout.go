@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -127,7 +128,7 @@ func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
 		return
 	}
 	var replicas []int32
-	var dirs [][16]byte
+	var dirs []kafkaid.ID
 	wanted := 0
 	for i, id := range p.Replicas {
 		if slices.Contains(p.RemovingReplicas, id) {
@@ -170,7 +171,7 @@ func (l *layout) chooseBroker(replicas []int32) int32 {
 }
 
 // chooseDirectory assigns a replica to one of the broker's registered log directories. restorePartition explains why.
-func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id [16]byte) {
+func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id kafkaid.ID) {
 	if b := l.registered[broker]; b != nil && len(b.Dirs) > 0 {
 		return b.Dirs[(uint32(p.TopicID[0])+uint32(p.PartitionID))%uint32(len(b.Dirs))]
 	}
@@ -241,7 +242,7 @@ func (r *nodeRestore) checkVoters(context.Context) error {
 			return fmt.Errorf("node %d is a voter and a broker in the backup, and --brokers lacks it, %s", v.ID, advice)
 		}
 	}
-	own := s.KRaft([16]byte{}).VoterEntry()
+	own := s.KRaft(kafkaid.ID{}).VoterEntry()
 	if s.Roles.Controller && !slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return v.ID == own.ID && slices.Equal(v.Endpoints, own.Endpoints) }) {
 		return fmt.Errorf("the backup has no voter %d with the address of this node, %s", s.NodeID, advice)
 	}

@@ -3,7 +3,6 @@ package restore
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -13,12 +12,13 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // A lifetime is the range of one generation's restore points that contain a topic. A topic name has several lifetimes
 // if the topic was deleted and created again.
 type lifetime struct {
-	id    [16]byte
+	id    kafkaid.ID
 	first catalog.Name // The first restore point that contains the topic.
 	// last is the last consistent restore point with the topic's records, and chosen is the last that matches the
 	// user's Choice. Either may be zero.
@@ -93,7 +93,7 @@ func (s *source) printLifetimes(out io.Writer, lifetimes []*lifetime) {
 	fmt.Fprintln(table, "TOPIC ID\tFROM\tTO\tPARTITIONS\tOFFSETS\tLAST CONSISTENT RESTORE POINT")
 	var facts []map[string]any
 	for _, l := range lifetimes {
-		id, from := base64.RawURLEncoding.EncodeToString(l.id[:]), formatTime(s.times[l.first])
+		id, from := l.id.String(), formatTime(s.times[l.first])
 		fact := map[string]any{"topic_id": id, "from": from}
 		facts = append(facts, fact)
 		fmt.Fprintf(table, "%s\t%s\t", id, from)

@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // write fills the data directories. It writes the first directory's meta.properties last, because that file lets the node start.
@@ -174,7 +175,7 @@ func (w *logWriter) appendPiece(log *logstore.Log, p replica, piece backup.Piece
 
 // loadStore opens the logs that an interrupted restore has left.
 func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore.Store) error {
-	err := store.Load(ctx, func(topic string, _ int32, _ [16]byte) (logstore.Config, logstore.PartitionDirAction) {
+	err := store.Load(ctx, func(topic string, _ int32, _ kafkaid.ID) (logstore.Config, logstore.PartitionDirAction) {
 		return w.configOf(topic), logstore.KeepLog
 	})
 	if err != nil {

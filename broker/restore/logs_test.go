@@ -6,6 +6,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestRestoredTombstoneHasNoDeleteHorizon(t *testing.T) {
@@ -18,7 +19,7 @@ func TestRestoredTombstoneHasNoDeleteHorizon(t *testing.T) {
 	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS()})
 	must(err)
 	must(store.Load(t.Context(), nil))
-	log, err := store.CreateLog("t", 0, [16]byte{1}, logstore.Config{SegmentBytes: 1 << 20, Compact: true})
+	log, err := store.CreateLog("t", 0, kafkaid.ID{1}, logstore.Config{SegmentBytes: 1 << 20, Compact: true})
 	must(err)
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
 	b.Append(1000, []byte("k"), nil)

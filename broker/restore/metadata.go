@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -41,7 +42,7 @@ type plan struct {
 
 type directory struct {
 	path        string
-	id          [16]byte
+	id          kafkaid.ID
 	hasReplicas bool // It is one of log.dirs.
 	sizeBytes   int64
 }
@@ -166,7 +167,7 @@ func mirrorLinkOf(im *controller.Image, topic string) config.MirrorLink {
 func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	for i, dir := range p.Directories {
 		if r.SingleNode || dir == controller.LostDirID() {
-			p.Directories[i] = [16]byte{}
+			p.Directories[i] = kafkaid.ID{}
 		}
 	}
 	// An inconsistent restore point may have records with a higher leader epoch than its metadata.
@@ -189,9 +190,9 @@ func (r *nodeRestore) planDirectories(p *plan) {
 		}
 	}
 	p.dirs = []*directory{own}
-	var known [][16]byte
+	var known []kafkaid.ID
 	if b, ok := p.image.Broker(s.NodeID); ok {
-		p.brokerEpoch, known = b.Epoch, slices.DeleteFunc(slices.Clone(b.Dirs), func(id [16]byte) bool { return id == own.id })
+		p.brokerEpoch, known = b.Epoch, slices.DeleteFunc(slices.Clone(b.Dirs), func(id kafkaid.ID) bool { return id == own.id })
 	}
 	for _, path := range s.LogDirs {
 		if !s.Roles.Broker {
@@ -202,7 +203,7 @@ func (r *nodeRestore) planDirectories(p *plan) {
 			d = &directory{path: path}
 			p.dirs = append(p.dirs, d)
 		}
-		if d.hasReplicas = true; d.id == [16]byte{} && len(known) > 0 {
+		if d.hasReplicas = true; d.id == (kafkaid.ID{}) && len(known) > 0 {
 			d.id, known = known[0], known[1:]
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func newTieringNode(t *testing.T, store *objectstore.Mem) *cluster {
@@ -244,8 +245,8 @@ func TestCorruptManifestIsNamedWithItsWayOut(t *testing.T) {
 func TestGarbageCollectionListsUnknownTopicsAndKeepsThem(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		tier(startWithTieredTopic(t, store), "k=0")
-		unknown, deleted := [16]byte{1}, [16]byte{2}
-		for _, id := range [][16]byte{unknown, deleted} {
+		unknown, deleted := kafkaid.ID{1}, kafkaid.ID{2}
+		for _, id := range []kafkaid.ID{unknown, deleted} {
 			must(t, objectstore.PutBytes(t.Context(), store, remote.TopicFolder(id)+"0/x.log", []byte("abc")))
 		}
 		must(t, remote.MarkDeleted(t.Context(), store, deleted))

@@ -14,11 +14,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Topic reads one topic of a restore point. Its methods are safe for concurrent use, except for GroupOffsets.
 type Topic struct {
-	ID           [16]byte
+	ID           kafkaid.ID
 	RestorePoint string
 	Time         time.Time
 	Consistent   bool

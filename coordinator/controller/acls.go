@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -114,7 +115,7 @@ func (s *Shard) deleteACLs(req *kmsg.DeleteACLsRequest) ([]metadata.Record, *kms
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 	var recs []metadata.Record
-	removed, matches := map[[16]byte]bool{}, 0
+	removed, matches := map[kafkaid.ID]bool{}, 0
 	for i := range req.Filters {
 		filter, result := (*acl.Filter)(&req.Filters[i]), &resp.Results[i]
 		if refusal := checkACLFilter(filter); refusal != nil {
@@ -155,7 +156,7 @@ func checkACLFilter(f *acl.Filter) *APIError {
 }
 
 // removeACL removes the ACL with the given id, if it exists.
-func (s *clusterState) removeACL(id [16]byte) {
+func (s *clusterState) removeACL(id kafkaid.ID) {
 	if old, ok := s.acls.Delete(string(id[:])); ok {
 		s.aclIndex.Remove(old)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -76,7 +77,7 @@ func (s *Shard) registerBroker(st *handlerContext, req *kmsg.BrokerRegistrationR
 	}
 	b := &Broker{
 		ID: req.BrokerID, Epoch: st.NextOffset, Incarnation: req.IncarnationID,
-		Rack: req.Rack, Fenced: true, Features: map[string]FeatureLevelRange{}, Dirs: req.LogDirs,
+		Rack: req.Rack, Fenced: true, Features: map[string]FeatureLevelRange{}, Dirs: kafkaid.FromWire(req.LogDirs),
 	}
 	for _, l := range req.Listeners {
 		b.Endpoints = append(b.Endpoints, Endpoint{Listener: l.Name, Host: l.Host, Port: l.Port, Protocol: l.SecurityProtocol})
@@ -209,7 +210,7 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	current := s.currentBrokerState(b, ses)
 	var recs []metadata.Record
 	if s.level.SupportsReplicaLogDirs() {
-		recs = s.shrinkISRsForOfflineDirs(b, req.OfflineLogDirs)
+		recs = s.shrinkISRsForOfflineDirs(b, kafkaid.FromWire(req.OfflineLogDirs))
 	}
 	// A change of state waits for the next heartbeat. It would not see these records, and could elect a
 	// replica in an offline directory.
@@ -223,8 +224,8 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	}
 	ses.offset = req.CurrentMetadataOffset
 	s.noteHeartbeat(st, b, b.Fenced && next == controlUnfenced)
-	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
-		recs = append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
+	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(kafkaid.FromWire(req.CordonedLogDirs), b.Cordoned) {
+		recs = append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: kafkaid.FromWire(req.CordonedLogDirs)})
 	}
 	switch next {
 	case controlShutdown:
@@ -329,8 +330,8 @@ func (s *Shard) minBrokerMetadataOffset() int64 {
 }
 
 // shrinkISRsForOfflineDirs removes replicas in failed directories from their ISRs.
-func (s *Shard) shrinkISRsForOfflineDirs(b *Broker, offline [][16]byte) []metadata.Record {
-	online := slices.DeleteFunc(slices.Clone(b.Dirs), func(d [16]byte) bool { return slices.Contains(offline, d) })
+func (s *Shard) shrinkISRsForOfflineDirs(b *Broker, offline []kafkaid.ID) []metadata.Record {
+	online := slices.DeleteFunc(slices.Clone(b.Dirs), func(d kafkaid.ID) bool { return slices.Contains(offline, d) })
 	if len(online) == len(b.Dirs) {
 		return nil
 	}

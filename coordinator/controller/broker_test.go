@@ -8,6 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestRegistrationErrors(t *testing.T) {
@@ -281,13 +283,13 @@ func TestDirectoryFails(t *testing.T) {
 	c.epochs[2] = mustSend[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
 	c.heartbeat(2)
 	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {2, 1}}, 0))
-	if p := c.partition("t", 0); p.Directories[0] != dirUnassigned || p.Directories[1] != [16]byte{0xd1, 1} {
-		t.Fatalf("directories %x", p.Directories)
+	if p := c.partition("t", 0); p.Directories[0] != dirUnassigned || p.Directories[1] != (kafkaid.ID{0xd1, 1}) {
+		t.Fatalf("directories %v", p.Directories)
 	}
 	assign := kmsg.NewPtrAssignReplicasToDirsRequest()
 	assign.BrokerID, assign.BrokerEpoch = 2, c.epochs[2]
 	d := kmsg.NewAssignReplicasToDirsRequestDirectory()
-	d.ID = [16]byte{0xd2, 2}
+	d.ID = kafkaid.ID{0xd2, 2}
 	rt := kmsg.NewAssignReplicasToDirsRequestDirectoryTopic()
 	topic, _ := c.image().Topic("t")
 	rt.TopicID = topic.ID

@@ -3,6 +3,7 @@ package controller
 import (
 	"slices"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -23,14 +24,14 @@ const (
 // call toRecord.
 type partitionChange struct {
 	p     *Partition
-	topic [16]byte
+	topic kafkaid.ID
 	s     *Shard // Holds the replicas' reports about their logs; see recovery.go.
 	// isActive reports whether a broker is unfenced and not shutting down, once this change is applied.
 	isActive func(broker int32) bool
 	// canHostLeader reports whether a broker can lead the partition: it is active and its
 	// directory is online.
 	canHostLeader func(broker int32) bool
-	defaultDir    func(broker int32) [16]byte
+	defaultDir    func(broker int32) kafkaid.ID
 	level         metadata.VersionLevel
 	elr           bool
 	minISR        int // If the ISR is smaller than this, eligible leader replicas are tracked.
@@ -43,7 +44,7 @@ type partitionChange struct {
 	eligible   []int32
 	recovering bool
 	unclean    int32 // A broker that may have lost unflushed records; -1 if none.
-	dirs       map[int32][16]byte
+	dirs       map[int32]kafkaid.ID
 	wanted     int32 // The leader that an operator has chosen in an unclean election; -1 if none.
 }
 
@@ -258,8 +259,8 @@ func (c *partitionChange) writeAssignmentToRecord(r *metadata.PartitionChangeRec
 	}
 }
 
-func (c *partitionChange) replicaLogDirs() [][16]byte {
-	dirs := make([][16]byte, len(c.replicas))
+func (c *partitionChange) replicaLogDirs() []kafkaid.ID {
+	dirs := make([]kafkaid.ID, len(c.replicas))
 	for i, id := range c.replicas {
 		var ok bool
 		if dirs[i], ok = c.dirs[id]; ok {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -255,7 +256,7 @@ func (s *Shard) newPartition(id int32, replicas []int32) *Partition {
 }
 
 // newTopicID returns a random UUID that no topic has.
-func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
+func (s *Shard) newTopicID(rnd *rand.Rand) kafkaid.ID {
 	for {
 		id := newUUID(rnd)
 		if _, taken := s.topicByID(id); !taken {
@@ -266,9 +267,9 @@ func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
 
 // newUUID returns a random UUID. As in Kafka, its base64 form never starts with a dash,
 // because command-line tools would parse such an id as an option.
-func newUUID(rnd *rand.Rand) [16]byte {
+func newUUID(rnd *rand.Rand) kafkaid.ID {
 	for {
-		var id [16]byte
+		var id kafkaid.ID
 		for i := range 2 {
 			v := rnd.Uint64()
 			for b := range 8 {
@@ -324,7 +325,7 @@ func (s *Shard) deleteTopics(st *handlerContext, req *kmsg.DeleteTopicsRequest) 
 	return recs, resp
 }
 
-func newDeleteTopicResult(name *string, id [16]byte, refusal *APIError) kmsg.DeleteTopicsResponseTopic {
+func newDeleteTopicResult(name *string, id kafkaid.ID, refusal *APIError) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.ErrorMessage = name, id, refusal.code(), refusal.messageOrNil()
 	return rt
@@ -333,19 +334,19 @@ func newDeleteTopicResult(name *string, id [16]byte, refusal *APIError) kmsg.Del
 // topicToDelete is a topic to delete, or the reason why it cannot be deleted.
 type topicToDelete struct {
 	name    *string
-	id      [16]byte
+	id      kafkaid.ID
 	refusal *APIError
 }
 
 // findTopicsToDelete looks up the topics of a DeleteTopics request. A topic that is listed more
 // than once gets a single result.
 func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []topicToDelete {
-	names, ids := map[string]int{}, map[[16]byte]int{}
+	names, ids := map[string]int{}, map[kafkaid.ID]int{}
 	for _, t := range topics {
 		switch {
-		case t.Topic != nil && t.TopicID == [16]byte{}:
+		case t.Topic != nil && t.TopicID == (kafkaid.ID{}):
 			names[*t.Topic]++
-		case t.Topic == nil && t.TopicID != [16]byte{}:
+		case t.Topic == nil && t.TopicID != (kafkaid.ID{}):
 			ids[t.TopicID]++
 		}
 	}
@@ -353,9 +354,9 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 	for _, t := range topics {
 		var d topicToDelete
 		switch {
-		case t.Topic == nil && t.TopicID == [16]byte{}:
+		case t.Topic == nil && t.TopicID == (kafkaid.ID{}):
 			d.refusal = newAPIError(kerr.InvalidRequest, "Neither topic name nor id were specified.")
-		case t.Topic != nil && t.TopicID != [16]byte{}:
+		case t.Topic != nil && t.TopicID != (kafkaid.ID{}):
 			d = topicToDelete{t.Topic, t.TopicID, newAPIError(kerr.InvalidRequest, "You may not specify both topic name and topic id.")}
 		case t.Topic == nil:
 			n := ids[t.TopicID]
@@ -378,18 +379,18 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 // isTopicAlsoRequestedByName reports whether a DeleteTopics request lists the name of the topic with
 // the given id exactly once. A topic that is listed both by id and by name is not deleted. The
 // response then has a single error entry, under the topic's name.
-func (s *Shard) isTopicAlsoRequestedByName(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
+func (s *Shard) isTopicAlsoRequestedByName(id kafkaid.ID, topics []kmsg.DeleteTopicsRequestTopic) bool {
 	t, ok := s.topicByID(id)
 	n := 0
 	for _, other := range topics {
-		if ok && other.Topic != nil && *other.Topic == t.Name && other.TopicID == [16]byte{} {
+		if ok && other.Topic != nil && *other.Topic == t.Name && other.TopicID == (kafkaid.ID{}) {
 			n++
 		}
 	}
 	return n == 1
 }
 
-func (s *Shard) findTopicToDeleteByID(id [16]byte, times int) topicToDelete {
+func (s *Shard) findTopicToDeleteByID(id kafkaid.ID, times int) topicToDelete {
 	if times > 1 {
 		return topicToDelete{nil, id, newAPIError(kerr.InvalidRequest, "Duplicate topic id.")}
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // codeAndMessage is the error code and message in a response. The code 0 means success.
@@ -56,7 +58,7 @@ func TestCreateTopicsErrors(t *testing.T) {
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("(-kafka +got)\n%s", diff)
 			}
-			if rt := resp.Topics[0]; rt.NumPartitions != -1 || rt.ReplicationFactor != -1 || rt.TopicID != [16]byte{} {
+			if rt := resp.Topics[0]; rt.NumPartitions != -1 || rt.ReplicationFactor != -1 || rt.TopicID != (kafkaid.ID{}) {
 				t.Errorf("a refused topic has %d partitions, %d replicas, id %x", rt.NumPartitions, rt.ReplicationFactor, rt.TopicID)
 			}
 			if c.Log.LogEndOffset() != end {
@@ -159,7 +161,7 @@ func TestCreateTopicsValidateOnly(t *testing.T) {
 // form never begins with a dash.
 func TestTopicIDs(t *testing.T) {
 	c := newCluster(t, 1)
-	seen := map[[16]byte]bool{}
+	seen := map[kafkaid.ID]bool{}
 	req := createTopicsRequest()
 	for i := range 2000 {
 		req.Topics = append(req.Topics, newTopic("t"+strings.Repeat("x", i/50)+string(rune('A'+i%50)), 1, 1))
@@ -194,18 +196,18 @@ func TestDeleteTopics(t *testing.T) {
 	third, _ := c.image().Topic("c")
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
-	add := func(name *string, id [16]byte) {
+	add := func(name *string, id kafkaid.ID) {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: name, TopicID: id})
 	}
-	var none [16]byte
+	var none kafkaid.ID
 	add(new("nosuch"), none)
-	add(nil, [16]byte{1})
+	add(nil, kafkaid.ID{1})
 	add(nil, none)
-	add(new("x"), [16]byte{2})
+	add(new("x"), kafkaid.ID{2})
 	add(new("dd"), none)
 	add(new("dd"), none)
-	add(nil, [16]byte{3})
-	add(nil, [16]byte{3})
+	add(nil, kafkaid.ID{3})
+	add(nil, kafkaid.ID{3})
 	add(new("a"), none)
 	add(nil, b.ID)
 	add(nil, third.ID) // The next entry names the same topic.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // MetadataDelta lists the differences between an image and the image published before it, so that
@@ -33,8 +35,8 @@ type MetadataDelta struct {
 // changes. The builder is nil before the first image, because there is no earlier image to compare
 // with.
 type deltaBuilder struct {
-	topics   map[[16]byte]topicChangeKind
-	gone     map[[16]byte]*Topic
+	topics   map[kafkaid.ID]topicChangeKind
+	gone     map[kafkaid.ID]*Topic
 	configs  map[ConfigResource]bool
 	brokers  map[int32]bool
 	features bool
@@ -52,20 +54,20 @@ const (
 
 func newDeltaBuilder() *deltaBuilder {
 	return &deltaBuilder{
-		topics:  map[[16]byte]topicChangeKind{},
-		gone:    map[[16]byte]*Topic{},
+		topics:  map[kafkaid.ID]topicChangeKind{},
+		gone:    map[kafkaid.ID]*Topic{},
 		configs: map[ConfigResource]bool{},
 		brokers: map[int32]bool{},
 	}
 }
 
-func (c *deltaBuilder) markTopicCreated(id [16]byte) {
+func (c *deltaBuilder) markTopicCreated(id kafkaid.ID) {
 	if c != nil {
 		c.topics[id] = topicCreated
 	}
 }
 
-func (c *deltaBuilder) markTopicChanged(id [16]byte) {
+func (c *deltaBuilder) markTopicChanged(id kafkaid.ID) {
 	if c != nil && c.topics[id] == 0 {
 		c.topics[id] = topicChanged
 	}

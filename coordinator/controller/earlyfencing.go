@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file ends the session of a broker whose process has ended. The evidence has two parts, and the
@@ -161,6 +163,6 @@ func (s *Shard) holdsLastCopies(id int32) bool {
 // one process can lock a data directory. A copy of the directory has the same id, but then the original
 // still has its connection.
 func (s *Shard) isRestartOf(b *Broker, req *kmsg.BrokerRegistrationRequest) bool {
-	sameDir := slices.ContainsFunc(req.LogDirs, func(dir [16]byte) bool { return slices.Contains(b.Dirs, dir) })
+	sameDir := slices.ContainsFunc(kafkaid.FromWire(req.LogDirs), func(dir kafkaid.ID) bool { return slices.Contains(b.Dirs, dir) })
 	return s.cfg.EarlyFencing && sameDir && !s.sessionForBroker(b).connected
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -123,7 +124,7 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 			t.Errorf("got  %v\nwant %v", got, want)
 		}
 		req := kmsg.NewPtrControllerRegistrationRequest()
-		req.ControllerID, req.IncarnationID = 2, [16]byte{7}
+		req.ControllerID, req.IncarnationID = 2, kafkaid.ID{7}
 		req.Listeners = []kmsg.ControllerRegistrationRequestListener{{Name: "CONTROLLER", Host: "c2.example", Port: 9093}}
 		req.Features = []kmsg.ControllerRegistrationRequestFeature{{Name: metadata.FeatureTransaction, MaxSupportedVersion: 2}}
 		if resp := mustSend[*kmsg.ControllerRegistrationResponse](c, req); resp.ErrorCode != 0 {

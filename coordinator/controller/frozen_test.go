@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -22,7 +23,7 @@ func TestFrozenFormats(t *testing.T) {
 		restored = fmt.Appendln(restored, c.ResourceType, c.ResourceName, c.Name, *c.Value)
 	}
 	formattest.CheckFrozen(t, "metadata-restored", 1, restored, nil)
-	c := creationRecord([16]byte{0: 1, 15: 0xff}, time.UnixMilli(1767225600000))
+	c := creationRecord(kafkaid.ID{0: 1, 15: 0xff}, time.UnixMilli(1767225600000))
 	formattest.CheckFrozen(t, "metadata-topic-creation", 1, fmt.Appendln(nil, c.ResourceType, c.ResourceName, c.Name, *c.Value), nil)
 	formattest.CheckFrozen(t, "metadata-min-isr-notes", 1, fmt.Appendln(nil, chosenResource, chosenKey, assumedKey), nil)
 	formattest.CheckFrozen(t, "mirror-link", 1, []byte(formattest.Filled[config.MirrorLink]().String()), nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -98,11 +99,11 @@ func TestKafkaLogIsTakenOver(t *testing.T) {
 // recordNormalizer formats metadata records so that the logs of two clusters can be compared. It replaces or
 // omits the values that differ between clusters, such as IDs, broker epochs and addresses.
 type recordNormalizer struct {
-	topics map[[16]byte]string // Placeholders for topic IDs, in order of appearance.
-	epochs map[int64]int       // Placeholders for broker epochs, in order of appearance.
+	topics map[kafkaid.ID]string // Placeholders for topic IDs, in order of appearance.
+	epochs map[int64]int         // Placeholders for broker epochs, in order of appearance.
 }
 
-func (n *recordNormalizer) topicPlaceholder(id [16]byte) string {
+func (n *recordNormalizer) topicPlaceholder(id kafkaid.ID) string {
 	if n.topics[id] == "" {
 		n.topics[id] = fmt.Sprintf("topic%d", len(n.topics))
 	}
@@ -125,11 +126,11 @@ func (n *recordNormalizer) formatRecord(r metadata.Record) string {
 		return "remove " + n.topicPlaceholder(r.TopicID)
 	case *metadata.PartitionRecord:
 		id := n.topicPlaceholder(r.TopicID)
-		r.TopicID, r.Directories = [16]byte{}, make([][16]byte, len(r.Directories))
+		r.TopicID, r.Directories = kafkaid.ID{}, make([]kafkaid.ID, len(r.Directories))
 		return fmt.Sprintf("partition of %s %+v", id, *r)
 	case *metadata.PartitionChangeRecord:
 		id := n.topicPlaceholder(r.TopicID)
-		r.TopicID = [16]byte{}
+		r.TopicID = kafkaid.ID{}
 		return fmt.Sprintf("change of %s %+v", id, *r)
 	case *metadata.BrokerRegistrationChangeRecord:
 		epoch := n.epochPlaceholder(r.BrokerEpoch)
@@ -150,7 +151,7 @@ func (n *recordNormalizer) formatRecord(r metadata.Record) string {
 // sorts consecutive config records, because Kafka writes them in the order of a hash map.
 func formatNormalizedLog(t *testing.T, records []coordinator.Record) []string {
 	t.Helper()
-	n := recordNormalizer{map[[16]byte]string{}, map[int64]int{}}
+	n := recordNormalizer{map[kafkaid.ID]string{}, map[int64]int{}}
 	var lines []string
 	configs := 0 // How many of the last lines are settings.
 	for _, rec := range records {

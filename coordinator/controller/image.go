@@ -8,6 +8,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -47,7 +48,7 @@ func (im *Image) IsReplicaDirOnline(p *Partition, broker int32) bool {
 func (im *Image) Topic(name string) (*Topic, bool) { return im.state.topics.Get(name) }
 
 // TopicByID finds a topic by id.
-func (im *Image) TopicByID(id [16]byte) (*Topic, bool) { return im.state.topicByID(id) }
+func (im *Image) TopicByID(id kafkaid.ID) (*Topic, bool) { return im.state.topicByID(id) }
 
 // Topics lists all topics, sorted by name.
 func (im *Image) Topics() iter.Seq[*Topic] { return btreeValues(im.state.topics) }

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -115,13 +116,13 @@ func TestTransactionIsHidden(t *testing.T) {
 		}
 	}
 	topic := func(n byte) *metadata.TopicRecord {
-		return &metadata.TopicRecord{Name: fmt.Sprintf("t%d", n), TopicID: [16]byte{n}}
+		return &metadata.TopicRecord{Name: fmt.Sprintf("t%d", n), TopicID: kafkaid.ID{n}}
 	}
 	replay(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29}, topic(1))
 	if im, ok := r.Image(offset, 1, 1); !ok || im.TopicCount() != 1 {
 		t.Fatal("no first image")
 	}
-	replay(topic(2), &metadata.BeginTransactionRecord{}, topic(3), &metadata.RemoveTopicRecord{TopicID: [16]byte{1}})
+	replay(topic(2), &metadata.BeginTransactionRecord{}, topic(3), &metadata.RemoveTopicRecord{TopicID: kafkaid.ID{1}})
 	if _, ok := r.Image(offset, 1, 1); ok {
 		t.Error("an image in the midst of a transaction")
 	}
@@ -130,7 +131,7 @@ func TestTransactionIsHidden(t *testing.T) {
 	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(topicNames(d.Created), []string{"t2", "t4"}) || d.Deleted != nil {
 		t.Errorf("after the abort: %d topics, %+v", im.TopicCount(), d)
 	}
-	replay(&metadata.BeginTransactionRecord{}, topic(5), &metadata.RemoveTopicRecord{TopicID: [16]byte{1}}, &metadata.EndTransactionRecord{})
+	replay(&metadata.BeginTransactionRecord{}, topic(5), &metadata.RemoveTopicRecord{TopicID: kafkaid.ID{1}}, &metadata.EndTransactionRecord{})
 	im, ok = r.Image(offset, 1, 1)
 	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(topicNames(d.Created), []string{"t5"}) || !cmp.Equal(topicNames(d.Deleted), []string{"t1"}) {
 		t.Errorf("after the end: %d topics, %+v", im.TopicCount(), d)
@@ -163,16 +164,16 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 // TestReplayRefuses checks that Replay returns an error for a record that contradicts the earlier
 // records, or that needs a newer version of the controller.
 func TestReplayRefuses(t *testing.T) {
-	id := [16]byte{1}
+	id := kafkaid.ID{1}
 	change := metadata.NewPartitionChangeRecord(id, 1)
 	for name, recs := range map[string][]metadata.Record{
 		"level from the future":        {&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.NewestLevel) + 1}},
 		"unknown feature":              {&metadata.FeatureLevelRecord{Name: "nosuch.version", FeatureLevel: 1}},
-		"topic twice":                  {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "a", TopicID: [16]byte{2}}},
+		"topic twice":                  {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "a", TopicID: kafkaid.ID{2}}},
 		"topic id twice":               {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "b", TopicID: id}},
 		"partition of no topic":        {&metadata.PartitionRecord{TopicID: id}},
 		"partition 1 before 0":         {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.PartitionRecord{TopicID: id, PartitionID: 1}},
-		"directories of others":        {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.PartitionRecord{TopicID: id, Replicas: []int32{1}, Directories: [][16]byte{{9}, {8}}}},
+		"directories of others":        {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.PartitionRecord{TopicID: id, Replicas: []int32{1}, Directories: []kafkaid.ID{{9}, {8}}}},
 		"change of no topic":           {change},
 		"change of no partition":       {&metadata.TopicRecord{Name: "a", TopicID: id}, change},
 		"removal of no topic":          {&metadata.RemoveTopicRecord{TopicID: id}},

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -201,7 +202,7 @@ func (s *Shard) assignReplicasToDirs(st *handlerContext, req *kmsg.AssignReplica
 	return recs, resp
 }
 
-func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int32, stepsAside bool) (metadata.Record, *kerr.Error) {
+func (s *Shard) assignReplicaToDir(b *Broker, dir, topic kafkaid.ID, partition int32, stepsAside bool) (metadata.Record, *kerr.Error) {
 	t, ok := s.topicByID(topic)
 	if !ok {
 		return nil, kerr.UnknownTopicID
@@ -214,7 +215,7 @@ func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int
 		return nil, kerr.NotLeaderForPartition
 	}
 	c := s.newPartitionChange(t, p, s.minISR(t))
-	c.dirs = map[int32][16]byte{b.ID: dir}
+	c.dirs = map[int32]kafkaid.ID{b.ID: dir}
 	if !b.isDirOnline(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.
 		c.isr = sliceDifference(p.ISR, []int32{b.ID})

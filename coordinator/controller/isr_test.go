@@ -7,6 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // proposeISR sends an AlterPartition request from the given broker, which proposes isr for partition 0
@@ -81,7 +83,7 @@ func TestAlterPartitionChecks(t *testing.T) {
 
 func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 	c := newCluster(t, 1)
-	req := isrRequest(1, c.epochs[1], [16]byte{1}, kmsg.AlterPartitionRequestTopicPartition{})
+	req := isrRequest(1, c.epochs[1], kafkaid.ID{1}, kmsg.AlterPartitionRequestTopicPartition{})
 	if got := mustSend[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0].ErrorCode; got != 100 {
 		t.Errorf("error %d, want 100", got)
 	}

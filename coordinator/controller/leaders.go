@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -339,7 +340,7 @@ func (s *Shard) acceptLossOfAllReplicas(c *partitionChange) {
 	if i := slices.IndexFunc(p.Replicas, s.isBrokerActive); i >= 0 {
 		leader := p.Replicas[i]
 		c.isr, c.unclean = nil, leader // The election must count as unclean.
-		c.dirs = map[int32][16]byte{leader: s.defaultLogDir(leader)}
+		c.dirs = map[int32]kafkaid.ID{leader: s.defaultLogDir(leader)}
 		c.canHostLeader = func(id int32) bool { return id == leader }
 	}
 }

@@ -26,7 +26,7 @@ type storedLosses struct {
 }
 
 func lossesKey(id logreport.PartitionID) string {
-	return fmt.Sprintf("moldau.losses.%x.%d", id.TopicID, id.Partition)
+	return fmt.Sprintf("moldau.losses.%x.%d", id.TopicID[:], id.Partition)
 }
 
 // Losses returns what the partitions have given up, oldest first, or nil if none has. It decodes them at each call, and

@@ -7,10 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-var newDisk = [16]byte{0xd9}
+var newDisk = kafkaid.ID{0xd9}
 
 func (c *cluster) stopBroker(id int32) {
 	c.heartbeat(id, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence, r.WantShutdown = true, true })
@@ -28,7 +29,7 @@ func (c *cluster) replaceDisk(id int32) {
 }
 
 // assignDirectory reports the directory of a broker's replica of t-0.
-func (c *cluster) assignDirectory(id int32, dir [16]byte) {
+func (c *cluster) assignDirectory(id int32, dir kafkaid.ID) {
 	topic, _ := c.image().Topic("t")
 	mustSend[*kmsg.AssignReplicasToDirsResponse](c, &kmsg.AssignReplicasToDirsRequest{
 		BrokerID: id, BrokerEpoch: c.epochs[id], Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{

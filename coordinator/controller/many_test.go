@@ -148,7 +148,7 @@ func TestRegistrationOvertaken(t *testing.T) {
 		}
 	}
 	if b, _ := c.image().Broker(1); b.Incarnation[0] != 3 {
-		t.Errorf("incarnation %x", b.Incarnation)
+		t.Errorf("incarnation %x", b.Incarnation[:])
 	}
 }
 

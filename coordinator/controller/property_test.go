@@ -239,7 +239,7 @@ func (w *propertyTester) checkPartition(s *Shard, t *Topic, p *Partition, id int
 	case s.isELREnabled() && slices.ContainsFunc(p.ELR, func(r int32) bool { return slices.Contains(p.ISR, r) }):
 		w.fail("in ISR and in ELR of %s", where)
 	}
-	key := fmt.Sprintf("%x-%d", t.ID, id)
+	key := fmt.Sprintf("%x-%d", t.ID[:], id)
 	if w.epochs[key] > p.LeaderEpoch {
 		w.fail("the leader epoch falls from %d, in %s", w.epochs[key], where)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -23,7 +24,7 @@ func (s *Shard) reportsLogs(id int32) bool {
 }
 
 type partitionKey struct {
-	topic     [16]byte
+	topic     kafkaid.ID
 	partition int32
 }
 
@@ -285,7 +286,7 @@ func (c *partitionChange) chooseUncleanly() int32 {
 func (c *partitionChange) adoptReportedDir(leader int32) {
 	if _, report := c.replicaLog(leader); report != nil && !c.canHostLeader(leader) {
 		if c.dirs == nil {
-			c.dirs = map[int32][16]byte{}
+			c.dirs = map[int32]kafkaid.ID{}
 		}
 		c.dirs[leader] = report.Dir
 	}

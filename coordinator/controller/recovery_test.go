@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -66,7 +67,7 @@ func logOf(end int64, epochs ...int64) logreport.Log {
 
 func (c *recoveryCluster) report(id int32, log logreport.Log, adjust ...func(*logreport.Report)) {
 	topic, _ := c.image().Topic("t")
-	r := logreport.Report{Log: log, TopicID: topic.ID, LeaderEpoch: topic.Partitions[0].LeaderEpoch, Dir: [16]byte{0xd1, byte(id)}}
+	r := logreport.Report{Log: log, TopicID: topic.ID, LeaderEpoch: topic.Partitions[0].LeaderEpoch, Dir: kafkaid.ID{0xd1, byte(id)}}
 	for _, f := range adjust {
 		f(&r)
 	}
@@ -231,7 +232,7 @@ func TestRecoveryWithoutTheLastLeader(t *testing.T) {
 		}},
 		"the replica has reported a loss meanwhile": {minISR: "2", want: -1, meanwhile: func(c *recoveryCluster) {
 			c.assignDirectory(2, LostDirID())
-			c.assignDirectory(2, [16]byte{0xd1, 2})
+			c.assignDirectory(2, kafkaid.ID{0xd1, 2})
 		}},
 		"the replica has restarted twice": {minISR: "2", meanwhile: func(c *recoveryCluster) { c.restart(2) }, want: -1},
 	} {
@@ -386,9 +387,9 @@ func TestCorruptReplicaStaysEligible(t *testing.T) {
 		})
 	}
 	c.stop(1)
-	c.assignDirectory(2, [16]byte{0xd1, 2})
+	c.assignDirectory(2, kafkaid.ID{0xd1, 2})
 	c.expectLeader(-1, "after the claim of the replica that left while records could still be committed")
-	c.assignDirectory(3, [16]byte{0xd1, 3})
+	c.assignDirectory(3, kafkaid.ID{0xd1, 3})
 	if c.expectLeader(3, "after the claim of the other"); c.partition("t", 0).Recovering {
 		t.Error("the election counts as unclean")
 	}

@@ -7,23 +7,24 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // Log directory ids with a special meaning. Kafka reserves the ids 0 to 99 for this purpose.
 var (
-	dirMigrating  = [16]byte{}      // The record is older than KIP-858, which added directories.
-	dirUnassigned = [16]byte{15: 1} // The broker has not chosen a directory yet.
-	dirLost       = [16]byte{15: 2} // The directory failed.
+	dirMigrating  = kafkaid.ID{}      // The record is older than KIP-858, which added directories.
+	dirUnassigned = kafkaid.ID{15: 1} // The broker has not chosen a directory yet.
+	dirLost       = kafkaid.ID{15: 2} // The directory failed.
 )
 
 // LostDirID returns the directory id with which a broker reports that a replica has lost its records.
-func LostDirID() [16]byte { return dirLost }
+func LostDirID() kafkaid.ID { return dirLost }
 
 // IsUnassignedDirID reports whether id stands for a replica whose broker has not named a directory yet.
-func IsUnassignedDirID(id [16]byte) bool { return id == dirMigrating || id == dirUnassigned }
+func IsUnassignedDirID(id kafkaid.ID) bool { return id == dirMigrating || id == dirUnassigned }
 
-func isReservedDirID(id [16]byte) bool {
+func isReservedDirID(id kafkaid.ID) bool {
 	return [15]byte(id[:15]) == [15]byte{} && id[15] < 100
 }
 
@@ -169,10 +170,10 @@ func quotaKey(r *metadata.ClientQuotaRecord) string {
 
 func (mr *metadataReplayer) applyTopicRecord(r *metadata.TopicRecord) error {
 	if old, ok := mr.topics.Get(r.Name); ok {
-		return fmt.Errorf("topic %s exists, with id %x", r.Name, old.ID)
+		return fmt.Errorf("topic %s exists, with id %x", r.Name, old.ID[:])
 	}
 	if old, ok := mr.topicByID(r.TopicID); ok {
-		return fmt.Errorf("topic id %x exists, of %s", r.TopicID, old.Name)
+		return fmt.Errorf("topic id %x exists, of %s", r.TopicID[:], old.Name)
 	}
 	mr.setTopic(&Topic{ID: r.TopicID, Name: r.Name, owner: mr.generation})
 	if key, ok := topicNameCollisionKey(r.Name); ok {
@@ -185,7 +186,7 @@ func (mr *metadataReplayer) applyTopicRecord(r *metadata.TopicRecord) error {
 func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) error {
 	t, ok := mr.topicByID(r.TopicID)
 	if !ok {
-		return fmt.Errorf("no topic has the id %x", r.TopicID)
+		return fmt.Errorf("no topic has the id %x", r.TopicID[:])
 	}
 	if r.PartitionID < 0 || int(r.PartitionID) > len(t.Partitions) {
 		return fmt.Errorf("partition %d of %s, which has %d", r.PartitionID, t.Name, len(t.Partitions))
@@ -209,9 +210,9 @@ func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) er
 
 // replicaDirsOrDefault returns one log directory id for each replica. Records from before KIP-858
 // list no directories, so each of their replicas gets the zero id (dirMigrating).
-func replicaDirsOrDefault(dirs [][16]byte, replicas int) ([][16]byte, error) {
-	if !slices.ContainsFunc(dirs, func(d [16]byte) bool { return d != dirMigrating }) {
-		return make([][16]byte, replicas), nil
+func replicaDirsOrDefault(dirs []kafkaid.ID, replicas int) ([]kafkaid.ID, error) {
+	if !slices.ContainsFunc(dirs, func(d kafkaid.ID) bool { return d != dirMigrating }) {
+		return make([]kafkaid.ID, replicas), nil
 	}
 	if len(dirs) != replicas {
 		return nil, fmt.Errorf("%d directories for %d replicas", len(dirs), replicas)
@@ -231,7 +232,7 @@ func nilIfEmpty[T any](v []T) []T {
 func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChangeRecord) error {
 	t, ok := mr.topicByID(r.TopicID)
 	if !ok {
-		return fmt.Errorf("no topic has the id %x", r.TopicID)
+		return fmt.Errorf("no topic has the id %x", r.TopicID[:])
 	}
 	p, ok := t.partition(r.PartitionID)
 	if !ok {
@@ -290,7 +291,7 @@ func replaceIfNotNil[T any](v *[]T, with []T) {
 func (mr *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord) error {
 	t, ok := mr.topicIDs.Delete(string(r.TopicID[:]))
 	if !ok {
-		return fmt.Errorf("no topic has the id %x", r.TopicID)
+		return fmt.Errorf("no topic has the id %x", r.TopicID[:])
 	}
 	mr.topics.Delete(t.Name)
 	for _, p := range t.Partitions {

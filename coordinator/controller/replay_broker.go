@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -89,7 +90,7 @@ func (b *Broker) HasDirOf(p *Partition) bool {
 }
 
 // isDirOnline reports whether the broker's log directory dir is considered online.
-func (b *Broker) isDirOnline(dir [16]byte) bool {
+func (b *Broker) isDirOnline(dir kafkaid.ID) bool {
 	switch dir {
 	case dirUnassigned, dirMigrating:
 		return true
@@ -105,13 +106,13 @@ func (b *Broker) acceptsNewReplicas() bool {
 	if len(b.Cordoned) == 0 {
 		return true
 	}
-	return slices.ContainsFunc(b.Dirs, func(d [16]byte) bool { return !slices.Contains(b.Cordoned, d) })
+	return slices.ContainsFunc(b.Dirs, func(d kafkaid.ID) bool { return !slices.Contains(b.Cordoned, d) })
 }
 
 // defaultLogDir returns the log directory to record for a new replica on a broker. If the broker
 // has several directories, the replica is left unassigned, because the broker chooses the
 // directory itself.
-func (s *clusterState) defaultLogDir(broker int32) [16]byte {
+func (s *clusterState) defaultLogDir(broker int32) kafkaid.ID {
 	b, ok := s.brokers.Get(broker)
 	switch {
 	case !s.level.SupportsReplicaLogDirs():

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -19,9 +20,9 @@ func TestImageFromSnapshotListsDeletedTopics(t *testing.T) {
 		im, _ := b.Image(offset, 1, 1)
 		return im.DeltaFromPreviousImage()
 	}
-	kept, old := &metadata.TopicRecord{Name: "kept", TopicID: [16]byte{1}}, &metadata.TopicRecord{Name: "again", TopicID: [16]byte{2}}
+	kept, old := &metadata.TopicRecord{Name: "kept", TopicID: kafkaid.ID{1}}, &metadata.TopicRecord{Name: "again", TopicID: kafkaid.ID{2}}
 	fromSnapshot(10, kept, old)
-	d := fromSnapshot(20, kept, &metadata.TopicRecord{Name: "again", TopicID: [16]byte{3}})
+	d := fromSnapshot(20, kept, &metadata.TopicRecord{Name: "again", TopicID: kafkaid.ID{3}})
 	if !d.Full || len(d.Deleted) != 1 || d.Deleted[0].ID != old.TopicID {
 		t.Errorf("got %+v, want a full delta that deletes the first topic \"again\"", d)
 	}

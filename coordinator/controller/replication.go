@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -55,7 +56,7 @@ const (
 	creationKey    = "moldau.created.ms"
 )
 
-func creationResource(topic [16]byte) ConfigResource {
+func creationResource(topic kafkaid.ID) ConfigResource {
 	return ConfigResource{KindBroker, creationPrefix + hex.EncodeToString(topic[:])}
 }
 
@@ -64,7 +65,7 @@ func (r ConfigResource) HasCreationTime() bool {
 	return r.Kind == KindBroker && strings.HasPrefix(r.Name, creationPrefix)
 }
 
-func creationRecord(topic [16]byte, created time.Time) *metadata.ConfigRecord {
+func creationRecord(topic kafkaid.ID, created time.Time) *metadata.ConfigRecord {
 	return &metadata.ConfigRecord{
 		ResourceType: int8(KindBroker), ResourceName: creationResource(topic).Name, Name: creationKey, Value: new(strconv.FormatInt(created.UnixMilli(), 10)),
 	}
@@ -208,7 +209,7 @@ type youngTopicsTimerKey struct{}
 
 // noteYoungTopic returns the record that lets a new topic follow the brokers, if the cluster may still be starting. Dedicated
 // controllers, and brokers that meet in ZooKeeper, cannot know how many brokers will come.
-func (s *Shard) noteYoungTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic, id [16]byte) []metadata.Record {
+func (s *Shard) noteYoungTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic, id kafkaid.ID) []metadata.Record {
 	if !s.takesDefaultReplicas(t) || s.brokers.Len() >= config.SafeReplicas {
 		return nil
 	}

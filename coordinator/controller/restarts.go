@@ -23,7 +23,7 @@ const (
 )
 
 func restartsResource(id logreport.PartitionID) ConfigResource {
-	return ConfigResource{KindBroker, fmt.Sprintf("%s%x.%d", restartsPrefix, id.TopicID, id.Partition/restartsPerResource)}
+	return ConfigResource{KindBroker, fmt.Sprintf("%s%x.%d", restartsPrefix, id.TopicID[:], id.Partition/restartsPerResource)}
 }
 
 // HasRestarts reports whether the settings of a resource are restarts of mirrors; see Image.Restart.

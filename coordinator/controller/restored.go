@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -47,13 +48,13 @@ func (r Restored) Records() []metadata.Record {
 }
 
 // RestoredIncarnation returns the incarnation id that a restore gives to all brokers. Each has it until it registers.
-func RestoredIncarnation() [16]byte { return [16]byte([]byte("moldau.restored.")) }
+func RestoredIncarnation() kafkaid.ID { return kafkaid.ID([]byte("moldau.restored.")) }
 
 // checkWasRestored refuses the first registration after a restore if the broker has other disks, and is the only replica of a
 // partition. That partition would go on empty, although the backup has its records.
 func (s *Shard) checkWasRestored(b *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
 	if b == nil || b.Incarnation != RestoredIncarnation() || len(b.Dirs) == 0 || req.PreviousBrokerEpoch == b.Epoch ||
-		slices.ContainsFunc(req.LogDirs, func(dir [16]byte) bool { return slices.Contains(b.Dirs, dir) }) {
+		slices.ContainsFunc(kafkaid.FromWire(req.LogDirs), func(dir kafkaid.ID) bool { return slices.Contains(b.Dirs, dir) }) {
 		return nil
 	}
 	for t := range btreeValues(s.topics) {

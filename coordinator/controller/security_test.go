@@ -6,13 +6,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // TestSecurityRecords checks that replaying ACL, SCRAM, delegation token and quota records gives the
 // right image, and that a snapshot preserves them.
 func TestSecurityRecords(t *testing.T) {
-	acl := &metadata.AccessControlEntryRecord{ID: [16]byte{1}, Principal: "User:a"}
+	acl := &metadata.AccessControlEntryRecord{ID: kafkaid.ID{1}, Principal: "User:a"}
 	scram := &metadata.UserScramCredentialRecord{Name: "a", Mechanism: 1, Iterations: 4096}
 	token := &metadata.DelegationTokenRecord{TokenID: "t", Owner: "User:a"}
 	quota := func(value float64, parts ...metadata.QuotaEntity) *metadata.ClientQuotaRecord {
@@ -21,7 +22,7 @@ func TestSecurityRecords(t *testing.T) {
 	user, client := metadata.QuotaEntity{Type: "user", Name: new("a")}, metadata.QuotaEntity{Type: "client-id"}
 	recs := []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29},
-		acl, &metadata.AccessControlEntryRecord{ID: [16]byte{2}}, &metadata.RemoveAccessControlEntryRecord{ID: [16]byte{2}},
+		acl, &metadata.AccessControlEntryRecord{ID: kafkaid.ID{2}}, &metadata.RemoveAccessControlEntryRecord{ID: kafkaid.ID{2}},
 		scram, &metadata.UserScramCredentialRecord{Name: "a", Mechanism: 2}, &metadata.RemoveUserScramCredentialRecord{Name: "a", Mechanism: 2},
 		token, &metadata.DelegationTokenRecord{TokenID: "u"}, &metadata.RemoveDelegationTokenRecord{TokenID: "u"},
 		quota(1, user, client), quota(2, client, user), // Both name the same entity, because the order of its parts does not matter.
@@ -64,7 +65,7 @@ func TestSecurityRecords(t *testing.T) {
 	if diff := cmp.Diff(dumpState(&im.state), dumpState(&again.journal.clusterState)); diff != "" {
 		t.Errorf("a snapshot loses something\n%s", diff)
 	}
-	next := replayAll(r, []metadata.Record{&metadata.RemoveAccessControlEntryRecord{ID: [16]byte{1}}})
+	next := replayAll(r, []metadata.Record{&metadata.RemoveAccessControlEntryRecord{ID: kafkaid.ID{1}}})
 	if d := next.DeltaFromPreviousImage(); !d.Security || d.Quotas || d.Features {
 		t.Errorf("delta %+v", d)
 	}

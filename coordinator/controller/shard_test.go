@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -74,7 +75,7 @@ func registrationRequest(id int32, run byte) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
 	req.BrokerID, req.ClusterID = id, testCluster
-	req.IncarnationID = [16]byte{run, byte(id)}
+	req.IncarnationID = kafkaid.ID{run, byte(id)}
 	req.LogDirs = [][16]byte{{0xd1, byte(id)}}
 	req.PreviousBrokerEpoch = -1
 	req.Listeners = append(req.Listeners, kmsg.BrokerRegistrationRequestListener{Name: "PLAINTEXT", Host: fmt.Sprintf("b%d.example", id), Port: 9092})
@@ -158,7 +159,7 @@ func reassignRequest(topic string, partition int32, replicas []int32) *kmsg.Alte
 	return req
 }
 
-func isrRequest(broker int32, epoch int64, topic [16]byte, p ...kmsg.AlterPartitionRequestTopicPartition) *kmsg.AlterPartitionRequest {
+func isrRequest(broker int32, epoch int64, topic kafkaid.ID, p ...kmsg.AlterPartitionRequestTopicPartition) *kmsg.AlterPartitionRequest {
 	return &kmsg.AlterPartitionRequest{Version: 3, BrokerID: broker, BrokerEpoch: epoch, Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: topic, Partitions: p}}}
 }
 

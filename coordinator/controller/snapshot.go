@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -112,12 +113,12 @@ func (s *clusterState) yieldTopicRecords(yield func(metadata.Record) bool) bool 
 }
 
 // PartitionRecord returns the record that rebuilds a partition of the given topic.
-func (im *Image) PartitionRecord(topic [16]byte, p *Partition) *metadata.PartitionRecord {
+func (im *Image) PartitionRecord(topic kafkaid.ID, p *Partition) *metadata.PartitionRecord {
 	return im.state.partitionRecord(topic, p)
 }
 
 // partitionRecord returns the whole state of a partition as a record.
-func (s *clusterState) partitionRecord(topic [16]byte, p *Partition) *metadata.PartitionRecord {
+func (s *clusterState) partitionRecord(topic kafkaid.ID, p *Partition) *metadata.PartitionRecord {
 	r := &metadata.PartitionRecord{
 		PartitionID: p.ID, TopicID: topic,
 		Replicas: p.Replicas, ISR: p.ISR, RemovingReplicas: p.Removing, AddingReplicas: p.Adding,

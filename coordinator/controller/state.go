@@ -6,13 +6,14 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // Topic holds the metadata of one topic. It must not be modified once it is part of a metadata
 // snapshot (Image).
 type Topic struct {
-	ID         [16]byte
+	ID         kafkaid.ID
 	Name       string
 	Partitions []*Partition // By partition id.
 
@@ -26,12 +27,12 @@ type Partition struct {
 	ID             int32
 	Replicas       []int32 // Broker ids, the preferred leader first.
 	ISR            []int32
-	Adding         []int32    // Replicas that a reassignment adds.
-	Removing       []int32    // Replicas that a reassignment removes.
-	Directories    [][16]byte // The directory of each replica.
-	ELR            []int32    // Eligible leader replicas.
-	LastKnownELR   []int32    // The last leader, while the partition has none.
-	Leader         int32      // The leader's broker id, or -1 if there is no leader.
+	Adding         []int32      // Replicas that a reassignment adds.
+	Removing       []int32      // Replicas that a reassignment removes.
+	Directories    []kafkaid.ID // The directory of each replica.
+	ELR            []int32      // Eligible leader replicas.
+	LastKnownELR   []int32      // The last leader, while the partition has none.
+	Leader         int32        // The leader's broker id, or -1 if there is no leader.
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	Recovering     bool // An unclean election chose the leader, which has not recovered yet.
@@ -73,14 +74,14 @@ type Endpoint struct {
 type Broker struct {
 	ID           int32
 	Epoch        int64 // The metadata log offset at which the broker registered.
-	Incarnation  [16]byte
+	Incarnation  kafkaid.ID
 	Endpoints    []Endpoint
 	Rack         *string
 	Fenced       bool
 	ShuttingDown bool
 	Features     map[string]FeatureLevelRange
-	Dirs         [][16]byte // Online log directories.
-	Cordoned     [][16]byte // Directories that take no new replicas; nil until the broker reports them.
+	Dirs         []kafkaid.ID // Online log directories.
+	Cordoned     []kafkaid.ID // Directories that take no new replicas; nil until the broker reports them.
 
 	// registered is the offset of the broker's registration record in the metadata log. This offset
 	// may be greater than the broker epoch. The broker stays fenced until it has applied the record.
@@ -94,7 +95,7 @@ type Broker struct {
 // Registration identifies one registration of a broker.
 type Registration struct {
 	Epoch       int64
-	Incarnation [16]byte
+	Incarnation kafkaid.ID
 }
 
 // LastActive returns the broker's newest registration that was ever unfenced. It is zero if there is
@@ -107,7 +108,7 @@ func (b *Broker) IsActive() bool { return !b.Fenced && !b.ShuttingDown }
 // Controller is a registered controller. It is immutable.
 type Controller struct {
 	ID          int32
-	Incarnation [16]byte
+	Incarnation kafkaid.ID
 	Endpoints   []Endpoint
 	Features    map[string]FeatureLevelRange
 }
@@ -184,7 +185,7 @@ func (s *clusterState) readOnlyCopy() clusterState {
 	return c
 }
 
-func (s *clusterState) topicByID(id [16]byte) (*Topic, bool) { return s.topicIDs.Get(string(id[:])) }
+func (s *clusterState) topicByID(id kafkaid.ID) (*Topic, bool) { return s.topicIDs.Get(string(id[:])) }
 
 // setTopic stores a topic by name and by id.
 func (s *clusterState) setTopic(t *Topic) {
@@ -279,10 +280,10 @@ func (p *Partition) preferredLeader() int32 {
 }
 
 // replicaLogDir returns the log directory of a broker's replica.
-func (p *Partition) replicaLogDir(broker int32) ([16]byte, bool) {
+func (p *Partition) replicaLogDir(broker int32) (kafkaid.ID, bool) {
 	i := slices.Index(p.Replicas, broker)
 	if i < 0 || i >= len(p.Directories) {
-		return [16]byte{}, false
+		return kafkaid.ID{}, false
 	}
 	return p.Directories[i], true
 }

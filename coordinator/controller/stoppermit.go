@@ -89,10 +89,10 @@ func (s *Shard) changePermit(st *handlerContext, req stoppermit.Request) ([]meta
 // processOf returns the incarnation id with which a node has registered, or "".
 func (s *Shard) processOf(id int32) string {
 	if b, ok := s.brokers.Get(id); ok {
-		return fmt.Sprintf("%x", b.Incarnation)
+		return fmt.Sprintf("%x", b.Incarnation[:])
 	}
 	if c, ok := s.controllers.Get(id); ok {
-		return fmt.Sprintf("%x", c.Incarnation)
+		return fmt.Sprintf("%x", c.Incarnation[:])
 	}
 	return ""
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func (c *cluster) reserve(d time.Duration, nodes ...int32) (stoppermit.Permit, int16) {
@@ -32,7 +33,7 @@ func (c *cluster) catchUp() {
 
 func (c *cluster) registerController(id int32, run byte) {
 	mustSend[*kmsg.ControllerRegistrationResponse](c, &kmsg.ControllerRegistrationRequest{
-		ControllerID: id, IncarnationID: [16]byte{run}, Listeners: []kmsg.ControllerRegistrationRequestListener{{Name: "CONTROLLER", Host: "c.example", Port: 9093}},
+		ControllerID: id, IncarnationID: kafkaid.ID{run}, Listeners: []kmsg.ControllerRegistrationRequestListener{{Name: "CONTROLLER", Host: "c.example", Port: 9093}},
 	})
 }
 

@@ -3,7 +3,6 @@ package controller
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/base64"
 	"slices"
 	"strings"
 	"time"
@@ -58,7 +57,7 @@ func (s *Shard) createDelegationToken(st *handlerContext, req *kmsg.CreateDelega
 	resp := NewCreateDelegationTokenResponse(req, st.principal, s.checkDelegationTokensEnabled())
 	now, id := st.Now.UnixMilli(), newUUID(st.Rand)
 	t := &metadata.DelegationTokenRecord{
-		TokenID: base64.RawURLEncoding.EncodeToString(id[:]), Owner: DelegationTokenOwner(req, st.principal), Requester: st.principal,
+		TokenID: id.String(), Owner: DelegationTokenOwner(req, st.principal), Requester: st.principal,
 		IssueTimestamp: now, MaxTimestamp: now + clampTokenPeriodMs(req.MaxLifetimeMillis, s.cfg.Tokens.MaxLifetime),
 	}
 	t.ExpirationTimestamp = min(t.MaxTimestamp, now+s.cfg.Tokens.RenewPeriod.Milliseconds())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // consumerGroupTransientState is the part of a consumer group's state that is not persisted in the log.
@@ -218,7 +219,7 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 
 // assignorInput converts the group to the input type of the assignors.
 func (ch *consumerGroupUpdate) assignorInput() assign.Group {
-	g := assign.Group{Counts: make(map[assign.TopicID]int32)}
+	g := assign.Group{Counts: make(map[kafkaid.ID]int32)}
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
 		am := assign.Member{ID: id, Instance: m.instance, Assigned: ch.now.target[id]}
@@ -237,11 +238,11 @@ func (ch *consumerGroupUpdate) assignorInput() assign.Group {
 // partitions, and returns the updated member. owned holds the partitions that the member reports as
 // owned.
 func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.PartitionSet) (*consumerMember, *APIError) {
-	reads := make(map[assign.TopicID]bool)
+	reads := make(map[kafkaid.ID]bool)
 	c := assignmentReconciler{
 		epoch: ch.now.assignmentEpoch, target: ch.now.target[m.id], owned: owned, newSubscription: ch.newSubscription,
-		reads: func(topic assign.TopicID) bool { return reads[topic] },
-		owner: func(topic assign.TopicID, n int32) string { return ch.now.owners[topic][n] },
+		reads: func(topic kafkaid.ID) bool { return reads[topic] },
+		owner: func(topic kafkaid.ID, n int32) string { return ch.now.owners[topic][n] },
 	}
 	if !c.newSubscription && m.hasReachedTargetAssignment(c.epoch) {
 		return m, nil

@@ -3,7 +3,7 @@ package group
 import (
 	"iter"
 
-	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // ClusterMetadata is an immutable snapshot of the cluster metadata that the group coordinator needs.
@@ -14,7 +14,7 @@ type ClusterMetadata interface {
 	// Topic finds a topic by its name.
 	Topic(name string) (Topic, bool)
 	// TopicByID finds a topic by its id.
-	TopicByID(id assign.TopicID) (Topic, bool)
+	TopicByID(id kafkaid.ID) (Topic, bool)
 	// TopicNames lists all topics in any order.
 	TopicNames() iter.Seq[string]
 	// GroupConfig returns the dynamic configs that apply to a group, by config name. They include the
@@ -25,7 +25,7 @@ type ClusterMetadata interface {
 
 // Topic is one topic of a ClusterMetadata.
 type Topic struct {
-	ID         assign.TopicID
+	ID         kafkaid.ID
 	Name       string
 	Partitions int32
 	// Racks lists the racks of a partition's replicas.
@@ -36,11 +36,11 @@ type Topic struct {
 // metadata.
 type emptyClusterMetadata struct{}
 
-func (emptyClusterMetadata) Version() int64                         { return -1 }
-func (emptyClusterMetadata) Topic(string) (Topic, bool)             { return Topic{}, false }
-func (emptyClusterMetadata) TopicByID(assign.TopicID) (Topic, bool) { return Topic{}, false }
-func (emptyClusterMetadata) TopicNames() iter.Seq[string]           { return func(func(string) bool) {} }
-func (emptyClusterMetadata) GroupConfig(string) map[string]string   { return nil }
+func (emptyClusterMetadata) Version() int64                       { return -1 }
+func (emptyClusterMetadata) Topic(string) (Topic, bool)           { return Topic{}, false }
+func (emptyClusterMetadata) TopicByID(kafkaid.ID) (Topic, bool)   { return Topic{}, false }
+func (emptyClusterMetadata) TopicNames() iter.Seq[string]         { return func(func(string) bool) {} }
+func (emptyClusterMetadata) GroupConfig(string) map[string]string { return nil }
 
 // updateClusterMetadata replaces the shard's cluster metadata with c if c is newer.
 func (s *Shard) updateClusterMetadata(c ClusterMetadata) {

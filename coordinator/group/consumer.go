@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // consumerGroup is the state of a group that uses the consumer protocol (KIP-848). The
@@ -40,11 +41,11 @@ type consumerGroup struct {
 	oldMetadata bool
 
 	// Lookup tables that are derived from the members.
-	statics     map[string]string                   // Member ids by instance id.
-	owners      map[assign.TopicID]map[int32]string // The id of the member that owns or is revoking each partition.
-	patterns    map[string]int                      // The number of members that subscribe to each regex.
-	votes       map[string]int                      // The number of members that prefer each assignor.
-	memberBytes int                                 // The memory of the members.
+	statics     map[string]string               // Member ids by instance id.
+	owners      map[kafkaid.ID]map[int32]string // The id of the member that owns or is revoking each partition.
+	patterns    map[string]int                  // The number of members that subscribe to each regex.
+	votes       map[string]int                  // The number of members that prefer each assignor.
+	memberBytes int                             // The memory of the members.
 }
 
 // resolvedRegex holds the topics that match a regular expression.
@@ -90,7 +91,7 @@ type consumerMember struct {
 
 // topicPartition identifies a partition.
 type topicPartition struct {
-	topic  assign.TopicID
+	topic  kafkaid.ID
 	number int32
 }
 
@@ -120,7 +121,7 @@ func newConsumerGroup() *consumerGroup {
 		target:  make(map[string]assign.PartitionSet),
 		regexes: make(map[string]resolvedRegex),
 		statics: make(map[string]string),
-		owners:  make(map[assign.TopicID]map[int32]string),
+		owners:  make(map[kafkaid.ID]map[int32]string),
 
 		patterns: make(map[string]int),
 		votes:    make(map[string]int),
@@ -277,7 +278,7 @@ func (c *consumerGroup) mutableCopy() *consumerGroup {
 	d := *c
 	d.members, d.target, d.regexes = maps.Clone(c.members), maps.Clone(c.target), maps.Clone(c.regexes)
 	d.statics, d.patterns, d.votes = maps.Clone(c.statics), maps.Clone(c.patterns), maps.Clone(c.votes)
-	d.owners = make(map[assign.TopicID]map[int32]string, len(c.owners))
+	d.owners = make(map[kafkaid.ID]map[int32]string, len(c.owners))
 	for topic, parts := range c.owners {
 		d.owners[topic] = maps.Clone(parts)
 	}

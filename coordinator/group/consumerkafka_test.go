@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // encodeConsumerRecord encodes a record of the type typ from the current state of the consumer group. The parameter
@@ -119,7 +119,7 @@ func TestTopicsHash(t *testing.T) {
 	} {
 		raw := formattest.Unhex(t, topic.id)
 		name := fmt.Sprintf("k848h1796056949-%d", topic.count)
-		im.topics[name] = Topic{ID: assign.TopicID(raw), Name: name, Partitions: topic.count}
+		im.topics[name] = Topic{ID: kafkaid.ID(raw), Name: name, Partitions: topic.count}
 	}
 	for names, want := range map[string]string{
 		"-1": "9f5a34439c665792", "-30": "3ec91649797970f3", "-60": "c1d78ee291afa8d5", "-400": "a9cff8e91e0f4726",

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Record types of consumer groups. A key holds the type, the group id and, for most
@@ -88,7 +89,7 @@ func (m *consumerMember) assignmentFields(c *wire.Codec) {
 		}
 	}
 	// A topic may have a tag with the member epoch in which each of its partitions was assigned.
-	tags := func(topic assign.TopicID, partitions []int32) {
+	tags := func(topic kafkaid.ID, partitions []int32) {
 		c.Tags(wire.Tag(tagEpochs, m.assignmentEpochs != nil, func() {
 			epochs := make([]int32, len(partitions))
 			for i, n := range partitions {

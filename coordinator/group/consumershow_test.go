@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // fakeCluster implements ClusterMetadata for tests. Most tests use the topic's name, padded with zeros, as
@@ -24,12 +25,12 @@ type fakeCluster struct {
 	configs map[string]string // The group config, which is the same for all groups.
 }
 
-func topicID(name string) (id assign.TopicID) {
+func topicID(name string) (id kafkaid.ID) {
 	copy(id[:], name)
 	return id
 }
 
-func topicName(id assign.TopicID) string { return strings.TrimRight(string(id[:]), "\x00") }
+func topicName(id kafkaid.ID) string { return strings.TrimRight(string(id[:]), "\x00") }
 
 func (im fakeCluster) Version() int64 { return im.version }
 
@@ -38,7 +39,7 @@ func (im fakeCluster) Topic(name string) (Topic, bool) {
 	return t, ok
 }
 
-func (im fakeCluster) TopicByID(id assign.TopicID) (Topic, bool) {
+func (im fakeCluster) TopicByID(id kafkaid.ID) (Topic, bool) {
 	for _, t := range im.topics {
 		if t.ID == id {
 			return t, true
@@ -281,7 +282,7 @@ func (g *group) checkConsumerGroup() error {
 	if c == nil {
 		return nil
 	}
-	owners := make(map[assign.TopicID]map[int32]string)
+	owners := make(map[kafkaid.ID]map[int32]string)
 	for id, m := range c.members {
 		if m.id != id {
 			return fmt.Errorf("member %q is kept as %q", m.id, id)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // cleanupBytes limits the total key size of the tombstones in one cleanup batch. The limit
@@ -139,8 +140,8 @@ func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done
 }
 
 // hasOffsetOfOtherTopic also looks at the offsets of open transactions, because a tombstone would remove them, too.
-func (s *Shard) hasOffsetOfOtherTopic(g *group, k offsetKey, id [16]byte) bool {
-	isOther := func(c committedOffset) bool { return c.topicID != [16]byte{} && c.topicID != id }
+func (s *Shard) hasOffsetOfOtherTopic(g *group, k offsetKey, id kafkaid.ID) bool {
+	isOther := func(c committedOffset) bool { return c.topicID != (kafkaid.ID{}) && c.topicID != id }
 	for producerID := range g.open[k.topic][k.partition] {
 		if isOther(s.pending[producerID][k]) {
 			return true

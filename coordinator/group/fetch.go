@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // fetchBatchVersion is the first OffsetFetch version in which a request can list several groups.
@@ -127,7 +128,7 @@ func (g *group) fetchPartitionOffset(rt kmsg.OffsetFetchRequestGroupTopic, parti
 }
 
 // isOfOtherTopic is false if one of the two ids is unknown.
-func (c committedOffset) isOfOtherTopic(id [16]byte) bool {
-	var none [16]byte
+func (c committedOffset) isOfOtherTopic(id kafkaid.ID) bool {
+	var none kafkaid.ID
 	return c.topicID != none && id != none && c.topicID != id
 }

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestFormatPage checks the golden records of docs/internals/format/coordinator-records.md. A shard must decode
@@ -46,7 +46,7 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func formatID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+func formatID(id kafkaid.ID) string { return id.String() }
 
 func formatPartitions(p assign.PartitionSet) (out []string) {
 	for _, id := range p.Topics() {

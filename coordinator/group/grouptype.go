@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // ProtocolPlugin lets another package implement an additional group type, such as share groups. Each
@@ -70,7 +71,7 @@ type OffsetCommittingGroup interface {
 // that data when a topic is deleted.
 type TopicDeletionHandler interface {
 	// RecordsForDeletedTopics returns the records that remove deleted topics from the group.
-	RecordsForDeletedTopics(ids [][16]byte) []coordinator.Record
+	RecordsForDeletedTopics(ids []kafkaid.ID) []coordinator.Record
 }
 
 // OffsetCommitInfo describes an OffsetCommit or TxnOffsetCommit request.

@@ -12,21 +12,21 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group"
-	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // oneTopic is a cluster with the topic "orders".
 type oneTopic struct{ group.ClusterMetadata }
 
-func (oneTopic) Version() int64                                 { return 1 }
-func (oneTopic) GroupConfig(string) map[string]string           { return nil }
-func (c oneTopic) TopicByID(assign.TopicID) (group.Topic, bool) { return c.Topic("orders") }
+func (oneTopic) Version() int64                             { return 1 }
+func (oneTopic) GroupConfig(string) map[string]string       { return nil }
+func (c oneTopic) TopicByID(kafkaid.ID) (group.Topic, bool) { return c.Topic("orders") }
 func (oneTopic) Topic(string) (group.Topic, bool) {
-	return group.Topic{ID: assign.TopicID{1}, Name: "orders", Partitions: 3, Racks: func(int32) []string { return nil }}, true
+	return group.Topic{ID: kafkaid.ID{1}, Name: "orders", Partitions: 3, Racks: func(int32) []string { return nil }}, true
 }
 
 // bareShard runs a shard with all kinds of group, without a log or a queue of timers that would take memory too.

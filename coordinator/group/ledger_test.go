@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // offsetModel is an independent model of the committed offsets. It is built from the records that go into
@@ -21,7 +22,7 @@ type offsetModel struct {
 type modelOffset struct {
 	offset, at         int64 // at is the log offset of the record.
 	commitMs, expireMs int64
-	topicID            [16]byte
+	topicID            kafkaid.ID
 }
 
 func newOffsetModel() *offsetModel {
@@ -135,7 +136,7 @@ func (l *offsetModel) checkFetchResponse(group string, stable, all bool, cluster
 	of := 0
 	for k, s := range l.committed {
 		now, exists := cluster.Topic(k.topic)
-		if isOfEarlierTopic := exists && s.topicID != [16]byte{} && s.topicID != now.ID; k.group == group && !isOfEarlierTopic {
+		if isOfEarlierTopic := exists && s.topicID != (kafkaid.ID{}) && s.topicID != now.ID; k.group == group && !isOfEarlierTopic {
 			of++
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // testShard is a ShardSimulator that accepts the commands of the test scripts.
@@ -233,7 +234,7 @@ func TestRefusedCleaning(t *testing.T) {
 
 // TestCommitVersions checks that each version of OffsetCommit stores the same fields as in Kafka 4.4.
 func TestCommitVersions(t *testing.T) {
-	id := [16]byte{7}
+	id := kafkaid.ID{7}
 	for version := int16(2); version <= 10; version++ {
 		s := New(DefaultConfig())
 		req := kmsg.NewPtrOffsetCommitRequest()
@@ -269,8 +270,8 @@ func TestCommitVersions(t *testing.T) {
 func TestDeletedTopicsByID(t *testing.T) {
 	s := New(DefaultConfig())
 	m := coordinator.CallContext{Now: coordtest.Start}
-	old, again := [16]byte{1}, [16]byte{2}
-	for p, id := range [][16]byte{old, again, {}} {
+	old, again := kafkaid.ID{1}, kafkaid.ID{2}
+	for p, id := range []kafkaid.ID{old, again, {}} {
 		r := offsetRecord(offsetKey{"g", "t", int32(p)}, committedOffset{expireMs: -1, topicID: id})
 		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(p), ProducerID: -1}, r); err != nil {
 			t.Fatal(err)
@@ -278,7 +279,7 @@ func TestDeletedTopicsByID(t *testing.T) {
 	}
 	inTransaction := offsetRecord(offsetKey{"g", "t", 3}, committedOffset{expireMs: -1, topicID: again})
 	must(s.Replay(coordinator.RecordMetadata{Offset: 3, ProducerID: 7}, inTransaction))
-	eff := s.Step(m, 1, TopicsDeletedEvent{Names: []string{"t"}, IDs: [][16]byte{old}})
+	eff := s.Step(m, 1, TopicsDeletedEvent{Names: []string{"t"}, IDs: []kafkaid.ID{old}})
 	var gone []int32
 	for _, r := range eff.Records {
 		var k kmsg.OffsetCommitKey

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // mixedSimulation extends the simulation of classic groups. Its clients use both the classic and the
@@ -69,7 +70,7 @@ func (w *mixedSimulation) changeTopicOrConfig(t *rapid.T) {
 	case rapid.Bool().Draw(t, "delete"):
 		w.setTopic(Topic{Name: name})
 		if rapid.Bool().Draw(t, "told") {
-			in := TopicsDeletedEvent{Names: []string{name}, IDs: [][16]byte{topic.ID}}
+			in := TopicsDeletedEvent{Names: []string{name}, IDs: []kafkaid.ID{topic.ID}}
 			w.withDeletionAllowed(func() { w.Submit(in) })
 		}
 	case topic.Partitions < 6:

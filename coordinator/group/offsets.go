@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // committedOffset is one committed offset.
@@ -17,9 +18,9 @@ type committedOffset struct {
 	isCopy      bool  // It was committed with offsetcopy.IfOffset.
 	metadata    string
 	commitMs    int64
-	expireMs    int64    // The expiration time; -1 if Config.OffsetsRetention applies.
-	topicID     [16]byte // Zero if the client did not send it.
-	at          int64    // The offset of this commit's record in __consumer_offsets.
+	expireMs    int64      // The expiration time; -1 if Config.OffsetsRetention applies.
+	topicID     kafkaid.ID // Zero if the client did not send it.
+	at          int64      // The offset of this commit's record in __consumer_offsets.
 }
 
 // replayOffsetCommit applies the record of a committed offset, or its tombstone.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // simulation simulates a shard with clients that act at random. It also holds what the clients have
@@ -340,7 +341,7 @@ func (w *simulation) runAdminOperation(t *rapid.T) {
 	case 5:
 		in := TopicsDeletedEvent{Names: []string{pick(t, "topic", "t", "u")}}
 		if rapid.Bool().Draw(t, "by id") {
-			in.IDs = [][16]byte{topicID(in.Names[0])}
+			in.IDs = []kafkaid.ID{topicID(in.Names[0])}
 		}
 		w.withDeletionAllowed(func() { w.Submit(in) })
 	}

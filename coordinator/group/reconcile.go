@@ -2,6 +2,7 @@ package group
 
 import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // assignmentReconciler holds the inputs that decide which partitions a member must revoke or receive
@@ -10,11 +11,11 @@ type assignmentReconciler struct {
 	epoch  int32 // The epoch of the target assignment.
 	target assign.PartitionSet
 	// reads reports whether the given topic exists and the member subscribes to it.
-	reads func(assign.TopicID) bool
+	reads func(kafkaid.ID) bool
 	// newSubscription means that the member has just changed its subscription.
 	newSubscription bool
 	// owner returns the id of the member that owns a partition, or "" if there is none.
-	owner func(assign.TopicID, int32) string
+	owner func(kafkaid.ID, int32) string
 	// owned holds the partitions that the member reports as owned; nil if the request omits
 	// the list.
 	owned assign.PartitionSet

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestRecordVersions checks that Replay reads versions 0 to 4 of the group metadata and offset commit
@@ -54,7 +55,7 @@ func TestRecordVersions(t *testing.T) {
 		t.Run(fmt.Sprint("offset v", version), func(t *testing.T) {
 			v := kmsg.OffsetCommitValue{
 				Version: version, Offset: 5, LeaderEpoch: 3, Metadata: "x",
-				CommitTimestamp: 10, ExpireTimestamp: 20, TopicID: [16]byte{9},
+				CommitTimestamp: 10, ExpireTimestamp: 20, TopicID: kafkaid.ID{9},
 			}
 			want := committedOffset{offset: 5, leaderEpoch: -1, metadata: "x", commitMs: 10, expireMs: -1, at: 1}
 			switch version {
@@ -63,7 +64,7 @@ func TestRecordVersions(t *testing.T) {
 			case 3:
 				want.leaderEpoch = 3
 			case 4:
-				want.leaderEpoch, want.topicID = 3, [16]byte{9}
+				want.leaderEpoch, want.topicID = 3, kafkaid.ID{9}
 			}
 			for keyVersion := range int16(2) {
 				key := kmsg.OffsetCommitKey{Version: keyVersion, Group: "g", Topic: "t", Partition: 2}

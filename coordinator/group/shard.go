@@ -1,7 +1,6 @@
 package group
 
 import (
-	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
@@ -14,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // ClientRequest wraps a Kafka request for the groups of one shard. The shard replies with the Kafka
@@ -47,7 +47,7 @@ type TopicsDeletedEvent struct {
 	Names []string
 	// IDs, if not nil, holds the id of each topic in Names. An offset that was committed with a
 	// different topic id is kept, because it belongs to another topic with the same name.
-	IDs [][16]byte
+	IDs []kafkaid.ID
 }
 
 // Shard is the state machine of the groups in one partition of __consumer_offsets. It implements
@@ -340,8 +340,7 @@ func (s *Shard) newMemberID(prefix string) string {
 // in Kafka's base64 form, and never contains a dash.
 func (s *Shard) newConsumerMemberID() string {
 	for {
-		random := s.randomUUID()
-		id := base64.RawURLEncoding.EncodeToString(random[:])
+		id := kafkaid.ID(s.randomUUID()).String()
 		if !strings.Contains(id, "-") {
 			return id
 		}

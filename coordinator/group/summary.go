@@ -1,6 +1,9 @@
 package group
 
-import "github.com/moldau-broker/moldau/coordinator"
+import (
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 // MetricsSnapshotRequest asks one shard of the group coordinator to describe its groups for metrics.
 // The reply is a []MetricsSnapshot in no particular order.
@@ -19,7 +22,7 @@ type MetricsSnapshot struct {
 // PartitionOffset is a group's position in one partition.
 type PartitionOffset struct {
 	Topic     string
-	TopicID   [16]byte // Zero if the commit did not name it.
+	TopicID   kafkaid.ID // Zero if the commit did not name it.
 	Partition int32
 	Offset    int64
 }

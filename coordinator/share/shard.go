@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Config configures a Shard. All fields are required.
@@ -22,7 +23,7 @@ type Config struct {
 	ColdSnapshotInterval time.Duration
 	// CountPartitions returns a topic's partition count from the newest cluster metadata. It returns
 	// 0 if the topic does not exist.
-	CountPartitions func(topicID [16]byte) int32
+	CountPartitions func(topicID kafkaid.ID) int32
 }
 
 // PartitionStateOperation selects what a PartitionStateRequest does. Each operation corresponds to

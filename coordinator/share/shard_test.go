@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // testShard is a shard whose topics all have the same number of partitions.
@@ -30,7 +31,7 @@ func newTestShard(updatesPerSnapshot int) *testShard {
 	s := &testShard{partitions: 100}
 	s.cfg = Config{
 		UpdatesPerSnapshot: updatesPerSnapshot, PruneInterval: time.Minute, ColdSnapshotInterval: 2 * time.Minute,
-		CountPartitions: func([16]byte) int32 { return s.partitions },
+		CountPartitions: func(kafkaid.ID) int32 { return s.partitions },
 	}
 	s.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(s.cfg) }, 1)
 	s.OnEvent = func(e coordtest.SimulationEvent) {

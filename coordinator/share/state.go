@@ -2,34 +2,35 @@ package share
 
 import (
 	"cmp"
-	"encoding/base64"
 	"strconv"
 	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // PartitionKey identifies a share partition: the combination of a share group and a topic partition.
 type PartitionKey struct {
 	Group     string
-	TopicID   [16]byte
+	TopicID   kafkaid.ID
 	Partition int32
 }
 
 // String formats the key for FindCoordinator, as "group:topicID:partition". The hash of this string
 // selects the partition of __share_group_state.
 func (k PartitionKey) String() string {
-	return k.Group + ":" + base64.RawURLEncoding.EncodeToString(k.TopicID[:]) + ":" + strconv.Itoa(int(k.Partition))
+	return k.Group + ":" + k.TopicID.String() + ":" + strconv.Itoa(int(k.Partition))
 }
 
 // ParsePartitionKey parses the result of PartitionKey.String. The group id may contain colons.
 func ParsePartitionKey(text string) (k PartitionKey, ok bool) {
 	rest, number := cutAtLastColon(text)
 	group, topic := cutAtLastColon(rest)
-	id, err := base64.RawURLEncoding.DecodeString(strings.TrimSuffix(topic, "=="))
-	if err != nil || len(id) != len(k.TopicID) || strings.TrimSpace(group) == "" {
+	id, ok := kafkaid.Parse(strings.TrimSuffix(topic, "=="))
+	if !ok || strings.TrimSpace(group) == "" {
 		return k, false
 	}
 	partition, err := strconv.ParseInt(number, 10, 32)
-	return PartitionKey{group, [16]byte(id), int32(partition)}, err == nil
+	return PartitionKey{group, id, int32(partition)}, err == nil
 }
 
 func cutAtLastColon(text string) (before, after string) {

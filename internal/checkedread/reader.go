@@ -23,6 +23,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Values of maxBytes with a special meaning.
@@ -56,7 +57,7 @@ type Leader struct {
 // Partition is the destination of a request.
 type Partition struct {
 	Topic   string
-	TopicID [16]byte
+	TopicID kafkaid.ID
 	Leader
 }
 

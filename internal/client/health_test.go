@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestReplicaInSyncThatCannotLeadIsAProblem(t *testing.T) {
@@ -91,8 +92,8 @@ func TestVoterWithTwin(t *testing.T) {
 		nodes := nodeStatusByID{}
 		nodes.addQuorumMembers(&kmsg.DescribeQuorumResponseTopicPartition{
 			LeaderID:      1,
-			CurrentVoters: []replicaState{{ReplicaID: 1, LastFetchTimestamp: 10_000}, {ReplicaID: 2, ReplicaDirectoryID: [16]byte{1}, LastFetchTimestamp: 9_700}},
-			Observers:     []replicaState{{ReplicaID: 2, ReplicaDirectoryID: [16]byte{2}, LastFetchTimestamp: twinFetched}},
+			CurrentVoters: []replicaState{{ReplicaID: 1, LastFetchTimestamp: 10_000}, {ReplicaID: 2, ReplicaDirectoryID: kafkaid.ID{1}, LastFetchTimestamp: 9_700}},
+			Observers:     []replicaState{{ReplicaID: 2, ReplicaDirectoryID: kafkaid.ID{2}, LastFetchTimestamp: twinFetched}},
 		})
 		h := Health{Nodes: []NodeStatus{*nodes[2]}}
 		h.judge(nil)

@@ -10,13 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TieredOffsets says which records of a tiered partition are where.
 type TieredOffsets struct {
 	TopicPartition
 
-	TopicID             [16]byte
+	TopicID             kafkaid.ID
 	Leader, LeaderEpoch int32
 	// Start is the log start offset. RemoteEnd is the offset below which a live replica has no records on its disk, or may
 	// begin without them.

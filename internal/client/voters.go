@@ -5,6 +5,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Voter is a controller in the metadata quorum (KIP-853).
@@ -12,7 +14,7 @@ type Voter struct {
 	ID int32
 	// DirectoryID is directory.id in the meta.properties of the node's metadata log. DescribeMetadataQuorum
 	// reports it for voters and observers.
-	DirectoryID [16]byte
+	DirectoryID kafkaid.ID
 	// Listeners are the node's controller listeners, in the order of controller.listener.names.
 	Listeners []kmsg.AddRaftVoterRequestListener
 }
@@ -39,7 +41,7 @@ func (cl *Client) AddVoter(ctx context.Context, v Voter) error {
 // removed too. The error wraps kerr.VoterNotFound if the node is no voter with this directory id, or if it is
 // the only voter. It wraps kerr.RequestTimedOut if the other voters that run would be no majority, or if
 // another change is not committed yet.
-func (cl *Client) RemoveVoter(ctx context.Context, id int32, directoryID [16]byte) error {
+func (cl *Client) RemoveVoter(ctx context.Context, id int32, directoryID kafkaid.ID) error {
 	req := &kmsg.RemoveRaftVoterRequest{VoterID: id, VoterDirectoryID: directoryID}
 	resp, err := sendToAnyBroker[*kmsg.RemoveRaftVoterResponse](ctx, cl, req)
 	if err != nil {
@@ -83,5 +85,5 @@ func (cl *Client) AllowVoterChanges(ctx context.Context, validateOnly bool) erro
 // HasStaticVoters reports whether the quorum of DescribeMetadataQuorum has kraft.version 0, so that
 // AddVoter and RemoveVoter need AllowVoterChanges first. Only such a quorum has voters without a directory id.
 func HasStaticVoters(q *kmsg.DescribeQuorumResponseTopicPartition) bool {
-	return len(q.CurrentVoters) > 0 && q.CurrentVoters[0].ReplicaDirectoryID == [16]byte{}
+	return len(q.CurrentVoters) > 0 && q.CurrentVoters[0].ReplicaDirectoryID == (kafkaid.ID{})
 }

@@ -63,7 +63,7 @@ var allowedImports = map[string][]string{
 	"internal/testkit":     {"coordinator", "protocol"},
 	"internal/textfile":    {"internal/units"},
 	"internal/units":       {},
-	"internal/wire":        {},
+	"internal/wire":        {"protocol/kafkaid"},
 
 	// The other modules.
 	"compat":                {},
@@ -91,7 +91,7 @@ var (
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
 	"internal/fileurl", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
-	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire",
+	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire", "protocol/kafkaid",
 }
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are

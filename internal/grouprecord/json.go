@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Topic is the topic that holds the records.
@@ -215,7 +217,7 @@ func int64Value(p *printer)  { p.writeInt(p.in.Int64()) }
 
 func uuid(p *printer) {
 	id := p.in.Uuid()
-	p.writeString(base64.RawURLEncoding.EncodeToString(id[:]))
+	p.writeString(kafkaid.ID(id).String())
 }
 
 func timestamp(p *printer) {

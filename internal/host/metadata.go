@@ -5,6 +5,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -55,7 +56,7 @@ func (m Metadata) CredentialVersion(user string) string {
 // TopicSummary is what [Metadata.Topics] says about a topic.
 type TopicSummary struct {
 	Name       string
-	ID         [16]byte
+	ID         kafkaid.ID
 	Partitions int32
 	Replicas   int16             // Of the first partition, after its reassignment.
 	Overrides  map[string]string // The topic's own settings. The caller must not change the map.
@@ -92,7 +93,7 @@ func (m Metadata) TopicsWith(setting string) (topics []string) {
 
 // Topic is what [Metadata.Topic] says about a topic.
 type Topic struct {
-	ID         [16]byte
+	ID         kafkaid.ID
 	Partitions []PartitionLeader         // By their number.
 	Settings   config.SettingValueGetter // With the broker's defaults.
 }

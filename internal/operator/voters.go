@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // quorum is the metadata quorum as its leader sees it.
@@ -27,7 +28,7 @@ type quorum struct {
 // member is a node that copies the metadata log.
 type member struct {
 	id        int32
-	directory [16]byte
+	directory kafkaid.ID
 	end       int64 // Of its log.
 	isLeader  bool
 	follows   bool // It has fetched a moment ago.

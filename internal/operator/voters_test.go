@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // newState returns a cluster without topics. Node i+1 is the letter i: L is the leader, v a voter, x a dead
@@ -90,7 +91,7 @@ func TestChangesOfVoters(t *testing.T) {
 // and its last fetch is only a second old.
 func TestLostDiskIsNotMadeVoterAgain(t *testing.T) {
 	type replica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
-	lost, fresh := [16]byte{1}, [16]byte{2}
+	lost, fresh := kafkaid.ID{1}, kafkaid.ID{2}
 	s := newState("Lvo")
 	s.quorum = newQuorum(&kmsg.DescribeQuorumResponseTopicPartition{
 		LeaderID:      1,
@@ -110,7 +111,7 @@ func TestLostDiskIsNotMadeVoterAgain(t *testing.T) {
 
 func TestReplaceLeavesTheVoteWithANodeThatHasATwin(t *testing.T) {
 	s := newState("Lvv")
-	s.quorum.observers = []member{{id: 2, directory: [16]byte{1}, follows: true}}
+	s.quorum.observers = []member{{id: 2, directory: kafkaid.ID{1}, follows: true}}
 	if plan, err := ReplaceDisk(2)(s); err == nil {
 		t.Errorf("the plan is %v", plan.After)
 	}

@@ -16,6 +16,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Codec reads or writes fields. Each method for a field stores what it reads behind its pointer, or
@@ -136,7 +138,7 @@ func (c *Codec) Float64(v *float64) {
 }
 
 // UUID is 16 bytes.
-func (c *Codec) UUID(v *[16]byte) {
+func (c *Codec) UUID(v *kafkaid.ID) {
 	if c.reading {
 		copy(v[:], c.take(16, "uuid"))
 	} else {
@@ -264,12 +266,12 @@ func (c *Codec) NullableInt32s(v *[]int32) { NullableArray(c, v, 4, c.Int32) }
 // UUIDs is an Array of UUIDs.
 //
 //go:noinline
-func (c *Codec) UUIDs(v *[][16]byte) { Array(c, v, 16, c.UUID) }
+func (c *Codec) UUIDs(v *[]kafkaid.ID) { Array(c, v, 16, c.UUID) }
 
 // NullableUUIDs is a NullableArray of UUIDs.
 //
 //go:noinline
-func (c *Codec) NullableUUIDs(v *[][16]byte) { NullableArray(c, v, 16, c.UUID) }
+func (c *Codec) NullableUUIDs(v *[]kafkaid.ID) { NullableArray(c, v, 16, c.UUID) }
 
 // StringSet is an Array of strings. A reader sorts them and removes duplicates.
 func (c *Codec) StringSet(v *[]string) {

@@ -144,7 +144,7 @@ func (k *Keeper) reserve(sources []Source, room int64) (isNew bool) {
 func (s *Shelf) newIDLocked(t *Tail) string {
 	h := fnv.New64a()
 	for {
-		fmt.Fprint(h, s.opt.DataDir, t.NodeID, t.TopicID, t.Partition, t.From, t.Time.UnixNano())
+		fmt.Fprint(h, s.opt.DataDir, t.NodeID, t.TopicID[:], t.Partition, t.From, t.Time.UnixNano())
 		id := fmt.Sprintf("%012x", h.Sum64()>>16)
 		if _, taken := s.mu.tails[id]; !taken {
 			return id

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // FolderName is the folder of a data directory that has its tails. Apache Kafka does not start beside a folder with an
@@ -126,7 +127,7 @@ func (s *Shelf) Tail(id string) (Tail, bool) {
 }
 
 // HasUnfinishedTailAt reports whether an interrupted truncation of a partition was to remove an offset.
-func (s *Shelf) HasUnfinishedTailAt(topicID [16]byte, partition int32, offset int64) bool {
+func (s *Shelf) HasUnfinishedTailAt(topicID kafkaid.ID, partition int32, offset int64) bool {
 	return slices.ContainsFunc(s.Tails(), func(t Tail) bool {
 		return !t.Finished && t.TopicID == topicID && t.Partition == partition && t.Pieces[0].Base <= offset && offset < t.End()
 	})

@@ -15,15 +15,16 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Tail describes the records that one truncation has removed.
 type Tail struct {
-	ID        string   `json:"id"`
-	NodeID    int32    `json:"node_id"`
-	Topic     string   `json:"topic"`
-	TopicID   [16]byte `json:"topic_id"`
-	Partition int32    `json:"partition"`
+	ID        string     `json:"id"`
+	NodeID    int32      `json:"node_id"`
+	Topic     string     `json:"topic"`
+	TopicID   kafkaid.ID `json:"topic_id"`
+	Partition int32      `json:"partition"`
 	// From is the first offset. The first batch may also have earlier ones, which were deleted.
 	From int64 `json:"from"`
 	// HighWatermark is that of the log before the truncation. Records above it may have been committed, too.

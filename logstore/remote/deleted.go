@@ -2,17 +2,17 @@ package remote
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // MarkDeleted records that a topic was deleted. Only this mark permits a sweep: a topic that is merely unknown may
 // belong to metadata that was lost.
-func MarkDeleted(ctx context.Context, s objectstore.Store, topicID [16]byte) error {
-	return Folder{Store: s, Prefix: DeletedFolder}.put(ctx, base64.RawURLEncoding.EncodeToString(topicID[:]), nil)
+func MarkDeleted(ctx context.Context, s objectstore.Store, topicID kafkaid.ID) error {
+	return Folder{Store: s, Prefix: DeletedFolder}.put(ctx, topicID.String(), nil)
 }
 
 // Sweep describes one run of SweepDeleted.
@@ -21,7 +21,7 @@ type Sweep struct {
 	// Before is the time before which a topic must have been marked, by the store's clock.
 	Before time.Time
 	// IsNeeded reports whether a restore point of a backup may need the topic, or the cluster has it again after a restore.
-	IsNeeded func(topicID [16]byte) bool
+	IsNeeded func(topicID kafkaid.ID) bool
 }
 
 // sweepBatch bounds the memory of a listing.
@@ -35,15 +35,15 @@ func SweepDeleted(ctx context.Context, s objectstore.Store, o Sweep) (oldest tim
 		return oldest, err
 	}
 	for _, mark := range marks {
-		id, err := base64.RawURLEncoding.DecodeString(mark.Key[len(DeletedFolder):])
+		id, ok := kafkaid.Parse(mark.Key[len(DeletedFolder):])
 		switch {
-		case err != nil || len(id) != 16 || o.IsNeeded([16]byte(id)):
+		case !ok || o.IsNeeded(id):
 		case !mark.Modified.Before(o.Before):
 			if oldest.IsZero() || mark.Modified.Before(oldest) {
 				oldest = mark.Modified
 			}
 		default:
-			if err := sweepTopic(ctx, s, [16]byte(id), o.Generation); err != nil {
+			if err := sweepTopic(ctx, s, id, o.Generation); err != nil {
 				return oldest, err
 			}
 			if err := s.Delete(ctx, mark.Key); err != nil {
@@ -54,7 +54,7 @@ func SweepDeleted(ctx context.Context, s objectstore.Store, o Sweep) (oldest tim
 	return oldest, nil
 }
 
-func sweepTopic(ctx context.Context, s objectstore.Store, id [16]byte, generation int32) error {
+func sweepTopic(ctx context.Context, s objectstore.Store, id kafkaid.ID, generation int32) error {
 	for { // Each listing begins anew, because some servers continue in another order.
 		newest, err := NewestGeneration(ctx, s)
 		if err != nil {

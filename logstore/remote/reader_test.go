@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // madeUpStore pretends to hold a long partition. Each block is one batch with one record.
@@ -189,7 +190,7 @@ func newLog(tb testing.TB, disk vfs.FS, segmentBytes int64) *logstore.Log {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { s.CloseWithoutFlush() })
-	l, err := s.CreateLog("t", 0, [16]byte{1}, logstore.Config{SegmentBytes: segmentBytes})
+	l, err := s.CreateLog("t", 0, kafkaid.ID{1}, logstore.Config{SegmentBytes: segmentBytes})
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -32,7 +32,6 @@ package remote
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"iter"
@@ -41,6 +40,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // These are the folders at the top of the bucket.
@@ -51,8 +51,8 @@ const (
 )
 
 // TopicFolder returns the prefix of all objects of a topic. It has the id as Kafka prints it.
-func TopicFolder(id [16]byte) string {
-	return TopicsFolder + base64.RawURLEncoding.EncodeToString(id[:]) + "/"
+func TopicFolder(id kafkaid.ID) string {
+	return TopicsFolder + id.String() + "/"
 }
 
 // Folder is the part of a store that belongs to one partition. Its methods make one attempt, and wait for the
@@ -72,7 +72,7 @@ type Folder struct {
 }
 
 // FolderOf returns the folder of a partition.
-func FolderOf(s objectstore.Store, topicID [16]byte, partition int32) Folder {
+func FolderOf(s objectstore.Store, topicID kafkaid.ID, partition int32) Folder {
 	return Folder{Store: s, Prefix: TopicFolder(topicID) + strconv.Itoa(int(partition)) + "/"}
 }
 

@@ -12,12 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // topic is the metadata of a topic. Its partitions are sorted.
 type topic struct {
 	name       string
-	id         [16]byte
+	id         kafkaid.ID
 	isInternal bool
 	partitions []kmsg.MetadataResponseTopicPartition
 	err        error

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -67,7 +68,7 @@ func (s *service) Stop() { s.loop.Stop() }
 // coordinator is the leader of the topic __moldau_mirrors.
 type coordinator struct {
 	Exists        bool // The topic exists.
-	TopicID       [16]byte
+	TopicID       kafkaid.ID
 	Broker, Epoch int32 // Broker is -1 if there is no leader.
 }
 

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"maps"
@@ -16,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file reads topics and offsets from the source. It works with Kafka 1.0 and later, and checks each partition index in a response.
@@ -83,8 +83,8 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 			continue
 		}
 		found := plan.SourceTopic{Partitions: int32(len(t.Partitions))}
-		if t.TopicID != [16]byte{} {
-			found.ID = base64.RawURLEncoding.EncodeToString(t.TopicID[:])
+		if t.TopicID != (kafkaid.ID{}) {
+			found.ID = kafkaid.ID(t.TopicID).String()
 		}
 		m.topics[*t.Topic], m.partitions[*t.Topic] = found, t.Partitions
 	}

@@ -77,7 +77,7 @@ func (s *service) watchForClone() {
 			continue
 		}
 		// The prefix has the journal's topic id, because clusters with the same cluster id may share the store.
-		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID, s.keeper.Generation)
+		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID[:], s.keeper.Generation)
 		prefix, began := fmt.Sprintf("%s%d-", stored, s.node.ID), time.Now()
 		others, err := s.replaceWriters(prefix, fmt.Sprintf("%s%016x", prefix, token))
 		if len(others) > 0 || err == nil && time.Since(signedAt) >= quietRounds*s.cloneRound() {

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // A row never changes once it is committed. So this file decides when to trust the registry: whether its ids mean the
@@ -28,8 +29,8 @@ const (
 
 // registryState says how far the registry's next responses can be trusted.
 type registryState struct {
-	id     [16]byte // The id of the registry's topic, if the registry is the cluster's own.
-	source string   // The name of the mirror's source, if that topic is a mirror.
+	id     kafkaid.ID // The id of the registry's topic, if the registry is the cluster's own.
+	source string     // The name of the mirror's source, if that topic is a mirror.
 	// The registry has all schemas that were registered before completeAt. It is zero if no such time is known.
 	completeAt time.Time
 }
@@ -42,7 +43,7 @@ type mirrorReport struct {
 }
 
 type partitionKey struct {
-	topic     [16]byte
+	topic     kafkaid.ID
 	partition int32
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
@@ -25,7 +24,7 @@ func (s *service) appliesTo(h *plan.Head, may rights) bool {
 
 func (s *service) hasTopic(h *plan.Head) bool {
 	t, ok := s.node.Metadata().Topic(h.Topic)
-	return ok && keeper.TopicIDText(t.ID) == h.TopicID
+	return ok && t.ID.String() == h.TopicID
 }
 
 var errIsolated = errors.New("this broker is isolated from the controller, so its ACLs and tables may be out of date; ask another one")

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -57,7 +58,7 @@ type schemaSource struct {
 		failure   error
 		rests     map[schemaKey]rest
 		// registryID is the id of the registry's topic from which the known schemas came.
-		registryID [16]byte
+		registryID kafkaid.ID
 
 		mirror mirrorReport
 		waits  map[partitionKey]wait
@@ -144,7 +145,7 @@ func isOutage(err error) bool {
 	return isOfNetwork || errors.Is(err, context.DeadlineExceeded) || schemas.StatusOf(err) >= http.StatusInternalServerError
 }
 
-func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schema, error) {
+func (s *schemaSource) recall(key schemaKey, registryID kafkaid.ID) (*schema.Schema, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.bytes > s.maxBytes || time.Since(s.mu.clearedAt) > min(lifetimeFactor*s.mu.fetchTime, maxLifetime) || registryID != s.mu.registryID {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Types of the control records that the KRaft quorum writes. The type is stored in the
@@ -64,7 +65,7 @@ func DecodeControlRecord(controlType int16, value []byte) (ControlRecord, error)
 // LeaderChangeVoter is a voter in a LeaderChangeMessage.
 type LeaderChangeVoter struct {
 	ID          int32
-	DirectoryID [16]byte // Only in version 1.
+	DirectoryID kafkaid.ID // Only in version 1.
 }
 
 // LeaderChangeMessage is the first record of each leader epoch. Version 0 has no directory ids.
@@ -90,7 +91,7 @@ func (r *LeaderChangeMessage) fields(c *wire.Codec) {
 	c.Version = r.Version
 	voter := func(v *LeaderChangeVoter) {
 		c.Int32(&v.ID)
-		c.Since(1, v.DirectoryID != [16]byte{}, func() { c.UUID(&v.DirectoryID) })
+		c.Since(1, v.DirectoryID != (kafkaid.ID{}), func() { c.UUID(&v.DirectoryID) })
 		c.Tags()
 	}
 	c.Int32(&r.LeaderID)
@@ -155,7 +156,7 @@ type VoterEndpoint struct {
 // VoterNode is one voter of the quorum.
 type VoterNode struct {
 	ID          int32
-	DirectoryID [16]byte
+	DirectoryID kafkaid.ID
 	Endpoints   []VoterEndpoint
 	// MinKRaftVersion and MaxKRaftVersion are the levels of kraft.version that the
 	// voter supports.

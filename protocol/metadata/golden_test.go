@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // goldenLine is one record that Apache Kafka 4.2.2 wrote, with the output of kafka-dump-log for it. A
@@ -148,8 +149,8 @@ func countJSONValues(v any, out map[string]int) map[string]int {
 
 func countGoValues(v reflect.Value, out map[string]int) {
 	switch x := v.Interface().(type) {
-	case [16]byte:
-		out[base64.RawURLEncoding.EncodeToString(x[:])]++
+	case kafkaid.ID:
+		out[x.String()]++
 		return
 	case []byte:
 		out[base64.StdEncoding.EncodeToString(x)]++

@@ -1,6 +1,9 @@
 package metadata
 
-import "github.com/moldau-broker/moldau/internal/wire"
+import (
+	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 // Endpoint is the address of one listener of a node.
 type Endpoint struct {
@@ -45,15 +48,15 @@ const (
 type RegisterBrokerRecord struct {
 	BrokerID             int32
 	IsMigratingZkBroker  bool // Always false: ZooKeeper is gone.
-	IncarnationID        [16]byte
+	IncarnationID        kafkaid.ID
 	BrokerEpoch          int64
 	EndPoints            []Endpoint
 	Features             []SupportedFeatureRange
 	Rack                 *string
 	Fenced               bool
 	InControlledShutdown bool
-	LogDirs              [][16]byte
-	CordonedLogDirs      [][16]byte // Nil until the broker reports them.
+	LogDirs              []kafkaid.ID
+	CordonedLogDirs      []kafkaid.ID // Nil until the broker reports them.
 }
 
 // RecordType implements Record.
@@ -135,10 +138,10 @@ const (
 type BrokerRegistrationChangeRecord struct {
 	BrokerID             int32
 	BrokerEpoch          int64
-	Fenced               int8       // Unfence, FenceAsBefore or Fence.
-	InControlledShutdown int8       // ShutdownBegins, or 0 for no change.
-	LogDirs              [][16]byte // The online directories; empty for no change.
-	CordonedLogDirs      [][16]byte // nil for no change.
+	Fenced               int8         // Unfence, FenceAsBefore or Fence.
+	InControlledShutdown int8         // ShutdownBegins, or 0 for no change.
+	LogDirs              []kafkaid.ID // The online directories; empty for no change.
+	CordonedLogDirs      []kafkaid.ID // nil for no change.
 }
 
 // RecordType implements Record.
@@ -158,7 +161,7 @@ func (r *BrokerRegistrationChangeRecord) fields(c *wire.Codec) {
 // RegisterControllerRecord registers a controller (KIP-919).
 type RegisterControllerRecord struct {
 	ControllerID     int32
-	IncarnationID    [16]byte
+	IncarnationID    kafkaid.ID
 	ZkMigrationReady bool // Always false: ZooKeeper is gone.
 	EndPoints        []Endpoint
 	Features         []SupportedFeatureRange

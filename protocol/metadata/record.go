@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // frameVersion is the version of the prefix (record type and version) that precedes each
@@ -59,7 +60,7 @@ var recordTypes = map[RecordType]struct {
 	KeyTopic:                     {"TOPIC_RECORD", 0, func() Record { return new(TopicRecord) }},
 	KeyPartition:                 {"PARTITION_RECORD", 2, func() Record { return new(PartitionRecord) }},
 	KeyConfig:                    {"CONFIG_RECORD", 0, func() Record { return new(ConfigRecord) }},
-	KeyPartitionChange:           {"PARTITION_CHANGE_RECORD", 2, func() Record { return NewPartitionChangeRecord([16]byte{}, -1) }},
+	KeyPartitionChange:           {"PARTITION_CHANGE_RECORD", 2, func() Record { return NewPartitionChangeRecord(kafkaid.ID{}, -1) }},
 	KeyFenceBroker:               {"FENCE_BROKER_RECORD", 0, func() Record { return new(FenceBrokerRecord) }},
 	KeyUnfenceBroker:             {"UNFENCE_BROKER_RECORD", 0, func() Record { return new(UnfenceBrokerRecord) }},
 	KeyRemoveTopic:               {"REMOVE_TOPIC_RECORD", 0, func() Record { return new(RemoveTopicRecord) }},

@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // introduced holds the first record version of each field that was added after version 0.
@@ -157,7 +159,7 @@ func TestUnknownTagIsDropped(t *testing.T) {
 
 func TestEncodePanicsOnFieldBeyondVersion(t *testing.T) {
 	for name, f := range map[string]func(){
-		"plain field":      func() { EncodeRecord(&PartitionRecord{Directories: make([][16]byte, 1)}, 0) },
+		"plain field":      func() { EncodeRecord(&PartitionRecord{Directories: make([]kafkaid.ID, 1)}, 0) },
 		"tagged field":     func() { EncodeRecord(&PartitionRecord{ELR: []int32{}}, 1) },
 		"version too new":  func() { EncodeRecord(&NoOpRecord{}, 1) },
 		"voter of version": func() { EncodeControlRecord(&LeaderChangeMessage{Version: 2}) },
@@ -174,7 +176,7 @@ func TestEncodePanicsOnFieldBeyondVersion(t *testing.T) {
 }
 
 func TestControlRoundTrip(t *testing.T) {
-	dir := [16]byte{1, 2, 3}
+	dir := kafkaid.ID{1, 2, 3}
 	for name, r := range map[string]ControlRecord{
 		"leader change 0": &LeaderChangeMessage{LeaderID: 3, Voters: []LeaderChangeVoter{{ID: 3}, {ID: 4}}, GrantingVoters: []LeaderChangeVoter{{ID: 3}}},
 		"leader change 1": &LeaderChangeMessage{Version: 1, LeaderID: 3, Voters: []LeaderChangeVoter{{3, dir}}, GrantingVoters: []LeaderChangeVoter{{3, dir}}},
@@ -203,8 +205,8 @@ func TestControlRoundTrip(t *testing.T) {
 // FuzzDecode checks that DecodeRecordAndVersion returns one of this package's error types, or a
 // record whose encoding survives a round trip.
 func FuzzDecode(f *testing.F) {
-	f.Add(EncodeRecord(NewPartitionChangeRecord([16]byte{1}, 3), 2))
-	f.Add(EncodeRecord(&RegisterBrokerRecord{Rack: new("r"), LogDirs: make([][16]byte, 2)}, 4))
+	f.Add(EncodeRecord(NewPartitionChangeRecord(kafkaid.ID{1}, 3), 2))
+	f.Add(EncodeRecord(&RegisterBrokerRecord{Rack: new("r"), LogDirs: make([]kafkaid.ID, 2)}, 4))
 	f.Add(EncodeRecord(&ClientQuotaRecord{Entity: []QuotaEntity{{Type: "user"}}, Name: "producer_byte_rate"}, 0))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		r, version, err := DecodeRecordAndVersion(in)
@@ -228,7 +230,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 func BenchmarkDecodePartition(b *testing.B) {
-	in := EncodeRecord(&PartitionRecord{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([][16]byte, 3)}, 2)
+	in := EncodeRecord(&PartitionRecord{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([]kafkaid.ID, 3)}, 2)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := DecodeRecord(in); err != nil {

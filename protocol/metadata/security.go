@@ -1,11 +1,14 @@
 package metadata
 
-import "github.com/moldau-broker/moldau/internal/wire"
+import (
+	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 // AccessControlEntryRecord adds an ACL. Its numeric fields use the same codes as CreateAcls
 // requests.
 type AccessControlEntryRecord struct {
-	ID             [16]byte
+	ID             kafkaid.ID
 	ResourceType   int8
 	ResourceName   string
 	PatternType    int8
@@ -32,7 +35,7 @@ func (r *AccessControlEntryRecord) fields(c *wire.Codec) {
 
 // RemoveAccessControlEntryRecord removes the ACL with the given id.
 type RemoveAccessControlEntryRecord struct {
-	ID [16]byte
+	ID kafkaid.ID
 }
 
 // RecordType implements Record.

@@ -5,12 +5,13 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TopicRecord creates a topic. It is followed by one PartitionRecord per partition.
 type TopicRecord struct {
 	Name    string
-	TopicID [16]byte
+	TopicID kafkaid.ID
 }
 
 // RecordType implements Record.
@@ -24,7 +25,7 @@ func (r *TopicRecord) fields(c *wire.Codec) {
 
 // RemoveTopicRecord deletes a topic, its partitions and its configuration.
 type RemoveTopicRecord struct {
-	TopicID [16]byte
+	TopicID kafkaid.ID
 }
 
 // RecordType implements Record.
@@ -53,7 +54,7 @@ const (
 // (KIP-966).
 type PartitionRecord struct {
 	PartitionID         int32
-	TopicID             [16]byte
+	TopicID             kafkaid.ID
 	Replicas            []int32 // Broker ids, the preferred leader first.
 	ISR                 []int32
 	RemovingReplicas    []int32
@@ -62,9 +63,9 @@ type PartitionRecord struct {
 	LeaderRecoveryState int8
 	LeaderEpoch         int32
 	PartitionEpoch      int32
-	Directories         [][16]byte // The directory of each replica, in the order of Replicas.
-	ELR                 []int32    // Eligible leader replicas; nil if unset.
-	LastKnownELR        []int32    // nil if unset.
+	Directories         []kafkaid.ID // The directory of each replica, in the order of Replicas.
+	ELR                 []int32      // Eligible leader replicas; nil if unset.
+	LastKnownELR        []int32      // nil if unset.
 	// CleanEpochs is how many of the newest leader epochs are known to have begun without an unclean election. The field
 	// is Moldau's own. Apache Kafka skips it, and leaves it out of its snapshots.
 	CleanEpochs int32 `json:",omitzero"`
@@ -103,7 +104,7 @@ func (r *PartitionRecord) fields(c *wire.Codec) {
 // epoch, even if the leader stays the same.
 type PartitionChangeRecord struct {
 	PartitionID         int32
-	TopicID             [16]byte
+	TopicID             kafkaid.ID
 	ISR                 []int32
 	Leader              int32
 	Replicas            []int32
@@ -112,7 +113,7 @@ type PartitionChangeRecord struct {
 	LeaderRecoveryState int8
 	ELR                 []int32
 	LastKnownELR        []int32
-	Directories         [][16]byte
+	Directories         []kafkaid.ID
 	// Lossless says that the new Leader, if any, has all committed records, although it is recovering. The field is Moldau's own.
 	Lossless bool `json:",omitzero"`
 	// LossEpoch is a leader epoch whose leader may have lacked committed records, or 0. The field is Moldau's own.
@@ -120,7 +121,7 @@ type PartitionChangeRecord struct {
 }
 
 // NewPartitionChangeRecord returns a record without any change yet.
-func NewPartitionChangeRecord(topic [16]byte, partition int32) *PartitionChangeRecord {
+func NewPartitionChangeRecord(topic kafkaid.ID, partition int32) *PartitionChangeRecord {
 	return &PartitionChangeRecord{
 		TopicID:             topic,
 		PartitionID:         partition,

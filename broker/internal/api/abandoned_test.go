@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // blockingCoordinator is a group and transaction coordinator that never answers. It counts the callers that are
@@ -66,7 +67,7 @@ func countWaiters(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 // its controller never answer.
 type stalledNode struct {
 	*api.HandlerEnv
-	id    [16]byte // The id of topic t.
+	id    kafkaid.ID // The id of topic t.
 	asked atomic.Int32
 }
 
@@ -92,7 +93,7 @@ func (n *stalledNode) countBlocked(t *testing.T) [3]int {
 }
 
 // fetchOf returns a Fetch request for all partitions of topic t, with a maximum wait of one hour.
-func fetchOf(version int16, id [16]byte, sessionID, epoch int32) *kmsg.FetchRequest {
+func fetchOf(version int16, id kafkaid.ID, sessionID, epoch int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = version, 3_600_000, 1, 1<<20
 	req.SessionID, req.SessionEpoch = sessionID, epoch

@@ -10,6 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestRefusedAmongServed checks the order of the entries in a response that mixes successful,
@@ -135,7 +137,7 @@ func autoCreateRequest(topics ...string) *kmsg.MetadataRequest {
 func metadataByID(ids ...byte) *kmsg.MetadataRequest {
 	req := metadataRequest(12)
 	for _, id := range ids {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: [16]byte{id, 0xee}})
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: kafkaid.ID{id, 0xee}})
 	}
 	return req
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
 	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 	"github.com/moldau-broker/moldau/internal/tagged/traffic"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -276,7 +277,7 @@ type QuorumState struct {
 // QuorumReplica describes a replica of the metadata log and its replication progress.
 type QuorumReplica struct {
 	ID           int32
-	DirectoryID  [16]byte
+	DirectoryID  kafkaid.ID
 	LogEndOffset int64 // -1 if unknown.
 	// FetchedAt is the time of the replica's last fetch. CaughtUpAt is the last time at which the
 	// replica had the whole log. A zero time means never.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestDescribeQuorum checks that only the leader describes the quorum, and only if the request names
@@ -58,7 +59,7 @@ func TestDescribeQuorum(t *testing.T) {
 						LeaderID: 1, Epoch: 3, HighWatermark: 8,
 						Voters: []QuorumReplica{
 							{
-								ID: 1, DirectoryID: [16]byte{7}, LogEndOffset: 9, FetchedAt: time.UnixMilli(5000), CaughtUpAt: time.UnixMilli(4000),
+								ID: 1, DirectoryID: kafkaid.ID{7}, LogEndOffset: 9, FetchedAt: time.UnixMilli(5000), CaughtUpAt: time.UnixMilli(4000),
 								Endpoints: []QuorumEndpoint{{"CONTROLLER", "c", 9}},
 							},
 							{ID: 2, LogEndOffset: -1},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -308,7 +309,7 @@ func TestListConfigResources(t *testing.T) {
 	n.createTopic("b", 1, 1)
 	n.createTopic("a", 2, 1)
 	n.commitMetadata(
-		&record.RegisterBrokerRecord{BrokerID: 3, BrokerEpoch: 30, LogDirs: [][16]byte{{3}}, EndPoints: []record.Endpoint{{Name: "INTERNAL", Host: "h", Port: 1}}},
+		&record.RegisterBrokerRecord{BrokerID: 3, BrokerEpoch: 30, LogDirs: []kafkaid.ID{{3}}, EndPoints: []record.Endpoint{{Name: "INTERNAL", Host: "h", Port: 1}}},
 		&record.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 11, Fenced: record.Fence},
 		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeTopic), ResourceName: "a", Name: "retention.ms", Value: kmsg.StringPtr("1")},
 		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestConsumerGroupsThatAreOff checks that ConsumerGroupHeartbeat and ConsumerGroupDescribe fail with
@@ -40,7 +41,7 @@ func TestConsumerGroupsThatAreOff(t *testing.T) {
 func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
-	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: [16]byte{77}}, {TopicID: [16]byte{78}}, {TopicID: [16]byte{78}}}
+	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: kafkaid.ID{77}}, {TopicID: kafkaid.ID{78}}, {TopicID: kafkaid.ID{78}}}
 	env := newStubbedEnv(t)
 	if diff := cmp.Diff(`{Topics:[{TopicID:id77} {TopicID:id78} {TopicID:id78}]}`, formatResponse(ask(t, env, req))); diff != "" {
 		t.Error(diff)

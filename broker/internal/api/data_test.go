@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -62,7 +63,7 @@ func newNodeWithStore(t *testing.T, brokers int, o logstore.Options) *testNode {
 	}
 	for i := range brokers {
 		n.commitMetadata(&record.RegisterBrokerRecord{
-			BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}},
+			BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: []kafkaid.ID{{byte(i + 1)}},
 			EndPoints: []record.Endpoint{{Name: "PLAINTEXT", Host: fmt.Sprintf("host%d", i+1), Port: 9092}},
 		})
 	}
@@ -108,17 +109,17 @@ func (n *testNode) topicConfig(topic string) replica.TopicConfig {
 
 // createTopic creates a topic and returns its id. Each partition has replicas on the given brokers
 // (default: broker 1), and the first of them is the leader.
-func (n *testNode) createTopic(name string, id byte, partitions int, brokers ...int32) [16]byte {
+func (n *testNode) createTopic(name string, id byte, partitions int, brokers ...int32) kafkaid.ID {
 	n.t.Helper()
 	if len(brokers) == 0 {
 		brokers = []int32{1}
 	}
-	uuid := [16]byte{id, 0xee}
+	uuid := kafkaid.ID{id, 0xee}
 	records := []record.Record{&record.TopicRecord{Name: name, TopicID: uuid}}
 	for i := range partitions {
 		records = append(records, &record.PartitionRecord{
 			TopicID: uuid, PartitionID: int32(i), Replicas: brokers, ISR: brokers, Leader: brokers[0],
-			LeaderEpoch: 5, Directories: make([][16]byte, len(brokers)),
+			LeaderEpoch: 5, Directories: make([]kafkaid.ID, len(brokers)),
 		})
 	}
 	n.commitMetadata(records...)
@@ -154,7 +155,7 @@ func batchWithHeader(m batch.HeaderFields, values ...string) batch.Batch {
 }
 
 // produceOf returns a Produce request that sends batches[i] to partition i of the topic.
-func produceOf(version int16, acks int16, topic string, id [16]byte, batches ...batch.Batch) *kmsg.ProduceRequest {
+func produceOf(version int16, acks int16, topic string, id kafkaid.ID, batches ...batch.Batch) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = version, acks, 1000
 	t := kmsg.NewProduceRequestTopic()

@@ -1,6 +1,10 @@
 package api
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 // NewNode returns a node with in-memory partitions, for tests that run a server in front of it. The
 // function topic creates a topic.
@@ -15,7 +19,7 @@ func NewNode(t *testing.T) (env *HandlerEnv, topic func(name string, partitions 
 
 // NewNodeWithStalledFollower returns broker 1 of a cluster of two, and the id of topic t, which has three
 // partitions. Broker 2 is in their ISR but never fetches, so no record is ever committed.
-func NewNodeWithStalledFollower(t *testing.T) (env *HandlerEnv, id [16]byte) {
+func NewNodeWithStalledFollower(t *testing.T) (env *HandlerEnv, id kafkaid.ID) {
 	n := newNode(t, 2)
 	id = n.createTopic("t", 1, 3, 1, 2)
 	n.createTopic(consumerOffsets, 2, 1)

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // serveFetch serves Fetch (1), versions 4 to 18. It returns records of several partitions, and
@@ -330,7 +331,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 }
 
 // topicName returns the name of the topic with the given id, or "" if the topic is unknown.
-func (f *fetchOperation) topicName(id [16]byte) string {
+func (f *fetchOperation) topicName(id kafkaid.ID) string {
 	if t, ok := f.image.TopicByID(id); ok {
 		return t.Name
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -27,7 +28,7 @@ type fetchAt struct {
 }
 
 // fetchOf returns a consumer's Fetch request that uses no session.
-func fetchOf(version int16, topic string, id [16]byte, wants ...fetchAt) *kmsg.FetchRequest {
+func fetchOf(version int16, topic string, id kafkaid.ID, wants ...fetchAt) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = version, 500, 1, 50<<20, -1
 	t := kmsg.NewFetchRequestTopic()
@@ -111,7 +112,7 @@ func TestFetchErrors(t *testing.T) {
 			"one is not there":         {fetchOf(12, "t", id, fetchAt{0, 0}, fetchAt{7, 0}), []string{"0: 0:a 1:b 2:c", "7: error 3"}, 0},
 			"none is there":            {fetchOf(12, "t", id, fetchAt{7, 0}), []string{"7: error 3"}, 0},
 			"unknown topic":            {fetchOf(12, "nope", id, fetchAt{0, 0}), []string{"0: error 3"}, 0},
-			"unknown topic id":         {fetchOf(13, "", [16]byte{7}, fetchAt{0, 0}), []string{"0: error 100"}, 0},
+			"unknown topic id":         {fetchOf(13, "", kafkaid.ID{7}, fetchAt{0, 0}), []string{"0: error 100"}, 0},
 			"another broker's":         {fetchOf(12, "elsewhere", there, fetchAt{0, 0}), []string{"0: error 6"}, 0},
 			"an older epoch":           {epoch(4), []string{"0: error 74"}, 0},
 			"a newer epoch":            {epoch(6), []string{"0: error 75"}, 0},
@@ -186,7 +187,7 @@ func TestFetchWaits(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNode(t, 1)
 				n.createTopic("t", 1, 2)
-				req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}, fetchAt{1, 0})
+				req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0}, fetchAt{1, 0})
 				req.MaxWaitMillis, req.SessionEpoch = 10_000, session
 				began := time.Now()
 				go func() {
@@ -207,7 +208,7 @@ func TestFetchWaitsForEnough(t *testing.T) {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
 		size := len(batchOf("x"))
-		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
+		req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0})
 		req.MaxWaitMillis, req.MinBytes = 10_000, int32(3*size)
 		began := time.Now()
 		go func() {
@@ -241,7 +242,7 @@ func TestFetchCountsTheCutBatch(t *testing.T) {
 				n.createTopic("t", 1, 1)
 				n.appendValues("t", 0, value, value, value, value)
 				size := int32(len(batchOf(value)))
-				req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
+				req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0})
 				req.MaxWaitMillis, req.MinBytes = 10_000, 2*size+size/2
 				req.Topics[0].Partitions[0].PartitionMaxBytes = 2*size + size/2
 				began := time.Now()
@@ -269,7 +270,7 @@ func TestFetchDoesNotWaitInOldSegments(t *testing.T) {
 				n := newNode(t, 2)
 				fetch := func(offset int64, want string, wait time.Duration) {
 					t.Helper()
-					req := fetchOf(12, "t", [16]byte{}, fetchAt{0, offset})
+					req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, offset})
 					req.MaxWaitMillis, req.MinBytes = 10_000, 10_000
 					change(req)
 					began := time.Now()
@@ -302,7 +303,7 @@ func TestFetchCountsBatchesThatDoNotFit(t *testing.T) {
 		n.createTopic("t", 1, 2)
 		n.appendValues("t", 0, "a")
 		n.appendValues("t", 1, "b")
-		req, limit := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}, fetchAt{1, 0}), int32(len(batchOf("a"))+10)
+		req, limit := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0}, fetchAt{1, 0}), int32(len(batchOf("a"))+10)
 		req.MinBytes, req.MaxBytes = limit, limit
 		began := time.Now()
 		got := summarizeFetch(t, askFetch(t, n, req))
@@ -320,8 +321,8 @@ func TestFetchEndsWhenOneOfItsTopicsIsDeleted(t *testing.T) {
 				n := newNode(t, 1)
 				n.createTopic("stays", 1, 1)
 				id := n.createTopic("goes", 2, 1)
-				req := fetchOf(12, "stays", [16]byte{}, fetchAt{0, 0}, fetchAt{7, 0})
-				req.Topics = append(req.Topics, fetchOf(12, "goes", [16]byte{}, fetchAt{0, 0}).Topics...)
+				req := fetchOf(12, "stays", kafkaid.ID{}, fetchAt{0, 0}, fetchAt{7, 0})
+				req.Topics = append(req.Topics, fetchOf(12, "goes", kafkaid.ID{}, fetchAt{0, 0}).Topics...)
 				req.MaxWaitMillis, req.MinBytes, req.SessionEpoch = 10_000, 10_000, session
 				time.AfterFunc(time.Second, func() { n.appendValues("stays", 0, "too little") })
 				time.AfterFunc(2*time.Second, func() { n.commitMetadata(&record.RemoveTopicRecord{TopicID: id}) })
@@ -355,7 +356,7 @@ func TestFetchLimits(t *testing.T) {
 		"none":               {0, 0, []string{"0: 0:a", "1:", "2:"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			req := fetchOf(12, "t", [16]byte{}, all...)
+			req := fetchOf(12, "t", kafkaid.ID{}, all...)
 			req.MaxBytes, req.MaxWaitMillis = tc.maxBytes, 0
 			for i := range req.Topics[0].Partitions {
 				req.Topics[0].Partitions[i].PartitionMaxBytes = tc.partBytes
@@ -367,7 +368,7 @@ func TestFetchLimits(t *testing.T) {
 	}
 	t.Run("of the broker", func(t *testing.T) {
 		n.FetchMaxBytes = int(2 * size)
-		if diff := cmp.Diff([]string{"0: 0:a 1:b", "1:", "2:"}, summarizeFetch(t, askFetch(t, n, fetchOf(12, "t", [16]byte{}, all...)))); diff != "" {
+		if diff := cmp.Diff([]string{"0: 0:a 1:b", "1:", "2:"}, summarizeFetch(t, askFetch(t, n, fetchOf(12, "t", kafkaid.ID{}, all...)))); diff != "" {
 			t.Error(diff)
 		}
 	})
@@ -377,7 +378,7 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
-		call := rawRequestOf(fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}))
+		call := rawRequestOf(fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0}))
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		time.AfterFunc(100*time.Millisecond, func() { cancel(gone) })
@@ -385,7 +386,7 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 			t.Errorf("error %v", err)
 		}
 		drain := make(chan struct{})
-		call = rawRequestOf(fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}))
+		call = rawRequestOf(fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0}))
 		call.Conn.Draining = drain
 		time.AfterFunc(100*time.Millisecond, func() { close(drain) })
 		began := time.Now()
@@ -396,7 +397,7 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 		answer.Release()
 
 		wanted := make(chan struct{})
-		call = rawRequestOf(fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}))
+		call = rawRequestOf(fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0}))
 		call.Wanted = wanted
 		time.AfterFunc(100*time.Millisecond, func() { close(wanted) })
 		began = time.Now()
@@ -426,7 +427,7 @@ func TestFetchCommitted(t *testing.T) {
 	appendTo(txnBatchOf(7, 0, 0, "open"), producer.Client)
 	n.appendValues("t", 0, "plain")
 	fetch := func(isolation int8) (*kmsg.FetchResponseTopicPartition, string) {
-		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
+		req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 0})
 		req.IsolationLevel, req.MaxWaitMillis = isolation, 0
 		resp := askFetch(t, n, req)
 		return &resp.Topics[0].Partitions[0], summarizeFetch(t, resp)[0]
@@ -448,10 +449,10 @@ func TestFetchCommitted(t *testing.T) {
 		t.Errorf("uncommitted, aborted: %+v", got)
 	}
 	for offset, want := range map[int64]int{0: 1, 2: 1, 3: 0} {
-		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, offset})
+		req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, offset})
 		req.IsolationLevel, req.MaxWaitMillis = 1, 0
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 0
-		filler := fetchOf(12, "filler", [16]byte{}, fetchAt{0, 0})
+		filler := fetchOf(12, "filler", kafkaid.ID{}, fetchAt{0, 0})
 		req.Topics = append(filler.Topics, req.Topics...)
 		resp := askFetch(t, n, req)
 		if got := resp.Topics[1].Partitions[0]; len(got.RecordBatches) != 0 || got.AbortedTransactions == nil || len(got.AbortedTransactions) != want {
@@ -494,7 +495,7 @@ func TestFetchDiverges(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 1)
 	n.appendValues("t", 0, "a", "b")
-	req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 2})
+	req := fetchOf(12, "t", kafkaid.ID{}, fetchAt{0, 2})
 	req.Topics[0].Partitions[0].LastFetchedEpoch = 4
 	p := askFetch(t, n, req).Topics[0].Partitions[0]
 	// The log has no records of epoch 4, so the logs diverge at the start of epoch 5.

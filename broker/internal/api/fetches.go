@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // FetchSessions holds the fetch sessions of a broker (KIP-227) and watches their partitions for
@@ -138,7 +139,7 @@ func unwatchPartition(e *fetchsession.CachedPartition) {
 //
 // ok is false if a newer Fetch request is now using the same session. In that case, partitionsToRead
 // wakes the newer request.
-func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []fetchsession.PartitionToRead, of int, ok bool) {
+func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id kafkaid.ID) string) (asks []fetchsession.PartitionToRead, of int, ok bool) {
 	poll.lock.Lock()
 	defer poll.lock.Unlock()
 	for _, w := range poll.listener.waiter.DrainChangedPartitions(nil) {

@@ -14,13 +14,14 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // sessionFetch returns a Fetch request for topic t with the given session id and epoch. The request
 // does not wait for records.
 func sessionFetch(id, epoch int32, wants ...fetchAt) *kmsg.FetchRequest {
-	req := fetchOf(12, "t", [16]byte{}, wants...)
+	req := fetchOf(12, "t", kafkaid.ID{}, wants...)
 	req.SessionID, req.SessionEpoch, req.MaxWaitMillis = id, epoch, 0
 	return req
 }
@@ -274,7 +275,7 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 
 // followerFetch returns a Fetch request of follower 2 with the given session id and epoch. The
 // request waits for records.
-func followerFetch(topic [16]byte, id, epoch int32, wants ...fetchAt) *kmsg.FetchRequest {
+func followerFetch(topic kafkaid.ID, id, epoch int32, wants ...fetchAt) *kmsg.FetchRequest {
 	req := fetchOf(17, "", topic, wants...)
 	req.SessionID, req.SessionEpoch = id, epoch
 	req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 11
@@ -287,7 +288,7 @@ func followerFetch(topic [16]byte, id, epoch int32, wants ...fetchAt) *kmsg.Fetc
 func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
-		old, early := n.createTopic("old", 1, 1, 1, 2), [16]byte{2, 0xee}
+		old, early := n.createTopic("old", 1, 1, 1, 2), kafkaid.ID{2, 0xee}
 		id := askFetch(t, n, followerFetch(old, 0, 0, fetchAt{0, 0})).SessionID
 		time.AfterFunc(100*time.Millisecond, func() { n.createTopic("early", 2, 1, 1, 2) })
 		if diff := cmp.Diff([]string{"0:"}, summarizeFetch(t, askFetch(t, n, followerFetch(early, id, 1, fetchAt{0, 0})))); diff != "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // countingFS counts its open files.
@@ -52,7 +53,7 @@ func TestUnreadResponsesHoldFewFiles(t *testing.T) {
 				n.appendValues("t", p, strings.Repeat("x", tc.valueBytes))
 				all = append(all, fetchAt{p, 0})
 			}
-			req := fetchOf(12, "t", [16]byte{}, all...)
+			req := fetchOf(12, "t", kafkaid.ID{}, all...)
 			var unread []func()
 			for range clients {
 				answer, err := n.Serve(t.Context(), rawRequestOf(req))

@@ -6,6 +6,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // fetchResponse is a Fetch response, versions 4 to 18. It is encoded without the records, which are
@@ -24,8 +25,8 @@ type fetchResponse struct {
 
 // topicNameOrID is the name or the id of a topic in the response.
 type topicNameOrID struct {
-	name string   // Up to version 12.
-	id   [16]byte // From version 13 on.
+	name string     // Up to version 12.
+	id   kafkaid.ID // From version 13 on.
 }
 
 // fetchPartitionResult holds the result for one partition in a Fetch response.

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // memFileRange is a rpc.FileRange whose bytes are in memory.
@@ -71,7 +72,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 		want.Version, want.ThrottleMillis, want.ErrorCode, want.SessionID = f.version, f.throttleMs, f.code, f.sessionID
 		for i := range rapid.IntRange(0, 4).Draw(t, "topics") {
 			topic := kmsg.NewFetchResponseTopic()
-			topic.Topic, topic.TopicID = string(rune('a'+i%2)), [16]byte{byte(i % 2), 9} // A topic may appear more than once.
+			topic.Topic, topic.TopicID = string(rune('a'+i%2)), kafkaid.ID{byte(i % 2), 9} // A topic may appear more than once.
 			for range rapid.IntRange(1, 3).Draw(t, "partitions") {
 				p, k := drawFetchResult(t)
 				p.topic = topicNameOrID{topic.Topic, topic.TopicID}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // serveOffsetCommit serves OffsetCommit (8), versions 0 to 10. It returns errors for partitions
@@ -92,7 +93,7 @@ func splitExistingAndMissingPartitions(t kmsg.OffsetCommitRequestTopic, count in
 func mergeOffsetCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.OffsetCommitResponseTopic {
 	type key struct {
 		name string
-		id   [16]byte
+		id   kafkaid.ID
 	}
 	places := make(map[key]int, len(to))
 	for i, t := range to {
@@ -223,7 +224,7 @@ func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *k
 		if !e.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic) {
 			continue // If all topics are requested, those that the client may not describe are left out.
 		}
-		if req.Version >= 10 && t.TopicID == [16]byte{} {
+		if req.Version >= 10 && t.TopicID == (kafkaid.ID{}) {
 			topic, ok := im.Topic(t.Topic)
 			if !ok {
 				continue

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestCommitsOfWhatIsThere checks that an offset commit response has one entry for each topic,
@@ -155,16 +156,16 @@ func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.createTopic("t", 1, 1)
 	n.Groups = offsetFetchGroups{}
-	missing := [16]byte{9}
+	missing := kafkaid.ID{9}
 	for name, tc := range map[string]struct {
 		member string
-		topics [][16]byte
+		topics []kafkaid.ID
 		want   []string
 	}{
-		"nothing left, no such member": {"other", [][16]byte{missing}, []string{"group: 25"}},
-		"one left, no such member":     {"other", [][16]byte{missing, id}, []string{"group: 25"}},
-		"nothing left":                 {"m", [][16]byte{missing}, []string{"group: 0", "9 at -1: 100"}},
-		"one left":                     {"m", [][16]byte{missing, id}, []string{"group: 0", "1 at 5: 0", "9 at -1: 100"}},
+		"nothing left, no such member": {"other", []kafkaid.ID{missing}, []string{"group: 25"}},
+		"one left, no such member":     {"other", []kafkaid.ID{missing, id}, []string{"group: 25"}},
+		"nothing left":                 {"m", []kafkaid.ID{missing}, []string{"group: 0", "9 at -1: 100"}},
+		"one left":                     {"m", []kafkaid.ID{missing, id}, []string{"group: 0", "1 at 5: 0", "9 at -1: 100"}},
 	} {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Version = 10

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // GroupCoordinator is the group coordinator on this broker.
@@ -281,7 +282,7 @@ func (c clusterMetadataAdapter) Topic(name string) (group.Topic, bool) {
 }
 
 // TopicByID implements group.ClusterMetadata.
-func (c clusterMetadataAdapter) TopicByID(id [16]byte) (group.Topic, bool) {
+func (c clusterMetadataAdapter) TopicByID(id kafkaid.ID) (group.Topic, bool) {
 	t, ok := c.im.TopicByID(id)
 	if !ok {
 		return group.Topic{}, false

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -13,7 +14,7 @@ import (
 // request.
 func TestGroupCluster(t *testing.T) {
 	n := newNode(t, 1)
-	n.commitMetadata(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
+	n.commitMetadata(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: []kafkaid.ID{{2}}, Rack: kmsg.StringPtr("east")})
 	id := n.createTopic("t", 1, 2, 1, 2)
 	n.createTopic("u", 2, 1)
 	n.commitMetadata(&record.ConfigRecord{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("9")})
@@ -40,7 +41,7 @@ func TestGroupCluster(t *testing.T) {
 	if _, ok := c.Topic("none"); ok {
 		t.Error("there is no such topic")
 	}
-	if _, ok := c.TopicByID([16]byte{9}); ok {
+	if _, ok := c.TopicByID(kafkaid.ID{9}); ok {
 		t.Error("there is no such id")
 	}
 	if got := slices.Collect(c.TopicNames()); !slices.Equal(got, []string{"t", "u"}) {

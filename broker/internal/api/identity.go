@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // ControllerIdentity is the DescribeCluster answer of a controller that has not loaded any metadata
@@ -74,7 +75,7 @@ func ParseControllerIdentity(resp *kmsg.DescribeClusterResponse) (id ControllerI
 	self := resp.Brokers[0]
 	self.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == directoryTag && len(value) == len(id.Node.Directory) {
-			id.Node, ok = formation.UnformattedController{ID: self.NodeID, Directory: [16]byte(value), Host: self.Host, Port: uint16(self.Port)}, true
+			id.Node, ok = formation.UnformattedController{ID: self.NodeID, Directory: kafkaid.ID(value), Host: self.Host, Port: uint16(self.Port)}, true
 		}
 	})
 	return id, ok

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // offsetResult is the result of ListOffsets for one partition.
@@ -257,7 +258,7 @@ func TestDescribeProducers(t *testing.T) {
 	}
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence = 77, 2, 0
-	askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x", "y")))
+	askProduce(t, n, produceOf(9, -1, "t", kafkaid.ID{}, batchWithHeader(m, "x", "y")))
 	got := describe("t").ActiveProducers
 	if len(got) != 1 || got[0].ProducerID != 77 || got[0].ProducerEpoch != 2 || got[0].LastSequence != 1 || got[0].LastTimestamp <= 0 || got[0].CurrentTxnStartOffset != -1 || got[0].CoordinatorEpoch != -1 {
 		t.Errorf("%+v", got)

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/hiddentopics"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // serveMetadata serves Metadata (3), versions 0 to 13. It returns the brokers, and the partitions and
@@ -71,7 +72,7 @@ func (m *topicMetadataBuilder) describeRequestedTopics(ctx context.Context) []km
 	}
 	byID := false // If any topic is requested by id, Kafka ignores all topic names.
 	for _, t := range m.req.Topics {
-		byID = byID || t.TopicID != [16]byte{}
+		byID = byID || t.TopicID != (kafkaid.ID{})
 	}
 	for _, t := range m.req.Topics {
 		if t.Topic == nil && !byID || m.req.Version < 12 && (t.Topic == nil || byID) {
@@ -128,7 +129,7 @@ func (m *topicMetadataBuilder) countHidden(t *controller.Topic) {
 // that the client may not describe come last, as in Kafka.
 func (m *topicMetadataBuilder) describeTopicsByID() []kmsg.MetadataResponseTopic {
 	var unknown, found, refused []kmsg.MetadataResponseTopic
-	seen := map[[16]byte]bool{{}: true}
+	seen := map[kafkaid.ID]bool{{}: true}
 	for _, asked := range m.req.Topics {
 		if seen[asked.TopicID] {
 			continue
@@ -162,14 +163,14 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 		}
 		seen[name] = true
 		if !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, name) {
-			refused = append(refused, m.newTopicErrorResult(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.newTopicErrorResult(asked.Topic, kafkaid.ID{}, kerr.TopicAuthorizationFailed.Code))
 			continue
 		}
 		if t, ok := m.im.Topic(name); ok {
 			out = append(out, m.describeExistingTopic(t))
 			continue
 		}
-		rt := m.newTopicErrorResult(asked.Topic, [16]byte{}, m.autoCreateTopic(ctx, name).Code)
+		rt := m.newTopicErrorResult(asked.Topic, kafkaid.ID{}, m.autoCreateTopic(ctx, name).Code)
 		if rt.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 			rt.IsInternal = isInternalTopic(name)
 			uncreated = append(uncreated, rt)
@@ -283,7 +284,7 @@ func (e *HandlerEnv) offlineReplicas(c *rpc.Conn, im *controller.Image, p *contr
 }
 
 // newTopicErrorResult returns a topic entry with the given error code and no partitions.
-func (m *topicMetadataBuilder) newTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) newTopicErrorResult(name *string, id kafkaid.ID, errorCode int16) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = name, id, errorCode, unasked
 	if name == nil && m.req.Version < 12 && errorCode == 0 {

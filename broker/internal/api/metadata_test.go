@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func askTopicSummaries(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest) (got []string) {
@@ -30,7 +31,7 @@ func askTopicSummaries(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest)
 // TestMetadataOfTopics checks Metadata requests that select topics by name, by id, by both or by
 // neither. A duplicate topic must appear once in the response.
 func TestMetadataOfTopics(t *testing.T) {
-	id := func(n byte) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{TopicID: [16]byte{n, 0xee}} }
+	id := func(n byte) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{TopicID: kafkaid.ID{n, 0xee}} }
 	name := func(s string) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{Topic: &s} }
 	both := name("t")
 	both.TopicID = id(2).TopicID

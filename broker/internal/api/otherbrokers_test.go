@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -35,7 +36,7 @@ func newMixedClusterNode(t *testing.T) *testNode {
 	n := newNode(t, 1)
 	for id, listener := range map[int32]string{2: "PLAINTEXT", 3: "INTERNAL", 4: "PLAINTEXT"} {
 		n.commitMetadata(&record.RegisterBrokerRecord{
-			BrokerID: id, BrokerEpoch: int64(20 + id), LogDirs: [][16]byte{{byte(id)}}, Fenced: id == 2, Rack: kmsg.StringPtr(fmt.Sprint("rack", id)),
+			BrokerID: id, BrokerEpoch: int64(20 + id), LogDirs: []kafkaid.ID{{byte(id)}}, Fenced: id == 2, Rack: kmsg.StringPtr(fmt.Sprint("rack", id)),
 			EndPoints: []record.Endpoint{{Name: "OTHER", Host: "nowhere", Port: 1}, {Name: listener, Host: fmt.Sprint("host", id), Port: 9092}},
 		})
 	}
@@ -100,8 +101,8 @@ func TestLeadersThatAreNotReached(t *testing.T) {
 
 func TestReplicaInLostDirectoryIsOffline(t *testing.T) {
 	n := newMixedClusterNode(t)
-	n.commitMetadata(&record.TopicRecord{Name: "t", TopicID: [16]byte{9}}, &record.PartitionRecord{
-		TopicID: [16]byte{9}, Replicas: []int32{1, 4}, ISR: []int32{1, 4}, Leader: 1, Directories: [][16]byte{{}, {15: 2}}, // Kafka's DirectoryId.LOST.
+	n.commitMetadata(&record.TopicRecord{Name: "t", TopicID: kafkaid.ID{9}}, &record.PartitionRecord{
+		TopicID: kafkaid.ID{9}, Replicas: []int32{1, 4}, ISR: []int32{1, 4}, Leader: 1, Directories: []kafkaid.ID{{}, {15: 2}}, // Kafka's DirectoryId.LOST.
 	})
 	resp := ask(t, n.HandlerEnv, metadataRequest(12, "t")).(*kmsg.MetadataResponse)
 	if got := resp.Topics[0].Partitions[0].OfflineReplicas; !slices.Equal(got, []int32{4}) {
@@ -114,8 +115,8 @@ func TestReplicaInLostDirectoryIsOffline(t *testing.T) {
 func TestMetadataOfVersion0(t *testing.T) {
 	n := newMixedClusterNode(t)
 	n.createTopic("all", 8, 1, 4, 1)
-	n.commitMetadata(&record.TopicRecord{Name: "parted", TopicID: [16]byte{9}}, &record.PartitionRecord{
-		TopicID: [16]byte{9}, Replicas: []int32{1, 3, 4}, ISR: []int32{4, 1}, Leader: 4, LeaderEpoch: 1, Directories: make([][16]byte, 3),
+	n.commitMetadata(&record.TopicRecord{Name: "parted", TopicID: kafkaid.ID{9}}, &record.PartitionRecord{
+		TopicID: kafkaid.ID{9}, Replicas: []int32{1, 3, 4}, ISR: []int32{4, 1}, Leader: 4, LeaderEpoch: 1, Directories: make([]kafkaid.ID, 3),
 	})
 	var got []string
 	for _, topic := range ask(t, n.HandlerEnv, metadataRequest(0, "of1", "of3", "of5", "all", "parted")).(*kmsg.MetadataResponse).Topics {

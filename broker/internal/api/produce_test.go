@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // produceOutcome is the error code and base offset of one partition in a Produce response.
@@ -76,7 +77,7 @@ func TestProduceFailsByPartition(t *testing.T) {
 	}{
 		"one of three is corrupt": {produceOf(9, -1, "t", id, batchOf("a"), corrupt, batchOf("b")), []produceOutcome{{0, 0}, {kerr.CorruptMessage.Code, -1}, {0, 0}}},
 		"an unknown topic":        {produceOf(9, 1, "nope", id, batchOf("a")), []produceOutcome{{kerr.UnknownTopicOrPartition.Code, -1}}},
-		"an unknown topic id":     {produceOf(13, 1, "", [16]byte{9}, batchOf("a")), []produceOutcome{{kerr.UnknownTopicID.Code, -1}}},
+		"an unknown topic id":     {produceOf(13, 1, "", kafkaid.ID{9}, batchOf("a")), []produceOutcome{{kerr.UnknownTopicID.Code, -1}}},
 		"another broker's":        {produceOf(9, 1, "elsewhere", id, batchOf("a")), []produceOutcome{{kerr.NotLeaderForPartition.Code, -1}}},
 		"control batch":           {produceOf(9, 1, "t", id, control), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
 		"no batch at all":         {produceOf(9, 1, "t", id, nil), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
@@ -128,7 +129,7 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 	b.Append(now, nil, []byte("0"))
 	b.Append(now, []byte("k"), []byte("1"))
 	b.Append(now, nil, []byte("2"))
-	resp := ask(t, n.HandlerEnv, produceOf(8, -1, "t", [16]byte{}, b.Build())).(*kmsg.ProduceResponse)
+	resp := ask(t, n.HandlerEnv, produceOf(8, -1, "t", kafkaid.ID{}, b.Build())).(*kmsg.ProduceResponse)
 	p := resp.Topics[0].Partitions[0]
 	if p.ErrorCode != kerr.InvalidRecord.Code || len(p.ErrorRecords) != 2 || p.ErrorRecords[0].RelativeOffset != 0 || p.ErrorRecords[1].RelativeOffset != 2 ||
 		p.ErrorMessage == nil || p.LogStartOffset != 0 {
@@ -139,7 +140,7 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 	b.Append(now, nil, []byte("0"))
 	b.Append(now+1000*cfg.Rules.AfterMaxMs, []byte("k"), []byte("1"))
 	b.Append(now, nil, []byte("2"))
-	resp = ask(t, n.HandlerEnv, produceOf(8, -1, "t", [16]byte{}, b.Build())).(*kmsg.ProduceResponse)
+	resp = ask(t, n.HandlerEnv, produceOf(8, -1, "t", kafkaid.ID{}, b.Build())).(*kmsg.ProduceResponse)
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != kerr.InvalidTimestamp.Code || len(p.ErrorRecords) != 3 {
 		t.Errorf("an invalid timestamp between two missing keys: %+v", p)
 	}
@@ -149,7 +150,7 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 	n := newNode(t, 2)
 	n.createTopic("t", 1, 2, 2)
 	for version, want := range map[int16]int32{9: -1, 10: 2} {
-		resp := ask(t, n.HandlerEnv, produceOf(version, 1, "t", [16]byte{}, batchOf("a"), batchOf("b"))).(*kmsg.ProduceResponse)
+		resp := ask(t, n.HandlerEnv, produceOf(version, 1, "t", kafkaid.ID{}, batchOf("a"), batchOf("b"))).(*kmsg.ProduceResponse)
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID != want {
 				t.Errorf("version %d: %+v", version, p)
@@ -172,7 +173,7 @@ func TestIdempotentProduce(t *testing.T) {
 	send := func(epoch int16, sequence int32) produceOutcome {
 		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence = producerID, epoch, sequence
-		return askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x")))[0]
+		return askProduce(t, n, produceOf(9, -1, "t", kafkaid.ID{}, batchWithHeader(m, "x")))[0]
 	}
 	for i := range int32(7) {
 		if got := send(0, i); got != (produceOutcome{0, int64(i)}) {
@@ -221,7 +222,7 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 		"no such transaction": {kmsg.StringPtr("txn"), batchOf("plain"), kerr.InvalidProducerIDMapping.Code, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			req := produceOf(9, -1, "t", [16]byte{}, txnBatchOf(7, 0, 0, "x"), tc.second)
+			req := produceOf(9, -1, "t", kafkaid.ID{}, txnBatchOf(7, 0, 0, "x"), tc.second)
 			req.TransactionID = tc.id
 			got := askProduce(t, n, req)
 			if got[0].Code != tc.want || got[1].Code != tc.wantTwo {
@@ -238,7 +239,7 @@ func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	n.createTopic("t", 1, 2)
 	whole := txnBatchOf(7, 0, 0, "x")
 	for _, id := range []*string{nil, kmsg.StringPtr("txn")} {
-		req := produceOf(9, -1, "t", [16]byte{}, whole[:len(whole)-3], batchOf("plain"))
+		req := produceOf(9, -1, "t", kafkaid.ID{}, whole[:len(whole)-3], batchOf("plain"))
 		req.TransactionID = id
 		if got := askProduce(t, n, req); got[0].Code != kerr.InvalidRecord.Code || got[1].Code != 0 {
 			t.Errorf("%+v", got)
@@ -326,7 +327,7 @@ func TestProduceReservesForManyPartitions(t *testing.T) {
 	n.createTopic("t", 1, 1)
 	refused := errors.New("no memory")
 	for parts, want := range map[int]error{100: nil, 5000: refused} {
-		req := produceOf(9, -1, "nope", [16]byte{}, make([]batch.Batch, parts)...)
+		req := produceOf(9, -1, "nope", kafkaid.ID{}, make([]batch.Batch, parts)...)
 		call := rawRequestOf(req)
 		call.Reserve = func(int64) error { return refused }
 		if _, err := n.Serve(t.Context(), call); !errors.Is(err, want) {
@@ -361,7 +362,7 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 		"a record to come":  {future.Build(), kerr.InvalidTimestamp.Code, 0, true},
 		"bytes behind it":   {append(batchOf("a"), 1, 2, 3), 0, 0, false},
 	} {
-		p := ask(t, n.HandlerEnv, produceOf(9, 1, "t", [16]byte{}, tc.batch)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		p := ask(t, n.HandlerEnv, produceOf(9, 1, "t", kafkaid.ID{}, tc.batch)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != tc.code || p.LogStartOffset != tc.logStart || (p.ErrorMessage != nil) != tc.message {
 			t.Errorf("%s: %+v", name, p)
 		}
@@ -499,5 +500,5 @@ func TestProduceTellsWhereItIs(t *testing.T) {
 
 func produceOneRecord(t *testing.T, n *testNode, version int16) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
-	return ask(t, n.HandlerEnv, produceOf(version, 1, "t", [16]byte{}, batchOf("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	return ask(t, n.HandlerEnv, produceOf(version, 1, "t", kafkaid.ID{}, batchOf("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }

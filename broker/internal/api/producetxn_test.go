@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // busyTxns is a transaction coordinator that answers its first calls with the error codes in codes,
@@ -44,7 +45,7 @@ func staticSettings(values map[string]string) func(*controller.Image) config.Lay
 }
 
 func txnProduceRequest(version int16) *kmsg.ProduceRequest {
-	req := produceOf(version, -1, "t", [16]byte{1, 0xee}, txnBatchOf(7, 3, 0, "x"))
+	req := produceOf(version, -1, "t", kafkaid.ID{1, 0xee}, txnBatchOf(7, 3, 0, "x"))
 	req.TransactionID = kmsg.StringPtr("id")
 	return req
 }
@@ -172,7 +173,7 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 	n.createTopic("t", 1, 2)
 	coordinator := &busyTxns{}
 	n.Transactions = coordinator
-	req := produceOf(11, -1, "t", [16]byte{}, txnBatchOf(7, 3, 0, "x"), txnBatchOf(7, 4, 0, "y"))
+	req := produceOf(11, -1, "t", kafkaid.ID{}, txnBatchOf(7, 3, 0, "x"), txnBatchOf(7, 4, 0, "y"))
 	req.TransactionID = kmsg.StringPtr("id")
 	for i, got := range askProduce(t, n, req) {
 		if got.Code != kerr.InvalidProducerIDMapping.Code {

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // produceRequest holds the fields of a Produce request (versions 3 to 13) and the result for each
@@ -19,9 +20,9 @@ type produceRequest struct {
 }
 
 type produceRequestTopic struct {
-	name  string   // From version 13 on, looked up by id in the metadata.
-	id    [16]byte // From version 13.
-	parts int      // Number of partitions of this topic in produceRequest.parts.
+	name  string     // From version 13 on, looked up by id in the metadata.
+	id    kafkaid.ID // From version 13.
+	parts int        // Number of partitions of this topic in produceRequest.parts.
 }
 
 type producePartitionResult struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // drawProduceRequest generates a random Produce request.
@@ -26,7 +27,7 @@ func drawProduceRequest(t *rapid.T) *kmsg.ProduceRequest {
 	for i := range rapid.IntRange(0, 4).Draw(t, "topics") {
 		topic := kmsg.NewProduceRequestTopic()
 		if req.Version >= 13 {
-			topic.TopicID = [16]byte{1, byte(i)}
+			topic.TopicID = kafkaid.ID{1, byte(i)}
 		} else {
 			topic.Topic = rapid.StringN(0, 200, 300).Draw(t, "topic")
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/internal/tagged/quarantinestate"
 	"github.com/moldau-broker/moldau/logstore/quarantine"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file has the part of DescribeLogDirs that serves `moldau cluster quarantine`.
@@ -30,7 +31,7 @@ func (e *HandlerEnv) listTails(dir *logdir.Dir, r quarantinestate.Request) (list
 			list.More++
 		default:
 			_, exists := e.Image().TopicByID(t.TopicID)
-			exists = exists || t.TopicID == [16]byte{} // A description that was made again does not have the id.
+			exists = exists || t.TopicID == (kafkaid.ID{}) // A description that was made again does not have the id.
 			list.Tails = append(list.Tails, quarantinestate.Tail{
 				ID: t.ID, Topic: t.Topic, Partition: t.Partition, First: t.From, Last: t.End() - 1, HighWatermark: t.HighWatermark,
 				Bytes: t.Bytes(), MissingOffsets: t.MissingOffsets(), TruncatedAt: t.Time, Until: shelf.Expiry(&t),

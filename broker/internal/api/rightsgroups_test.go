@@ -2,6 +2,8 @@ package api
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // rightsOfGroups has the authorization cases of the group APIs.
@@ -238,7 +240,7 @@ var rightsOfOffsets = []authzCase{
 			g := kmsg.NewOffsetFetchRequestGroup()
 			g.Group = "g"
 			for _, id := range []byte{1, 2, 77} {
-				g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{TopicID: [16]byte{id, 0xee}, Partitions: []int32{0}})
+				g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{TopicID: kafkaid.ID{id, 0xee}, Partitions: []int32{0}})
 			}
 			req.Groups = append(req.Groups, g)
 			return req
@@ -302,9 +304,9 @@ func offsetCommitRequest(version int16, topics ...string) kmsg.Request {
 	req.Version, req.Group, req.Generation = version, "g", -1
 	for i, name := range topics {
 		rt := kmsg.NewOffsetCommitRequestTopic()
-		rt.Topic, rt.TopicID = name, [16]byte{byte(i + 1), 0xee}
+		rt.Topic, rt.TopicID = name, kafkaid.ID{byte(i + 1), 0xee}
 		if name == "none" {
-			rt.TopicID = [16]byte{77}
+			rt.TopicID = kafkaid.ID{77}
 		}
 		for _, n := range []int32{0, 1} {
 			p := kmsg.NewOffsetCommitRequestTopicPartition()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	sharestate "github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // rightsOfShareSessions has the authorization cases of ShareFetch and ShareAcknowledge.
@@ -18,7 +19,7 @@ var rightsOfShareSessions = []authzCase{
 		req: func() kmsg.Request {
 			return &kmsg.ShareFetchRequest{
 				Version: 2, GroupID: new("g"), MemberID: new("m"), MaxWaitMillis: 600_000, MinBytes: 1, MaxBytes: 1000, MaxRecords: 1,
-				Topics: []kmsg.ShareFetchRequestTopic{{TopicID: [16]byte{1, 0xee}, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+				Topics: []kmsg.ShareFetchRequestTopic{{TopicID: kafkaid.ID{1, 0xee}, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
 			}
 		},
 		served: `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{Records:70 bytes AcquiredRecords:[{DeliveryCount:1}]}]}]}`,
@@ -32,7 +33,7 @@ var rightsOfShareSessions = []authzCase{
 		req: func() kmsg.Request {
 			return &kmsg.ShareAcknowledgeRequest{
 				Version: 1, GroupID: new("g"), MemberID: new("m"), ShareSessionEpoch: 1,
-				Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: [16]byte{1, 0xee}, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{}}}},
+				Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: kafkaid.ID{1, 0xee}, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{}}}},
 			}
 		},
 		served: `{}`,

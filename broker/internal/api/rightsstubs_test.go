@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // newStubbedEnv returns broker 1 of a cluster of two. Topics t and u have one record each, and topic r
@@ -197,7 +198,7 @@ func stubController(_ context.Context, rq controller.ClientRequest) (kmsg.Respon
 	case *kmsg.DeleteTopicsRequest:
 		resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 		for _, name := range req.TopicNames {
-			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, 0))
+			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, kafkaid.ID{}, 0))
 		}
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(t.Topic, t.TopicID, 0))

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // rightsOfTopics has the authorization cases of the APIs that describe, create, extend and delete
@@ -23,7 +24,7 @@ var rightsOfTopics = []authzCase{
 		req: func() kmsg.Request {
 			req := metadataRequest(12)
 			for _, id := range []byte{1, 2} {
-				req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: [16]byte{id, 0xee}})
+				req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: kafkaid.ID{id, 0xee}})
 			}
 			return req
 		},
@@ -133,7 +134,7 @@ var rightsOfTopics = []authzCase{
 		req: func() kmsg.Request {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Version = 6
-			u := [16]byte{2, 0xee}
+			u := kafkaid.ID{2, 0xee}
 			req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}, {TopicID: u}, {}, {Topic: kmsg.StringPtr("u"), TopicID: u}}
 			return req
 		},
@@ -188,7 +189,7 @@ var rightsOfRecords = []authzCase{
 		req: func() kmsg.Request {
 			b := batch.NewEmptyBatch(batch.DefaultHeaderFields(0, -1), 9, batch.NoTimestamp)
 			b.SetAppendCondition(1)
-			return produceOf(9, -1, "t", [16]byte{}, b)
+			return produceOf(9, -1, "t", kafkaid.ID{}, b)
 		},
 		served: `{Topics:[{Topic:"t" Partitions:[{BaseOffset:1 LogStartOffset:0}]}]}`,
 		without: []deniedCase{
@@ -232,7 +233,7 @@ var rightsOfRecords = []authzCase{
 		name: "Fetch of a follower", suffice: []string{"CLUSTER_ACTION CLUSTER kafka-cluster"},
 		req: func() kmsg.Request {
 			req := fetchTwoTopics(13, 2)
-			req.Topics[0].TopicID = [16]byte{3, 0xee}
+			req.Topics[0].TopicID = kafkaid.ID{3, 0xee}
 			req.Topics = req.Topics[:1]
 			return req
 		},
@@ -324,9 +325,9 @@ var rightsOfRecords = []authzCase{
 
 // produceTwoTopics returns a Produce request with one record for topic t and one for topic u.
 func produceTwoTopics(txn *string, m batch.HeaderFields) *kmsg.ProduceRequest {
-	req := produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x"))
+	req := produceOf(9, -1, "t", kafkaid.ID{}, batchWithHeader(m, "x"))
 	req.TransactionID = txn
-	req.Topics = append(req.Topics, produceOf(9, -1, "u", [16]byte{}, batchWithHeader(m, "x")).Topics...)
+	req.Topics = append(req.Topics, produceOf(9, -1, "u", kafkaid.ID{}, batchWithHeader(m, "x")).Topics...)
 	return req
 }
 
@@ -337,7 +338,7 @@ func fetchTwoTopics(version int16, replica int32) *kmsg.FetchRequest {
 	for i, name := range []string{"t", "u"} {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.PartitionMaxBytes, p.CurrentLeaderEpoch = 1<<20, -1
-		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: name, TopicID: [16]byte{byte(i + 1), 0xee}, Partitions: []kmsg.FetchRequestTopicPartition{p}})
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: name, TopicID: kafkaid.ID{byte(i + 1), 0xee}, Partitions: []kmsg.FetchRequestTopicPartition{p}})
 	}
 	return req
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // sharePartitionResult is one partition in a response to ShareFetch or ShareAcknowledge.
@@ -21,7 +22,7 @@ type sharePartitionResult struct {
 // groups the entries by topic. For partitions that this broker does not lead, it also returns the
 // addresses of the current leaders.
 func (c *shareFetchOperation) resultsByTopic() (topics [][]*sharePartitionResult, leaders []brokerAddress) {
-	topicIndexes, results := map[[16]byte]int{}, map[share.PartitionID]*sharePartitionResult{}
+	topicIndexes, results := map[kafkaid.ID]int{}, map[share.PartitionID]*sharePartitionResult{}
 	findOrAddResult := func(id share.PartitionID, err error) *sharePartitionResult {
 		r := results[id]
 		if r == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry/clients"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // serveGetTelemetrySubscriptions serves GetTelemetrySubscriptions (71), version 0 (KIP-714).
@@ -22,7 +23,7 @@ func servePushTelemetry(_ context.Context, env *HandlerEnv, call *rpc.Request, r
 	return env.Telemetry.HandlePushTelemetry(telemetryClientInfo(call, req.ClientInstanceID), req), nil
 }
 
-func telemetryClientInfo(c *rpc.Request, id clients.InstanceID) clients.ClientInfo {
+func telemetryClientInfo(c *rpc.Request, id kafkaid.ID) clients.ClientInfo {
 	client := clients.ClientInfo{
 		InstanceID: id, ID: c.ClientIDOrEmpty(), Principal: c.Conn.Principal, Address: c.Conn.Host(),
 		SoftwareName: cmp.Or(c.Conn.SoftwareName, "unknown"), SoftwareVersion: cmp.Or(c.Conn.SoftwareVersion, "unknown"),

@@ -9,16 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // rightsOfTelemetry has the authorization cases of the telemetry APIs. As in Kafka, they need no ACL.
 var rightsOfTelemetry = []authzCase{
 	{
-		name: "GetTelemetrySubscriptions", req: fixedRequest(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}}),
+		name: "GetTelemetrySubscriptions", req: fixedRequest(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: kafkaid.ID{7}}),
 		served: `{ClientInstanceID:id7 SubscriptionID:-741909538 AcceptedCompressionTypes:[4 3 1 2] PushIntervalMillis:300000 TelemetryMaxBytes:100 DeltaTemporality:true}`,
 	},
-	{name: "PushTelemetry", req: fixedRequest(&kmsg.PushTelemetryRequest{ClientInstanceID: [16]byte{7}}), served: `{UNKNOWN_SUBSCRIPTION_ID}`},
+	{name: "PushTelemetry", req: fixedRequest(&kmsg.PushTelemetryRequest{ClientInstanceID: kafkaid.ID{7}}), served: `{UNKNOWN_SUBSCRIPTION_ID}`},
 }
 
 func TestTelemetryIsAdvertisedOnlyWithAReceiver(t *testing.T) {
@@ -40,7 +41,7 @@ func TestTelemetryFollowsSubscriptions(t *testing.T) {
 	}
 	expect := func(code int16, metrics ...string) {
 		t.Helper()
-		call := rawRequestOf(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}})
+		call := rawRequestOf(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: kafkaid.ID{7}})
 		if got := serveAndDecode(t, n.HandlerEnv, call).(*kmsg.GetTelemetrySubscriptionsResponse); got.ErrorCode != code || !slices.Equal(got.RequestedMetrics, metrics) {
 			t.Errorf("got %+v, want error %d and %q", got, code, metrics)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // serveCreateTopics serves CreateTopics (19), versions 0 to 7. It responds when the topics are
@@ -89,7 +90,7 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 	out, err := env.callController(ctx, call, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
-			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
+			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, kafkaid.ID{}, controllerErrorCode(err)))
 		}
 		for _, t := range body.Topics {
 			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(t.Topic, t.TopicID, controllerErrorCode(err)))
@@ -109,12 +110,12 @@ type topicDeletionAuthorizer struct {
 	im        *controller.Image
 	every     bool           // The client has DELETE on the cluster, so it may delete every topic.
 	names     map[string]int // How often the request names each topic.
-	ids       map[[16]byte]int
+	ids       map[kafkaid.ID]int
 	protected []string
 }
 
 func (e *HandlerEnv) newTopicDeletionAuthorizer(c *rpc.Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
-	d := topicDeletionAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
+	d := topicDeletionAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[kafkaid.ID]int{}}
 	d.protected = e.protectedTopics(d.im)
 	d.every = e.mayAccessClusterNoAudit(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
@@ -124,7 +125,7 @@ func (e *HandlerEnv) newTopicDeletionAuthorizer(c *rpc.Conn, req *kmsg.DeleteTop
 		switch {
 		case t.Topic == nil:
 			d.ids[t.TopicID]++
-		case t.TopicID == [16]byte{}:
+		case t.TopicID == (kafkaid.ID{}):
 			d.names[*t.Topic]++
 		}
 	}
@@ -151,7 +152,7 @@ func (d *topicDeletionAuthorizer) protect(asked kmsg.DeleteTopicsRequestTopic) *
 
 // authorizeTopic returns the error entry for a topic, or nil if the client may delete the topic.
 func (d *topicDeletionAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
-	byID := t.TopicID != [16]byte{}
+	byID := t.TopicID != (kafkaid.ID{})
 	switch {
 	case t.Topic != nil && !byID:
 		return d.authorizeByName(*t.Topic)
@@ -177,7 +178,7 @@ func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopic
 			err = kerr.UnknownTopicOrPartition
 		}
 	}
-	return newDetailedDeleteTopicError(&name, [16]byte{}, err)
+	return newDetailedDeleteTopicError(&name, kafkaid.ID{}, err)
 }
 
 // authorizeByID checks whether the client may delete the topic with this id. It returns nil if the
@@ -186,7 +187,7 @@ func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopic
 //
 // The broker cannot check the ACLs for an id that it does not know. It rejects such an id, unless
 // the client may delete all topics.
-func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
+func (d *topicDeletionAuthorizer) authorizeByID(id kafkaid.ID) *kmsg.DeleteTopicsResponseTopic {
 	t, ok := d.im.TopicByID(id)
 	switch {
 	case d.ids[id] > 1 || d.every && !ok:
@@ -201,7 +202,7 @@ func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsR
 	return newDetailedDeleteTopicError(nil, id, kerr.TopicAuthorizationFailed)
 }
 
-func newDetailedDeleteTopicError(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
+func newDetailedDeleteTopicError(name *string, id kafkaid.ID, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
 	rt := newDeleteTopicErrorResult(name, id, err.Code)
 	rt.ErrorMessage = &err.Description
 	if err == kerr.TopicAuthorizationFailed {
@@ -210,7 +211,7 @@ func newDetailedDeleteTopicError(name *string, id [16]byte, err *kerr.Error) *km
 	return &rt
 }
 
-func newDeleteTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
+func newDeleteTopicErrorResult(name *string, id kafkaid.ID, errorCode int16) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode = name, id, errorCode
 	return rt

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // memTxnCoordinator is an in-memory transaction coordinator with one shard. It collects the shard's requests to
@@ -134,7 +135,7 @@ func TestProduceWithoutCoordinator(t *testing.T) {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
 		n.Transactions = &memTxnCoordinator{err: err}
-		req := produceOf(9, -1, "t", [16]byte{}, txnBatchOf(7, 0, 0, "x"))
+		req := produceOf(9, -1, "t", kafkaid.ID{}, txnBatchOf(7, 0, 0, "x"))
 		req.TransactionID = kmsg.StringPtr("id")
 		if got := askProduce(t, n, req); got[0].Code != want.Code {
 			t.Errorf("when %v: %+v, want %v", err, got[0], want)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // topicBatch is the topic and the batch for one partition of a Produce request.
@@ -193,7 +194,7 @@ func TestUnreadableProduceWithoutAcks(t *testing.T) {
 // batch are written, and the batches after it fail.
 func TestUnreadableProduceWhileItArrives(t *testing.T) {
 	n, _ := nodeWithTxn(t)
-	req := produceOf(9, -1, "t", [16]byte{}, batchOf("a"), withMagic(batchOf("b"), 5), batchOf("c"))
+	req := produceOf(9, -1, "t", kafkaid.ID{}, batchOf("a"), withMagic(batchOf("b"), 5), batchOf("c"))
 	got, err := askStreamedProduce(t, n, req, req.AppendTo(nil))
 	corrupt := produceOutcome{kerr.CorruptMessage.Code, -1}
 	if diff := cmp.Diff([]produceOutcome{{0, 0}, corrupt, corrupt}, got); diff != "" || err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // wireReader reads the fields of a request from a stream. It stores the first error in err. After
@@ -57,7 +58,7 @@ func (r *wireReader) readInt32() int32 {
 	return 0
 }
 
-func (r *wireReader) readUUID() (id [16]byte) {
+func (r *wireReader) readUUID() (id kafkaid.ID) {
 	copy(id[:], r.readBytes(16))
 	return id
 }
@@ -175,7 +176,7 @@ type wireWriter struct {
 func (w *wireWriter) writeInt16(v int16) { w.b = binary.BigEndian.AppendUint16(w.b, uint16(v)) }
 func (w *wireWriter) writeInt32(v int32) { w.b = binary.BigEndian.AppendUint32(w.b, uint32(v)) }
 func (w *wireWriter) writeInt64(v int64) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(v)) }
-func (w *wireWriter) writeUUID(v [16]byte) {
+func (w *wireWriter) writeUUID(v kafkaid.ID) {
 	w.b = append(w.b, v[:]...)
 }
 func (w *wireWriter) writeUvarint(v int) { w.b = binary.AppendUvarint(w.b, uint64(v)) }

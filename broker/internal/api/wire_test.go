@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestWireReaderAtTheEnd checks fields that end exactly at the end of the frame, that lack their last
@@ -48,8 +49,8 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 		"int16, one byte short":    {"\x01", false, int16of, int16(0), protocol.ErrFrameEnd, 1},
 		"int32":                    {"\xff\xff\xff\xfe", false, int32of, int32(-2), nil, 0},
 		"int32, one byte short":    {"\xff\xff\xff", false, int32of, int32(0), protocol.ErrFrameEnd, 3},
-		"uuid":                     {"0123456789abcdef", true, uuid, [16]byte([]byte("0123456789abcdef")), nil, 0},
-		"uuid, one byte short":     {"0123456789abcde", true, uuid, [16]byte{}, protocol.ErrFrameEnd, 15},
+		"uuid":                     {"0123456789abcdef", true, uuid, kafkaid.ID([]byte("0123456789abcdef")), nil, 0},
+		"uuid, one byte short":     {"0123456789abcde", true, uuid, kafkaid.ID{}, protocol.ErrFrameEnd, 15},
 		"uvarint of one byte":      {"\x7f", true, uvarint, uint32(127), nil, 0},
 		"uvarint of two":           {"\x80\x01", true, uvarint, uint32(128), nil, 0},
 		"uvarint, one byte short":  {"\x80", true, uvarint, uint32(0), errMalformed, 1},
@@ -106,7 +107,7 @@ func TestWireReaderStopsAtAnError(t *testing.T) {
 		t.Errorf("read %v", s)
 	}
 	left := m.RemainingFrameBytes()
-	if r.readInt16() != 0 || r.readInt32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekNullableBytes() != nil || r.readUUID() != [16]byte{} {
+	if r.readInt16() != 0 || r.readInt32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekNullableBytes() != nil || r.readUUID() != (kafkaid.ID{}) {
 		t.Error("something was read behind the error")
 	}
 	if !errors.Is(r.err, protocol.ErrFrameEnd) || m.RemainingFrameBytes() != left {

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -45,8 +46,8 @@ type Leader struct {
 	// metRival is true if a round has failed because another broker also stored a restore point. Losing the role resets it.
 	metRival bool
 
-	warnedTiered map[[16]byte]bool // The tiered topics for which leaveOut has logged its warning.
-	probedEpochs map[int32]int64   // For each broker, the broker epoch in which it passed the check of probeStores.
+	warnedTiered map[kafkaid.ID]bool // The tiered topics for which leaveOut has logged its warning.
+	probedEpochs map[int32]int64     // For each broker, the broker epoch in which it passed the check of probeStores.
 
 	replaced atomic.Pointer[ReplacedError]
 	sweeper  sweeper
@@ -80,7 +81,7 @@ func (t *term) ageAt(at time.Time) catalog.Age {
 
 // NewLeader returns a leader that has not read the store yet.
 func NewLeader(cfg Config) *Leader {
-	return &Leader{cfg: cfg, warnedTiered: map[[16]byte]bool{}, probedEpochs: map[int32]int64{}}
+	return &Leader{cfg: cfg, warnedTiered: map[kafkaid.ID]bool{}, probedEpochs: map[int32]int64{}}
 }
 
 // Run runs one backup round in each interval until ctx is done. Before it returns, it waits for a running sweep.
@@ -295,7 +296,7 @@ func isOfOtherCluster(point *catalog.RestorePoint, im *controller.Image) bool {
 	for _, value := range point.Metadata.Records {
 		record, _ := metadata.DecodeRecord(value) // Skip a record that cannot be decoded.
 		if then, ok := record.(*metadata.RegisterBrokerRecord); ok {
-			if now, ok := im.Broker(then.BrokerID); ok && slices.ContainsFunc(now.Dirs, func(d [16]byte) bool { return slices.Contains(then.LogDirs, d) }) {
+			if now, ok := im.Broker(then.BrokerID); ok && slices.ContainsFunc(now.Dirs, func(d kafkaid.ID) bool { return slices.Contains(then.LogDirs, d) }) {
 				return false
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Needs tells tiered storage which records it must keep because restore points refer to them. That includes restore
@@ -39,7 +40,7 @@ type needed struct {
 	listed time.Time
 	all    bool // Keep all tiered records, because a restore point does not list its needs.
 	lowest map[catalog.ID]int64
-	topics map[[16]byte]bool
+	topics map[kafkaid.ID]bool
 }
 
 // NewNeeds returns a Needs for the store. retention is moldau.backup.retention.ms, or 0 if the backup is off.
@@ -58,7 +59,7 @@ func (n *Needs) answer(since time.Time) *needed {
 }
 
 // Lowest returns the lowest tiered offset of a partition that a restore point needs; see tiering.Options.Needed.
-func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool) {
+func (n *Needs) Lowest(topicID kafkaid.ID, partition int32, since time.Time) (lowest int64, ok bool) {
 	k := n.answer(since)
 	if k == nil || k.all {
 		return 0, k != nil
@@ -70,7 +71,7 @@ func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowe
 }
 
 // MayNeedTopic reports whether a restore point may need tiered records of a topic that was deleted before the given time.
-func (n *Needs) MayNeedTopic(topicID [16]byte, since time.Time) bool {
+func (n *Needs) MayNeedTopic(topicID kafkaid.ID, since time.Time) bool {
 	k := n.answer(since)
 	if k != nil && !k.all && !k.topics[topicID] {
 		return false
@@ -147,7 +148,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 		n.read = map[catalog.Name]needed{}
 	}
 	maps.DeleteFunc(n.read, func(name catalog.Name, _ needed) bool { _, listed := listing.Stored[name]; return !listed })
-	sum := &needed{lowest: map[catalog.ID]int64{}, topics: map[[16]byte]bool{}}
+	sum := &needed{lowest: map[catalog.ID]int64{}, topics: map[kafkaid.ID]bool{}}
 	for _, name := range listing.Points {
 		if _, ok := n.read[name]; name.Full && !ok {
 			switch full, err := n.reader.Load(ctx, listing, name); {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestNeedsOfRestorePointsFromOtherReleases(t *testing.T) {
@@ -33,10 +34,10 @@ func TestNeedsOfRestorePointsFromOtherReleases(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := NewNeeds(store, time.Hour, func() int32 { return 0 }, slog.New(slog.NewTextHandler(&log, nil)))
-		n.Lowest([16]byte{1}, 0, time.Time{})
+		n.Lowest(kafkaid.ID{1}, 0, time.Time{})
 		n.Refresh(t.Context())
-		lowest, isRead := n.Lowest([16]byte{1}, 0, time.Time{})
-		if lowest != c.lowest || isRead != c.isRead || n.MayNeedTopic([16]byte{1}, time.Time{}) != (lowest == 0) || strings.Contains(log.String(), "delete that") {
+		lowest, isRead := n.Lowest(kafkaid.ID{1}, 0, time.Time{})
+		if lowest != c.lowest || isRead != c.isRead || n.MayNeedTopic(kafkaid.ID{1}, time.Time{}) != (lowest == 0) || strings.Contains(log.String(), "delete that") {
 			t.Errorf("%s: the lowest offset is %d, %t\n%s", sentence, lowest, isRead, &log)
 		}
 	}

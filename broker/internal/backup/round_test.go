@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -126,13 +127,13 @@ func TestRoundDuringADeletionIsInconsistent(t *testing.T) {
 	set := func(name, value string) metadata.Record {
 		return &metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: "t", Name: name, Value: &value}
 	}
-	remove := &metadata.RemoveTopicRecord{TopicID: [16]byte{1}}
+	remove := &metadata.RemoveTopicRecord{TopicID: kafkaid.ID{1}}
 	for name, c := range map[string]struct {
 		changes []metadata.Record
 		want    string
 	}{
 		"deleted":         {[]metadata.Record{remove}, "t was deleted"},
-		"made again":      {[]metadata.Record{remove, &metadata.TopicRecord{Name: "t", TopicID: [16]byte{2}}}, "t was deleted"},
+		"made again":      {[]metadata.Record{remove, &metadata.TopicRecord{Name: "t", TopicID: kafkaid.ID{2}}}, "t was deleted"},
 		"purged":          {[]metadata.Record{set("retention.ms", "1")}, "retention.ms of t"},
 		"promoted":        {[]metadata.Record{set("moldau.mirror", "")}, "moldau.mirror of t"},
 		"a new default":   {[]metadata.Record{&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), Name: "log.retention.ms", Value: new("1")}}, "log.retention.ms"},

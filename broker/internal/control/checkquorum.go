@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -98,7 +98,7 @@ func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
 		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID && !p.settings.Quorum.AutoJoin {
 			p.log.Error("this controller has a new disk and does not vote: run moldau cluster replace, or kafka-metadata-quorum remove-controller "+
 				"with the old directory id, then add-controller",
-				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])), runbook.NodeLostData.Attr())
+				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", v.DirectoryID.String()), runbook.NodeLostData.Attr())
 		}
 	}
 	return nil
@@ -140,7 +140,7 @@ func leaderAndVotersFromResponse(resp *kmsg.DescribeQuorumResponse) (leader int3
 	}
 	p := resp.Topics[0].Partitions[0]
 	for _, v := range p.CurrentVoters {
-		ids, dynamic = append(ids, v.ReplicaID), v.ReplicaDirectoryID != [16]byte{}
+		ids, dynamic = append(ids, v.ReplicaID), v.ReplicaDirectoryID != (kafkaid.ID{})
 	}
 	slices.Sort(ids)
 	return p.LeaderID, ids, dynamic

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -23,11 +24,11 @@ import (
 func (p *Plane) keepControllerRegistered(ctx context.Context) {
 	req := p.controllerRegistrationRequest()
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Minute} // As in Kafka.
-	accepted, replaced := false, [16]byte{}
+	accepted, replaced := false, kafkaid.ID{}
 	for {
 		_, moved := p.images.Applied()
 		im := p.images.Newest()
-		var registered [16]byte
+		var registered kafkaid.ID
 		if c, ok := im.Controller(req.ControllerID); ok {
 			registered = c.Incarnation
 		}
@@ -35,7 +36,7 @@ func (p *Plane) keepControllerRegistered(ctx context.Context) {
 		switch {
 		case registered == req.IncarnationID:
 			accepted, replaced = false, registered
-		case replaced == req.IncarnationID && registered != [16]byte{}:
+		case replaced == req.IncarnationID && registered != (kafkaid.ID{}):
 			// Another controller with the same id has replaced this controller's registration. Wait a
 			// minute before registering again, or the two would overwrite each other's registration
 			// without pause.

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 	"github.com/moldau-broker/moldau/internal/tagged/clocks"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -85,7 +86,7 @@ func brokerRegistrationRequest(
 	if !s.IsSingleNode() {
 		req.IncarnationID = dir.Set.MarkIncarnation(req.IncarnationID)
 	}
-	req.LogDirs = dir.Set.IDs(true)
+	req.LogDirs = kafkaid.ToWire(dir.Set.IDs(true))
 	if s.Rack != "" {
 		req.Rack = &s.Rack
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // CorruptLogError means that the metadata log of the only voter has lost records.
@@ -89,7 +90,7 @@ func (d *directory) findNewerPartition(im *controller.Image, dir foundDir, thoro
 	// If the log ends where this node left it, a directory of an unknown topic was copied here from elsewhere.
 	if d.log.SyncedEnd < 0 {
 		id := dir.topicID()
-		if _, known := im.TopicByID(id); !known && id != [16]byte{} && !d.metadata.deleted[id] && !d.belongsToTopic(im, dir) {
+		if _, known := im.TopicByID(id); !known && id != (kafkaid.ID{}) && !d.metadata.deleted[id] && !d.belongsToTopic(im, dir) {
 			return "it does not have the topic of " + dir.Name + " (if that is a copy, move it out of the data directory)"
 		}
 	}

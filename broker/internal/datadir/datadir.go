@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -116,7 +117,7 @@ type directory struct {
 
 	reader     *logstore.DirReader   // Of the directory of the metadata log.
 	readers    []*logstore.DirReader // Of the others.
-	ids        map[[16]byte]string   // The paths of the readable log.dirs, by their id.
+	ids        map[kafkaid.ID]string // The paths of the readable log.dirs, by their id.
 	log        quorum.LogScan
 	metadata   *salvagedMetadata
 	partitions []foundDir // Without those in futures.
@@ -125,7 +126,7 @@ type directory struct {
 
 // inspect reads the directories. The caller must close the result, also after an error.
 func (d *Dir) inspect(reader *logstore.DirReader) (*directory, error) {
-	c := &directory{Dir: d, reader: reader, ids: map[[16]byte]string{}, metadata: newSalvagedMetadata(d.Meta.ClusterID)}
+	c := &directory{Dir: d, reader: reader, ids: map[kafkaid.ID]string{}, metadata: newSalvagedMetadata(d.Meta.ClusterID)}
 	var err error
 	if c.log, err = quorum.ScanLog(d.FS, c.metadataPath(), reader.WasCleanShutdown(), c.metadata.replayBatch); err != nil {
 		return c, err

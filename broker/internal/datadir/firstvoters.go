@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -25,7 +25,7 @@ func ParseFirstVoters(s *settings.Settings, standalone bool, list string) (Found
 	case standalone:
 		self := metadata.VoterNode{
 			ID: s.NodeID, DirectoryID: NewID(), MaxKRaftVersion: 1,
-			Endpoints: s.KRaft([16]byte{}).Endpoints,
+			Endpoints: s.KRaft(kafkaid.ID{}).Endpoints,
 		}
 		return Founding{DirectoryID: self.DirectoryID, Voters: &metadata.VotersRecord{Voters: []metadata.VoterNode{self}}}, nil
 	}
@@ -51,8 +51,8 @@ func ParseFirstVoters(s *settings.Settings, standalone bool, list string) (Found
 // parseInitialVoter reads ID@HOST:PORT:DIRECTORY-ID.
 func parseInitialVoter(text, listener string) (metadata.VoterNode, bool) {
 	colon := strings.LastIndex(text, ":")
-	directory, err := base64.RawURLEncoding.DecodeString(text[colon+1:])
-	if colon < 0 || err != nil || len(directory) != 16 {
+	directory, ok := kafkaid.Parse(text[colon+1:])
+	if colon < 0 || !ok {
 		return metadata.VoterNode{}, false
 	}
 	at, err := settings.ParseVoters(text[:colon])
@@ -60,7 +60,7 @@ func parseInitialVoter(text, listener string) (metadata.VoterNode, bool) {
 		return metadata.VoterNode{}, false
 	}
 	return metadata.VoterNode{
-		ID: at[0].ID, DirectoryID: [16]byte(directory), MaxKRaftVersion: 1,
+		ID: at[0].ID, DirectoryID: directory, MaxKRaftVersion: 1,
 		Endpoints: []metadata.VoterEndpoint{{Name: listener, Host: at[0].Host, Port: uint16(at[0].Port)}},
 	}, true
 }

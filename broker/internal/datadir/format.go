@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -22,7 +23,7 @@ import (
 // quorum (controller.quorum.bootstrap.servers) need the directory id and the voters.
 type Founding struct {
 	ClusterID   string // Learned from the other nodes. Options.ClusterID takes precedence.
-	DirectoryID [16]byte
+	DirectoryID kafkaid.ID
 	Voters      *metadata.VotersRecord // Nil if the node learns the voters from its settings or from the leader.
 	Users       []*metadata.UserScramCredentialRecord
 }
@@ -99,7 +100,7 @@ func (d *Dir) format(f Founding, store *logstore.Store) (meta logstore.MetaPrope
 		return meta, err
 	}
 	// Write meta.properties last, so that the directory still counts as unformatted after a crash.
-	if err := store.WriteMetaProperties(meta); err != nil || f.DirectoryID == [16]byte{} {
+	if err := store.WriteMetaProperties(meta); err != nil || f.DirectoryID == (kafkaid.ID{}) {
 		return meta, err
 	}
 	// The reserved id may go only now, because other nodes may have it in their voter set.

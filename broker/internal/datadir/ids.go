@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -11,14 +10,14 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // NewID returns a random id. As in Kafka, its base64 form never starts with a dash, because
 // command-line tools would mistake it for a flag.
-func NewID() [16]byte {
+func NewID() kafkaid.ID {
 	for {
-		id := uuid.NewV4()
-		if !strings.HasPrefix(base64.RawURLEncoding.EncodeToString(id[:]), "-") {
+		if id := kafkaid.ID(uuid.NewV4()); !strings.HasPrefix(id.String(), "-") {
 			return id
 		}
 	}
@@ -31,13 +30,13 @@ const reservedIDFile = ".moldau_directory_id"
 // ReserveID returns the id that an empty directory will be formatted with. The id is
 // saved to survive a restart, because other nodes may already have stored it in their voter
 // set.
-func (d *Dir) ReserveID() ([16]byte, error) {
+func (d *Dir) ReserveID() (kafkaid.ID, error) {
 	path := filepath.Join(d.Path, reservedIDFile)
 	if stored, err := vfs.ReadFile(d.FS, path); err == nil && len(stored) == 16 {
-		return [16]byte(stored), nil
+		return kafkaid.ID(stored), nil
 	}
 	if err := d.FS.MkdirAll(d.Path, vfs.DirMode); err != nil {
-		return [16]byte{}, err
+		return kafkaid.ID{}, err
 	}
 	id := NewID()
 	return id, errors.Join(d.FS.SyncDir(filepath.Dir(d.Path)), vfs.WriteFileAtomic(d.FS, path, id[:]))
@@ -73,7 +72,7 @@ func clusterIDFromVoters(voters []settings.Voter) string {
 // ClusterIDFromHash turns a hash of at least 16 bytes into a cluster id that does not begin with a dash.
 func ClusterIDFromHash(sum []byte) string {
 	for {
-		if id := formatAsVersion4UUID([16]byte(sum)); !strings.HasPrefix(id, "-") {
+		if id := formatAsVersion4UUID(kafkaid.ID(sum)); !strings.HasPrefix(id, "-") {
 			return id
 		}
 		next := sha256.Sum256(sum)
@@ -83,8 +82,8 @@ func ClusterIDFromHash(sum []byte) string {
 
 // formatAsVersion4UUID sets the version and variant bits of a random (version 4) UUID in id. It returns
 // the result in Kafka's base64 format.
-func formatAsVersion4UUID(id [16]byte) string {
+func formatAsVersion4UUID(id kafkaid.ID) string {
 	id[6] = id[6]&0x0f | 0x40
 	id[8] = id[8]&0x3f | 0x80
-	return base64.RawURLEncoding.EncodeToString(id[:])
+	return id.String()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file checks and opens the directories of log.dirs that do not have the metadata log. One that cannot be
@@ -65,7 +66,7 @@ type foundDir struct {
 	reader *logstore.DirReader
 }
 
-func (f foundDir) topicID() [16]byte                    { return f.reader.TopicID(f.FoundDir) }
+func (f foundDir) topicID() kafkaid.ID                  { return f.reader.TopicID(f.FoundDir) }
 func (f foundDir) checkpointedEpoch() int32             { return f.reader.CheckpointedEpoch(f.FoundDir) }
 func (f foundDir) summarize() logstore.PartitionSummary { return f.reader.Summarize(f.FoundDir) }
 
@@ -145,7 +146,7 @@ func (d *directory) checkSibling(path string, meta logstore.MetaProperties, read
 		twin, taken = d.Path, true
 	}
 	switch {
-	case taken && meta.DirectoryID != [16]byte{}:
+	case taken && meta.DirectoryID != (kafkaid.ID{}):
 		return &MisplacedError{path, "has the same directory.id as " + twin + "; if it is a copy, take one of the two out of the settings"}
 	case reader.Has(filepath.Join(MetadataDir, "quorum-state")):
 		return &MisplacedError{path, "has a metadata log, but the settings expect that in " + d.Path +
@@ -246,7 +247,7 @@ func (d *Dir) openOther(o *logdir.Dir, opts logstore.Options, isNew bool) error 
 	if err != nil {
 		return err
 	}
-	if meta, _ := store.MetaProperties(); meta.DirectoryID == [16]byte{} {
+	if meta, _ := store.MetaProperties(); meta.DirectoryID == (kafkaid.ID{}) {
 		if err := store.WriteMetaProperties(logstore.MetaProperties{ClusterID: d.Meta.ClusterID, NodeID: d.Meta.NodeID, DirectoryID: NewID()}); err != nil {
 			return errors.Join(err, store.CloseWithoutFlush())
 		}

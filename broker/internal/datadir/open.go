@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Options says where a node's data directories are, and whose they must be.
@@ -155,7 +156,7 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, clock logstore.Clo
 	switch {
 	case !formatted:
 		meta, err = d.format(f, store)
-	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote no directory id, but controllers need it.
+	case meta.DirectoryID == (kafkaid.ID{}): // Kafka before 3.7 wrote no directory id, but controllers need it.
 		meta.DirectoryID = NewID()
 		err = store.WriteMetaProperties(meta)
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -18,15 +19,15 @@ type salvagedMetadata struct {
 	// unsupported is the first error of a record that no corruption precedes. Another release wrote such a record.
 	unsupported error
 	skipped     int
-	topicIDs    map[string][16]byte
-	deleted     map[[16]byte]bool // The ids of deleted topics.
-	zkMigration int8              // The state in the last ZkMigrationStateRecord.
+	topicIDs    map[string]kafkaid.ID
+	deleted     map[kafkaid.ID]bool // The ids of deleted topics.
+	zkMigration int8                // The state in the last ZkMigrationStateRecord.
 }
 
 func newSalvagedMetadata(clusterID string) *salvagedMetadata {
 	return &salvagedMetadata{
 		builder:  controller.NewImageBuilder(clusterID, nil),
-		topicIDs: map[string][16]byte{}, deleted: map[[16]byte]bool{},
+		topicIDs: map[string]kafkaid.ID{}, deleted: map[kafkaid.ID]bool{},
 	}
 }
 

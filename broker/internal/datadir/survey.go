@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Survey is what package migration needs to know of the directories.
@@ -31,7 +32,7 @@ type TieredReplica struct {
 	logstore.PartitionDir
 	logstore.KafkaTieredLog
 
-	TopicID [16]byte
+	TopicID kafkaid.ID
 	Err     error // Its folder cannot be listed, or the checkpoint with its start cannot be read.
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -31,7 +32,7 @@ const (
 
 // foundTopic is a topic as the directories of its partitions show it.
 type foundTopic struct {
-	id      [16]byte
+	id      kafkaid.ID
 	epochs  map[int32]int32   // The newest leader epoch of each partition that has a directory.
 	headers map[string]string // The directory names, by the header of their first batch.
 }
@@ -42,14 +43,14 @@ type topicFinder struct {
 
 	im         *controller.Image
 	topics     map[string]*foundTopic
-	names      map[[16]byte]string // The keys of topics, by id.
-	producerID int64               // The highest one in the partitions.
+	names      map[kafkaid.ID]string // The keys of topics, by id.
+	producerID int64                 // The highest one in the partitions.
 }
 
 // restoreTopics adds the topics and partitions that only the directories show, and raises the
 // leader epochs and the next producer id above those in the directories.
 func (d *directory) restoreTopics(internal []settings.InternalTopic, out io.Writer) {
-	f := topicFinder{directory: d, im: d.metadata.image(), topics: map[string]*foundTopic{}, names: map[[16]byte]string{}}
+	f := topicFinder{directory: d, im: d.metadata.image(), topics: map[string]*foundTopic{}, names: map[kafkaid.ID]string{}}
 	leftOut := f.findTopics()
 	for t := range f.im.Topics() {
 		if f.topics[t.Name] == nil {
@@ -94,7 +95,7 @@ func (f *topicFinder) findTopics() (leftOut []string) {
 		switch _, ok := f.im.Partition(dir.Topic, dir.Partition); {
 		case ok && f.belongsToTopic(f.im, dir):
 			known = append(known, dir)
-		case dir.topicID() == [16]byte{}:
+		case dir.topicID() == (kafkaid.ID{}):
 			withoutID = append(withoutID, dir)
 		case served[dir.Name]:
 			checkpointed = append(checkpointed, dir)
@@ -125,7 +126,7 @@ func (f *topicFinder) addDirectory(dir foundDir, served bool) (reason string) {
 	}
 	sum := dir.summarize()
 	switch {
-	case id == [16]byte{} || controller.CheckTopicName(dir.Topic) != "":
+	case id == (kafkaid.ID{}) || controller.CheckTopicName(dir.Topic) != "":
 		return "it has no topic id, or no valid name"
 	case f.metadata.deleted[id]:
 		return "its topic was deleted"
@@ -168,11 +169,11 @@ func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopi
 	}
 	self, dir := []int32{f.Meta.NodeID}, f.Meta.DirectoryID
 	if len(f.Set.All) > 1 {
-		dir = [16]byte{} // The broker tells the controller where it finds the replica.
+		dir = kafkaid.ID{} // The broker tells the controller where it finds the replica.
 	}
 	for n := range max(partitions, int32(len(have))) {
 		r := &metadata.PartitionRecord{
-			PartitionID: n, TopicID: found.id, Replicas: self, ISR: self, Leader: self[0], Directories: [][16]byte{dir},
+			PartitionID: n, TopicID: found.id, Replicas: self, ISR: self, Leader: self[0], Directories: []kafkaid.ID{dir},
 		}
 		if int(n) < len(have) {
 			r = f.im.PartitionRecord(found.id, have[n])

@@ -12,13 +12,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Dir is one directory of a node, usually a disk of its own. Any goroutine may call its methods.
 type Dir struct {
 	Path string
 	// ID and Store are set by Attach. They stay zero if the directory is offline from the start.
-	ID    [16]byte
+	ID    kafkaid.ID
 	Store *logstore.Store
 
 	set     *Set

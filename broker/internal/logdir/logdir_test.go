@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // openSet opens the directories /meta, /disk and /disk2, and formats them.
@@ -28,7 +29,7 @@ func openSet(t *testing.T, fsys vfs.FS, fatal func(error), offline ...string) *S
 		}
 		store, err := logstore.Open(logstore.Options{Dir: d.Path, FS: s.FS})
 		if err == nil {
-			err = store.WriteMetaProperties(logstore.MetaProperties{ClusterID: "c", NodeID: 1, DirectoryID: [16]byte{byte(i + 1)}})
+			err = store.WriteMetaProperties(logstore.MetaProperties{ClusterID: "c", NodeID: 1, DirectoryID: kafkaid.ID{byte(i + 1)}})
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -141,7 +142,7 @@ func TestAbsentDiskIsNoOlderCopy(t *testing.T) {
 	start := func(epoch int64, offline ...string) logstore.Start {
 		s := openSet(t, disk, nil, offline...)
 		defer s.CloseWithoutFlush()
-		id := s.MarkIncarnation([16]byte{15: byte(epoch)})
+		id := s.MarkIncarnation(kafkaid.ID{15: byte(epoch)})
 		s.RecordStart(epoch, id)
 		return logstore.Start{BrokerEpoch: epoch, Incarnation: id}
 	}
@@ -164,7 +165,7 @@ func TestOlderCopyThatMissesTheFirstStart(t *testing.T) {
 			s := openSet(t, disk, nil, offline...)
 			defer s.CloseWithoutFlush()
 			h := s.ReadHistory(last)
-			last = logstore.Start{BrokerEpoch: epoch, Incarnation: s.MarkIncarnation([16]byte{15: byte(epoch)})}
+			last = logstore.Start{BrokerEpoch: epoch, Incarnation: s.MarkIncarnation(kafkaid.ID{15: byte(epoch)})}
 			s.RecordStart(epoch, last.Incarnation)
 			return h.RolledBack[s.Dirs[1]]
 		}

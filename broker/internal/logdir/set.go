@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Options configures a Set.
@@ -58,7 +59,7 @@ type Set struct {
 	FS vfs.FS
 	// PreviousIDs are the directories with which the broker was registered in PreviousEpoch. Both are from
 	// the metadata log as the start found it.
-	PreviousIDs   [][16]byte
+	PreviousIDs   []kafkaid.ID
 	PreviousEpoch int64
 
 	// forgottenEpoch is that of the last run, if ReadHistory has found that Metadata is older than it.
@@ -113,9 +114,9 @@ func (s *Set) Online() []*Dir {
 
 // IDs returns the ids of the directories of log.dirs that are online, or of those that are offline. A
 // directory that could not be read at the start has no id.
-func (s *Set) IDs(online bool) (ids [][16]byte) {
+func (s *Set) IDs(online bool) (ids []kafkaid.ID) {
 	for _, d := range s.Dirs {
-		if (d.Err() == nil) == online && d.ID != [16]byte{} {
+		if (d.Err() == nil) == online && d.ID != (kafkaid.ID{}) {
 			ids = append(ids, d.ID)
 		}
 	}
@@ -123,8 +124,8 @@ func (s *Set) IDs(online bool) (ids [][16]byte) {
 }
 
 // IndexOf returns the index in Dirs of the directory with an id, or policy.None.
-func (s *Set) IndexOf(id [16]byte) int {
-	return slices.IndexFunc(s.Dirs, func(d *Dir) bool { return d.ID == id && id != [16]byte{} })
+func (s *Set) IndexOf(id kafkaid.ID) int {
+	return slices.IndexFunc(s.Dirs, func(d *Dir) bool { return d.ID == id && id != (kafkaid.ID{}) })
 }
 
 // Of returns the directory that has a log.

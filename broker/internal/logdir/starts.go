@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file finds the directories that were restored from an older copy, or have lost their journal.
@@ -17,7 +18,7 @@ const markBytes = 4
 // MarkIncarnation changes a random incarnation id so that it begins like the id of the metadata log's
 // directory. The mark promises that the process calls RecordStart before it is unfenced. Apache Kafka may run
 // on the same directories in between, and its registrations must not look like starts that they have forgotten.
-func (s *Set) MarkIncarnation(id [16]byte) [16]byte {
+func (s *Set) MarkIncarnation(id kafkaid.ID) kafkaid.ID {
 	copy(id[:markBytes], s.Metadata.ID[:])
 	return id
 }
@@ -62,8 +63,8 @@ func (s *Set) ReadHistory(last logstore.Start) History {
 }
 
 // RecordStart stores the registration of the running broker in all online directories.
-func (s *Set) RecordStart(brokerEpoch int64, incarnation [16]byte) {
-	node := logstore.Start{BrokerEpoch: brokerEpoch, Incarnation: incarnation, Dirs: map[[16]byte]int64{}}
+func (s *Set) RecordStart(brokerEpoch int64, incarnation kafkaid.ID) {
+	node := logstore.Start{BrokerEpoch: brokerEpoch, Incarnation: incarnation, Dirs: map[kafkaid.ID]int64{}}
 	online := s.Online()
 	if len(online) < len(s.Dirs) {
 		before, _ := s.Metadata.Store.LastStart()

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // tieredStorage connects the replicas with the node's store, and sweeps the objects of deleted topics. It is nil
@@ -30,14 +31,14 @@ type tieredStorage struct {
 
 	needs *backup.Needs
 	// marked tells since when this broker knows each mark of a deleted topic. Only the goroutine that sweeps uses it.
-	marked map[[16]byte]time.Time
+	marked map[kafkaid.ID]time.Time
 
 	// used has the topics that may have objects; nil before the first image. Only the goroutine that applies images uses it.
-	used map[[16]byte]bool
+	used map[kafkaid.ID]bool
 	news chan struct{}
 	mu   struct {
 		sync.Mutex
-		deleted [][16]byte // Topics that still need their mark in the bucket.
+		deleted []kafkaid.ID // Topics that still need their mark in the bucket.
 	}
 }
 
@@ -105,7 +106,7 @@ func (t *tieredStorage) applyImage(im *controller.Image) {
 		changed = slices.Collect(im.ConfigResources())
 	}
 	if t.used == nil {
-		t.used = map[[16]byte]bool{}
+		t.used = map[kafkaid.ID]bool{}
 	}
 	for _, r := range changed {
 		set := im.ResourceConfig(r.Kind, r.Name)
@@ -170,10 +171,10 @@ func (t *tieredStorage) markAndSweep(ctx context.Context) (next time.Duration, e
 	}
 	// The delay also lets the last uploads of the topic's leaders arrive.
 	delay := max(n.live.Layers(im).TopicSettingGetter().DurationFromMillis(config.FileDeleteDelayMs), t.opt.MinDeleteDelay(), time.Second)
-	marked, next := map[[16]byte]time.Time{}, sweepEvery
+	marked, next := map[kafkaid.ID]time.Time{}, sweepEvery
 	oldest, err := remote.SweepDeleted(ctx, n.remote, remote.Sweep{
 		Generation: t.opt.Generation(), Before: time.Now().Add(-delay),
-		IsNeeded: func(id [16]byte) bool {
+		IsNeeded: func(id kafkaid.ID) bool {
 			if _, ok := n.images.Newest().TopicByID(id); ok {
 				return true
 			}

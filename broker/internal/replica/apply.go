@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // ApplyMetadataImage updates this broker's replicas to match a metadata image. It creates the
@@ -122,7 +123,7 @@ func (a *metadataImageApplier) applyFullImage() {
 		if t, ok := a.im.Topic(name.(string)); ok {
 			a.removeDeletedTopic(t.Name, t.ID)
 		} else {
-			a.removeDeletedTopic(name.(string), [16]byte{})
+			a.removeDeletedTopic(name.(string), kafkaid.ID{})
 		}
 		return true
 	})
@@ -141,7 +142,7 @@ func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 		a.applyBrokerRegistrations()
 	}
 	for _, t := range d.Deleted {
-		a.removeDeletedTopic(t.Name, [16]byte{}) // If the topic was created again, d.Created has it.
+		a.removeDeletedTopic(t.Name, kafkaid.ID{}) // If the topic was created again, d.Created has it.
 	}
 	for _, t := range d.Created {
 		a.reconcileTopicReplicas(t)
@@ -222,7 +223,7 @@ func (a *metadataImageApplier) applyBrokerRegistrations() {
 
 // removeDeletedTopic removes the local replicas that have the given topic name but not the given
 // topic id. Such replicas belong to a deleted topic.
-func (a *metadataImageApplier) removeDeletedTopic(topic string, id [16]byte) {
+func (a *metadataImageApplier) removeDeletedTopic(topic string, id kafkaid.ID) {
 	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasTopicIDMismatch(id) {
 		return
 	}

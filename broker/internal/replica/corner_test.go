@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -200,13 +201,13 @@ func TestRun(t *testing.T) {
 // TestCorruptID checks that logstore.IsCorruptedTopicID distinguishes a corrupt topic id from the id of
 // another topic.
 func TestCorruptID(t *testing.T) {
-	want := [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
-	flipped, other := want, [16]byte{15: 1}
+	want := kafkaid.ID{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
+	flipped, other := want, kafkaid.ID{15: 1}
 	flipped[7] ^= 0x3f
 	for name, tc := range map[string]struct {
-		id   [16]byte
+		id   kafkaid.ID
 		want bool
-	}{"none": {[16]byte{}, true}, "one character": {flipped, true}, "another topic": {other, false}, "the same": {want, false}} {
+	}{"none": {kafkaid.ID{}, true}, "one character": {flipped, true}, "another topic": {other, false}, "the same": {want, false}} {
 		if got := logstore.IsCorruptedTopicID(tc.id, want); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file places replicas in log directories, and keeps the metadata true about that (KIP-858).
@@ -82,7 +83,7 @@ func (a *metadataImageApplier) chooseDir(key logstore.PartitionDir, p *controlle
 // correct which of them it names is the task of placement.go.
 func (a *metadataImageApplier) directoryOf(p *Partition, want *controller.Partition) state.Directory {
 	switch id := a.m.namedDirID(a.im, want); {
-	case !a.im.MetadataVersion().SupportsReplicaLogDirs() || p.Dir().ID == [16]byte{}:
+	case !a.im.MetadataVersion().SupportsReplicaLogDirs() || p.Dir().ID == (kafkaid.ID{}):
 		return state.DirUnsupported
 	case a.m.dirs.IndexOf(id) != policy.None:
 		return state.DirHere
@@ -104,7 +105,7 @@ func (a *metadataImageApplier) offlineFollowers(p *controller.Partition) (ids []
 
 // assignment is one replica of an AssignReplicasToDirs request.
 type assignment struct {
-	dir, topicID [16]byte
+	dir, topicID kafkaid.ID
 	topic        string
 	number       int32
 	stepsAside   bool // The directory is lost, but the replica has its newest records.

@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // These aliases re-export error types of the packages state and logstore.
@@ -49,7 +50,7 @@ type OfflineError struct {
 	Partition int32
 	Err       error // The underlying error.
 
-	id [16]byte // Topic id.
+	id kafkaid.ID // Topic id.
 	// candidate is true while the controller could elect the replica although its log is not open.
 	candidate atomic.Bool
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // newFlushingBroker returns a single broker and the partition of its topic, which has flush.messages=1.
@@ -55,7 +56,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(t.Context(), func(string, int32, [16]byte) (logstore.Config, logstore.PartitionDirAction) {
+	err = s.Load(t.Context(), func(string, int32, kafkaid.ID) (logstore.Config, logstore.PartitionDirAction) {
 		return logstore.Config{}, logstore.KeepLog
 	})
 	if err != nil {
@@ -184,7 +185,7 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 func TestStopWithUnreportedLossSyncs(t *testing.T) {
 	c := newCluster(t, 2)
 	h := c.homes[0]
-	h.m.Dirs()[0].ID = [16]byte{1} // Losses are reported by directory.
+	h.m.Dirs()[0].ID = kafkaid.ID{1} // Losses are reported by directory.
 	c.createTopic()
 	c.commitMetadata(topicRecords("lost", id2, []int32{2, 1}, []int32{2, 1})...)
 	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil {

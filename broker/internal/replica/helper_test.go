@@ -25,12 +25,13 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 var (
-	id1 = [16]byte{1}
-	id2 = [16]byte{2}
+	id1 = kafkaid.ID{1}
+	id2 = kafkaid.ID{2}
 )
 
 // cluster simulates a Kafka cluster. It holds the controller's metadata log and the brokers that
@@ -72,7 +73,7 @@ func newCluster(t testing.TB, n int) *cluster {
 	}
 	c.commitMetadata(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
 	for i := range n {
-		c.commitMetadata(&metadata.RegisterBrokerRecord{BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}}})
+		c.commitMetadata(&metadata.RegisterBrokerRecord{BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: []kafkaid.ID{{byte(i + 1)}}})
 	}
 	t.Cleanup(func() {
 		for _, h := range c.homes {
@@ -190,17 +191,17 @@ func (h *testBroker) topicConfig(topic string) replica.TopicConfig {
 
 // topicRecords returns the metadata records that create a topic with one partition. The first member of isr
 // is the leader.
-func topicRecords(name string, id [16]byte, replicas, isr []int32) []metadata.Record {
+func topicRecords(name string, id kafkaid.ID, replicas, isr []int32) []metadata.Record {
 	return []metadata.Record{
 		&metadata.TopicRecord{Name: name, TopicID: id},
 		partitionRecord(id, 0, replicas, isr, 0),
 	}
 }
 
-func partitionRecord(id [16]byte, n int32, replicas, isr []int32, epoch int32) *metadata.PartitionRecord {
+func partitionRecord(id kafkaid.ID, n int32, replicas, isr []int32, epoch int32) *metadata.PartitionRecord {
 	return &metadata.PartitionRecord{
 		TopicID: id, PartitionID: n, Replicas: replicas, ISR: isr, Leader: isr[0],
-		LeaderEpoch: epoch, PartitionEpoch: epoch, Directories: make([][16]byte, len(replicas)),
+		LeaderEpoch: epoch, PartitionEpoch: epoch, Directories: make([]kafkaid.ID, len(replicas)),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // LoadLogs opens the logs on disk that the metadata image assigns to this broker. It renames the
@@ -60,7 +61,7 @@ func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
 	if _, wasUsed := d.Store.LastStart(); wasUsed {
 		notePowerCut() // It may have taken the folders of all logs.
 	}
-	err := d.Store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
+	err := d.Store.Load(ctx, func(topic string, n int32, id kafkaid.ID) (logstore.Config, logstore.PartitionDirAction) {
 		notePowerCut()
 		t, ok := l.topicOf(topic, id)
 		if !ok {
@@ -100,15 +101,15 @@ func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
 }
 
 // topicOf returns the topic to which a directory with this name and topic id belongs.
-func (l *loader) topicOf(name string, id [16]byte) (*controller.Topic, bool) {
+func (l *loader) topicOf(name string, id kafkaid.ID) (*controller.Topic, bool) {
 	t, ok := l.im.Topic(name)
 	return t, ok && (t.ID == id || logstore.IsCorruptedTopicID(id, t.ID))
 }
 
 // mayBeOfEarlierTopic reports whether a log must not pass for that of p. Nothing but the topic id tells the records of a
 // deleted topic apart, because offsets and leader epochs begin again. Without a leader, the log may be the last copy.
-func (l *loader) mayBeOfEarlierTopic(id [16]byte, p *controller.Partition) bool {
-	return id == [16]byte{} && p.Leader >= 0 && p.Leader != l.m.opt.NodeID
+func (l *loader) mayBeOfEarlierTopic(id kafkaid.ID, p *controller.Partition) bool {
+	return id == (kafkaid.ID{}) && p.Leader >= 0 && p.Leader != l.m.opt.NodeID
 }
 
 // locateReplicas decides for each replica which log it uses, and whether that may lack records.

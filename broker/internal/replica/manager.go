@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Manager holds one broker's replicas. Call LoadLogs first, then ApplyMetadataImage with
@@ -60,7 +61,7 @@ type topicReplicas struct {
 
 // hasTopicIDMismatch reports whether any of these replicas has a topic id that differs from id. Such
 // a replica belongs to a deleted topic with the same name.
-func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
+func (h *topicReplicas) hasTopicIDMismatch(id kafkaid.ID) bool {
 	for p := range h.partitions.all {
 		if p.id != id {
 			return true
@@ -136,9 +137,9 @@ func (m *Manager) PartitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
 func (m *Manager) Dirs() []*logdir.Dir { return m.dirs.Dirs }
 
 // namedDirID returns the directory that the metadata names for this broker's replica of p.
-func (m *Manager) namedDirID(im *controller.Image, p *controller.Partition) [16]byte {
+func (m *Manager) namedDirID(im *controller.Image, p *controller.Partition) kafkaid.ID {
 	if !im.MetadataVersion().SupportsReplicaLogDirs() {
-		return [16]byte{}
+		return kafkaid.ID{}
 	}
 	return p.Directories[slices.Index(p.Replicas, m.opt.NodeID)]
 }

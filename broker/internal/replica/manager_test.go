@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -109,7 +110,7 @@ func TestGoneIsTold(t *testing.T) {
 	c.commitMetadataTo(nil, recs...)
 	h := c.homes[0]
 	h.buildImage() // Build an image that the replica manager never applies.
-	c.commitMetadata(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 20, LogDirs: [][16]byte{{2}}})
+	c.commitMetadata(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 20, LogDirs: []kafkaid.ID{{2}}})
 	wantLeadershipChanges(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false", "t-0 epoch 1 leads false gone", "t-0 epoch 0 leads true")
 }
 
@@ -144,7 +145,7 @@ func TestReassignedAway(t *testing.T) {
 	c := newCluster(t, 2)
 	c.createTopic()
 	none := int32(2)
-	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: none, Replicas: []int32{2}, ISR: []int32{2}, Directories: make([][16]byte, 1)})
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: none, Replicas: []int32{2}, ISR: []int32{2}, Directories: make([]kafkaid.ID, 1)})
 	if _, err := c.homes[0].m.Partition("t", 0); err == nil {
 		t.Error("still here")
 	}
@@ -219,13 +220,13 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error("after the topic went:", err)
 	}
-	h.c.commitMetadata(topicRecords("t", [16]byte{4}, []int32{1}, []int32{1})...)
+	h.c.commitMetadata(topicRecords("t", kafkaid.ID{4}, []int32{1}, []int32{1})...)
 	if _, err := h.m.Partition("t", 0); err != nil {
 		t.Error("a new topic of that name:", err)
 	}
 	// Other topics still work.
 	h.c.failing = false
-	h.c.commitMetadata(topicRecords("u", [16]byte{3}, []int32{1}, []int32{1})...)
+	h.c.commitMetadata(topicRecords("u", kafkaid.ID{3}, []int32{1}, []int32{1})...)
 	if _, err := h.m.Partition("u", 0); err != nil {
 		t.Error(err)
 	}

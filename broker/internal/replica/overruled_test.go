@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/scrub"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -74,7 +75,7 @@ func TestRemovedReplicaKeepsWhatAnUncleanElectionHasDiscarded(t *testing.T) {
 				replicateOnce(t, b, a)
 				replicateOnce(t, b, a)
 			}
-			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, Replicas: []int32{2}, Directories: make([][16]byte, 1)})
+			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, Replicas: []int32{2}, Directories: make([]kafkaid.ID, 1)})
 			entries, _ := a.mem.ReadDir("/data")
 			isKept := slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 				return strings.HasPrefix(e.Name(), "t-0.") && strings.HasSuffix(e.Name(), "-stray")

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Partition is this broker's replica of one partition. Its exported methods may be called
@@ -30,7 +31,7 @@ type Partition struct {
 	// resignations counts how many times the replica has lost leadership. It is changed only
 	// while the mutex p.owner is held.
 	resignations atomic.Uint32
-	id           [16]byte // Topic id.
+	id           kafkaid.ID // Topic id.
 	log          *logstore.Log
 	tiered       tiering.Partition
 	mirror       atomic.Pointer[mirrorState] // Nil for an ordinary topic.
@@ -38,7 +39,7 @@ type Partition struct {
 	opt          *Options // The Manager's options.
 
 	dir         atomic.Pointer[logdir.Dir]
-	trustedDir  [16]byte        // See foundReplica.trusted; zero if there is none.
+	trustedDir  kafkaid.ID      // See foundReplica.trusted; zero if there is none.
 	keptAtStart bool            // See logreport.Report.Kept.
 	internal    bool            // See isInternalTopic.
 	directory   state.Directory // Where assigned places this replica.

@@ -6,12 +6,13 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file has the directory that the metadata must name for one replica. Package move calls the exported methods.
 
 // directoryToAssignLocked returns the directory id that the metadata must name, and whether it names another.
-func (p *Partition) directoryToAssignLocked() (id [16]byte, send bool) {
+func (p *Partition) directoryToAssignLocked() (id kafkaid.ID, send bool) {
 	d, send := p.owner.state.DirectoryToAssign()
 	if d == state.DirLost {
 		return controller.LostDirID(), send && !p.owner.closed

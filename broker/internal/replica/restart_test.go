@@ -14,7 +14,7 @@ import (
 
 // storeRestart says that a leader of the epoch 0 has begun again at offset 100.
 func (c *cluster) storeRestart() {
-	c.commitMetadata(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), ResourceName: fmt.Sprintf("-4.%x.0", id1), Name: "0", Value: new(`{"to":100}`)})
+	c.commitMetadata(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), ResourceName: fmt.Sprintf("-4.%x.0", id1[:]), Name: "0", Value: new(`{"to":100}`)})
 }
 
 // The other replica is away, so the corrupt range cannot be given up.

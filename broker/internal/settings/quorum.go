@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -180,7 +181,7 @@ func (q Quorum) IsSingleNode(node int32) bool {
 
 // KRaft returns the KRaft configuration of this node: its identity, its endpoints, the voters
 // and the timeouts. The parameter directory is the id of its data directory.
-func (s *Settings) KRaft(directory [16]byte) kraft.Config {
+func (s *Settings) KRaft(directory kafkaid.ID) kraft.Config {
 	listener := s.Quorum.Listener
 	c := kraft.Config{
 		Replica:         kraft.ReplicaKey{ID: s.NodeID, DirectoryID: directory},

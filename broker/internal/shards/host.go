@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // host is the common part of the group, transaction and share coordinators. It runs one shard (a
@@ -34,7 +35,7 @@ type host struct {
 // cachedPartitionCount records how many partitions a coordinator's internal topic had when this broker
 // first saw the topic.
 type cachedPartitionCount struct {
-	topic [16]byte
+	topic kafkaid.ID
 	n     int32
 	seen  int64 // Offset of the metadata image from which n was read.
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Shares is the share coordinator of this process. It runs one shard for each partition of
@@ -32,7 +33,7 @@ type Shares struct {
 func newShares(o Options, groups *Groups) *Shares {
 	s := &Shares{replicas: o.Replicas, peers: o.NewBrokers()}
 	cfg := o.Settings.Shares.Shard
-	cfg.CountPartitions = func(id [16]byte) int32 { return stateclient.CountPartitions(o.Images.Newest(), id) }
+	cfg.CountPartitions = func(id kafkaid.ID) int32 { return stateclient.CountPartitions(o.Images.Newest(), id) }
 	s.host = newHost(o, o.Settings.Shares.Topic, 0, coordinator.Options{
 		Name: "share", Metrics: coordinator.NewMetrics(o.Metrics, "share"),
 		NewShard: func(int32) coordinator.Shard { return share.New(cfg) },

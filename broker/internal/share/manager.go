@@ -33,6 +33,7 @@ import (
 	sharestate "github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -125,7 +126,7 @@ func (m *Manager) ReleaseExpiredLocks() {
 
 // PartitionID names a partition.
 type PartitionID struct {
-	TopicID   [16]byte
+	TopicID   kafkaid.ID
 	Partition int32
 }
 

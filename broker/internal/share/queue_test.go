@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -26,7 +27,7 @@ type queueCluster struct {
 	*brokertest.Cluster
 	t          *testing.T
 	admin      *kgo.Client
-	topicID    [16]byte
+	topicID    kafkaid.ID
 	partitions int
 }
 
@@ -36,7 +37,7 @@ func runWithQueue(t *testing.T, partitions int, test func(*queueCluster), option
 		q.admin = q.newClient()
 		topics, err := kadm.NewClient(q.admin).ListTopics(t.Context(), topic)
 		q.requireNoError(err)
-		q.topicID = topics[topic].ID
+		q.topicID = kafkaid.ID(topics[topic].ID)
 		q.configureGroup("share.auto.offset.reset=earliest")
 		// A first member makes the coordinator create the state of the partitions.
 		first := q.newClient(kgo.ShareGroup(group), kgo.ConsumeTopics(topic))

@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // These constants are the numbers that Kafka's protocol uses for the fields of a Binding or a Filter.
@@ -80,7 +82,7 @@ func pick[T any](t *rapid.T, values ...T) T { return rapid.SampledFrom(values).D
 
 func drawBinding(t *rapid.T, id int) *Binding {
 	return &Binding{
-		ID: [16]byte{byte(id)}, ResourceType: pick[int8](t, topicType, topicType, 7), ResourceName: pick(t, resourceNames...),
+		ID: kafkaid.ID{byte(id)}, ResourceType: pick[int8](t, topicType, topicType, 7), ResourceName: pick(t, resourceNames...),
 		PatternType: pick[int8](t, literalPattern, prefixedPattern), Principal: pick(t, "User:a", "User:ab", "User:*", "Group:*"),
 		Host: pick(t, "*", "10.0.0.1", "10.0.0.2"), Operation: pick[int8](t, read, write, allOperations), PermissionType: pick[int8](t, allow, allow, deny),
 	}

@@ -14,22 +14,21 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// TopicID is a topic's id.
-type TopicID = [16]byte
-
 // PartitionSet is a set of partitions: for each topic a sorted list, which is never empty.
-type PartitionSet map[TopicID][]int32
+type PartitionSet map[kafkaid.ID][]int32
 
 // Has reports whether a partition is in the set.
-func (p PartitionSet) Has(topic TopicID, partition int32) bool {
+func (p PartitionSet) Has(topic kafkaid.ID, partition int32) bool {
 	_, found := slices.BinarySearch(p[topic], partition)
 	return found
 }
 
 // Add adds a partition.
-func (p PartitionSet) Add(topic TopicID, partition int32) {
+func (p PartitionSet) Add(topic kafkaid.ID, partition int32) {
 	list := p[topic]
 	if i, found := slices.BinarySearch(list, partition); !found {
 		p[topic] = slices.Insert(list, i, partition)
@@ -37,7 +36,7 @@ func (p PartitionSet) Add(topic TopicID, partition int32) {
 }
 
 // Topics lists the topics, sorted.
-func (p PartitionSet) Topics() []TopicID { return sortedTopicIDs(maps.Keys(p)) }
+func (p PartitionSet) Topics() []kafkaid.ID { return sortedTopicIDs(maps.Keys(p)) }
 
 // Len returns the number of partitions.
 func (p PartitionSet) Len() (n int) {
@@ -91,7 +90,7 @@ type Member struct {
 	// Instance is the group.instance.id of a static member.
 	Instance *string
 	// Topics lists the existing topics to which the member subscribes.
-	Topics []TopicID
+	Topics []kafkaid.ID
 	// Assigned is the member's part of the previous target assignment. It may contain
 	// deleted topics.
 	Assigned PartitionSet
@@ -101,7 +100,7 @@ type Member struct {
 type Group struct {
 	Members []Member
 	// Counts holds the number of partitions of each subscribed topic.
-	Counts map[TopicID]int32
+	Counts map[kafkaid.ID]int32
 }
 
 // Assignor computes an assignment: the partitions of each member. Members that are
@@ -156,9 +155,9 @@ func (g Group) membersSortedByID() []Member {
 	})
 }
 
-func compareTopicIDs(a, b TopicID) int { return bytes.Compare(a[:], b[:]) }
+func compareTopicIDs(a, b kafkaid.ID) int { return bytes.Compare(a[:], b[:]) }
 
 // sortedTopicIDs returns topic ids sorted and without duplicates.
-func sortedTopicIDs(ids func(func(TopicID) bool)) []TopicID {
+func sortedTopicIDs(ids func(func(kafkaid.ID) bool)) []kafkaid.ID {
 	return slices.Compact(slices.SortedFunc(ids, compareTopicIDs))
 }

@@ -9,15 +9,17 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-func topic(n byte) TopicID { return TopicID{n} }
+func topic(n byte) kafkaid.ID { return kafkaid.ID{n} }
 
 // parseGroup builds a Group from text. Topics are named by digits. The string "counts" gives the
 // partition count of each topic, as in "1=3 2=1". Each line describes one member as "id[@instance]
 // topics: assigned partitions", as in "a 1 2: 1/0 2/0".
 func parseGroup(counts string, lines ...string) Group {
-	g := Group{Counts: make(map[TopicID]int32)}
+	g := Group{Counts: make(map[kafkaid.ID]int32)}
 	for _, c := range strings.Fields(counts) {
 		var t byte
 		var n int32
@@ -114,7 +116,7 @@ func TestRange(t *testing.T) {
 // drawGroup generates a random group. The members' previous assignments are arbitrary: they may
 // overlap or contain partitions that do not exist.
 func drawGroup(t *rapid.T) Group {
-	g := Group{Counts: make(map[TopicID]int32)}
+	g := Group{Counts: make(map[kafkaid.ID]int32)}
 	topics := byte(rapid.IntRange(1, 4).Draw(t, "topics"))
 	for n := range topics {
 		g.Counts[topic(n)] = rapid.Int32Range(1, 9).Draw(t, "partitions")
@@ -207,15 +209,15 @@ func checkBalanced(t *rapid.T, g Group, out map[string]PartitionSet) {
 // the new member receives.
 func TestSticky(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		g := Group{Counts: map[TopicID]int32{topic(0): rapid.Int32Range(1, 30).Draw(t, "partitions")}}
+		g := Group{Counts: map[kafkaid.ID]int32{topic(0): rapid.Int32Range(1, 30).Draw(t, "partitions")}}
 		for i := range rapid.IntRange(1, 6).Draw(t, "members") {
-			g.Members = append(g.Members, Member{ID: fmt.Sprint(i), Topics: []TopicID{topic(0)}})
+			g.Members = append(g.Members, Member{ID: fmt.Sprint(i), Topics: []kafkaid.ID{topic(0)}})
 		}
 		before := UniformAssignor(g)
 		for i := range g.Members {
 			g.Members[i].Assigned = before[g.Members[i].ID]
 		}
-		g.Members = append(g.Members, Member{ID: "new", Topics: []TopicID{topic(0)}})
+		g.Members = append(g.Members, Member{ID: "new", Topics: []kafkaid.ID{topic(0)}})
 		moved := 0
 		after := UniformAssignor(g)
 		for id, had := range before {
@@ -235,8 +237,8 @@ func TestSticky(t *testing.T) {
 func BenchmarkUniform(b *testing.B) {
 	for _, mixed := range []bool{false, true} {
 		b.Run(fmt.Sprintf("mixed=%v", mixed), func(b *testing.B) {
-			g := Group{Counts: make(map[TopicID]int32)}
-			var topics []TopicID
+			g := Group{Counts: make(map[kafkaid.ID]int32)}
+			var topics []kafkaid.ID
 			for n := range byte(100) {
 				g.Counts[topic(n)] = 100
 				topics = append(topics, topic(n))

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"container/heap"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // balanceRounds limits how many balancing passes the assignor makes over the topics. Most groups
@@ -13,11 +15,11 @@ const balanceRounds = 16
 // mixedSubscriptionAssignor computes a uniform assignment for members that subscribe to different topics.
 // It identifies a member by its index in the members slice, which is sorted by id.
 type mixedSubscriptionAssignor struct {
-	counts  map[TopicID]int32
+	counts  map[kafkaid.ID]int32
 	members []Member
-	readers map[TopicID][]int // The subscribers of each topic.
-	owners  map[TopicID][]int // The member assigned to each partition, or nobody (-1).
-	load    []int             // The number of partitions of each member.
+	readers map[kafkaid.ID][]int // The subscribers of each topic.
+	owners  map[kafkaid.ID][]int // The member assigned to each partition, or nobody (-1).
+	load    []int                // The number of partitions of each member.
 }
 
 const nobody = -1
@@ -49,7 +51,7 @@ func assignUniformMixedSubscription(g Group) map[string]PartitionSet {
 func newMixedSubscriptionAssignor(g Group) *mixedSubscriptionAssignor {
 	b := &mixedSubscriptionAssignor{
 		counts: g.Counts, members: g.membersSortedByID(),
-		readers: make(map[TopicID][]int), owners: make(map[TopicID][]int),
+		readers: make(map[kafkaid.ID][]int), owners: make(map[kafkaid.ID][]int),
 		load: make([]int, len(g.Members)),
 	}
 	for i, m := range b.members {
@@ -79,15 +81,15 @@ func newMixedSubscriptionAssignor(g Group) *mixedSubscriptionAssignor {
 
 // topicsByPartitionsPerSubscriber returns the topics sorted by partitions per subscriber, highest first.
 // In a tie, the topic with fewer subscribers comes first.
-func (b *mixedSubscriptionAssignor) topicsByPartitionsPerSubscriber() []TopicID {
-	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
+func (b *mixedSubscriptionAssignor) topicsByPartitionsPerSubscriber() []kafkaid.ID {
+	topics := sortedTopicIDs(func(yield func(kafkaid.ID) bool) {
 		for topic := range b.readers {
 			if !yield(topic) {
 				return
 			}
 		}
 	})
-	slices.SortStableFunc(topics, func(s, t TopicID) int {
+	slices.SortStableFunc(topics, func(s, t kafkaid.ID) int {
 		ns, nt := int64(len(b.readers[s])), int64(len(b.readers[t]))
 		return cmp.Or(
 			cmp.Compare(int64(b.counts[t])*ns, int64(b.counts[s])*nt),
@@ -99,14 +101,14 @@ func (b *mixedSubscriptionAssignor) topicsByPartitionsPerSubscriber() []TopicID 
 
 // leastLoadedSubscriber returns the index of the topic's subscriber that has the fewest partitions.
 // In a tie, the first such subscriber wins.
-func (b *mixedSubscriptionAssignor) leastLoadedSubscriber(topic TopicID) int {
+func (b *mixedSubscriptionAssignor) leastLoadedSubscriber(topic kafkaid.ID) int {
 	return slices.MinFunc(b.readers[topic], func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.load[i], b.load[j]), cmp.Compare(i, j))
 	})
 }
 
 // assignUnownedPartitions assigns the partitions of a topic that have no owner.
-func (b *mixedSubscriptionAssignor) assignUnownedPartitions(topic TopicID) {
+func (b *mixedSubscriptionAssignor) assignUnownedPartitions(topic kafkaid.ID) {
 	queue := &memberLoadHeap{members: slices.Clone(b.readers[topic]), load: b.load, initialLoad: slices.Clone(b.load)}
 	heap.Init(queue)
 	for n, owner := range b.owners[topic] {
@@ -143,7 +145,7 @@ func (q *memberLoadHeap) Less(i, j int) bool {
 // balanceTopic moves partitions of one topic from the subscriber with the most partitions to the
 // subscriber with the fewest. It stops when a move would no longer improve the balance. It reports
 // whether any partition moved.
-func (b *mixedSubscriptionAssignor) balanceTopic(topic TopicID) (moved bool) {
+func (b *mixedSubscriptionAssignor) balanceTopic(topic kafkaid.ID) (moved bool) {
 	has := make(map[int][]int) // The topic's partitions by owner, sorted.
 	for n, owner := range b.owners[topic] {
 		has[owner] = append(has[owner], n)

@@ -3,6 +3,8 @@ package assign
 import (
 	"cmp"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // RangeAssignor gives each member consecutive partitions of each topic. If several topics have the
@@ -22,13 +24,13 @@ func RangeAssignor(g Group) map[string]PartitionSet {
 		}
 		return cmp.Compare(a.ID, b.ID)
 	})
-	readers := make(map[TopicID]int32)
+	readers := make(map[kafkaid.ID]int32)
 	for _, m := range members {
 		for topic := range newTopicIDSet(m.Topics) {
 			readers[topic]++
 		}
 	}
-	given := make(map[TopicID]struct{ next, larger int32 }, len(readers))
+	given := make(map[kafkaid.ID]struct{ next, larger int32 }, len(readers))
 	out := make(map[string]PartitionSet, len(members))
 	for _, m := range members {
 		has := make(PartitionSet)

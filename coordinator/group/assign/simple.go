@@ -1,6 +1,10 @@
 package assign
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 // SimpleName is the name of the assignor of share groups.
 const SimpleName = "simple"
@@ -16,7 +20,7 @@ const SimpleName = "simple"
 // If the members subscribe to different topics, the rules apply to each topic separately.
 func SimpleAssignor(g Group, assignable PartitionSet) map[string]PartitionSet {
 	members, target := g.membersSortedByID(), map[string]PartitionSet{}
-	subscribers, subscribed := map[TopicID][]Member{}, PartitionSet{}
+	subscribers, subscribed := map[kafkaid.ID][]Member{}, PartitionSet{}
 	for _, m := range members {
 		target[m.ID] = PartitionSet{}
 		for _, topic := range m.Topics {
@@ -40,14 +44,14 @@ func SimpleAssignor(g Group, assignable PartitionSet) map[string]PartitionSet {
 type shareAssignmentBuilder struct {
 	members             []Member
 	partitions          PartitionSet
-	topics              []TopicID // The sorted topic ids of the field partitions.
+	topics              []kafkaid.ID // The sorted topic ids of the field partitions.
 	membersPerPartition int
 	readers             map[topicPartition][]int // The members that read each partition, as indexes into members.
 	loads               []int                    // The number of partitions of each member.
 }
 
 type topicPartition struct {
-	topic  TopicID
+	topic  kafkaid.ID
 	number int32
 }
 

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestSimpleIsBalancedAndStable changes the members and partitions of a group several times. It
 // checks that each result of SimpleAssignor is balanced, and that a second run changes nothing.
 func TestSimpleIsBalancedAndStable(t *testing.T) {
-	topics := []TopicID{{1}, {2}}
+	topics := []kafkaid.ID{{1}, {2}}
 	rapid.Check(t, func(t *rapid.T) {
 		var target map[string]PartitionSet
 		for range 6 {

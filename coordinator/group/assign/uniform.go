@@ -1,5 +1,9 @@
 package assign
 
+import (
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
+
 // UniformAssignor distributes the partitions evenly and moves as few as possible. If all members
 // subscribe to the same topics, their numbers of partitions differ by at most one.
 // Otherwise the result is as even as the subscriptions allow.
@@ -24,7 +28,7 @@ type memberPartitionQuota struct {
 // members that are below their share.
 func assignUniformSameSubscription(g Group) map[string]PartitionSet {
 	members := g.membersSortedByID()
-	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
+	topics := sortedTopicIDs(func(yield func(kafkaid.ID) bool) {
 		for _, id := range members[0].Topics {
 			if !yield(id) {
 				return
@@ -61,7 +65,7 @@ type sameSubscriptionAssignor struct {
 
 // keepOwnedPartitions lets a member keep its current partitions, up to its fair share. The argument
 // "left" counts the members that still have to be processed, including m.
-func (a *sameSubscriptionAssignor) keepOwnedPartitions(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
+func (a *sameSubscriptionAssignor) keepOwnedPartitions(m Member, counts map[kafkaid.ID]int32, topics map[kafkaid.ID]bool, left int) {
 	room, one := a.share, a.larger > 0
 	if one {
 		room++
@@ -99,7 +103,7 @@ func (a *sameSubscriptionAssignor) keepOwnedPartitions(m Member, counts map[Topi
 }
 
 // assignRemainingPartitions assigns the partitions that no member has kept.
-func (a *sameSubscriptionAssignor) assignRemainingPartitions(topics []TopicID, counts map[TopicID]int32) {
+func (a *sameSubscriptionAssignor) assignRemainingPartitions(topics []kafkaid.ID, counts map[kafkaid.ID]int32) {
 	for _, topic := range topics {
 		for n := range counts[topic] {
 			if a.taken.Has(topic, n) {
@@ -117,8 +121,8 @@ func (a *sameSubscriptionAssignor) assignRemainingPartitions(topics []TopicID, c
 	}
 }
 
-func newTopicIDSet(topics []TopicID) map[TopicID]bool {
-	set := make(map[TopicID]bool, len(topics))
+func newTopicIDSet(topics []kafkaid.ID) map[kafkaid.ID]bool {
+	set := make(map[kafkaid.ID]bool, len(topics))
 	for _, id := range topics {
 		set[id] = true
 	}

@@ -1,17 +1,20 @@
 package assign
 
-import "github.com/moldau-broker/moldau/internal/wire"
+import (
+	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 // Fields reads or writes the set as an array of topic ids, each with its partitions. If tags is not
 // nil, it handles the tagged fields of each topic, and gets the partitions in the record's order.
-func (p *PartitionSet) Fields(c *wire.Codec, tags func(topic TopicID, partitions []int32)) {
-	var topics []TopicID
+func (p *PartitionSet) Fields(c *wire.Codec, tags func(topic kafkaid.ID, partitions []int32)) {
+	var topics []kafkaid.ID
 	if c.Reading() {
 		*p = make(PartitionSet)
 	} else {
 		topics = p.Topics()
 	}
-	wire.Array(c, &topics, 16+1+1, func(topic *TopicID) {
+	wire.Array(c, &topics, 16+1+1, func(topic *kafkaid.ID) {
 		c.UUID(topic)
 		partitions := (*p)[*topic]
 		if c.Int32s(&partitions); c.Reading() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // describeGroups handles ShareGroupDescribe (77), version 1, for this shard's groups.
@@ -135,7 +136,7 @@ func (gs *Manager) beginDeleteOffsets(c group.PluginContext, req *kmsg.DeleteSha
 		return DeleteOffsetsPlan{Response: resp}
 	}
 	g := gs.groups[req.GroupID]
-	var ids []assign.TopicID
+	var ids []kafkaid.ID
 	var deleted, failed []kmsg.DeleteShareGroupOffsetsResponseTopic
 	for _, rt := range req.Topics {
 		result := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: rt.Topic}

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Config configures share groups. All fields are required.
@@ -61,7 +62,7 @@ type shareGroup struct {
 	// The following fields exist only in memory. They are not stored in the coordinator's log.
 
 	// calls holds the last call to the share coordinator for each topic.
-	calls map[assign.TopicID]shareCoordinatorCall
+	calls map[kafkaid.ID]shareCoordinatorCall
 	// settledMetadataVersion is the cluster metadata version at which a heartbeat last found that the
 	// group needs no new assignment and no initialization. Until the metadata changes, heartbeats
 	// skip these checks. Every log record of the group resets the field to 0.
@@ -83,7 +84,7 @@ type member struct {
 func newShareGroup(id string) *shareGroup {
 	return &shareGroup{
 		id: id, epoch: 1, assignmentEpoch: 1, members: map[string]member{}, target: map[string]assign.PartitionSet{},
-		partitions: statePartitionMetadata{}, calls: map[assign.TopicID]shareCoordinatorCall{},
+		partitions: statePartitionMetadata{}, calls: map[kafkaid.ID]shareCoordinatorCall{},
 	}
 }
 

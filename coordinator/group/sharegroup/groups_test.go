@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -37,7 +38,7 @@ func (c testCluster) Topic(name string) (group.Topic, bool) {
 	return c.findTopic(func(t group.Topic) bool { return t.Name == name })
 }
 
-func (c testCluster) TopicByID(id assign.TopicID) (group.Topic, bool) {
+func (c testCluster) TopicByID(id kafkaid.ID) (group.Topic, bool) {
 	return c.findTopic(func(t group.Topic) bool { return t.ID == id })
 }
 
@@ -61,7 +62,7 @@ type testCoordinator struct {
 
 func newTestCoordinator() *testCoordinator {
 	c := &testCoordinator{groupID: "g", cluster: testCluster{version: 1, topics: []group.Topic{
-		{ID: assign.TopicID{1}, Name: "t", Partitions: 1}, {ID: assign.TopicID{2}, Name: "u", Partitions: 2},
+		{ID: kafkaid.ID{1}, Name: "t", Partitions: 1}, {ID: kafkaid.ID{2}, Name: "u", Partitions: 2},
 	}}}
 	cfg := group.DefaultConfig()
 	cfg.NewTypes = func() []group.ProtocolPlugin {
@@ -110,7 +111,7 @@ func TestRecordsEqualKafkas(t *testing.T) {
 	const topic, memberID = "compat-my2tsj5e-2.t1", "aoNm-Tlvk69n4yExE2UWxQ"
 	want := coordtest.ReadHexRecords(t, "testdata/kafka-4.4-records.txt")
 	c := newTestCoordinator()
-	c.groupID, c.cluster.topics = "compat-my2tsj5e-2.g2", []group.Topic{{ID: assign.TopicID(want[0].Value[3:]), Name: topic, Partitions: 1}}
+	c.groupID, c.cluster.topics = "compat-my2tsj5e-2.g2", []group.Topic{{ID: kafkaid.ID(want[0].Value[3:]), Name: topic, Partitions: 1}}
 	c.ShiftWallClock(time.UnixMilli(0x01a2acaa9a0a).Sub(c.Now()))
 	c.submit(InitializeShareStateResult{InitializeShareStateRequest: c.beginAlterOffsets(topic)})
 	c.heartbeat(memberID, c.heartbeat(memberID, epochJoins, topic).MemberEpoch)
@@ -152,7 +153,7 @@ func TestInitializationIsRepeated(t *testing.T) {
 		"after a failover":         func(c *testCoordinator) { c.Failover() },
 		"after the retry interval": func(c *testCoordinator) { c.AdvanceClock(testRetryInterval) },
 		"after an error": func(c *testCoordinator) {
-			c.submit(InitializeShareStateResult{c.initializations[0], map[assign.TopicID]int16{{1}: kerr.NotCoordinator.Code}})
+			c.submit(InitializeShareStateResult{c.initializations[0], map[kafkaid.ID]int16{{1}: kerr.NotCoordinator.Code}})
 		},
 	} {
 		c := newTestCoordinator()
@@ -170,7 +171,7 @@ func TestInitializationIsRepeated(t *testing.T) {
 func TestDeletedTopicIsForgotten(t *testing.T) {
 	c := newTestCoordinator()
 	c.heartbeat("a", epochJoins, "t", "u")
-	c.submit(group.TopicsDeletedEvent{Names: []string{"t"}, IDs: [][16]byte{{1}}})
+	c.submit(group.TopicsDeletedEvent{Names: []string{"t"}, IDs: []kafkaid.ID{{1}}})
 	c.submit(InitializeShareStateResult{InitializeShareStateRequest: c.initializations[0]})
 	if diff := cmp.Diff(assign.PartitionSet{{2}: {0, 1}}, c.submit(ListInitializedPartitionsRequest{"g"})); diff != "" {
 		t.Error(diff)

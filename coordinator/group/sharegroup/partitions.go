@@ -12,11 +12,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // statePartitionMetadata lists, by topic, the partitions for which the share coordinator may have stored
 // this group's progress.
-type statePartitionMetadata map[assign.TopicID]topicInitializationStatus
+type statePartitionMetadata map[kafkaid.ID]topicInitializationStatus
 
 // topicInitializationStatus records which partitions of a topic have state at the share coordinator. Its lists are
 // sorted and never modified in place. While a partition's start offset is being altered, it is
@@ -28,13 +29,13 @@ type topicInitializationStatus struct {
 }
 
 // sortedTopicIDs returns the ids of the topics for which wanted is true.
-func (p statePartitionMetadata) sortedTopicIDs(wanted func(topicInitializationStatus) bool) (ids []assign.TopicID) {
+func (p statePartitionMetadata) sortedTopicIDs(wanted func(topicInitializationStatus) bool) (ids []kafkaid.ID) {
 	for id, topic := range p {
 		if wanted(topic) {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortFunc(ids, func(a, b assign.TopicID) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(ids, func(a, b kafkaid.ID) int { return bytes.Compare(a[:], b[:]) })
 	return ids
 }
 
@@ -58,16 +59,16 @@ type shareCoordinatorCall struct {
 	deadline time.Time // Until then, heartbeats begin no other call. It is zero after the call has ended.
 }
 
-func (gs *Manager) markCoordinatorCallInFlight(c group.PluginContext, g *shareGroup, topic assign.TopicID) {
+func (gs *Manager) markCoordinatorCallInFlight(c group.PluginContext, g *shareGroup, topic kafkaid.ID) {
 	earlier := g.calls[topic]
 	g.calls[topic] = shareCoordinatorCall{epoch: g.epoch, deadline: c.Now().Add(gs.cfg.RetryInterval)}
 	c.OnAppendRejected(func(int16) { g.calls[topic] = earlier })
 }
 
 // StartOffsetsByPartition holds start offsets by topic and partition.
-type StartOffsetsByPartition map[assign.TopicID]map[int32]int64
+type StartOffsetsByPartition map[kafkaid.ID]map[int32]int64
 
-func (s StartOffsetsByPartition) set(topic assign.TopicID, partition int32, offset int64) {
+func (s StartOffsetsByPartition) set(topic kafkaid.ID, partition int32, offset int64) {
 	if s[topic] == nil {
 		s[topic] = map[int32]int64{}
 	}
@@ -98,7 +99,7 @@ type InitializeShareStateResult struct {
 	InitializeShareStateRequest
 
 	// Errors holds an error code for each topic in which a partition has failed.
-	Errors map[assign.TopicID]int16
+	Errors map[kafkaid.ID]int16
 }
 
 // findPartitionsToInitialize returns the subscribed partitions that are not initialized yet. It
@@ -179,7 +180,7 @@ func (gs *Manager) finishInitializeShareState(c group.PluginContext, result Init
 // answers with a DeleteShareStateResult.
 type DeleteShareStateRequest struct {
 	Group  string
-	Topics []assign.TopicID
+	Topics []kafkaid.ID
 	// ErrorCode is set if the deletion cannot begin now. In that case Topics is empty.
 	ErrorCode int16
 }
@@ -190,19 +191,19 @@ type DeleteShareStateResult struct {
 	DeleteShareStateRequest
 
 	// Errors holds an error code for each topic in which a partition has failed.
-	Errors map[assign.TopicID]int16
+	Errors map[kafkaid.ID]int16
 }
 
 // isShareStateDeleteInFlight reports whether a request to delete a topic's share state may still be in
 // flight. The group must not change that state meanwhile, because the request has no epoch and
 // would also delete newer state.
-func (g *shareGroup) isShareStateDeleteInFlight(topic assign.TopicID, now time.Time) bool {
+func (g *shareGroup) isShareStateDeleteInFlight(topic kafkaid.ID, now time.Time) bool {
 	return g.partitions[topic].deleting && now.Before(g.calls[topic].deadline)
 }
 
 // beginDeleteShareState records that the group's state for the given topics is being deleted.
-func (gs *Manager) beginDeleteShareState(c group.PluginContext, g *shareGroup, topics []assign.TopicID) DeleteShareStateRequest {
-	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isShareStateDeleteInFlight(id, c.Now()) }) {
+func (gs *Manager) beginDeleteShareState(c group.PluginContext, g *shareGroup, topics []kafkaid.ID) DeleteShareStateRequest {
+	if slices.ContainsFunc(topics, func(id kafkaid.ID) bool { return g.isShareStateDeleteInFlight(id, c.Now()) }) {
 		return DeleteShareStateRequest{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
 	}
 	next := maps.Clone(g.partitions)
@@ -221,14 +222,14 @@ func (gs *Manager) beginDeleteShareState(c group.PluginContext, g *shareGroup, t
 // may still take effect until then.
 func (gs *Manager) finishDeleteShareState(c group.PluginContext, result DeleteShareStateResult) {
 	if g := gs.groups[result.Group]; g != nil {
-		c.QueueRecords(g.RecordsForDeletedTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {
+		c.QueueRecords(g.RecordsForDeletedTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id kafkaid.ID) bool {
 			return result.Errors[id] != 0 || !g.partitions[id].deleting
 		}))...)
 	}
 }
 
 // RecordsForDeletedTopics implements group.TopicDeletionHandler.
-func (g *shareGroup) RecordsForDeletedTopics(ids []assign.TopicID) []coordinator.Record {
+func (g *shareGroup) RecordsForDeletedTopics(ids []kafkaid.ID) []coordinator.Record {
 	next := maps.Clone(g.partitions)
 	for _, id := range ids {
 		delete(next, id)

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // simulation combines a test coordinator with a model of the share coordinator. The model may delay
@@ -35,7 +36,7 @@ func (w *simulation) initializedPartitions() assign.PartitionSet {
 }
 
 func (w *simulation) executeInitialization(in InitializeShareStateRequest, isAlteration bool) InitializeShareStateResult {
-	result := InitializeShareStateResult{in, map[assign.TopicID]int16{}}
+	result := InitializeShareStateResult{in, map[kafkaid.ID]int16{}}
 	for topic, offsets := range in.StartOffsets {
 		for n := range offsets {
 			switch k := (share.PartitionKey{TopicID: topic, Partition: n}); {

@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/internal/wire"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // The record types of share groups in __consumer_offsets; see docs/internals/format/share-records.md.
@@ -74,7 +75,7 @@ func (p statePartitionMetadata) fields(c *wire.Codec) {
 	type status = topicInitializationStatus
 	topics := func(listed func(status) bool, rest func(*status)) {
 		ids := p.sortedTopicIDs(listed)
-		wire.Array(c, &ids, 16+1+1, func(id *assign.TopicID) {
+		wire.Array(c, &ids, 16+1+1, func(id *kafkaid.ID) {
 			c.UUID(id)
 			t := p[*id]
 			c.String(&t.name)
@@ -153,7 +154,7 @@ func (g *shareGroup) replayRecordValue(recordType int16, memberID string, c *wir
 	case keyStatePartitions:
 		g.partitions = statePartitionMetadata{}
 		g.partitions.fields(c)
-		maps.DeleteFunc(g.calls, func(id assign.TopicID, _ shareCoordinatorCall) bool {
+		maps.DeleteFunc(g.calls, func(id kafkaid.ID, _ shareCoordinatorCall) bool {
 			_, known := g.partitions[id]
 			return !known
 		})

@@ -3,7 +3,6 @@ package compare
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // A comparison treats the two clusters as replicas with these broker ids.
@@ -257,7 +257,7 @@ type leaderCursor struct {
 
 	isLocated        bool
 	leader           int32
-	topicID          [16]byte
+	topicID          kafkaid.ID
 	start, end, next int64
 	oldEnd           int64 // See comparison.
 	ready            []batch.Batch
@@ -312,7 +312,7 @@ func (cur *leaderCursor) locate(ctx context.Context, hasFailed bool) error {
 		if t.ErrorCode != 0 {
 			return kerr.ErrorForCode(t.ErrorCode)
 		}
-		hasOtherID := cur.Link.Topic != "" && t.TopicID != [16]byte{} && base64.RawURLEncoding.EncodeToString(t.TopicID[:]) != cur.Link.Topic
+		hasOtherID := cur.Link.Topic != "" && t.TopicID != (kafkaid.ID{}) && kafkaid.ID(t.TopicID).String() != cur.Link.Topic
 		if cur.side == atSource && (*cmp.Or(m.ClusterID, new("")) != cur.Link.Cluster || hasOtherID) {
 			return errOtherTopic
 		}
@@ -354,7 +354,7 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 	req.UnknownTags.Set(tagged.CheckedRead, nil) // Moldau then validates the batches first. Other brokers ignore the tag.
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: cur.Topic, TopicID: cur.topicID, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 	var answer kmsg.Request = req
-	if cur.topicID == [16]byte{} {
+	if cur.topicID == (kafkaid.ID{}) {
 		answer = fetchByName{req}
 	}
 	began := time.Now()

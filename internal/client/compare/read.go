@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -34,7 +35,7 @@ var ErrNoTopic = errors.New("no such topic")
 type Partition struct {
 	kadm.PartitionDetail
 
-	topicID   [16]byte
+	topicID   kafkaid.ID
 	compacted bool
 	sizeBytes int64 // The total size of all replicas, or 0 if unknown.
 }
@@ -76,7 +77,7 @@ func ListPartitions(ctx context.Context, cl *client.Client, topics ...string) (l
 		compacted := strings.Contains(settings[client.TopicResource(t.Topic)]["cleanup.policy"].Value, "compact")
 		for _, p := range t.Partitions.Sorted() {
 			if len(p.Replicas) > 1 {
-				list = append(list, Partition{p, t.ID, compacted, sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}]})
+				list = append(list, Partition{p, kafkaid.ID(t.ID), compacted, sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}]})
 			}
 		}
 	}

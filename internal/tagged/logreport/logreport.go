@@ -2,7 +2,10 @@
 // docs/internals/adr/0019-recovery-by-logs.md has the rules.
 package logreport
 
-import "github.com/moldau-broker/moldau/internal/tagged"
+import (
+	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
+)
 
 const (
 	// Reports is a field of an AssignReplicasToDirs request. A broker describes its logs with it.
@@ -63,11 +66,11 @@ func (l *Log) LastEpoch() int32 {
 type Report struct {
 	Log
 
-	TopicID   [16]byte `json:"topic_id"`
-	Partition int32    `json:"partition"`
+	TopicID   kafkaid.ID `json:"topic_id"`
+	Partition int32      `json:"partition"`
 	// LeaderEpoch is the epoch without a leader. The log cannot change before the next one.
-	LeaderEpoch int32    `json:"leader_epoch"`
-	Dir         [16]byte `json:"dir"` // The directory that has the log.
+	LeaderEpoch int32      `json:"leader_epoch"`
+	Dir         kafkaid.ID `json:"dir"` // The directory that has the log.
 	// Kept says that the start of this process has found all that the process before it had written: that process has
 	// stopped cleanly, or the machine has not restarted.
 	Kept bool `json:"kept,omitempty"`

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Losses is a field of an AssignReplicasToDirs request. A broker asks the controller with it to store the records that a
@@ -26,8 +27,8 @@ type Loss struct {
 
 // PartitionID names a partition, also across topics of the same name.
 type PartitionID struct {
-	TopicID   [16]byte `json:"topic_id"`
-	Partition int32    `json:"partition"`
+	TopicID   kafkaid.ID `json:"topic_id"`
+	Partition int32      `json:"partition"`
 }
 
 // Compare orders partitions.

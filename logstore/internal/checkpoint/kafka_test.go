@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestKafkaFiles decodes the checkpoint, partition metadata and clean shutdown files that Apache
@@ -63,7 +65,7 @@ func TestKafkaMetaProperties(t *testing.T) {
 	b, err := os.ReadFile("../../testdata/kafka-4.2/clean/" + MetaProperties)
 	mustDo(t, err)
 	m, err := DecodeMetaProperties(b)
-	if err != nil || m.Version != 1 || m.NodeID != 1 || len(m.ClusterID) != 22 || m.Directory == ([16]byte{}) {
+	if err != nil || m.Version != 1 || m.NodeID != 1 || len(m.ClusterID) != 22 || m.Directory == (kafkaid.ID{}) {
 		t.Errorf("read %+v, %v", m, err)
 	}
 }

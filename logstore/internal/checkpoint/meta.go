@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // MetaProperties is the file with the ids of the cluster, the node and the data directory.
@@ -25,9 +26,9 @@ type MetaPropertiesContent struct {
 	// Version is 1, or 0 if a ZooKeeper-mode broker wrote the file. In version 0 the cluster
 	// id and node id may be missing, and the key of the node id is broker.id.
 	Version   int
-	ClusterID string   // Empty if missing.
-	NodeID    int32    // -1 if missing.
-	Directory [16]byte // Zero if missing, as before Kafka 3.7.
+	ClusterID string     // Empty if missing.
+	NodeID    int32      // -1 if missing.
+	Directory kafkaid.ID // Zero if missing, as before Kafka 3.7.
 }
 
 // Keys in meta.properties.
@@ -62,8 +63,8 @@ func EncodeMetaProperties(m MetaPropertiesContent) []byte {
 	if m.NodeID >= 0 {
 		set(node, strconv.Itoa(int(m.NodeID)))
 	}
-	if m.Directory != ([16]byte{}) {
-		set(keyDirectory, FormatUUID(m.Directory))
+	if m.Directory != (kafkaid.ID{}) {
+		set(keyDirectory, m.Directory.String())
 	}
 	set(keyVersion, strconv.Itoa(m.Version))
 	p.Sort()

@@ -11,15 +11,16 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/testkit/saved"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var (
-	someID   = [16]byte{0xe5, 0x65, 0x89, 0x6d, 0x47, 0x9c, 0xa1, 0xb9, 0xd2, 0xcf, 0xef, 0x0a, 0x25, 0xdb, 0x4b, 0xd8}
+	someID   = kafkaid.ID{0xe5, 0x65, 0x89, 0x6d, 0x47, 0x9c, 0xa1, 0xb9, 0xd2, 0xcf, 0xef, 0x0a, 0x25, 0xdb, 0x4b, 0xd8}
 	someText = "5WWJbUecobnSz-8KJdtL2A"
 )
 
 func TestID(t *testing.T) {
-	if got := FormatUUID(someID); got != someText {
+	if got := someID.String(); got != someText {
 		t.Errorf("FormatID: %s, want %s", got, someText)
 	}
 	for in, ok := range map[string]bool{

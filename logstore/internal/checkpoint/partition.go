@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // PartitionMetadata is the file with the topic id in a partition's directory.
@@ -16,13 +17,13 @@ const PartitionMetadata = "partition.metadata"
 var colon = regexp.MustCompile(`:\s+`)
 
 // EncodeTopicID returns the content of partition.metadata.
-func EncodeTopicID(id [16]byte) []byte {
-	return fmt.Appendf(nil, "version: 0\ntopic_id: %s", FormatUUID(id))
+func EncodeTopicID(id kafkaid.ID) []byte {
+	return fmt.Appendf(nil, "version: 0\ntopic_id: %s", id.String())
 }
 
 // DecodeTopicID decodes partition.metadata. Like Kafka, it also accepts newer versions,
 // because they still begin with the version and topic_id lines.
-func DecodeTopicID(data []byte) (id [16]byte, err error) {
+func DecodeTopicID(data []byte) (id kafkaid.ID, err error) {
 	value := func(n int) (text, v string, err error) {
 		all := splitLines(data)
 		if n > len(all) {
@@ -47,16 +48,16 @@ func DecodeTopicID(data []byte) (id [16]byte, err error) {
 		return id, err
 	}
 	id, err = ParseUUID(v)
-	if err == nil && id == ([16]byte{}) {
+	if err == nil && id == (kafkaid.ID{}) {
 		err = errors.New("no topic has the id of zeros")
 	}
 	if err != nil {
-		return [16]byte{}, &CorruptFileError{Line: 2, Text: text, Reason: err.Error()}
+		return kafkaid.ID{}, &CorruptFileError{Line: 2, Text: text, Reason: err.Error()}
 	}
 	return id, nil
 }
 
 // ReadTopicID reads partition.metadata. If the file is missing, the error wraps fs.ErrNotExist.
-func ReadTopicID(fsys vfs.FS, path string) (id [16]byte, err error) {
+func ReadTopicID(fsys vfs.FS, path string) (id kafkaid.ID, err error) {
 	return readAndDecodeFile(fsys, path, DecodeTopicID)
 }

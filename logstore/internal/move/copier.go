@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Log is what a Copier needs of the log that it copies.
@@ -31,7 +32,7 @@ type Log interface {
 	SegmentDir() *segment.Dir
 	// List returns the present segments.
 	List() segment.List
-	TopicID() [16]byte
+	TopicID() kafkaid.ID
 }
 
 // Copier fills the future directory of one move. It takes a data file for unchanged apart from appends, so the caller must call

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/tiered"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -40,7 +41,7 @@ func IsOfLog(name string) bool {
 type Owner struct {
 	Topic     string
 	Partition int32
-	TopicID   [16]byte
+	TopicID   kafkaid.ID
 }
 
 // Log is the content of the side files of a partition.
@@ -80,7 +81,7 @@ func ReadLog(owner Owner, names []string, read func(name string) ([]byte, error)
 			l.AwaitsComparison = true
 		default:
 			offset, suffix, _ := logfiles.ParseFileName(name)
-			if suffix == restartSuffix && string(text) == fmt.Sprintf("%s %d %x\n", owner.Topic, owner.Partition, owner.TopicID) {
+			if suffix == restartSuffix && string(text) == fmt.Sprintf("%s %d %x\n", owner.Topic, owner.Partition, owner.TopicID[:]) {
 				l.RestartAt = max(l.RestartAt, offset)
 			}
 		}

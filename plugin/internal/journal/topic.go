@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -56,7 +57,7 @@ type Topic struct {
 
 // Partition is what the metadata says about the topic's only partition. It is zero if there is no topic.
 type Partition struct {
-	TopicID       [16]byte
+	TopicID       kafkaid.ID
 	Exists        bool
 	Leader, Epoch int32
 	Replicas, ISR []int32

@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/units"
-	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // reportInterval is the time between two reports of why a flush waits.
@@ -33,7 +33,7 @@ func BeginFlush(ctx context.Context, cl *client.Client, topic string) (*Flush, e
 	if err != nil {
 		return nil, err
 	}
-	f := &Flush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID)}
+	f := &Flush{cl: cl, topic: topic, topicID: kafkaid.ID(t.TopicID).String()}
 	for tries := 1; ; tries++ { // A leader may change just now.
 		if err = f.readWanted(ctx); !errors.Is(err, client.ErrOldLeader) || tries == 3 || retry.Sleep(ctx, pause) != nil {
 			break

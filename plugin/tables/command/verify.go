@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Report is the result of Verify.
@@ -58,7 +59,7 @@ func describeVerification(ctx context.Context, cl *client.Client, t Table) (keep
 	defer cancel()
 	v := keeper.Verification{Head: t.head}
 	topic, err := readTopic(ctx, cl, t.Topic)
-	if isNotFound(err) || err == nil && keeper.TopicIDText(topic.TopicID) != t.head.TopicID {
+	if isNotFound(err) || err == nil && kafkaid.ID(topic.TopicID).String() != t.head.TopicID {
 		return v, nil
 	} else if err != nil {
 		return v, err

@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -253,13 +252,10 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 	return nil // The table is busy, so the next commit will publish soon.
 }
 
-// TopicIDText returns a topic's id as Kafka prints it.
-func TopicIDText(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
-
 // CheckOwner returns an error if the table that has the topic's name belongs to another topic. h may be nil.
 func CheckOwner(h *plan.Head, s *Source) error {
 	switch {
-	case h == nil || h.TopicID == TopicIDText(s.TopicID):
+	case h == nil || h.TopicID == s.TopicID.String():
 		return nil
 	case h.Topic == s.Topic:
 		return blamef(CauseName, "the table %s belongs to an earlier topic of this name; a user with ALTER on the cluster can copy what is needed of it, and run: moldau tables drop %s", h.Name, h.Topic)
@@ -312,7 +308,7 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	a, b := k.Random(), k.Random()
 	id := plan.Identity{
 		ID:   fmt.Sprintf("%08x-%04x-4%03x-8%03x-%012x", a>>32, a>>16&0xffff, a&0xfff, b>>52, b&(1<<48-1)),
-		Name: plan.NameOf(s.Topic), Topic: s.Topic, TopicID: TopicIDText(s.TopicID), Place: k.Place,
+		Name: plan.NameOf(s.Topic), Topic: s.Topic, TopicID: s.TopicID.String(), Place: k.Place,
 	}
 	check := func(heads plan.Heads) error { return heads.CheckCreate(id, s.MetadataOffset) }
 	if err := check(heads); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Keeper runs one broker's jobs for all tables. Any goroutine may call it. No field changes after the first call.
@@ -64,7 +65,7 @@ type leftOut struct {
 type Use struct {
 	Topic, Context string
 	// Stable is the partition's last stable offset before the call. It is 0 unless the row will be committed to a table.
-	TopicID        [16]byte
+	TopicID        kafkaid.ID
 	Partition      int32
 	LeaderEpoch    int32
 	Offset, Stable int64
@@ -82,7 +83,7 @@ type Journal interface {
 // Source is a topic that has a table, as a broker sees it.
 type Source struct {
 	Topic   string
-	TopicID [16]byte
+	TopicID kafkaid.ID
 	Mode    columns.Mode
 	Context string // The value of moldau.table.schema.context.
 	// Retention is moldau.table.retention.ms, or -1.

@@ -12,12 +12,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var update = flag.Bool("update", false, "write testdata/cuts.json")
 
 var (
-	partition = ID{Topic: [16]byte{1}, Index: 2}
+	partition = ID{Topic: kafkaid.ID{1}, Index: 2}
 	noon      = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 )
 

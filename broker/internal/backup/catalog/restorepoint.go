@@ -12,7 +12,6 @@ import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,28 +23,28 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/objectstore/corruption"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // ID names a partition. A topic that is created again has another id.
 type ID struct {
-	Topic [16]byte
+	Topic kafkaid.ID
 	Index int32
 }
 
 // MarshalText returns the topic id as Kafka prints it, a slash and the index.
 func (id ID) MarshalText() ([]byte, error) {
-	return fmt.Appendf(nil, "%s/%d", base64.RawURLEncoding.EncodeToString(id.Topic[:]), id.Index), nil
+	return fmt.Appendf(nil, "%s/%d", id.Topic.String(), id.Index), nil
 }
 
 // UnmarshalText is the reverse of MarshalText.
 func (id *ID) UnmarshalText(text []byte) error {
 	topic, index, _ := bytes.Cut(text, []byte("/"))
-	raw, err := base64.RawURLEncoding.DecodeString(string(topic))
-	if err != nil || len(raw) != len(id.Topic) {
+	var ok bool
+	if id.Topic, ok = kafkaid.Parse(string(topic)); !ok {
 		return fmt.Errorf("%q is no partition", text)
 	}
-	id.Topic = [16]byte(raw)
 	return json.Unmarshal(index, &id.Index)
 }
 

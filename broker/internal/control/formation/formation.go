@@ -18,13 +18,14 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/internal/lineage"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // UnformattedController is a controller that belongs to no cluster yet.
 type UnformattedController struct {
-	ID        int32    // The controller's node.id.
-	Directory [16]byte // The controller's permanent directory.id.
-	Host      string   // Host at which other nodes reach the controller listener.
+	ID        int32      // The controller's node.id.
+	Directory kafkaid.ID // The controller's permanent directory.id.
+	Host      string     // Host at which other nodes reach the controller listener.
 	Port      uint16
 }
 
@@ -137,10 +138,10 @@ func CheckNoSecondCluster(self int32, clusterID string, servers []string, answer
 
 // DeriveClusterID derives the id of a new cluster from its voter list, so that every voter computes
 // the same id. The id has the format of Kafka's random UUIDs.
-func DeriveClusterID(voters []UnformattedController) [16]byte {
+func DeriveClusterID(voters []UnformattedController) kafkaid.ID {
 	h := sha256.New()
 	for _, v := range voters {
-		fmt.Fprintf(h, "%d %x\n", v.ID, v.Directory)
+		fmt.Fprintf(h, "%d %x\n", v.ID, v.Directory[:])
 	}
-	return [16]byte(h.Sum(nil))
+	return kafkaid.ID(h.Sum(nil))
 }

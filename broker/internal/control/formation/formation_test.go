@@ -6,16 +6,18 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func testController(id int32) UnformattedController {
-	return UnformattedController{ID: id, Directory: [16]byte{1, byte(id)}, Host: "host", Port: uint16(9000 + id)}
+	return UnformattedController{ID: id, Directory: kafkaid.ID{1, byte(id)}, Host: "host", Port: uint16(9000 + id)}
 }
 
 func TestDecide(t *testing.T) {
 	one, two, three := testController(1), testController(2), testController(3)
 	wiped := two
-	wiped.Directory = [16]byte{9}
+	wiped.Directory = kafkaid.ID{9}
 	servers := []string{"a", "b", "c"}
 	tests := map[string]struct {
 		self     *UnformattedController
@@ -31,7 +33,7 @@ func TestDecide(t *testing.T) {
 		},
 		"a cluster exists, others are down":    {&one, map[string]ClusterIDProbeResponse{"b": {ClusterID: "x"}}, BootstrapPlan{Join: "x"}, false},
 		"a cluster exists beside empty nodes":  {&one, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {ClusterID: "x"}, "c": {Node: three}}, BootstrapPlan{Join: "x"}, false},
-		"a node that is not in the list waits": {&UnformattedController{ID: 4, Directory: [16]byte{4}}, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
+		"a node that is not in the list waits": {&UnformattedController{ID: 4, Directory: kafkaid.ID{4}}, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
 		"a broker founds nothing":              {nil, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
 		"two clusters":                         {&one, map[string]ClusterIDProbeResponse{"a": {ClusterID: "x"}, "b": {ClusterID: "y"}}, BootstrapPlan{}, true},
 		"two nodes with one id":                {&one, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: wiped}}, BootstrapPlan{}, true},

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // BrokerState is a stage in a broker's lifecycle, like Kafka's BrokerState. The order is Starting,
@@ -83,7 +85,7 @@ type (
 		// CanCordon is true if the cluster's metadata.version supports cordoned log directories
 		// (KIP-1066), which accept no new partitions. Cordoned has the ids of those of this broker.
 		CanCordon bool
-		Cordoned  [][16]byte
+		Cordoned  []kafkaid.ID
 		// Amend is not nil while the broker's registration in the metadata is out of date. It replaces
 		// Config.Registration and has the same incarnation id, so the broker keeps its epoch.
 		Amend *kmsg.BrokerRegistrationRequest
@@ -103,7 +105,7 @@ type (
 	// LogsLoaded says that the broker has opened its logs and can lead partitions.
 	LogsLoaded struct{}
 	// DirsFailed has the ids of all log directories that have gone offline since the start (KIP-858).
-	DirsFailed struct{ IDs [][16]byte }
+	DirsFailed struct{ IDs []kafkaid.ID }
 	// StopRequested requests a controlled shutdown. Alone is true if the broker leaves without telling the
 	// controller, as it does if no other node goes on.
 	StopRequested struct{ Alone bool }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/lineage"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // catchUpPoll is the heartbeat interval while a starting broker catches up with the metadata log. The
@@ -33,13 +34,13 @@ type StateMachine struct {
 	loaded   bool
 
 	canCordon bool // From the last MetadataApplied, as is cordoned.
-	cordoned  [][16]byte
+	cordoned  []kafkaid.ID
 	outdated  bool // The last MetadataApplied had an Amend.
 	amending  bool // The last request was an amendment, so the next one is a heartbeat.
 
-	offline    [][16]byte // From the last DirsFailed.
-	sent, told [][16]byte // Those of them in the last request, and in the last heartbeat that was accepted.
-	tellBy     time.Time  // When the controller must know all of them; zero if it does.
+	offline    []kafkaid.ID // From the last DirsFailed.
+	sent, told []kafkaid.ID // Those of them in the last request, and in the last heartbeat that was accepted.
+	tellBy     time.Time    // When the controller must know all of them; zero if it does.
 
 	inFlight bool      // A request waits for its answer.
 	next     time.Time // When the next request is due.
@@ -201,10 +202,10 @@ func (m *StateMachine) buildControllerRequest() kmsg.Request {
 	req.CurrentMetadataOffset = m.applied
 	req.WantFence, req.WantShutdown = !m.loaded, m.state == Leaving
 	if len(m.offline) > 0 {
-		req.Version, req.OfflineLogDirs = 1, m.offline
+		req.Version, req.OfflineLogDirs = 1, kafkaid.ToWire(m.offline)
 	}
 	if m.canCordon { // An older controller cannot read the field.
-		req.Version, req.CordonedLogDirs = 2, append([][16]byte{}, m.cordoned...)
+		req.Version, req.CordonedLogDirs = 2, append([][16]byte{}, kafkaid.ToWire(m.cordoned)...)
 	}
 	return req
 }

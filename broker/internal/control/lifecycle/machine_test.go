@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -372,7 +374,7 @@ func TestFailedDirectoryIsToldOrStopsTheBroker(t *testing.T) {
 		l := newHarness(t)
 		l.m.cfg.DirFailureTimeout = 10 * time.Second
 		l.startBroker()
-		if l.step(DirsFailed{IDs: [][16]byte{{1}}}); len(l.expectHeartbeat().OfflineLogDirs) != 1 || l.expectHeartbeat().Version < 1 {
+		if l.step(DirsFailed{IDs: []kafkaid.ID{{1}}}); len(l.expectHeartbeat().OfflineLogDirs) != 1 || l.expectHeartbeat().Version < 1 {
 			t.Fatalf("the broker sent %+v", l.out.Request)
 		}
 		if heard {

@@ -32,6 +32,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -92,7 +93,7 @@ func (c *cluster) start(ids ...int32) {
 	}
 }
 
-func directoryOf(id int32) [16]byte { return [16]byte{15: byte(100 + id)} }
+func directoryOf(id int32) kafkaid.ID { return kafkaid.ID{15: byte(100 + id)} }
 
 func (c *cluster) scan(id int32) LogScan {
 	scan, err := ScanLog(c.disks[id], metaDir, false, func(batch.Batch, bool) {})
@@ -484,7 +485,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	}
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version = 17
-	fetch.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{3}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
+	fetch.Topics = []kmsg.FetchRequestTopic{{TopicID: kafkaid.ID{3}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
 	resp, err = n.HandleRequest(t.Context(), fetch)
 	if err != nil || resp.(*kmsg.FetchResponse).ErrorCode == 0 {
 		t.Errorf("a fetch of another topic: %+v, %v", resp, err)

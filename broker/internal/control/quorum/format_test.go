@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"bytes"
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -42,7 +42,7 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func formatID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+func formatID(id kafkaid.ID) string { return id.String() }
 
 func roundTripRecord(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	r, version, err := metadata.DecodeRecordAndVersion(in)

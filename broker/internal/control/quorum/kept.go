@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // A node copies a corrupt log before it repairs it, because the other nodes may be corrupt in other places. The
@@ -26,13 +27,13 @@ const (
 
 // keptPrefix begins the names of the copies. Apache Kafka does not start if a directory has a name of another
 // form. The directory id keeps out the copies of an earlier cluster, whose offsets and epochs mean other records.
-func keptPrefix(dir string, directoryID [16]byte) string {
+func keptPrefix(dir string, directoryID kafkaid.ID) string {
 	return fmt.Sprintf("%s.%x", dir, directoryID[8:])
 }
 
 // KeepCorruptLog copies the metadata log in dir to a directory beside it. Call it before the corrupt log is
 // opened, because that truncates the log.
-func KeepCorruptLog(fsys vfs.FS, dir string, directoryID [16]byte) error {
+func KeepCorruptLog(fsys vfs.FS, dir string, directoryID kafkaid.ID) error {
 	files, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -69,7 +70,7 @@ type keptLog struct {
 }
 
 // listKeptLogs returns the copies, newest first.
-func listKeptLogs(fsys vfs.FS, dir string, directoryID [16]byte) (kept []keptLog, err error) {
+func listKeptLogs(fsys vfs.FS, dir string, directoryID kafkaid.ID) (kept []keptLog, err error) {
 	entries, err := fsys.ReadDir(filepath.Dir(dir))
 	for _, e := range slices.Backward(entries) {
 		path := filepath.Join(filepath.Dir(dir), e.Name())

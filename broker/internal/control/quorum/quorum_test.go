@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -30,7 +31,7 @@ const dataDir = "/data"
 
 var (
 	metaDir   = filepath.Join(dataDir, "__cluster_metadata-0")
-	directory = [16]byte{15: 7}
+	directory = kafkaid.ID{15: 7}
 )
 
 func soleVoter() *metadata.VotersRecord {
@@ -498,7 +499,7 @@ func TestUnusableDirectories(t *testing.T) {
 	t.Run("another node's", func(t *testing.T) {
 		mem := vfs.NewMemFS()
 		other := soleVoter()
-		other.Voters[0].DirectoryID = [16]byte{15: 8}
+		other.Voters[0].DirectoryID = kafkaid.ID{15: 8}
 		if err := WriteBootstrapSnapshot(mem, metaDir, other, nil, 1); err != nil {
 			t.Fatal(err)
 		}

@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -51,7 +51,7 @@ func encodeElectionState(e kraft.ElectionState, kraftVersion int16, static ...me
 			j.CurrentVoters = append(j.CurrentVoters, voterJSON{v.ID})
 		}
 	} else {
-		j.VotedDirectoryID = new(base64.RawURLEncoding.EncodeToString(e.Voted.DirectoryID[:]))
+		j.VotedDirectoryID = new(e.Voted.DirectoryID.String())
 	}
 	out, err := json.Marshal(j)
 	if err != nil {
@@ -88,11 +88,10 @@ func decodeElectionState(in []byte) (kraft.ElectionState, error) {
 		e.CatchingUp, e.Lost = false, kraft.EpochEndOffset{Epoch: j.LostEpoch, End: j.LostEnd}
 	}
 	if j.VotedDirectoryID != nil && *j.VotedDirectoryID != "" {
-		id, err := base64.RawURLEncoding.DecodeString(*j.VotedDirectoryID)
-		if err != nil || len(id) != len(e.Voted.DirectoryID) {
+		var ok bool
+		if e.Voted.DirectoryID, ok = kafkaid.Parse(*j.VotedDirectoryID); !ok {
 			return kraft.ElectionState{}, fmt.Errorf("votedDirectoryId %q is not a directory id", *j.VotedDirectoryID)
 		}
-		copy(e.Voted.DirectoryID[:], id)
 	}
 	return e, nil
 }

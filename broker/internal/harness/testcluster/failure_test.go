@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // noRoom lists the APIs for which an error response cannot be built, each with the last version in
@@ -79,7 +81,7 @@ func fillFields(v reflect.Value) {
 // as its request.
 func TestFailureNamesTheSame(t *testing.T) {
 	code := kerr.NotLeaderForPartition.Code
-	id := [16]byte{1}
+	id := kafkaid.ID{1}
 	for name, tc := range map[string]struct {
 		req  kmsg.Request
 		want kmsg.Response

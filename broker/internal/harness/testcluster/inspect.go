@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Package testapi also returns the types in this file as HTTP responses. It builds their JSON schemas
@@ -211,7 +213,7 @@ func (c *Cluster) readGroupOffsets(ctx context.Context, node int, g *GroupState)
 	if err != nil {
 		return err
 	}
-	names := map[[16]byte]string{}
+	names := map[kafkaid.ID]string{}
 	for _, t := range metadata.Topics {
 		names[t.TopicID] = *t.Topic
 	}

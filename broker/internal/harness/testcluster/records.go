@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Record is a record of a topic.
@@ -64,7 +65,7 @@ func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) e
 const maxBatchBytes = 32 << 20
 
 // produceInParts writes the records of one partition, in halves if their batch is too large. It returns how many it has written.
-func (c *Cluster) produceInParts(ctx context.Context, topic string, id [16]byte, records []Record) (written int, err error) {
+func (c *Cluster) produceInParts(ctx context.Context, topic string, id kafkaid.ID, records []Record) (written int, err error) {
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	for _, r := range records {
 		var headers []batch.RecordHeader
@@ -90,7 +91,7 @@ func (c *Cluster) produceInParts(ctx context.Context, topic string, id [16]byte,
 
 // produceBatch sends a batch to the leader of a partition. It does not try again, because that
 // could write the records twice.
-func (c *Cluster) produceBatch(ctx context.Context, topic string, id [16]byte, partition int32, records []byte) error {
+func (c *Cluster) produceBatch(ctx context.Context, topic string, id kafkaid.ID, partition int32, records []byte) error {
 	leader, err := c.WaitForLeader(ctx, DefaultWaitTimeout, topic, partition)
 	if err != nil {
 		return err
@@ -165,7 +166,7 @@ func (c *Cluster) ReadRecords(ctx context.Context, q RecordQuery) ([]Record, err
 	return collector.records, nil
 }
 
-func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topicID [16]byte, partition int32) error {
+func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topicID kafkaid.ID, partition int32) error {
 	q := into.query
 	leader, err := c.WaitForLeader(ctx, DefaultWaitTimeout, q.Topic, partition)
 	if err != nil {
@@ -232,7 +233,7 @@ func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partit
 }
 
 // fetchPartition sends a Fetch request for one partition.
-func (c *Cluster) fetchPartition(ctx context.Context, node int, q RecordQuery, id [16]byte, partition int32, from int64) (kmsg.FetchResponseTopicPartition, error) {
+func (c *Cluster) fetchPartition(ctx context.Context, node int, q RecordQuery, id kafkaid.ID, partition int32, from int64) (kmsg.FetchResponseTopicPartition, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.SessionEpoch = 16<<20, -1
 	if q.CommittedOnly {

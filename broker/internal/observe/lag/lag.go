@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // GroupPartitionLag holds a group's offset in one partition, and the group's lag at that offset.
@@ -70,7 +71,7 @@ func NewGroupPartitionLags(im *controller.Image, offsets []group.PartitionOffset
 	positions := make([]GroupPartitionLag, 0, len(offsets))
 	for _, o := range offsets {
 		t, ok := im.Topic(o.Topic)
-		if !ok || o.Offset < 0 || o.TopicID != [16]byte{} && o.TopicID != t.ID {
+		if !ok || o.Offset < 0 || o.TopicID != (kafkaid.ID{}) && o.TopicID != t.ID {
 			continue
 		}
 		if _, ok := t.Partition(o.Partition); ok {

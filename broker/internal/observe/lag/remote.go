@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // recordTimestampsTag identifies a tagged field (KIP-482) with which Moldau brokers ask each other for
@@ -119,7 +120,7 @@ func AddRecordTimestampsTag(ctx context.Context, im *controller.Image, replicas 
 	var answers []byte
 	for query := range slices.Chunk(findRecordTimestampsTag(&req.UnknownTags), queryBytes) {
 		var r *replica.Partition
-		if t, ok := im.TopicByID([16]byte(query)); ok {
+		if t, ok := im.TopicByID(kafkaid.ID(query)); ok {
 			r = FindLocalReplica(replicas, t, int32(binary.BigEndian.Uint32(query[16:])))
 		}
 		offset := int64(binary.BigEndian.Uint64(query[20:]))

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // maxConcurrentDecodes is how many PushTelemetry requests the broker decodes at the same time. It
@@ -76,7 +77,7 @@ func NewReceiver(cfg Config) *Receiver {
 
 // HandleGetSubscriptions tells a client what to push. It gives the client an instance id if it has none.
 func (r *Receiver) HandleGetSubscriptions(c clients.ClientInfo) *kmsg.GetTelemetrySubscriptionsResponse {
-	if c.InstanceID == (clients.InstanceID{}) {
+	if c.InstanceID == (kafkaid.ID{}) {
 		_, _ = rand.Read(c.InstanceID[:]) // It never fails.
 	}
 	r.refreshSubscriptions()

@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry/clients"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const testMaxBytes = 100_000
@@ -54,7 +55,7 @@ func newSubscribedReceiver(t *testing.T, metrics string) *Receiver {
 }
 
 func subscribeAndPush(r *Receiver, clientID string, c codec.Codec, data []byte) int16 {
-	client := clients.ClientInfo{InstanceID: clients.InstanceID{4}, ID: clientID, Principal: "User:a"}
+	client := clients.ClientInfo{InstanceID: kafkaid.ID{4}, ID: clientID, Principal: "User:a"}
 	return r.HandlePushTelemetry(client, &kmsg.PushTelemetryRequest{SubscriptionID: r.HandleGetSubscriptions(client).SubscriptionID, CompressionType: int8(c), Metrics: data}).ErrorCode
 }
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestBothHalvesAgree runs a follower's fetch session against a leader's session cache. Requests and
@@ -16,7 +18,7 @@ func TestBothHalvesAgree(t *testing.T) {
 		leader, f, want := NewCache(Config{Slots: slots}), NewFollowerFetchSession(), map[PartitionKey]PartitionFetchParams{}
 		for range rapid.IntRange(1, 40).Draw(t, "requests") {
 			for range rapid.IntRange(0, 4).Draw(t, "changes") {
-				k := PartitionKey{TopicID: [16]byte{1}, Partition: rapid.Int32Range(0, 4).Draw(t, "partition")}
+				k := PartitionKey{TopicID: kafkaid.ID{1}, Partition: rapid.Int32Range(0, 4).Draw(t, "partition")}
 				if rapid.IntRange(0, 2).Draw(t, "remove") == 0 {
 					f.RemovePartition(k)
 					delete(want, k)

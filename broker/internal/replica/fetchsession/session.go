@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // FetchRequest holds the fields of a Fetch request that fetch sessions need.
@@ -33,7 +35,7 @@ func (f FetchRequest) IsWithoutSession() bool { return !f.IsIncremental() && f.S
 // topic name.
 type PartitionKey struct {
 	Topic     string
-	TopicID   [16]byte
+	TopicID   kafkaid.ID
 	Partition int32
 }
 
@@ -125,7 +127,7 @@ func (s *FetchSession) normalizePartitionKey(k PartitionKey) PartitionKey {
 	if s.usesIDs {
 		k.Topic = ""
 	} else {
-		k.TopicID = [16]byte{}
+		k.TopicID = kafkaid.ID{}
 	}
 	return k
 }
@@ -158,7 +160,7 @@ func (s *FetchSession) updatePartitions(parts []RequestedPartition, forgotten []
 // ResolveTopicNames looks up the names of the topics that the client identified by ID. The session
 // remembers each name, even after the topic is deleted. As in Kafka, the client then gets the error
 // for a missing topic instead of the error for an unknown topic ID.
-func (s *FetchSession) ResolveTopicNames(name func(id [16]byte) string) {
+func (s *FetchSession) ResolveTopicNames(name func(id kafkaid.ID) string) {
 	if !s.usesIDs {
 		return
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var (
@@ -67,15 +69,15 @@ func finishFetch(t *testing.T, p *FetchContext, result func(PartitionToRead) Par
 // TestResolve checks that a session looks up the name of a topic id until it finds one, and then
 // keeps that name.
 func TestResolve(t *testing.T) {
-	c, id := NewCache(Config{}), [16]byte{7}
+	c, id := NewCache(Config{}), kafkaid.ID{7}
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{TopicID: id}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, name := range []string{"", "t", "", "other"} {
-		p.Session.ResolveTopicNames(func(of [16]byte) string {
+		p.Session.ResolveTopicNames(func(of kafkaid.ID) string {
 			if of != id {
-				t.Errorf("asked for %x", of)
+				t.Errorf("asked for %x", of[:])
 			}
 			return name
 		})
@@ -86,7 +88,7 @@ func TestResolve(t *testing.T) {
 	if p, _ = c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("t", 0, 0)}}); p == nil {
 		t.Fatal("no poll")
 	}
-	p.Session.ResolveTopicNames(func([16]byte) string { t.Error("asked in a session of names"); return "" })
+	p.Session.ResolveTopicNames(func(kafkaid.ID) string { t.Error("asked in a session of names"); return "" })
 }
 
 func emptyReadResult(PartitionToRead) PartitionReadResult { return PartitionReadResult{} }
@@ -236,14 +238,14 @@ func TestErrorGoesAway(t *testing.T) {
 
 func TestTopicIDsTellPartitionsApart(t *testing.T) {
 	c := NewCache(Config{})
-	id1, id2 := [16]byte{1}, [16]byte{2}
+	id1, id2 := kafkaid.ID{1}, kafkaid.ID{2}
 	p, _ := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{
 		{TopicID: id1}, {Topic: "t", TopicID: id2},
 	}})
 	_, id := finishFetch(t, p, emptyReadResult)
 	// The name of the first topic is now known. The second topic was created again with a new id.
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, SessionID: id, Epoch: 1, Parts: []RequestedPartition{
-		{Topic: "s", TopicID: id1}, {Topic: "t", TopicID: [16]byte{3}},
+		{Topic: "s", TopicID: id1}, {Topic: "t", TopicID: kafkaid.ID{3}},
 	}, Forgotten: []PartitionKey{{TopicID: id2}}})
 	if err != nil || p.Session.Len() != 2 || len(p.Removed) != 1 {
 		t.Fatal(err, p.Session.Len(), p.Removed)

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -69,8 +70,8 @@ type partition struct {
 // route says where and how a partition is fetched from the source.
 type route struct {
 	laneKind
-	leaderEpoch int32    // -1 if the source does not report that.
-	topicID     [16]byte // Zero unless byID is set.
+	leaderEpoch int32      // -1 if the source does not report that.
+	topicID     kafkaid.ID // Zero unless byID is set.
 }
 
 // fetchPosition is the route and the offset of a partition's next fetch.

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -22,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -365,8 +365,8 @@ func (m *metadata) routeOf(p *partition) (to route, _ error) {
 	case t.ErrorCode != 0:
 		return to, kerr.ErrorForCode(t.ErrorCode)
 	}
-	if to.byID = link.Topic != "" && t.TopicID != [16]byte{}; to.byID {
-		if to.topicID = t.TopicID; base64.RawURLEncoding.EncodeToString(t.TopicID[:]) != link.Topic {
+	if to.byID = link.Topic != "" && t.TopicID != (kafkaid.ID{}); to.byID {
+		if to.topicID = t.TopicID; kafkaid.ID(t.TopicID).String() != link.Topic {
 			return to, failure{mirrorstate.Diverged, "the source has deleted the topic and made it again"}
 		}
 	}

@@ -5,13 +5,15 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func newAnswer(version int16) *kmsg.FetchResponse {
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.Partition, p.ErrorCode, p.HighWatermark, p.LogStartOffset, p.RecordBatches = 3, 1, 20, 10, []byte("records")
 	p.AbortedTransactions, p.DivergingEpoch.EndOffset = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, 2), 5
-	return &kmsg.FetchResponse{Version: version, Topics: []kmsg.FetchResponseTopic{{Topic: "t", TopicID: [16]byte{1}, Partitions: []kmsg.FetchResponseTopicPartition{p, p}}}}
+	return &kmsg.FetchResponse{Version: version, Topics: []kmsg.FetchResponseTopic{{Topic: "t", TopicID: kafkaid.ID{1}, Partitions: []kmsg.FetchResponseTopicPartition{p, p}}}}
 }
 
 func TestEachVersionOfFetchIsRead(t *testing.T) {
@@ -22,7 +24,7 @@ func TestEachVersionOfFetchIsRead(t *testing.T) {
 		}
 		right := 0
 		_ = r.forEachPartition(func(p fetchedPartition) {
-			if (p.Topic == "t") != (p.TopicID == [16]byte{1}) && p.Partition == 3 && p.errorCode == 1 && p.highWatermark == 20 &&
+			if (p.Topic == "t") != (p.TopicID == (kafkaid.ID{1})) && p.Partition == 3 && p.errorCode == 1 && p.highWatermark == 20 &&
 				(p.logStart == 10 || p.logStart == -1 && version < 5) && bytes.Equal(p.records, []byte("records")) {
 				right++
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -27,11 +28,11 @@ func newLeaderWithARecord(t *testing.T, disk vfs.FS) *replica.Partition {
 	must(err)
 	m := replica.New(replica.Options{Dirs: logdir.Single(store, disk), NodeID: 1})
 	t.Cleanup(func() { must(m.CloseUncleanly()) })
-	id, alone, images := [16]byte{1}, []int32{1}, controller.NewImageBuilder("cluster", nil)
+	id, alone, images := kafkaid.ID{1}, []int32{1}, controller.NewImageBuilder("cluster", nil)
 	for i, r := range []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)},
 		&metadata.TopicRecord{Name: "t", TopicID: id},
-		&metadata.PartitionRecord{TopicID: id, Replicas: alone, ISR: alone, Leader: 1, Directories: make([][16]byte, 1)},
+		&metadata.PartitionRecord{TopicID: id, Replicas: alone, ISR: alone, Leader: 1, Directories: make([]kafkaid.ID, 1)},
 	} {
 		value := metadata.EncodeRecord(r, metadata.Level42IV1.RecordVersion(r))
 		must(images.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: value}))

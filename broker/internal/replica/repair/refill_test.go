@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // testReplica is a real log on a disk in memory.
@@ -48,7 +49,7 @@ func newReplicas(t *testing.T, n int, compact bool) (all []testReplica) {
 		s, err := logstore.Open(logstore.Options{Dir: "/data", FS: disk})
 		must(t, err)
 		must(t, s.Load(t.Context(), nil))
-		l, err := s.CreateLog("t", 0, [16]byte{1}, cfg)
+		l, err := s.CreateLog("t", 0, kafkaid.ID{1}, cfg)
 		must(t, err)
 		all = append(all, testReplica{Log: l, t: t, disk: disk, times: times})
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -116,11 +117,11 @@ func (f *follower) commit(records ...metadata.Record) *controller.Image {
 
 // createTopic creates the topic whose id and name are made of one letter.
 func (f *follower) createTopic(letter byte, partitions int32) {
-	id := [16]byte{letter}
+	id := kafkaid.ID{letter}
 	records := []metadata.Record{&metadata.TopicRecord{Name: string(rune(letter)), TopicID: id}}
 	for p := range partitions {
 		records = append(records, &metadata.PartitionRecord{
-			TopicID: id, PartitionID: p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2),
+			TopicID: id, PartitionID: p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([]kafkaid.ID, 2),
 		})
 	}
 	f.must(f.replicas.ApplyMetadataImage(f.commit(records...), defaultTopicConfig))
@@ -128,7 +129,7 @@ func (f *follower) createTopic(letter byte, partitions int32) {
 
 func TestNewTopicsDoNotRepeatTheOldOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		listed, seen := 0, map[[16]byte]bool{}
+		listed, seen := 0, map[kafkaid.ID]bool{}
 		f := newFollower(t, func(req *kmsg.FetchRequest, _ *kmsg.FetchResponse) {
 			for _, topic := range req.Topics {
 				listed += len(topic.Partitions)
@@ -143,7 +144,7 @@ func TestNewTopicsDoNotRepeatTheOldOnes(t *testing.T) {
 			f.createTopic(letter, partitions)
 			time.Sleep(50 * time.Millisecond)
 			f.mu.Lock()
-			if !seen[[16]byte{letter}] {
+			if !seen[kafkaid.ID{letter}] {
 				t.Errorf("after 50 ms the leader has no fetch for the topic %c", letter)
 			}
 			f.mu.Unlock()

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // errNews is the cancellation cause for an in-flight fetch that is out of date: a partition was added
@@ -66,7 +67,7 @@ type fetcher struct {
 
 // partitionID is a fetchsession.PartitionKey without the name, and half as large.
 type partitionID struct {
-	topic  [16]byte
+	topic  kafkaid.ID
 	number int32
 }
 
@@ -377,7 +378,7 @@ func (f *fetcher) buildFetchRequest(maxBytes int32, hurries bool) *kmsg.FetchReq
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait(hurries).Milliseconds()), f.opt.MinBytes, maxBytes
 	req.SessionID, req.SessionEpoch = next.SessionID, next.Epoch
-	topics := map[[16]byte]int{}
+	topics := map[kafkaid.ID]int{}
 	for _, part := range next.Parts {
 		i, ok := topics[part.TopicID]
 		if !ok {

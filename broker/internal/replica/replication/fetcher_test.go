@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -31,8 +32,8 @@ func newUnansweredFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, 
 		return ours, nil
 	}
 	f := newFetcher(opt, source{leader: 2}, at, stop)
-	f.parts[partitionID{topic: [16]byte{1}}] = new(fetchedPartition)
-	f.session.SetPartition(fetchsession.PartitionKey{TopicID: [16]byte{1}}, fetchsession.PartitionFetchParams{})
+	f.parts[partitionID{topic: kafkaid.ID{1}}] = new(fetchedPartition)
+	f.session.SetPartition(fetchsession.PartitionKey{TopicID: kafkaid.ID{1}}, fetchsession.PartitionFetchParams{})
 	return f, dialed
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -33,7 +34,7 @@ func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
 	replicas := replica.New(replica.Options{Dirs: dirs, NodeID: 1, Fetch: f.OnPartitionChanged})
 	defer replicas.CloseUncleanly()
 	defer f.Close()
-	images, offset, id := controller.NewImageBuilder("cluster", nil), int64(0), [16]byte{1}
+	images, offset, id := controller.NewImageBuilder("cluster", nil), int64(0), kafkaid.ID{1}
 	cfg := func(string) replica.TopicConfig { return replica.TopicConfig{ThrottledFollowers: "*"} }
 	commit := func(r metadata.Record) *controller.Image {
 		must(images.Replay(coordinator.RecordMetadata{Offset: offset}, coordinator.Record{Value: metadata.EncodeRecord(r, metadata.NewestLevel.RecordVersion(r))}))
@@ -55,7 +56,7 @@ func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
 	must(replicas.LoadLogs(t.Context(), commit(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.NewestLevel)}), cfg))
 	apply(&metadata.TopicRecord{Name: "t", TopicID: id})
 	for p := range int32(6) {
-		apply(&metadata.PartitionRecord{TopicID: id, PartitionID: p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2)})
+		apply(&metadata.PartitionRecord{TopicID: id, PartitionID: p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([]kafkaid.ID, 2)})
 	}
 	want("by default", []int{6})
 	f.SetFetchersPerLeader(100)
@@ -72,17 +73,17 @@ func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
 	want("when that replica leads", []int{2, 3})
 
 	f.SetFetchersPerLeader(1)
-	journal := [16]byte{3}
+	journal := kafkaid.ID{3}
 	apply(&metadata.TopicRecord{Name: config.TablesTopic, TopicID: journal})
-	apply(&metadata.PartitionRecord{TopicID: journal, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2)})
+	apply(&metadata.PartitionRecord{TopicID: journal, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([]kafkaid.ID, 2)})
 	want("with a journal, whose syncs must not delay the others", []int{1, 5})
 	apply(&metadata.RemoveTopicRecord{TopicID: journal})
 	want("without it", []int{5})
 
 	for p := range int32(maxFetcherPartitions - 5) {
-		commit(&metadata.PartitionRecord{TopicID: id, PartitionID: 6 + p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2)})
+		commit(&metadata.PartitionRecord{TopicID: id, PartitionID: 6 + p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([]kafkaid.ID, 2)})
 	}
-	apply(&metadata.TopicRecord{Name: "u", TopicID: [16]byte{2}})
+	apply(&metadata.TopicRecord{Name: "u", TopicID: kafkaid.ID{2}})
 	want("with as many as a request may list", []int{maxFetcherPartitions})
 	change.Leader, change.ISR = 2, []int32{2, 1}
 	apply(change)

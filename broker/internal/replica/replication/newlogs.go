@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // The first append to a log creates its files, which takes as long as a hundred other appends. If a response has the
@@ -18,8 +19,8 @@ const newLogsPerFetch = 16
 // newLogQueue holds the partitions whose first records were dropped. Topics take turns, so that a small topic does not
 // wait for a large one. Only the fetcher's goroutine uses it.
 type newLogQueue struct {
-	turns   [][16]byte                        // The keys of byTopic; the first is next.
-	byTopic map[[16]byte][]*replica.Partition // May have partitions that no longer wait.
+	turns   []kafkaid.ID                        // The keys of byTopic; the first is next.
+	byTopic map[kafkaid.ID][]*replica.Partition // May have partitions that no longer wait.
 	// waits is true for a partition that waits. It is false from its turn until its records have arrived.
 	waits map[*replica.Partition]bool
 }
@@ -42,7 +43,7 @@ func (q *newLogQueue) mayAppend(p *replica.Partition, left *int) bool {
 		return true
 	}
 	if q.waits == nil {
-		q.waits, q.byTopic = map[*replica.Partition]bool{}, map[[16]byte][]*replica.Partition{}
+		q.waits, q.byTopic = map[*replica.Partition]bool{}, map[kafkaid.ID][]*replica.Partition{}
 	}
 	topic := p.ID().TopicID
 	if len(q.byTopic[topic]) == 0 {

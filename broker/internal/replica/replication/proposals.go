@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // LeaderReplica is the leader replica of a partition. *replica.Partition implements it.
@@ -171,7 +172,7 @@ func (p *ISRChangeSender) requeue(batch []partitionISRChange) {
 func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.node, p.epoch()
-	topics := map[[16]byte]int{}
+	topics := map[kafkaid.ID]int{}
 	for _, b := range batch {
 		i, ok := topics[b.LeaderReplica.ID().TopicID]
 		if !ok {

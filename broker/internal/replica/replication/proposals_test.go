@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // fakeReplica is a fake leader replica that records the responses to its ISR proposals.
@@ -24,7 +25,7 @@ type fakeReplica struct {
 	got    []state.AlterPartitionResponseReceived
 }
 
-func (*fakeReplica) ID() logreport.PartitionID { return logreport.PartitionID{TopicID: [16]byte{1}} }
+func (*fakeReplica) ID() logreport.PartitionID { return logreport.PartitionID{TopicID: kafkaid.ID{1}} }
 func (c *fakeReplica) Index() int32            { return c.number }
 func (c *fakeReplica) OnAlterPartitionResponse(_ time.Time, a state.AlterPartitionResponseReceived) {
 	c.mu.Lock()

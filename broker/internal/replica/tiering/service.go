@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Options configure a Service. Only Store is required.
@@ -31,7 +32,7 @@ type Options struct {
 	MinDeleteDelay func() time.Duration
 	// Needed returns the lowest tiered offset of a partition that a restore point of a backup needs, or math.MaxInt64. It must not
 	// wait. ok is false until the answer covers all restore points that were begun before the given time. Default: there is no backup.
-	Needed func(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool)
+	Needed func(topicID kafkaid.ID, partition int32, since time.Time) (lowest int64, ok bool)
 	// Restored is not before the restore that began the present generation. Default retention counts from it.
 	Restored time.Time
 	// Seed makes the names of objects repeatable. Each process needs its own.

@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // LocalCoordinator is the interface to this broker's group coordinator or share coordinator.
@@ -211,7 +212,7 @@ func (c *Client) isRetriable(req share.PartitionStateRequest, code int16) bool {
 }
 
 // CountPartitions returns the number of a topic's partitions, or 0 if the topic does not exist.
-func CountPartitions(im *controller.Image, topicID [16]byte) int32 {
+func CountPartitions(im *controller.Image, topicID kafkaid.ID) int32 {
 	if topic, ok := im.TopicByID(topicID); ok {
 		return int32(len(topic.Partitions))
 	}

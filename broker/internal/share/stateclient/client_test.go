@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // shardOnNode2 is a share coordinator that runs on broker 2.
@@ -54,7 +55,7 @@ func TestEachOperationCrossesTheWire(t *testing.T) {
 		share.Delete:      {},
 		share.ReadSummary: {{}, {StateEpoch: 1, LeaderEpoch: 2, StartOffset: 3, DeliveryCompleteCount: 4}},
 	} {
-		sent := share.PartitionStateRequest{Operation: op, Group: "g", TopicID: [16]byte{8}, Partition: 9, PartitionState: states[0]}
+		sent := share.PartitionStateRequest{Operation: op, Group: "g", TopicID: kafkaid.ID{8}, Partition: 9, PartitionState: states[0]}
 		sent.IsConditional = op == share.Write
 		result := share.PartitionStateResult{PartitionState: states[1], ErrorCode: kerr.FencedStateEpoch.Code, ErrorMessage: new("fenced")}
 		var received share.PartitionStateRequest
@@ -78,7 +79,7 @@ func TestWaitingRequestsTravelTogether(t *testing.T) {
 				return nil
 			})
 		var callers sync.WaitGroup
-		for i, k := range []share.PartitionKey{{Group: "g"}, {Group: "g"}, {Group: "h"}, {Group: "g"}, {Group: "g", Partition: 1}, {Group: "g", TopicID: [16]byte{1}}} {
+		for i, k := range []share.PartitionKey{{Group: "g"}, {Group: "g"}, {Group: "h"}, {Group: "g"}, {Group: "g", Partition: 1}, {Group: "g", TopicID: kafkaid.ID{1}}} {
 			callers.Go(func() {
 				req := share.PartitionStateRequest{Operation: share.Read, PartitionKey: k, LeaderEpoch: int32(i)}
 				if got := c.sendAllWithRetries(t.Context(), []share.PartitionStateRequest{req})[0]; got.StateEpoch != int32(i) {

@@ -15,12 +15,13 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
 // for each topic that has a failed partition. The harmless codes count as success.
-func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, harmless ...int16) map[[16]byte]int16 {
-	codes := map[[16]byte]int16{}
+func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, harmless ...int16) map[kafkaid.ID]int16 {
+	codes := map[kafkaid.ID]int16{}
 	for i, result := range c.sendAllWithRetries(ctx, requests) {
 		if result.ErrorCode != 0 && !slices.Contains(harmless, result.ErrorCode) {
 			c.noteTopicError(ctx, codes, requests[i], result)
@@ -30,7 +31,7 @@ func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share
 }
 
 // noteTopicError adds a failure to codes, and logs the first one.
-func (c *Client) noteTopicError(ctx context.Context, codes map[[16]byte]int16, req share.PartitionStateRequest, result share.PartitionStateResult) {
+func (c *Client) noteTopicError(ctx context.Context, codes map[kafkaid.ID]int16, req share.PartitionStateRequest, result share.PartitionStateResult) {
 	if len(codes) == 0 && ctx.Err() == nil {
 		c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", req.String()),
 			slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
@@ -41,7 +42,7 @@ func (c *Client) noteTopicError(ctx context.Context, codes map[[16]byte]int16, r
 // InitializeStates creates a group's partition states at the share coordinators, and then reports the
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
-func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
+func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[kafkaid.ID]int16, error) {
 	requests, codes := c.dropStartedPartitions(ctx, newInitializeRequests(in))
 	// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
 	maps.Copy(codes, c.sendAndCollectTopicErrors(ctx, requests, kerr.FencedStateEpoch.Code))
@@ -60,7 +61,7 @@ func newInitializeRequests(in sharegroup.InitializeShareStateRequest) (requests 
 	return requests
 }
 
-func (c *Client) reportInitialization(ctx context.Context, in sharegroup.InitializeShareStateRequest, codes map[[16]byte]int16) error {
+func (c *Client) reportInitialization(ctx context.Context, in sharegroup.InitializeShareStateRequest, codes map[kafkaid.ID]int16) error {
 	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeShareStateResult{InitializeShareStateRequest: in, Errors: codes})
 	if err == nil && !current.(bool) {
 		return coordinator.ErrUnavailable
@@ -70,7 +71,7 @@ func (c *Client) reportInitialization(ctx context.Context, in sharegroup.Initial
 
 // deleteStates deletes a share group's state for the given topics, and reports the outcome to the
 // group coordinator. It returns an error code for each topic that failed.
-func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStateRequest) (codes map[[16]byte]int16, err error) {
+func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStateRequest) (codes map[kafkaid.ID]int16, err error) {
 	if len(in.Topics) == 0 {
 		return codes, nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // A share partition depends on three logs: its records, its state, and the group's list of initialized partitions. This
@@ -52,7 +53,7 @@ func (c *Client) RewindState(ctx context.Context, key share.PartitionKey, leader
 
 // markLeaderEpochs stores the present leader epochs in states that an administrator has just set. So RewindState can tell
 // an offset that was set after a loss from one that was set before it. It adds its failures to codes.
-func (c *Client) markLeaderEpochs(ctx context.Context, set []share.PartitionStateRequest, codes map[[16]byte]int16) {
+func (c *Client) markLeaderEpochs(ctx context.Context, set []share.PartitionStateRequest, codes map[kafkaid.ID]int16) {
 	var reads []share.PartitionStateRequest
 	for _, r := range set {
 		if topic, ok := c.opts.Image().TopicByID(r.TopicID); ok && codes[r.TopicID] == 0 {
@@ -66,12 +67,12 @@ func (c *Client) markLeaderEpochs(ctx context.Context, set []share.PartitionStat
 
 // dropStartedPartitions returns the initializations whose state has no start offset yet, and an error code for each topic
 // where that is unknown. A group whose log has lost records takes its partitions for new, and would overwrite their states.
-func (c *Client) dropStartedPartitions(ctx context.Context, all []share.PartitionStateRequest) (fresh []share.PartitionStateRequest, codes map[[16]byte]int16) {
+func (c *Client) dropStartedPartitions(ctx context.Context, all []share.PartitionStateRequest) (fresh []share.PartitionStateRequest, codes map[kafkaid.ID]int16) {
 	summaries := make([]share.PartitionStateRequest, len(all))
 	for i, r := range all {
 		summaries[i] = share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: r.PartitionKey}
 	}
-	codes = map[[16]byte]int16{}
+	codes = map[kafkaid.ID]int16{}
 	for i, summary := range c.sendAllWithRetries(ctx, summaries) {
 		switch {
 		case summary.ErrorCode != 0:

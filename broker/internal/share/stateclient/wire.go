@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // The five share group state APIs (KIP-932) have the same structure, but kmsg has separate types
@@ -46,7 +47,7 @@ type topicWithPartitions[P any] = struct {
 }
 
 // forEachPartition visits the partitions of a request or response.
-func forEachPartition[T ~topicWithPartitions[P], P any](topics []T, visit func(topicID [16]byte, partition P)) {
+func forEachPartition[T ~topicWithPartitions[P], P any](topics []T, visit func(topicID kafkaid.ID, partition P)) {
 	for _, t := range topics {
 		topic := topicWithPartitions[P](t)
 		for _, p := range topic.Partitions {
@@ -57,7 +58,7 @@ func forEachPartition[T ~topicWithPartitions[P], P any](topics []T, visit func(t
 
 // appendPartitionToTopics adds a partition to the last topic in the list if that topic has the given id.
 // Otherwise it appends a new topic with the partition.
-func appendPartitionToTopics[T ~topicWithPartitions[P], P any](topics []T, topicID [16]byte, partition P) []T {
+func appendPartitionToTopics[T ~topicWithPartitions[P], P any](topics []T, topicID kafkaid.ID, partition P) []T {
 	topic := topicWithPartitions[P]{TopicID: topicID}
 	if last := len(topics) - 1; last >= 0 && topicWithPartitions[P](topics[last]).TopicID == topicID {
 		topic, topics = topicWithPartitions[P](topics[last]), topics[:last]
@@ -68,20 +69,20 @@ func appendPartitionToTopics[T ~topicWithPartitions[P], P any](topics []T, topic
 
 // splitRequestByPartition splits a Kafka request into one share.PartitionStateRequest per partition.
 func splitRequestByPartition(message kmsg.Request) (requests []share.PartitionStateRequest) {
-	add := func(op share.PartitionStateOperation, group string, topicID [16]byte, partition int32, state share.PartitionState) {
+	add := func(op share.PartitionStateOperation, group string, topicID kafkaid.ID, partition int32, state share.PartitionState) {
 		requests = append(requests, share.PartitionStateRequest{Operation: op, Group: group, TopicID: topicID, Partition: partition, PartitionState: state})
 	}
 	switch m := message.(type) {
 	case *kmsg.InitializeShareGroupStateRequest:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.InitializeShareGroupStateRequestTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.InitializeShareGroupStateRequestTopicPartition) {
 			add(share.Initialize, m.GroupID, id, p.Partition, share.PartitionState{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset})
 		})
 	case *kmsg.ReadShareGroupStateRequest:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateRequestTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.ReadShareGroupStateRequestTopicPartition) {
 			add(share.Read, m.GroupID, id, p.Partition, share.PartitionState{LeaderEpoch: p.LeaderEpoch})
 		})
 	case *kmsg.WriteShareGroupStateRequest:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.WriteShareGroupStateRequestTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.WriteShareGroupStateRequestTopicPartition) {
 			add(share.Write, m.GroupID, id, p.Partition, share.PartitionState{
 				StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
 				DeliveryCompleteCount: p.DeliveryCompleteCount, Batches: decodeStateBatches(p.StateBatches),
@@ -90,11 +91,11 @@ func splitRequestByPartition(message kmsg.Request) (requests []share.PartitionSt
 			write.InitOffset, write.IsConditional = InitOffsetField.Get(&p.UnknownTags)
 		})
 	case *kmsg.DeleteShareGroupStateRequest:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.DeleteShareGroupStateRequestTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.DeleteShareGroupStateRequestTopicPartition) {
 			add(share.Delete, m.GroupID, id, p.Partition, share.PartitionState{})
 		})
 	case *kmsg.ReadShareGroupStateSummaryRequest:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateSummaryRequestTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.ReadShareGroupStateSummaryRequestTopicPartition) {
 			add(share.ReadSummary, m.GroupID, id, p.Partition, share.PartitionState{})
 		})
 	}
@@ -191,31 +192,31 @@ func mergePartitionResults(message kmsg.Request, requests []share.PartitionState
 // because Kafka may list the partitions in any order.
 func splitResponseByPartition(group string, resp kmsg.Response) map[share.PartitionKey]share.PartitionStateResult {
 	results := map[share.PartitionKey]share.PartitionStateResult{}
-	add := func(topicID [16]byte, partition int32, code int16, message *string, state share.PartitionState) {
+	add := func(topicID kafkaid.ID, partition int32, code int16, message *string, state share.PartitionState) {
 		results[share.PartitionKey{Group: group, TopicID: topicID, Partition: partition}] = share.PartitionStateResult{ErrorCode: code, ErrorMessage: message, PartitionState: state}
 	}
 	switch m := resp.(type) {
 	case *kmsg.InitializeShareGroupStateResponse:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.InitializeShareGroupStateResponseTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.InitializeShareGroupStateResponseTopicPartition) {
 			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{})
 		})
 	case *kmsg.ReadShareGroupStateResponse:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateResponseTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.ReadShareGroupStateResponseTopicPartition) {
 			initOffset, _ := InitOffsetField.Get(&p.UnknownTags)
 			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{
 				StateEpoch: p.StateEpoch, InitOffset: initOffset, StartOffset: p.StartOffset, Batches: decodeStateBatches(p.StateBatches),
 			})
 		})
 	case *kmsg.WriteShareGroupStateResponse:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.WriteShareGroupStateResponseTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.WriteShareGroupStateResponseTopicPartition) {
 			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{})
 		})
 	case *kmsg.DeleteShareGroupStateResponse:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.DeleteShareGroupStateResponseTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.DeleteShareGroupStateResponseTopicPartition) {
 			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{})
 		})
 	case *kmsg.ReadShareGroupStateSummaryResponse:
-		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateSummaryResponseTopicPartition) {
+		forEachPartition(m.Topics, func(id kafkaid.ID, p kmsg.ReadShareGroupStateSummaryResponseTopicPartition) {
 			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{
 				StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
 				DeliveryCompleteCount: p.DeliveryCompleteCount,

@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestApacheStartsAfterKilledJobs checks that Apache Kafka has every record after a kill at any step of a job that replaces
@@ -129,7 +130,7 @@ func newJobLog(t *testing.T, isCompacted bool) *jobLog {
 		j.fs.SetBeforeCallHook(nil)
 		must(t, j.store.CloseWithoutFlush())
 	})
-	j.log, err = j.store.CreateLog("job", 0, [16]byte{1}, logstore.Config{SegmentBytes: 1000, Compact: isCompacted, MinCleanableRatio: -1})
+	j.log, err = j.store.CreateLog("job", 0, kafkaid.ID{1}, logstore.Config{SegmentBytes: 1000, Compact: isCompacted, MinCleanableRatio: -1})
 	must(t, err)
 	for txn := range int32(20) { // The two producers take turns, so a transaction is open at each roll.
 		j.appendRecord(int64(txn%2), txn/2, txn%3 != 1)

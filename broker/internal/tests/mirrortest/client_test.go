@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func (w *world) ctx() context.Context { return w.t.Context() }
@@ -115,7 +116,7 @@ func (c *cluster) tryProduce(topic string, partition int32, value string) error 
 	return client.ErrorFromCode(resp.Topics[0].Partitions[0].ErrorCode, resp.Topics[0].Partitions[0].ErrorMessage)
 }
 
-func (c *cluster) leaderOf(topic string, partition int32) (leader int32, topicID [16]byte, _ error) {
+func (c *cluster) leaderOf(topic string, partition int32) (leader int32, topicID kafkaid.ID, _ error) {
 	m, err := c.cl.ReadMetadata(c.ctx(), client.AnyBroker, []string{topic})
 	if err != nil {
 		return 0, topicID, err

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -59,7 +60,7 @@ func (n *testCluster) expectVoters(at int, want ...int32) {
 	var got []int32
 	q := n.describeQuorum(at).Topics[0].Partitions[0]
 	for _, v := range q.CurrentVoters {
-		if v.ReplicaDirectoryID != [16]byte{} && v.LogEndOffset == q.HighWatermark {
+		if v.ReplicaDirectoryID != (kafkaid.ID{}) && v.LogEndOffset == q.HighWatermark {
 			got = append(got, v.ReplicaID)
 		}
 	}

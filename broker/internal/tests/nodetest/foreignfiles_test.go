@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -88,16 +89,16 @@ func TestUnsupportedDirectories(t *testing.T) {
 	appending := func(records ...[]byte) func(*testing.T, *vfs.MemFS) {
 		return func(t *testing.T, disk *vfs.MemFS) { appendMetadata(t, disk, records...) }
 	}
-	topic, otherDir := [16]byte{1, 2, 3}, [16]byte{4, 5, 6}
+	topic, otherDir := kafkaid.ID{1, 2, 3}, kafkaid.ID{4, 5, 6}
 	for want, change := range map[string]func(*testing.T, *vfs.MemFS){
 		"topic last has remote.storage.enable=true": appending(tieringRecord("last", "TRUE")),
 		"future.version is at level 1":              appending(encodeNewest(&metadata.FeatureLevelRecord{Name: "future.version", FeatureLevel: 1})),
 		"99":                                        appending([]byte{1, 99, 0, 0}), // A record of an unknown type.
 		"migrating from ZooKeeper":                  appending(encodeNewest(&metadata.ZkMigrationStateRecord{State: 1})),
 		"lacks the partition elsewhere-0": appending(
-			encodeNewest(&metadata.RegisterBrokerRecord{BrokerID: 1, LogDirs: [][16]byte{{9}, otherDir}}),
+			encodeNewest(&metadata.RegisterBrokerRecord{BrokerID: 1, LogDirs: []kafkaid.ID{{9}, otherDir}}),
 			encodeNewest(&metadata.TopicRecord{Name: "elsewhere", TopicID: topic}),
-			encodeNewest(&metadata.PartitionRecord{TopicID: topic, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: [][16]byte{otherDir}})),
+			encodeNewest(&metadata.PartitionRecord{TopicID: topic, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []kafkaid.ID{otherDir}})),
 		"was formatted for another release": func(t *testing.T, disk *vfs.MemFS) {
 			writeTree(t, disk, "/data", map[string]string{"meta.properties": readTree(t, disk, "/data")["meta.properties"]})
 			level := encodeNewest(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 999})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // launchThreeNodes starts nodes 1 to 3 and waits until they serve.
@@ -98,7 +99,7 @@ func TestReplaceVoter(t *testing.T) {
 				t.Fatalf("removing %d: %+v, %v, want %v", v.ReplicaID, resp, err, want)
 			}
 		}
-		add := func(directory [16]byte, want error) {
+		add := func(directory kafkaid.ID, want error) {
 			t.Helper()
 			req := &kmsg.AddRaftVoterRequest{
 				TimeoutMillis: 10_000, AckWhenCommitted: true, VoterID: 3, VoterDirectoryID: directory,

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -41,7 +42,7 @@ func newTieredByKafka(t *testing.T, paused bool) *tieredByKafka {
 	mustSucceed(t, err, created.Error())
 	cl.Close()
 	w.shutdown()
-	k.partition.TopicID = created["old"].ID
+	k.partition.TopicID = kafkaid.ID(created["old"].ID)
 	meta, err := logstore.NewUnlockedDirReader(k.disk, "/data").MetaProperties()
 	k.clusterID = meta.ClusterID
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestCoordinatorMetrics checks that /metrics counts the records that the controller, the group
@@ -61,7 +62,7 @@ func TestAdminListenerEnablesTelemetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), map[string]string{config.AdminListener: "127.0.0.1:9644", "telemetry.max.bytes": "77"})
 		resp := sendAndValidate(t, w, kmsg.NewPtrGetTelemetrySubscriptionsRequest()).(*kmsg.GetTelemetrySubscriptionsResponse)
-		if resp.TelemetryMaxBytes != 77 || resp.ClientInstanceID == [16]byte{} {
+		if resp.TelemetryMaxBytes != 77 || resp.ClientInstanceID == (kafkaid.ID{}) {
 			t.Errorf("got %+v, want a new instance id and a limit of 77 bytes", resp)
 		}
 	})

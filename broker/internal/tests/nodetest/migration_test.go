@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -213,9 +214,9 @@ func TestWhatOtherNodesCanReplace(t *testing.T) {
 	defer archive.Close()
 	for want, change := range map[string]func(*vfs.MemFS){
 		"differs directory partition copied-0: it belongs": func(disk *vfs.MemFS) {
-			id, both := [16]byte{1, 2, 3}, []int32{1, 2}
+			id, both := kafkaid.ID{1, 2, 3}, []int32{1, 2}
 			appendMetadata(t, disk, encodeNewest(&metadata.TopicRecord{Name: "copied", TopicID: id}),
-				encodeNewest(&metadata.PartitionRecord{TopicID: id, Replicas: both, ISR: both, Leader: 2, Directories: make([][16]byte, 2)}))
+				encodeNewest(&metadata.PartitionRecord{TopicID: id, Replicas: both, ISR: both, Leader: 2, Directories: make([]kafkaid.ID, 2)}))
 		},
 		"differs directory /data: the metadata log is corrupt": func(disk *vfs.MemFS) {
 			mustSucceed(t, editFile(disk, firstSegment, func(log []byte) []byte { return bytes.Replace(log, []byte("alice"), []byte("malic"), 1) }))

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // commitHistory records everything that was ever committed in the cluster. Only the test uses it; the
@@ -30,7 +31,7 @@ type commitHistory struct {
 
 	images    *controller.ImageBuilder
 	assigned  [partCount]*controller.Partition // The last committed state; nil before the topic exists.
-	topicIDs  [partCount][16]byte              // Zero while the topic is deleted.
+	topicIDs  [partCount]kafkaid.ID            // Zero while the topic is deleted.
 	image     *controller.Image                // The last committed metadata.
 	elections [partCount]uncleanElections
 
@@ -218,7 +219,7 @@ func (w *simulation) onMetadataCommitted(b batch.Batch) {
 	for k, was := range h.assigned {
 		t, ok := im.Topic(parts[k])
 		if !ok {
-			h.topicIDs[k] = [16]byte{}
+			h.topicIDs[k] = kafkaid.ID{}
 			continue
 		}
 		if t.ID != h.topicIDs[k] {

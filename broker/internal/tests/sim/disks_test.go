@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // In some runs each node has a second log directory, which can fail. The first one has the metadata log.
@@ -53,7 +54,7 @@ func (p *process) openDirs() {
 			id := p.directoryID()
 			if d.Path == secondDir {
 				p.second.formats++
-				id = [16]byte{2, byte(p.id), p.second.formats}
+				id = kafkaid.ID{2, byte(p.id), p.second.formats}
 			}
 			must(store.WriteMetaProperties(logstore.MetaProperties{ClusterID: clusterID, NodeID: p.id, DirectoryID: id}))
 		}

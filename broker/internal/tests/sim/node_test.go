@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Nodes 1 to nodeCount are brokers. The first voters are nodes 1 to 3, or three further nodes that are only controllers. See
@@ -221,11 +222,11 @@ func (w *simulation) startProcess(n *node) {
 
 func (n *node) isBroker() bool { return n.id <= nodeCount }
 
-func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id), n.disks} }
+func (n *node) directoryID() kafkaid.ID { return kafkaid.ID{1, byte(n.id), n.disks} }
 
 func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req := &kmsg.BrokerRegistrationRequest{
-		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: p.dirs.IDs(true),
+		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: kafkaid.ToWire(p.dirs.IDs(true)),
 		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "node", Port: uint16(p.id)}},
 	}
 	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file has what an operator does to a cluster. Beyond the fault model, the operator does not wait for a
@@ -187,7 +188,7 @@ func (a action) makeTopicAgain() {
 	}
 	w.operate(func() bool {
 		switch w.history.topicIDs[sparePart] {
-		case [16]byte{}:
+		case kafkaid.ID{}:
 			w.tellController(&kmsg.CreateTopicsRequest{Version: 4, Topics: []kmsg.CreateTopicsRequestTopic{
 				{Topic: parts[sparePart], NumPartitions: 1, ReplicationFactor: replicationFactor},
 			}})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -29,7 +30,7 @@ var (
 type voterHistory struct {
 	committed kraft.VoterSet   // The zero value while the voters are static.
 	appended  []kraft.VoterSet // Also those that were truncated.
-	removed   [][16]byte       // The directories that the operator has removed. They need not join again.
+	removed   []kafkaid.ID     // The directories that the operator has removed. They need not join again.
 }
 
 var separateControllers = newCoveragePoint("a run has controllers that are no brokers")
@@ -75,7 +76,7 @@ func (n *node) voterEntry() metadata.VoterNode {
 
 // isVoter reports whether v is this node with its current disk.
 func (n *node) isVoter(v metadata.VoterNode) bool {
-	return v.ID == n.id && (v.DirectoryID == [16]byte{} || v.DirectoryID == n.directoryID())
+	return v.ID == n.id && (v.DirectoryID == (kafkaid.ID{}) || v.DirectoryID == n.directoryID())
 }
 
 // configureVoters completes the settings and the stored state of a starting node. As docs/guide/quorum.md
@@ -112,7 +113,7 @@ func addition(v metadata.VoterNode) voterChange {
 	}
 }
 
-func removal(id int32, directory [16]byte) voterChange {
+func removal(id int32, directory kafkaid.ID) voterChange {
 	return func(s *kraft.StateMachine) ([]metadata.ControlRecord, error) {
 		return asRecords(s.BuildRemoveVoterRecord(time.Now(), kraft.ReplicaKey{ID: id, DirectoryID: directory}))
 	}
@@ -144,7 +145,7 @@ func (p *process) appendVoters(records []metadata.ControlRecord) (appended bool)
 	if before.Offset >= w.history.metadata.end {
 		failInvariant("safe voter changes", "node %d changes the voters, but their change at offset %d is not committed", p.id, before.Offset)
 	}
-	if slices.ContainsFunc(set.Voters, func(v metadata.VoterNode) bool { return v.DirectoryID == [16]byte{} }) {
+	if slices.ContainsFunc(set.Voters, func(v metadata.VoterNode) bool { return v.DirectoryID == (kafkaid.ID{}) }) {
 		failInvariant("safe voter changes", "node %d writes a voter without a directory id", p.id)
 	}
 	if !slices.ContainsFunc(set.Voters, p.isVoter) {

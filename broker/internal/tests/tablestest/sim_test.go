@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // The simulation runs package keeper on three brokers, against models of the log, the journal, the store and the
@@ -221,7 +222,7 @@ func (s *sim) startBroker(g *generation, broker int32) {
 }
 
 func (g *generation) source(broker int32) *keeper.Source {
-	s := &keeper.Source{Topic: "t", TopicID: [16]byte{1}, Mode: columns.ModeSchema}
+	s := &keeper.Source{Topic: "t", TopicID: kafkaid.ID{1}, Mode: columns.ModeSchema}
 	for b, logs := range g.leads {
 		for p, l := range logs {
 			if l != nil && int32(b) == broker {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -19,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -324,7 +324,7 @@ func decodeShareStateRecord(key, value []byte) string {
 	if !k.Ok() || typ != snapshotType && typ != updateType {
 		return ""
 	}
-	name := fmt.Sprintf("state of share group %s for %s:%d", group, base64.RawURLEncoding.EncodeToString(topicID[:]), partition)
+	name := fmt.Sprintf("state of share group %s for %s:%d", group, kafkaid.ID(topicID).String(), partition)
 	var fields []string
 	switch version := v.Int16(); {
 	case value == nil:

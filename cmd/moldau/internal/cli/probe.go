@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // checkForUnreadRecords fetches once from each partition in next, to check whether it still has
@@ -29,7 +30,7 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 	}
 	topic := topics[r.topic]
 	for p, offset := range next {
-		at, waiting, err := r.checkPartitionForUnreadRecords(ctx, cl.Broker(int(topic.Partitions[p].Leader)), topic.ID, p, offset)
+		at, waiting, err := r.checkPartitionForUnreadRecords(ctx, cl.Broker(int(topic.Partitions[p].Leader)), kafkaid.ID(topic.ID), p, offset)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			if at, err = logStartOffset(ctx, adm, r.topic, p); err == nil {
 				r.addGap(p, offset, at)
@@ -47,7 +48,7 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 // checkPartitionForUnreadRecords checks whether a partition has records at or after offset. It sends one Fetch
 // request with a wait time of zero. If there are such records, the result "waiting" is true.
 // Otherwise the result "at" is the offset to which the reader can skip.
-func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
+func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader *kgo.Broker, id kafkaid.ID, partition int32, offset int64) (at int64, waiting bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1
 	level := kgo.ReadUncommitted()

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // This file schedules the fetches of all partitions, finds their leaders and retries. It does not use the client's
@@ -79,7 +80,7 @@ type fetcher struct {
 	// use gets each chunk before the cursor moves. It may lower the cursor's end.
 	use func(*cursor, chunk) error
 
-	id      [16]byte
+	id      kafkaid.ID
 	left    []*cursor // The partitions that were served longest ago come first.
 	movedAt time.Time // When a cursor last moved, or a leader last reported that it has no records.
 }
@@ -266,7 +267,7 @@ func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all chec
 		return f.checkAfterConnect(ctx, served)
 	}
 	// The broker has ignored the topic id. A new topic of that name would have the same epoch and connection, so check for one.
-	if f.id == [16]byte{} {
+	if f.id == (kafkaid.ID{}) {
 		return f.checkLastBatches(ctx, served)
 	}
 	switch _, topic, err := findTopic(ctx, f.cl, served[0].leader, f.topic); {

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Kafka's defaults for clients.
@@ -261,11 +262,8 @@ const (
 	noConsumer    = "Failed to construct kafka consumer"
 )
 
-// formatBase64ID formats a UUID as Kafka does: in URL-safe base64 without padding.
-func formatBase64ID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
-
 // parseBase64ID parses an ID in Kafka's base64 format. Its error messages match Java's.
-func parseBase64ID(s string) (id [16]byte, err error) {
+func parseBase64ID(s string) (id kafkaid.ID, err error) {
 	if len(s) > 24 {
 		return id, newIllegalArgumentException(fmt.Sprintf("Input string with prefix `%s` is too long to be decoded as a base64 UUID", s[:24]))
 	}
@@ -281,5 +279,5 @@ func parseBase64ID(s string) (id [16]byte, err error) {
 		return id, newIllegalArgumentException(fmt.Sprintf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes "+
 			"of a base64-encoded UUID", s, len(b)))
 	}
-	return [16]byte(b), nil
+	return kafkaid.ID(b), nil
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var quorumCommand = &commandSpec{
@@ -146,8 +148,8 @@ func formatQuorumReplicas(replicas []quorumReplicaState, nodes []kmsg.DescribeQu
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		text := fmt.Sprintf(`{"id": %d`, r.ReplicaID)
-		if r.ReplicaDirectoryID != [16]byte{} {
-			text += fmt.Sprintf(`, "directoryId": "%s"`, formatBase64ID(r.ReplicaDirectoryID))
+		if r.ReplicaDirectoryID != (kafkaid.ID{}) {
+			text += fmt.Sprintf(`, "directoryId": "%s"`, kafkaid.ID(r.ReplicaDirectoryID).String())
 		}
 		var endpoints []string
 		for _, n := range nodes {
@@ -177,7 +179,7 @@ func printQuorumReplicaTable(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPar
 			return strconv.FormatInt(ms, 10)
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(r.ReplicaID)), formatBase64ID(r.ReplicaDirectoryID), strconv.FormatInt(r.LogEndOffset, 10),
+			strconv.Itoa(int(r.ReplicaID)), kafkaid.ID(r.ReplicaDirectoryID).String(), strconv.FormatInt(r.LogEndOffset, 10),
 			strconv.FormatInt(leader.LogEndOffset-r.LogEndOffset, 10), when(r.LastFetchTimestamp), when(r.LastCaughtUpTimestamp), status,
 		})
 	}

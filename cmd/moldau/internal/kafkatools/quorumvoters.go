@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // addController implements kafka-metadata-quorum add-controller. The properties of the connection are also
@@ -43,7 +44,7 @@ func addController(ctx context.Context, e *Env, p *parsedArgs, c connectionConfi
 	for _, l := range v.Listeners {
 		endpoints = append(endpoints, l.Name+"://"+net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))))
 	}
-	fmt.Fprintf(e.Out, "%s controller %d with directory id %s and endpoints: %s\n", verb, v.ID, formatBase64ID(v.DirectoryID), strings.Join(endpoints, ", "))
+	fmt.Fprintf(e.Out, "%s controller %d with directory id %s and endpoints: %s\n", verb, v.ID, v.DirectoryID.String(), strings.Join(endpoints, ", "))
 	return nil
 }
 
@@ -76,7 +77,7 @@ func voterFromSettings(settings properties) (v client.Voter, err error) {
 }
 
 // readMetadataDirectoryID returns the id of the directory that holds a node's metadata log.
-func readMetadataDirectoryID(settings properties) (id [16]byte, err error) {
+func readMetadataDirectoryID(settings properties) (id kafkaid.ID, err error) {
 	first, _, _ := strings.Cut(settings["log.dirs"], ",")
 	dir := cmp.Or(settings["metadata.log.dir"], strings.TrimSpace(first), settings["log.dir"])
 	if dir == "" {
@@ -130,7 +131,7 @@ func removeController(ctx context.Context, e *Env, p *parsedArgs, c connectionCo
 		return exitWithMessage(e, "Failed to parse --controller-directory-id: %v", err)
 	}
 	if p.has("--dry-run") {
-		fmt.Fprintf(e.Out, "DRY RUN of removing KRaft controller %d with directory id %s\n", id, formatBase64ID(directory))
+		fmt.Fprintf(e.Out, "DRY RUN of removing KRaft controller %d with directory id %s\n", id, directory.String())
 		if p.has("--unregister") {
 			fmt.Fprintf(e.Out, "DRY RUN of unregistering KRaft controller %d\n", id)
 		}
@@ -151,7 +152,7 @@ func removeController(ctx context.Context, e *Env, p *parsedArgs, c connectionCo
 	case err != nil:
 		return wrapInExecutionException(err)
 	}
-	fmt.Fprintf(e.Out, "Removed KRaft controller %d with directory id %s\n", id, formatBase64ID(directory))
+	fmt.Fprintf(e.Out, "Removed KRaft controller %d with directory id %s\n", id, directory.String())
 	if !p.has("--unregister") {
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -87,7 +88,7 @@ func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 // never begins with a dash, because a command-line parser would mistake it for a flag.
 func randomBase64UUID() string {
 	for {
-		if text := formatBase64ID(uuid.NewV4()); !strings.HasPrefix(text, "-") {
+		if text := kafkaid.ID(uuid.NewV4()).String(); !strings.HasPrefix(text, "-") {
 			return text
 		}
 	}

@@ -13,12 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // topicDescription holds the information that --describe prints for a topic.
 type topicDescription struct {
 	name       string
-	id         [16]byte
+	id         kafkaid.ID
 	partitions []partitionDescription
 	configs    []kmsg.DescribeConfigsResponseResourceConfig
 }
@@ -121,7 +122,7 @@ func (t *topicTool) printTopic(d *topicDescription) {
 		return
 	}
 	fmt.Fprintf(t.e.Out, "Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
-		d.name, formatBase64ID(d.id), len(d.partitions), d.partitions[0].replicationFactor(), strings.Join(own, ","))
+		d.name, d.id.String(), len(d.partitions), d.partitions[0].replicationFactor(), strings.Join(own, ","))
 }
 
 func (t *topicTool) printPartition(topic string, p partitionDescription) {
@@ -158,7 +159,7 @@ func (t *topicTool) fetchTopicDescriptions(ctx context.Context) ([]*topicDescrip
 		if err != nil {
 			return nil, err
 		}
-		if parsed != [16]byte{} {
+		if parsed != (kafkaid.ID{}) {
 			return t.describeByID(ctx, id, parsed)
 		}
 	}
@@ -173,7 +174,7 @@ func (t *topicTool) fetchTopicDescriptions(ctx context.Context) ([]*topicDescrip
 	return found, err
 }
 
-func (t *topicTool) describeByID(ctx context.Context, given string, id [16]byte) ([]*topicDescription, error) {
+func (t *topicTool) describeByID(ctx context.Context, given string, id kafkaid.ID) ([]*topicDescription, error) {
 	if err := t.connect(ctx, "listTopics"); err != nil {
 		return nil, err
 	}
@@ -182,7 +183,7 @@ func (t *topicTool) describeByID(ctx context.Context, given string, id [16]byte)
 		return nil, err
 	}
 	for _, d := range all {
-		if d.ID == id && !(t.o.has("exclude-internal") && (d.IsInternal || isInternalTopic(d.Topic))) {
+		if kafkaid.ID(d.ID) == id && !(t.o.has("exclude-internal") && (d.IsInternal || isInternalTopic(d.Topic))) {
 			return t.describeWithMetadataRequest(ctx, []string{d.Topic})
 		}
 	}
@@ -244,7 +245,7 @@ func (t *topicTool) describeWithMetadataRequest(ctx context.Context, names []str
 		if rt.Err != nil {
 			return nil, rt.Err
 		}
-		d := &topicDescription{name: rt.Topic, id: rt.ID}
+		d := &topicDescription{name: rt.Topic, id: kafkaid.ID(rt.ID)}
 		for _, p := range rt.Partitions.Sorted() {
 			d.partitions = append(d.partitions, partitionDescription{
 				number: p.Partition, leader: p.Leader, replicas: p.Replicas, isr: p.ISR, withoutELR: true,

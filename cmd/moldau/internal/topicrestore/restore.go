@@ -33,6 +33,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Restore is one run of a restore. One goroutine at a time may call it.
@@ -47,7 +48,7 @@ type Restore struct {
 	Records      int64
 	KeepsOffsets bool
 
-	topicID  [16]byte
+	topicID  kafkaid.ID
 	answered atomic.Int64 // The records that the cluster has accepted or rejected.
 	printed  time.Time
 }

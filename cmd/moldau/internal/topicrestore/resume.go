@@ -23,7 +23,7 @@ import (
 // bits name the topic and the restore point. Kafka has no setting for a free text.
 func (r *Restore) sourceMark() string {
 	sum := fnv.New64a()
-	fmt.Fprint(sum, r.ID, r.RestorePoint)
+	fmt.Fprint(sum, r.ID[:], r.RestorePoint)
 	return strconv.FormatInt(math.MaxInt64-1-int64(sum.Sum64()&(1<<48-1)), 10)
 }
 

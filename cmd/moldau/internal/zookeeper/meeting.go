@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -28,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -356,10 +356,10 @@ func (m *Meeting) poll(ctx context.Context) (s situation, version int32, err err
 func newToken() string { return rand.Text() }
 
 func newClusterID() string {
-	var id [16]byte
+	var id kafkaid.ID
 	rand.Read(id[:])
 	id[0] &= 0x7f // So the text does not begin with a dash.
-	return base64.RawURLEncoding.EncodeToString(id[:])
+	return id.String()
 }
 
 // dial connects the broker to another. It replaces the name of a controller listener by its current address.

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // WatchTime is how long after a promotion the coordinator checks whether producers still write to the source.
@@ -32,7 +33,7 @@ type Promotion struct {
 	// IsPending is true until the coordinator has seen the topic without its link. If it is deleted earlier, it counts as a deleted mirror.
 	IsPending bool `json:"is_pending,omitempty"`
 	// LocalID is the id of the topic here.
-	LocalID [16]byte `json:"local_id,omitzero"`
+	LocalID kafkaid.ID `json:"local_id,omitzero"`
 	// Reverse is the value of --reverse: this cluster's name among the sources of the old primary. IsFollowed is true once the old
 	// primary mirrors the topic, or the operator has given that up.
 	Reverse    string `json:"reverse,omitempty"`

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // Spec is the coordinator's stored record of one source: what the operator has asked for, and the state of the whole mirror.
@@ -47,7 +48,7 @@ type SourceTopic struct {
 
 // LocalTopic is a topic of this cluster.
 type LocalTopic struct {
-	ID         [16]byte
+	ID         kafkaid.ID
 	Partitions int32
 	Replicas   int16
 	Link       config.MirrorLink
@@ -126,7 +127,7 @@ func (w World) wasPromoted(name string) bool {
 func (w World) HasLostPromoted(name string) bool {
 	t := w.Topics[name]
 	here, exists := w.Local[name]
-	return t.IsPromoted() && (!exists || t.Promotion.LocalID != [16]byte{} && t.Promotion.LocalID != here.ID)
+	return t.IsPromoted() && (!exists || t.Promotion.LocalID != (kafkaid.ID{}) && t.Promotion.LocalID != here.ID)
 }
 
 // WereOwnAfter reports whether each of the mirrors was still a writable topic after the given time. The source's group offsets in

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -49,7 +50,7 @@ func testEndpoints(id int) []metadata.VoterEndpoint {
 // testConfig returns the configuration of a node in a quorum of static voters.
 func testConfig(id, voters int) Config {
 	return Config{
-		Replica: ReplicaKey{ID: int32(id), DirectoryID: [16]byte{15: byte(id + 1)}}, Controller: id < voters,
+		Replica: ReplicaKey{ID: int32(id), DirectoryID: kafkaid.ID{15: byte(id + 1)}}, Controller: id < voters,
 		StaticVoters: testVoters(voters), Listener: testListener, Endpoints: testEndpoints(id),
 		ElectionTimeout: time.Second, FirstElectionTimeout: 100 * time.Millisecond, FetchTimeout: 2 * time.Second, ElectionBackoff: time.Second, RetryBackoff: 20 * time.Millisecond,
 	}

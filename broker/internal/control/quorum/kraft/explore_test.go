@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -201,7 +202,7 @@ func (x *explorer) emptyCluster() clusterState {
 // overwritten after it reaches a majority.
 func (x *explorer) lostLeadersCluster() clusterState {
 	w := x.initialState([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
-		[nodes]ElectionState{{Epoch: 2, LeaderID: -1, Voted: noReplica}, {Epoch: 2, LeaderID: -1, Voted: ReplicaKey{2, [16]byte{15: 3}}}, {Epoch: 3, LeaderID: -1, Voted: noReplica}})
+		[nodes]ElectionState{{Epoch: 2, LeaderID: -1, Voted: noReplica}, {Epoch: 2, LeaderID: -1, Voted: ReplicaKey{2, kafkaid.ID{15: 3}}}, {Epoch: 3, LeaderID: -1, Voted: noReplica}})
 	w.leaders[1], w.leaders[2] = 1, 3
 	return w
 }

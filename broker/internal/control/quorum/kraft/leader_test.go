@@ -6,12 +6,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func TestDescribe(t *testing.T) {
 	now := epoch0.Add(time.Hour)
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
-	key := func(id int32) ReplicaKey { return ReplicaKey{id, [16]byte{1}} }
+	key := func(id int32) ReplicaKey { return ReplicaKey{id, kafkaid.ID{1}} }
 	s := &StateMachine{cfg: testConfig(0, 3), role: Leader, log: LogSummary{End: 9}}
 	s.leader.progress = []ReplicaProgress{
 		{Replica: key(8), End: 7, FetchedAt: ago(time.Minute)},

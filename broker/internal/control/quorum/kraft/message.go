@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // ReplicaKey identifies a node and its disk. A node whose disk was replaced has a new directory id,
@@ -12,7 +14,7 @@ type ReplicaKey struct {
 	ID int32 // Kafka's node.id; -1 is none.
 	// DirectoryID is the id of the node's metadata log directory. It is zero if it is unknown, which
 	// is the case for the static voters of kraft.version 0.
-	DirectoryID [16]byte
+	DirectoryID kafkaid.ID
 }
 
 // noReplica is the ReplicaKey value that means "no replica".

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -20,7 +21,7 @@ func (s *StateMachine) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) 
 	}
 	voters := s.Voters().Voters
 	switch {
-	case v.ID < 0 || v.DirectoryID == [16]byte{} || s.findControllerEndpoint(v.Endpoints) == Endpoint{}:
+	case v.ID < 0 || v.DirectoryID == (kafkaid.ID{}) || s.findControllerEndpoint(v.Endpoints) == Endpoint{}:
 		return nil, fmt.Errorf("a voter needs a node id, a directory id and the listener %s: %w", s.cfg.Listener, kerr.InvalidRequest)
 	case slices.ContainsFunc(voters, func(o metadata.VoterNode) bool { return o.ID == v.ID }):
 		return nil, fmt.Errorf("node %d is a voter already: %w", v.ID, kerr.DuplicateVoter)
@@ -70,7 +71,7 @@ func (s *StateMachine) UpdateVoter(epoch int32, v metadata.VoterNode) (record *m
 		err = kerr.UnknownLeaderEpoch
 	case s.role != Leader:
 		err = kerr.NotLeaderForPartition
-	case v.ID < 0, v.DirectoryID == [16]byte{}, s.findControllerEndpoint(v.Endpoints) == Endpoint{},
+	case v.ID < 0, v.DirectoryID == (kafkaid.ID{}), s.findControllerEndpoint(v.Endpoints) == Endpoint{},
 		v.MinKRaftVersion < 0, v.MinKRaftVersion > set.KRaftVersion, v.MaxKRaftVersion < set.KRaftVersion:
 		err = kerr.InvalidRequest
 	case i < 0:

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // voteCounter lists the voters that have granted or refused their vote to this node in the current
@@ -99,7 +101,7 @@ func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
 	}
 	// One vote per epoch, or two leaders could win it (Raft paper, section 5.2).
 	if v := s.election.Voted; v.ID >= 0 {
-		return v.ID == r.Candidate.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.Candidate.DirectoryID)
+		return v.ID == r.Candidate.ID && (v.DirectoryID == (kafkaid.ID{}) || v.DirectoryID == r.Candidate.DirectoryID)
 	}
 	return upToDate && s.election.LeaderID < 0
 }
@@ -156,5 +158,5 @@ func (s *StateMachine) checkEpochAndSender(epoch, sender int32) *kerr.Error {
 // isLocalReplica reports whether r, the receiver named in a request, is this node. It also returns
 // true if r.ID is negative, because old request versions name no receiver.
 func (s *StateMachine) isLocalReplica(r ReplicaKey) bool {
-	return r.ID < 0 || r.ID == s.cfg.Replica.ID && (r.DirectoryID == [16]byte{} || r.DirectoryID == s.cfg.Replica.DirectoryID)
+	return r.ID < 0 || r.ID == s.cfg.Replica.ID && (r.DirectoryID == (kafkaid.ID{}) || r.DirectoryID == s.cfg.Replica.DirectoryID)
 }

@@ -3,6 +3,8 @@ package kraft
 import (
 	"testing"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // TestVotes checks in which states node 2 grants a vote or a pre-vote. Its log ends at offset 5 in
@@ -59,4 +61,4 @@ func TestVotes(t *testing.T) {
 	}
 }
 
-func testKey(id int32) ReplicaKey { return ReplicaKey{id, [16]byte{15: byte(id + 1)}} }
+func testKey(id int32) ReplicaKey { return ReplicaKey{id, kafkaid.ID{15: byte(id + 1)}} }

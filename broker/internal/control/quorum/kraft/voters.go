@@ -3,6 +3,7 @@ package kraft
 import (
 	"slices"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -29,7 +30,7 @@ func (s *StateMachine) VotersAtOffset(offset int64) VoterSet {
 // voterMatchesReplica reports whether voter v is replica r. If the voter has no directory id, only the node
 // ids are compared.
 func voterMatchesReplica(v *metadata.VoterNode, r ReplicaKey) bool {
-	return v.ID == r.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.DirectoryID)
+	return v.ID == r.ID && (v.DirectoryID == (kafkaid.ID{}) || v.DirectoryID == r.DirectoryID)
 }
 
 // haveSameEndpointsAndVersions reports whether two entries have the same endpoints and supported versions.

@@ -3,6 +3,7 @@ package kraft
 import (
 	"slices"
 
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -12,7 +13,7 @@ type VoterTask struct {
 	Kind  VoterTaskKind
 	Epoch int32 // Of the leader that gets the request.
 	// OldDirectoryID is the directory id with which the voter set lists this node. It is set for RemoveOldDisk.
-	OldDirectoryID [16]byte
+	OldDirectoryID kafkaid.ID
 }
 
 // VoterTaskKind says which request a VoterTask is.

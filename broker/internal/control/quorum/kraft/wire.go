@@ -7,13 +7,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // MetadataTopic is the topic whose only partition, 0, is the metadata log.
 const MetadataTopic = "__cluster_metadata"
 
 // MetadataTopicID is the id of MetadataTopic, the same in every cluster.
-var MetadataTopicID = [16]byte{15: 1}
+var MetadataTopicID = kafkaid.ID{15: 1}
 
 // MaxFetchBytes is the maximum number of bytes that a node requests in one fetch. Kafka uses the same
 // value.

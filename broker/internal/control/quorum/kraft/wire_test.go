@@ -8,11 +8,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 var (
 	testWire = MessageCodec{ClusterID: "cluster", Listener: testListener}
-	one, two = ReplicaKey{1, [16]byte{1, 1}}, ReplicaKey{2, [16]byte{2, 2}}
+	one, two = ReplicaKey{1, kafkaid.ID{1, 1}}, ReplicaKey{2, kafkaid.ID{2, 2}}
 	atOne    = Endpoint{"one", 9093}
 
 	allRequests = []Request{

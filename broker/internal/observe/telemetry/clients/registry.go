@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // maxInstances is the maximum number of client instances in a Registry, as in Kafka. A full Registry
@@ -23,12 +24,12 @@ const maxInstances = 16384
 type Registry struct {
 	maxPushBytes  int
 	subscriptions []Subscription
-	byID          map[InstanceID]*list.Element
+	byID          map[kafkaid.ID]*list.Element
 	byUse         list.List // Holds *clientInstance, the least recently used first.
 }
 
 type clientInstance struct {
-	id                          InstanceID
+	id                          kafkaid.ID
 	assignment                  MergedSubscription
 	expires                     time.Time
 	nextSubscribe, nextPush     time.Time // Earlier requests are throttled.
@@ -37,7 +38,7 @@ type clientInstance struct {
 
 // NewRegistry returns a registry without subscriptions. maxPushBytes is Kafka's telemetry.max.bytes.
 func NewRegistry(maxPushBytes int) *Registry {
-	return &Registry{maxPushBytes: maxPushBytes, byID: map[InstanceID]*list.Element{}}
+	return &Registry{maxPushBytes: maxPushBytes, byID: map[kafkaid.ID]*list.Element{}}
 }
 
 // SetSubscriptions replaces all subscriptions. As in Kafka, this resets the state of every client.
@@ -62,7 +63,7 @@ func (r *Registry) HandleGetSubscriptions(now time.Time, c ClientInfo) (MergedSu
 
 // AdmitTelemetryPush accepts or rejects a PushTelemetry request. It runs its checks in the same order as Kafka.
 func (r *Registry) AdmitTelemetryPush(now time.Time, c ClientInfo, req *kmsg.PushTelemetryRequest) (MergedSubscription, *kerr.Error) {
-	if c.InstanceID == (InstanceID{}) || c.InstanceID == (InstanceID{15: 1}) { // Kafka reserves these ids.
+	if c.InstanceID == (kafkaid.ID{}) || c.InstanceID == (kafkaid.ID{15: 1}) { // Kafka reserves these ids.
 		return MergedSubscription{}, kerr.InvalidRequest
 	}
 	in := r.findOrRegisterClient(now, c)

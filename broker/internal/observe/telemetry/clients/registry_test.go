@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 func parseSubscriptions(t *testing.T, all ...map[string]string) (parsed []Subscription) {
@@ -40,7 +42,7 @@ func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 }
 
 func TestRequestSequences(t *testing.T) {
-	client, all := ClientInfo{InstanceID: InstanceID{7}}, parseSubscriptions(t, map[string]string{"interval.ms": "1000"})
+	client, all := ClientInfo{InstanceID: kafkaid.ID{7}}, parseSubscriptions(t, map[string]string{"interval.ms": "1000"})
 	id, throttled := mergeMatchingSubscriptions(all, client).ID, kerr.ThrottlingQuotaExceeded
 	type request = kmsg.PushTelemetryRequest
 	var subscribe *request
@@ -77,7 +79,7 @@ func TestRequestSequences(t *testing.T) {
 func TestLeastRecentlyUsedInstanceIsEvicted(t *testing.T) {
 	r := NewRegistry(1)
 	isKnown := func(i int) bool {
-		_, throttled := r.HandleGetSubscriptions(time.UnixMilli(0), ClientInfo{InstanceID: InstanceID{byte(i), byte(i >> 8)}})
+		_, throttled := r.HandleGetSubscriptions(time.UnixMilli(0), ClientInfo{InstanceID: kafkaid.ID{byte(i), byte(i >> 8)}})
 		return throttled != nil
 	}
 	for i := range maxInstances {

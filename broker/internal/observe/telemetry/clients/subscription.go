@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
@@ -26,15 +26,9 @@ const (
 	maxPropertyBytes = math.MaxInt16
 )
 
-// InstanceID identifies one running client on all brokers.
-type InstanceID [16]byte
-
-// String formats the id as Kafka does.
-func (id InstanceID) String() string { return base64.RawURLEncoding.EncodeToString(id[:]) }
-
 // ClientInfo describes the sender of a request.
 type ClientInfo struct {
-	InstanceID                    InstanceID
+	InstanceID                    kafkaid.ID
 	ID, Principal                 string
 	SoftwareName, SoftwareVersion string
 	Address, Port                 string
