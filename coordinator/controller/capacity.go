@@ -37,7 +37,7 @@ func (s *Shard) reserveReplicas(st *handlerContext, topic string, brokers []int3
 	for _, id := range slices.Sorted(maps.Keys(added)) {
 		added[id] += st.newReplicas[id]
 		ses := s.sessions[id]
-		if ses == nil || ses.limit.Replicas <= 0 || isCoordinatorTopic(topic) {
+		if ses == nil || ses.limit.Replicas <= 0 || config.IsCoordinatorTopic(topic) {
 			continue
 		}
 		if have, _ := s.replicaCounts.Get(id); have+added[id] > ses.limit.Replicas {
@@ -57,8 +57,4 @@ func replicasOf(parts []*Partition) (brokers []int32) {
 		brokers = append(brokers, p.Replicas...)
 	}
 	return brokers
-}
-
-func isCoordinatorTopic(name string) bool {
-	return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state"
 }

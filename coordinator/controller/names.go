@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // maxNameLength is the maximum length of a topic name in Kafka.
@@ -73,7 +75,7 @@ func (s *clusterState) findTopicWithCollidingName(name string) (other string, ok
 }
 
 // reservedTopicNames must stay available, because the cluster creates these topics when it first needs them.
-var reservedTopicNames = []string{clusterMetadataTopic, "__consumer_offsets", "__transaction_state", "__share_group_state"}
+var reservedTopicNames = []string{clusterMetadataTopic, config.OffsetsTopic, config.TransactionsTopic, config.ShareStateTopic}
 
 // checkDirectoryNames returns an error if one of the brokers could not tell the partition directories of a topic from
 // those of another topic, because its file system ignores case.

@@ -22,7 +22,7 @@ func (s *Shard) checkTieringAllowed(r ConfigResource, before, after map[string]s
 	case byApache || r.Name == config.ApacheTieringTopic:
 		return newAPIError(kerr.InvalidConfig, "The cluster has the topic %s of Apache Kafka's tiered storage. Delete it when no node runs "+
 			"Apache Kafka any more, and then switch tiered storage on.", config.ApacheTieringTopic)
-	case isCoordinatorTopic(r.Name):
+	case config.IsCoordinatorTopic(r.Name):
 		return newAPIError(kerr.InvalidConfig, "The topic %s cannot be tiered, because its coordinator must load it from the disk.", r.Name)
 	}
 	return nil

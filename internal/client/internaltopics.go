@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -38,9 +37,4 @@ func (t InternalTopics) Has(topic string) bool {
 // HoldsSchemas reports whether a topic is the storage of a schema registry.
 func (t InternalTopics) HoldsSchemas(topic string) bool {
 	return topic == DefaultRegistryTopic || topic != "" && topic == t.RegistryTopic
-}
-
-// IsCoordinatorTopic reports whether coordinators keep their state in a topic.
-func IsCoordinatorTopic(topic string) bool {
-	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, topic)
 }

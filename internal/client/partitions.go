@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // CheckMayGetPartitions refuses new partitions that brokers accept, as those of Kafka do, although they do harm.
 func (cl *Client) CheckMayGetPartitions(ctx context.Context, topics ...string) error {
-	if i := slices.IndexFunc(topics, IsCoordinatorTopic); i >= 0 {
+	if i := slices.IndexFunc(topics, config.IsCoordinatorTopic); i >= 0 {
 		return fmt.Errorf("the topic %s cannot get more partitions: their number decides where the state of each group or transaction is, "+
 			"so the brokers would no longer find that state", topics[i])
 	}

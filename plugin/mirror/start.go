@@ -126,7 +126,7 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 		c.note("%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again", units.Abridge(staying))
 	}
 	if reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
-		isOfBrokers := client.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
+		isOfBrokers := config.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
 		return isOfBrokers || !chosen.Matches(name) || chosen.MatchesTopic(name)
 	}); len(reserved) > 0 {
 		c.note("topics that begin with two underscores are never copied: %s", units.Abridge(reserved))

@@ -3,6 +3,7 @@ package api
 import (
 	"testing"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -22,6 +23,6 @@ func NewNode(t *testing.T) (env *HandlerEnv, topic func(name string, partitions 
 func NewNodeWithStalledFollower(t *testing.T) (env *HandlerEnv, id kafkaid.ID) {
 	n := newNode(t, 2)
 	id = n.createTopic("t", 1, 3, 1, 2)
-	n.createTopic(consumerOffsets, 2, 1)
+	n.createTopic(config.OffsetsTopic, 2, 1)
 	return n.HandlerEnv, id
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveListOffsets serves ListOffsets (2), versions 1 to 11. It returns the offset for a timestamp,
@@ -245,7 +246,7 @@ func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *rpc.Request,
 				rp.ErrorCode = kerr.TopicAuthorizationFailed.Code
 				continue
 			}
-			if _, there := view.image.Partition(t.Topic, p.Partition); there && isInternalTopic(t.Topic) {
+			if _, there := view.image.Partition(t.Topic, p.Partition); there && config.IsCoordinatorTopic(t.Topic) {
 				rp.ErrorCode = kerr.InvalidTopicException.Code
 				continue
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -149,7 +150,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 func TestDeleteRecords(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.createTopic("t", 1, 1)
-	n.createTopic(consumerOffsets, 2, 1)
+	n.createTopic(config.OffsetsTopic, 2, 1)
 	compacted := n.topicConfig("")
 	compacted.Log.Delete, compacted.Log.Compact = false, true
 	n.config["compacted"] = compacted
@@ -166,7 +167,7 @@ func TestDeleteRecords(t *testing.T) {
 		{"t", -2, kerr.OffsetOutOfRange.Code, -1},
 		{"t", -1, 0, 3},
 		{"nope", 0, kerr.UnknownTopicOrPartition.Code, -1},
-		{consumerOffsets, 0, kerr.InvalidTopicException.Code, -1},
+		{config.OffsetsTopic, 0, kerr.InvalidTopicException.Code, -1},
 		{"compacted", 0, kerr.PolicyViolation.Code, -1},
 	} {
 		req := kmsg.NewPtrDeleteRecordsRequest()

@@ -172,7 +172,7 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 		}
 		rt := m.newTopicErrorResult(asked.Topic, kafkaid.ID{}, m.autoCreateTopic(ctx, name).Code)
 		if rt.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			rt.IsInternal = isInternalTopic(name)
+			rt.IsInternal = config.IsCoordinatorTopic(name)
 			uncreated = append(uncreated, rt)
 			continue
 		}
@@ -213,7 +213,7 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 // describeExistingTopic returns the metadata of an existing topic.
 func (m *topicMetadataBuilder) describeExistingTopic(t *controller.Topic) kmsg.MetadataResponseTopic {
 	rt := m.newTopicErrorResult(kmsg.StringPtr(t.Name), t.ID, 0)
-	rt.IsInternal = isInternalTopic(t.Name)
+	rt.IsInternal = config.IsCoordinatorTopic(t.Name)
 	rt.AuthorizedOperations = m.authorizedOperations(t.Name)
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i, p := range t.Partitions {
@@ -327,7 +327,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *rpc.
 				errorCode = kerr.InvalidTopicException.Code
 			}
 			rt := newDescribeTopicPartitionsResult(name, errorCode)
-			rt.IsInternal = isInternalTopic(name)
+			rt.IsInternal = config.IsCoordinatorTopic(name)
 			rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 			resp.Topics = append(resp.Topics, rt)
 			continue
@@ -338,7 +338,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *rpc.
 		}
 		next := first
 		rt := newDescribeTopicPartitionsResult(name, 0)
-		rt.TopicID, rt.IsInternal = t.ID, isInternalTopic(name)
+		rt.TopicID, rt.IsInternal = t.ID, config.IsCoordinatorTopic(name)
 		rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 		for ; next < int32(len(t.Partitions)) && left > 0; next++ {
 			rt.Partitions = append(rt.Partitions, env.describePartition(call.Conn, im, t.Partitions[next]))
@@ -427,17 +427,4 @@ func emptyIfNil(ids []int32) []int32 {
 		return []int32{}
 	}
 	return ids
-}
-
-// Kafka's internal topics. Clients may read them. Only Kafka's admin client may produce
-// to them.
-const (
-	consumerOffsets  = "__consumer_offsets"
-	transactionState = "__transaction_state"
-	shareGroupState  = "__share_group_state"
-)
-
-// isInternalTopic reports whether a topic is internal.
-func isInternalTopic(topic string) bool {
-	return topic == consumerOffsets || topic == transactionState || topic == shareGroupState
 }

@@ -88,5 +88,5 @@ func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTop
 // controller refuses names that differ only in '.' and '_'.
 func blocksOwnTopic(name string) bool {
 	plain := strings.ReplaceAll(name, ".", "_")
-	return plain != name && (config.IsJournalTopic(plain) || isInternalTopic(plain))
+	return plain != name && (config.IsJournalTopic(plain) || config.IsCoordinatorTopic(plain))
 }

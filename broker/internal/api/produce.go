@@ -291,7 +291,7 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 	case p.q.acks < -1 || p.q.acks > 1:
 		refuse(kerr.InvalidRequiredAcks.Code)
 		return
-	case isInternalTopic(topic.Name) && p.call.ClientIDOrEmpty() != adminClient:
+	case config.IsCoordinatorTopic(topic.Name) && p.call.ClientIDOrEmpty() != adminClient:
 		refuse(kerr.InvalidTopicException.Code)
 		return
 	// Plug-ins write to their state topics with conditional appends. An ordinary batch probably comes from a
@@ -317,7 +317,7 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard, Connection: ctx,
 		// A batch that skips offsets can force a new segment. It therefore requires AlterConfigs, the
 		// permission that would also let the client lower segment.bytes.
-		AllowSkipping: batch.Batch(records).SkipsOffsets() && !isInternalTopic(topic.Name) &&
+		AllowSkipping: batch.Batch(records).SkipsOffsets() && !config.IsCoordinatorTopic(topic.Name) &&
 			p.env.mayAccessTopic(p.call.Conn, kmsg.ACLOperationAlterConfigs, topic.Name),
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -53,7 +54,7 @@ func TestProduceFailsByPartition(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.createTopic("t", 1, 6)
 	n.createTopic("elsewhere", 2, 1, 2)
-	n.createTopic(consumerOffsets, 3, 1)
+	n.createTopic(config.OffsetsTopic, 3, 1)
 	n.config["compacted"] = func() replica.TopicConfig {
 		c := n.topicConfig("")
 		c.Rules.Compacted = true
@@ -84,11 +85,11 @@ func TestProduceFailsByPartition(t *testing.T) {
 		"two batches":             {produceOf(9, 1, "t", id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
 		"too large":               {produceOf(9, 1, "t", id, large), []produceOutcome{{kerr.MessageTooLarge.Code, -1}}},
 		"acks of two":             {produceOf(9, 2, "t", id, batchOf("a")), []produceOutcome{{kerr.InvalidRequiredAcks.Code, -1}}},
-		"an internal topic":       {produceOf(9, 1, consumerOffsets, id, batchOf("a")), []produceOutcome{{kerr.InvalidTopicException.Code, -1}}},
+		"an internal topic":       {produceOf(9, 1, config.OffsetsTopic, id, batchOf("a")), []produceOutcome{{kerr.InvalidTopicException.Code, -1}}},
 		"no key where compacted":  {produceOf(9, 1, "compacted", id, keyless.Build()), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
 		"zstd, and acks of two":   {produceOf(6, 2, "t", id, batchWithHeader(zstd, "a")), []produceOutcome{{kerr.UnsupportedCompressionType.Code, -1}}},
 		"two, and acks of two":    {produceOf(9, 2, "t", id, append(batchOf("a"), batchOf("b")...), batchOf("a")), []produceOutcome{{kerr.InvalidRecord.Code, -1}, {kerr.InvalidRequiredAcks.Code, -1}}},
-		"two, internal topic":     {produceOf(9, 1, consumerOffsets, id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"two, internal topic":     {produceOf(9, 1, config.OffsetsTopic, id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
 		"two, another broker's":   {produceOf(9, 1, "elsewhere", id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
 		"zstd before version 7":   {produceOf(6, 1, "t", id, batchWithHeader(zstd, "a")), []produceOutcome{{kerr.UnsupportedCompressionType.Code, -1}}},
 	} {

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // produceAbortable is the first Produce version that supports TRANSACTION_ABORTABLE. produceAdd is
@@ -122,7 +123,7 @@ func (p *produceOperation) findTransactionalBatches(body inMemoryRequestBody) (v
 			if verify.ProducerID != b.ProducerID() || verify.Epoch != b.ProducerEpoch() {
 				p.rejectRemainingPartitions(kerr.InvalidProducerIDMapping.Code, "the request has transactional batches of more than one producer or epoch")
 			}
-			if r, err := p.localReplica(topic, index); err == nil && !isInternalTopic(topic.Name) {
+			if r, err := p.localReplica(topic, index); err == nil && !config.IsCoordinatorTopic(topic.Name) {
 				parts = append(parts, txnPartitionToVerify{topic: topic.Name, n: index, replica: r, seq: b.BaseSequence()})
 			}
 		}

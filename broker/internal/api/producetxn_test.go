@@ -190,11 +190,11 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 func TestProduceEntersOnlyWhatIsHere(t *testing.T) {
 	n := newNode(t, 2)
 	n.createTopic("elsewhere", 1, 1, 2)
-	n.createTopic(consumerOffsets, 2, 1)
+	n.createTopic(config.OffsetsTopic, 2, 1)
 	coordinator := &busyTxns{}
 	n.Transactions = coordinator
 	for topic, want := range map[string]*kerr.Error{
-		"elsewhere": kerr.NotLeaderForPartition, consumerOffsets: kerr.InvalidTopicException, "none": kerr.UnknownTopicOrPartition,
+		"elsewhere": kerr.NotLeaderForPartition, config.OffsetsTopic: kerr.InvalidTopicException, "none": kerr.UnknownTopicOrPartition,
 	} {
 		req := txnProduceRequest(9)
 		req.Topics[0].Topic = topic

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // authzCase is one request with its expected responses for different sets of permissions. A
@@ -284,7 +285,7 @@ func txnMarkersRequest() kmsg.Request {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 1
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{
-		{ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0, 1}}, {Topic: consumerOffsets, Partitions: []int32{0}}}},
+		{ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0, 1}}, {Topic: config.OffsetsTopic, Partitions: []int32{0}}}},
 		{ProducerID: 8, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "u", Partitions: []int32{0}}}},
 	}
 	return req

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -346,7 +347,7 @@ var rightsOfTransactions = []authzCase{
 	},
 	{
 		name: "AddPartitionsToTxn of what is nobody's", suffice: []string{"WRITE TRANSACTIONAL_ID id; WRITE TOPIC t; WRITE TOPIC none"},
-		req: func() kmsg.Request { return addPartitionsRequest("t", "none", consumerOffsets) }, served: `{Topics:[{Topic:"t" Partitions:[{OPERATION_NOT_ATTEMPTED}]} {Topic:"none" Partitions:[{UNKNOWN_TOPIC_OR_PARTITION}]} {Topic:"__consumer_offsets" Partitions:[{TOPIC_AUTHORIZATION_FAILED}]}]}`,
+		req: func() kmsg.Request { return addPartitionsRequest("t", "none", config.OffsetsTopic) }, served: `{Topics:[{Topic:"t" Partitions:[{OPERATION_NOT_ATTEMPTED}]} {Topic:"none" Partitions:[{UNKNOWN_TOPIC_OR_PARTITION}]} {Topic:"__consumer_offsets" Partitions:[{TOPIC_AUTHORIZATION_FAILED}]}]}`,
 		without: []deniedCase{
 			{"WRITE TRANSACTIONAL_ID id", `{Topics:[{Topic:"t" Partitions:[{TRANSACTIONAL_ID_AUTHORIZATION_FAILED}]} {Topic:"none" Partitions:[{TRANSACTIONAL_ID_AUTHORIZATION_FAILED}]} {Topic:"__consumer_offsets" Partitions:[{TRANSACTIONAL_ID_AUTHORIZATION_FAILED}]}]}`},
 			{"WRITE TOPIC t", `{Topics:[{Topic:"t" Partitions:[{TOPIC_AUTHORIZATION_FAILED}]} {Topic:"none" Partitions:[{UNKNOWN_TOPIC_OR_PARTITION}]} {Topic:"__consumer_offsets" Partitions:[{TOPIC_AUTHORIZATION_FAILED}]}]}`},
@@ -360,7 +361,7 @@ var rightsOfTransactions = []authzCase{
 			req.Version = 4
 			tx := kmsg.NewAddPartitionsToTxnRequestTransaction()
 			tx.TransactionalID = "id"
-			tx.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: "t", Partitions: []int32{0}}, {Topic: consumerOffsets, Partitions: []int32{0}}}
+			tx.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: "t", Partitions: []int32{0}}, {Topic: config.OffsetsTopic, Partitions: []int32{0}}}
 			req.Transactions = append(req.Transactions, tx)
 			return req
 		},

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -23,7 +24,7 @@ func newStubbedEnv(t *testing.T) *HandlerEnv {
 	n.createTopic("t", 1, 1)
 	n.createTopic("u", 2, 1)
 	n.createTopic("r", 3, 1, 1, 2)
-	n.createTopic(consumerOffsets, 4, 1)
+	n.createTopic(config.OffsetsTopic, 4, 1)
 	n.commitMetadata(securityRecords...)
 	n.Telemetry = telemetry.NewReceiver(telemetry.Config{MaxBytes: 100, Image: n.Image, Logger: n.Logger})
 	n.TokenSecret = "secret"

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -63,7 +64,7 @@ var rightsOfTopics = []authzCase{
 	{
 		name: "Metadata that creates an internal topic", suffice: []string{"DESCRIBE TOPIC __transaction_state; CREATE TOPIC __transaction_state", "DESCRIBE TOPIC __transaction_state; CREATE CLUSTER kafka-cluster"},
 		req: func() kmsg.Request {
-			req := metadataRequest(12, transactionState)
+			req := metadataRequest(12, config.TransactionsTopic)
 			req.AllowAutoTopicCreation = true
 			return req
 		},
@@ -281,7 +282,7 @@ var rightsOfRecords = []authzCase{
 		req: func() kmsg.Request {
 			req := kmsg.NewPtrDeleteRecordsRequest()
 			req.Version, req.TimeoutMillis = 2, 1000
-			for _, name := range []string{"t", "u", consumerOffsets} {
+			for _, name := range []string{"t", "u", config.OffsetsTopic} {
 				req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{
 					Topic: name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 1}, {Partition: 1, Offset: 1}},
 				})

@@ -64,7 +64,7 @@ func (e *HandlerEnv) checkStreamsHeartbeat(conn *rpc.Conn, req *kmsg.StreamsGrou
 		topics = append(topics, listSubtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.RepartitionSourceTopics, s.StateChangelogTopics)...)
 	}
 	for _, topic := range removeDuplicates(topics) {
-		if isInternalTopic(topic) || config.IsJournalTopic(topic) || blocksOwnTopic(topic) {
+		if config.IsCoordinatorTopic(topic) || config.IsJournalTopic(topic) || blocksOwnTopic(topic) {
 			reserved = append(reserved, topic)
 		} else if controller.CheckTopicName(topic) != "" {
 			invalid = append(invalid, topic)

@@ -54,7 +54,7 @@ func (e *HandlerEnv) checkTableSetting(conn *rpc.Conn, topic, name string, value
 	if !e.mayAccessTopic(conn, kmsg.ACLOperationRead, topic) {
 		return newConfigError(kerr.TopicAuthorizationFailed, "Setting %s requires READ permission on the topic, because a table exposes all of its records.", config.Table)
 	}
-	if isInternalTopic(topic) || config.IsJournalTopic(topic) {
+	if config.IsCoordinatorTopic(topic) || config.IsJournalTopic(topic) {
 		return newConfigError(kerr.InvalidConfig, "An internal topic cannot have a table.")
 	}
 	im := e.Image()

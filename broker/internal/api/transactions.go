@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // TxnCoordinator is the transaction coordinator on this broker.
@@ -152,7 +153,7 @@ func (e *HandlerEnv) addTxnPartitionsIfAuthorized(ctx context.Context, call *rpc
 		return txn.NewAddPartitionsResponse(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
 	return e.addTxnPartitionsIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
-		return !isInternalTopic(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
+		return !config.IsCoordinatorTopic(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
 	})
 }
 
@@ -234,7 +235,7 @@ func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 	in := kmsg.NewAddPartitionsToTxnRequestTransaction()
 	in.TransactionalID, in.ProducerID, in.ProducerEpoch = req.TransactionalID, req.ProducerID, req.ProducerEpoch
 	in.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{
-		Topic: consumerOffsets, Partitions: []int32{env.Groups.OffsetsTopicPartition(req.Group)},
+		Topic: config.OffsetsTopic, Partitions: []int32{env.Groups.OffsetsTopicPartition(req.Group)},
 	}}
 	out, err := env.addTxnPartitionsLocally(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
 	if err != nil {

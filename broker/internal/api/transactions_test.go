@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -155,7 +156,7 @@ func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 	} {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
-		n.createTopic(consumerOffsets, 2, 1)
+		n.createTopic(config.OffsetsTopic, 2, 1)
 		n.Groups = unavailableGroups{err: err}
 		init := kmsg.NewPtrInitProducerIDRequest()
 		init.TransactionalID, init.TransactionTimeoutMillis, init.ProducerID, init.ProducerEpoch = kmsg.StringPtr("id"), 1000, -1, -1

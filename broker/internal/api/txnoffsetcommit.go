@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // txnOffsetsAbortable is the first TxnOffsetCommit version that supports TRANSACTION_ABORTABLE.
@@ -123,11 +124,11 @@ func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *rpc.Request, req *kms
 // to a coordinator has failed.
 func (e *HandlerEnv) commitOffsetsInTxn(ctx context.Context, call *rpc.Request, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsTopicPartition(req.Group)
-	p, err := e.newPartitionLookup(call).localReplicaByTopicName(consumerOffsets, n)
+	p, err := e.newPartitionLookup(call).localReplicaByTopicName(config.OffsetsTopic, n)
 	if err != nil {
 		return nil, kerr.NotCoordinator.Code, nil
 	}
-	part := []txnPartitionToVerify{{topic: consumerOffsets, n: n, replica: p, seq: -1}}
+	part := []txnPartitionToVerify{{topic: config.OffsetsTopic, n: n, replica: p, seq: -1}}
 	verify := producer.TxnVerificationRequest{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch}
 	mode := txnVerificationModeForVersion(req.Version, txnOffsetsAbortable, txnOffsetsAdd)
 	if err := e.ensurePartitionsInTxn(ctx, req.TransactionalID, verify, mode, part); err != nil || part[0].code != 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveWriteTxnMarkers serves WriteTxnMarkers (27), versions 1 and 2. It writes commit or abort markers
@@ -122,7 +123,7 @@ func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic strin
 	if !m.Committed && m.TransactionVersion < 2 { // From version 2 on, each marker raises the epoch (KIP-890).
 		w.aborts = append(w.aborts, sharedEpochAbort{p, result})
 	}
-	if topic == consumerOffsets {
+	if topic == config.OffsetsTopic {
 		w.marking.Go(func() {
 			*result = groupCoordinatorMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
 				ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed,

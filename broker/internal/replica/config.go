@@ -194,10 +194,7 @@ func (c *TopicConfig) replication(t ReplicationTimeouts) state.Config {
 	}
 }
 
-// isInternalTopic reports whether a coordinator keeps its state in the topic.
-func isInternalTopic(topic string) bool { return slices.Contains(internalTopics[:], topic) }
-
-var internalTopics = [...]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
+var internalTopics = [...]string{config.OffsetsTopic, config.TransactionsTopic, config.ShareStateTopic}
 
 func isJournal(topic, schemasTopic string) bool {
 	return topic == schemasTopic || config.IsJournalTopic(topic)

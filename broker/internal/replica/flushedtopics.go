@@ -22,7 +22,7 @@ func (a *metadataImageApplier) noteFlushedTopics(d *controller.MetadataDelta) (c
 	before := len(flushed) > 0
 	note := func(r controller.ConfigResource) {
 		switch {
-		case r.Kind != controller.KindTopic, isInternalTopic(r.Name):
+		case r.Kind != controller.KindTopic, config.IsCoordinatorTopic(r.Name):
 		case isJournal(r.Name, a.m.opt.SchemasTopic): // They use no coordinator.
 		case a.hasOwnFlushSetting(r.Name) && a.topicConfig(r.Name).commitRequiresFlush():
 			flushed[r.Name] = struct{}{}
@@ -82,7 +82,7 @@ func (a *metadataImageApplier) recordFlushRule(d *controller.MetadataDelta) {
 
 // inheritsFlush reports whether a topic gets flush.messages=1 from other topics. Its own setting goes first.
 func (a *metadataImageApplier) inheritsFlush(topic string) bool {
-	return isInternalTopic(topic) && len(a.m.apply.flushedTopics) > 0 && !a.hasOwnFlushSetting(topic)
+	return config.IsCoordinatorTopic(topic) && len(a.m.apply.flushedTopics) > 0 && !a.hasOwnFlushSetting(topic)
 }
 
 func (a *metadataImageApplier) hasOwnFlushSetting(topic string) bool {

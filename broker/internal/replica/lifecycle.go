@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // This file opens, configures and closes replicas and their Manager.
@@ -90,7 +91,7 @@ func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *TrafficCounters, o *Options) *Partition {
 	p := &Partition{
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
-		opt: o, traffic: Traffic{traffic, o.traffic}, internal: isInternalTopic(log.Topic()),
+		opt: o, traffic: Traffic{traffic, o.traffic}, internal: config.IsCoordinatorTopic(log.Topic()),
 	}
 	p.txns.replica, p.throttle.rates, p.throttle.logger = p, &o.Throttles, o.Logger
 	p.tiered.Init(o.Tiering, tieredReplica{p}, log)

@@ -277,7 +277,7 @@ func (m *Manager) FlushMirrors() error {
 	stores := map[*logstore.Store]bool{}
 	for p := range m.Partitions() {
 		switch {
-		case !p.config.Load().Mirror.IsSet() && !isInternalTopic(p.topic), p.Err() != nil:
+		case !p.config.Load().Mirror.IsSet() && !config.IsCoordinatorTopic(p.topic), p.Err() != nil:
 		case !p.Dir().IsStalled():
 			replicas, stores[p.log.Store()] = append(replicas, p), true
 		case p.view.Load().Role == state.Leader: // It still reports its end, and may be the only replica.

@@ -41,7 +41,7 @@ type Partition struct {
 	dir         atomic.Pointer[logdir.Dir]
 	trustedDir  kafkaid.ID      // See foundReplica.trusted; zero if there is none.
 	keptAtStart bool            // See logreport.Report.Kept.
-	internal    bool            // See isInternalTopic.
+	internal    bool            // See config.IsCoordinatorTopic.
 	directory   state.Directory // Where assigned places this replica.
 
 	view     atomic.Pointer[state.LeaderAndISR]

@@ -14,13 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// The internal topics of the group, transaction and share coordinators.
-const (
-	OffsetsTopic      = "__consumer_offsets"
-	TransactionsTopic = "__transaction_state"
-	ShareStateTopic   = "__share_group_state"
-)
-
 // InternalTopic describes the topic in which a coordinator stores its state.
 type InternalTopic struct {
 	kmsg.CreateTopicsRequestTopic
@@ -58,7 +51,7 @@ func (s parser) parseCoordinators() {
 	v := s.Values
 	policy := strings.ToLower(v("group.consumer.migration.policy"))
 	s.Groups = Groups{
-		Topic: s.internalTopic(OffsetsTopic, "offsets.topic.", "offsets.commit.timeout.ms",
+		Topic: s.internalTopic(config.OffsetsTopic, "offsets.topic.", "offsets.commit.timeout.ms",
 			[2]string{"cleanup.policy", "compact"},
 			[2]string{"compression.type", "producer"}),
 		Shard: group.Config{
@@ -90,7 +83,7 @@ func (s parser) parseCoordinators() {
 	s.Transactions = Transactions{
 		// Kafka uses the transaction's timeout as the timeout for writing to __transaction_state.
 		// This broker uses request.timeout.ms, because clients wait no longer than that anyway.
-		Topic: s.internalTopic(TransactionsTopic, "transaction.state.log.", "request.timeout.ms",
+		Topic: s.internalTopic(config.TransactionsTopic, "transaction.state.log.", "request.timeout.ms",
 			[2]string{"cleanup.policy", "compact"},
 			[2]string{"compression.type", "uncompressed"},
 			[2]string{"unclean.leader.election.enable", "false"},
@@ -103,7 +96,7 @@ func (s parser) parseCoordinators() {
 		},
 	}
 	s.Shares = Shares{
-		Topic: s.internalTopic(ShareStateTopic, "share.coordinator.state.topic.", "share.coordinator.write.timeout.ms",
+		Topic: s.internalTopic(config.ShareStateTopic, "share.coordinator.state.topic.", "share.coordinator.write.timeout.ms",
 			[2]string{"cleanup.policy", "delete"},
 			[2]string{"compression.type", "producer"},
 			[2]string{"min.insync.replicas", v("share.coordinator.state.topic.min.isr")},

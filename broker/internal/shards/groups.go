@@ -7,7 +7,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
-	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -15,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Groups is the group coordinator of this process. It runs one shard (a state machine)
@@ -123,7 +123,7 @@ func (g *Groups) WriteTxnMarker(ctx context.Context, partition int32, m coordina
 // given metadata update. It does not block: a goroutine does the work for each __consumer_offsets
 // partition that this broker leads.
 func (g *Groups) removeDeletedTopicOffsets(im *controller.Image) {
-	offsets, ok := im.Topic(settings.OffsetsTopic)
+	offsets, ok := im.Topic(config.OffsetsTopic)
 	if !ok || len(im.DeltaFromPreviousImage().Deleted) == 0 {
 		return
 	}
@@ -173,7 +173,7 @@ func (g *Groups) sendToShardWithRetry(partition int32, in any) {
 		if retry.Sleep(g.ctx, pause) != nil {
 			return
 		}
-		if p, ok := g.images.Newest().Partition(settings.OffsetsTopic, partition); !ok || p.Leader != g.nodeID {
+		if p, ok := g.images.Newest().Partition(config.OffsetsTopic, partition); !ok || p.Leader != g.nodeID {
 			return
 		}
 	}

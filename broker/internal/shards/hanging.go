@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
@@ -88,7 +88,7 @@ func (h *HangingTxns) inquire(ctx context.Context, open []replica.OpenTxn, bindi
 
 func (h *HangingTxns) end(ctx context.Context, t replica.OpenTxn, m coordinator.TxnMarker) {
 	var err error
-	if t.Partition.Topic() == settings.OffsetsTopic {
+	if t.Partition.Topic() == config.OffsetsTopic {
 		err = h.WriteGroupMarker(ctx, t.Partition.Index(), m)
 	} else {
 		err = t.End(time.Now(), m)

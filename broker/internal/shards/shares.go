@@ -9,12 +9,12 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
-	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -55,7 +55,7 @@ func newShares(o Options, groups *Groups) *Shares {
 // pruneLog deletes the records before an offset in a partition of __share_group_state. If
 // that fails, the share coordinator tries again later.
 func (s *Shares) pruneLog(partition int32, end int64, timeout time.Duration) {
-	p, err := s.replicas.Partition(settings.ShareStateTopic, partition)
+	p, err := s.replicas.Partition(config.ShareStateTopic, partition)
 	if err != nil || end <= p.Log().StartOffset() {
 		return
 	}

@@ -2,14 +2,8 @@ package kafkatools
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 )
-
-// isInternalTopic reports whether a topic is one of Kafka's internal topics.
-func isInternalTopic(name string) bool {
-	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, name)
-}
 
 // compileTopicFilter compiles a topic pattern into a filter function, as Kafka's tools do. The
 // pattern is a regular expression that must match the whole topic name. A comma means "or". Spaces

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 var getOffsetsOptions = []optionSpec{
@@ -76,7 +77,7 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	}
 	var partitions []client.TopicPartition
 	for _, d := range topics {
-		if o.has("exclude-internal-topics") && (d.IsInternal || isInternalTopic(d.Topic)) {
+		if o.has("exclude-internal-topics") && (d.IsInternal || config.IsCoordinatorTopic(d.Topic)) {
 			continue
 		}
 		for p := range d.Partitions {

@@ -337,7 +337,7 @@ func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
 	}
 	var names []string
 	for _, d := range all.Sorted() {
-		internal := d.IsInternal || isInternalTopic(d.Topic)
+		internal := d.IsInternal || config.IsCoordinatorTopic(d.Topic)
 		if matches(d.Topic) && !(internal && t.o.has("exclude-internal")) {
 			names = append(names, d.Topic)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -183,7 +184,7 @@ func (t *topicTool) describeByID(ctx context.Context, given string, id kafkaid.I
 		return nil, err
 	}
 	for _, d := range all {
-		if kafkaid.ID(d.ID) == id && !(t.o.has("exclude-internal") && (d.IsInternal || isInternalTopic(d.Topic))) {
+		if kafkaid.ID(d.ID) == id && !(t.o.has("exclude-internal") && (d.IsInternal || config.IsCoordinatorTopic(d.Topic))) {
 			return t.describeWithMetadataRequest(ctx, []string{d.Topic})
 		}
 	}

@@ -84,7 +84,7 @@ func ClientOptions() []kgo.Opt {
 
 // CheckName returns an error if the copy would be an internal topic.
 func CheckName(name string) error {
-	if client.IsCoordinatorTopic(name) {
+	if config.IsCoordinatorTopic(name) {
 		return fmt.Errorf("the topic %s is internal, and only brokers write to it; a restore of the whole cluster brings the groups back, "+
 			"and --as makes a copy to read", name)
 	}
