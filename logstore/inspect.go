@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CorruptRange is a corrupt range of a segment.
+// CorruptRange is a part of a segment whose bytes are not those that were written.
 type CorruptRange = segment.CorruptRange
 
 // SegmentReport is what InspectSegment has found.

@@ -137,7 +137,7 @@ func TestWhatATruncationKeeps(t *testing.T) {
 }
 
 // TestPowerCutWhileRecordsAreKept cuts the power before each change of the disk. Each record must then be in the log or
-// aside. After the replica has made the same truncation again, each is in the quarantine once.
+// in the quarantine. After the replica has made the same truncation again, each is in the quarantine once.
 func TestPowerCutWhileRecordsAreKept(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {

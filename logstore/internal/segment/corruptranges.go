@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CorruptRange is a corrupt range of a segment: adjacent chunks that are not whole, or only their corrupt batches if the sums prove the others right.
+// CorruptRange is a part of a segment that cannot be served: adjacent chunks that are not whole, or only their corrupt batches if the sums prove the others right.
 type CorruptRange struct {
 	// Position and SizeBytes locate the chunks in the data file, which may end before them.
 	Position, SizeBytes int64
