@@ -115,8 +115,7 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 
 // toCreateTopicsEntry converts t to an entry of a CreateTopics request.
 func (t Topic) toCreateTopicsEntry() kmsg.CreateTopicsRequestTopic {
-	rt := kmsg.NewCreateTopicsRequestTopic()
-	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Name, -1, -1
+	rt := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: -1, ReplicationFactor: -1}
 	if t.Partitions > 0 {
 		rt.NumPartitions = t.Partitions
 	}

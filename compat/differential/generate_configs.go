@@ -89,8 +89,7 @@ func (g *requestGenerator) generateDescribeConfigs() {
 	})
 	synonyms, docs := g.oneInNChance(2), g.oneInNChance(4)
 	g.appendRequestStep(kmsg.DescribeConfigs, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
+		req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: synonyms, IncludeDocumentation: docs}
 		for _, a := range resources {
 			r := kmsg.NewDescribeConfigsRequestResource()
 			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.addTestCasePrefix(a.name), a.names
@@ -110,10 +109,8 @@ func (g *requestGenerator) generateAlterConfigs() {
 		configs = append(configs, c)
 	}
 	g.appendRequestStep(kmsg.AlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrAlterConfigsRequest()
-		req.ValidateOnly = validate
-		r := kmsg.NewAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.Configs = kind, v.addTestCasePrefix(name), configs
+		req := &kmsg.AlterConfigsRequest{ValidateOnly: validate}
+		r := kmsg.AlterConfigsRequestResource{ResourceType: kind, ResourceName: v.addTestCasePrefix(name), Configs: configs}
 		req.Resources = append(req.Resources, r)
 		return req
 	}, nil)
@@ -143,8 +140,7 @@ func (g *requestGenerator) generateIncrementalAlterConfigs() {
 	}
 	validate := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.IncrementalAlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-		req.ValidateOnly = validate
+		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validate}
 		for _, a := range resources {
 			r := kmsg.NewIncrementalAlterConfigsRequestResource()
 			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.addTestCasePrefix(a.name), a.configs

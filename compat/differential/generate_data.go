@@ -109,8 +109,7 @@ func newProducerSequenceUpdater(b batchSpec, place topicPartition) func(*brokerS
 // generateProduce adds a Produce request with one batch for each partition to the test case.
 func (g *requestGenerator) generateProduce(acks int16, txn *string, places []topicPartition, batches []batchSpec, learn func(*brokerState, kmsg.Response)) {
 	g.appendRequestStep(kmsg.Produce, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrProduceRequest()
-		req.Acks, req.TimeoutMillis = acks, 10000
+		req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 10000}
 		if txn != nil {
 			id := v.addTestCasePrefix(*txn)
 			req.TransactionID = &id
@@ -124,8 +123,7 @@ func (g *requestGenerator) generateProduce(acks int16, txn *string, places []top
 			}
 			for i, place := range places {
 				if place.topic == topic {
-					p := kmsg.NewProduceRequestTopicPartition()
-					p.Partition, p.Records = place.partition, batches[i].encode(v, place.String())
+					p := kmsg.ProduceRequestTopicPartition{Partition: place.partition, Records: batches[i].encode(v, place.String())}
 					t.Partitions = append(t.Partitions, p)
 				}
 			}
@@ -221,8 +219,7 @@ func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec)
 			}
 		}
 		if !found {
-			t := kmsg.NewFetchRequestTopic()
-			t.Topic = name
+			t := kmsg.FetchRequestTopic{Topic: name}
 			if version >= 13 {
 				t.TopicID = id
 			}
@@ -328,8 +325,7 @@ func (g *requestGenerator) generateFetchWithSession() {
 		}
 		if !begin {
 			for _, t := range buildFetchTopics(v, version, forget) {
-				f := kmsg.NewFetchRequestForgottenTopic()
-				f.Topic, f.TopicID = t.Topic, t.TopicID
+				f := kmsg.FetchRequestForgottenTopic{Topic: t.Topic, TopicID: t.TopicID}
 				for _, p := range t.Partitions {
 					f.Partitions = append(f.Partitions, p.Partition)
 				}
@@ -374,8 +370,7 @@ func (g *requestGenerator) generateListOffsets() {
 	}
 	isolation := int8(g.IntN(2))
 	g.appendRequestStep(kmsg.ListOffsets, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrListOffsetsRequest()
-		req.ReplicaID, req.IsolationLevel, req.TimeoutMillis = -1, isolation, 5000
+		req := &kmsg.ListOffsetsRequest{ReplicaID: -1, IsolationLevel: isolation, TimeoutMillis: 5000}
 		for _, a := range parts {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
 			p.Partition, p.Timestamp, p.CurrentLeaderEpoch = a.partition, a.when, a.epoch
@@ -402,14 +397,11 @@ func (g *requestGenerator) generateOffsetForLeaderEpoch() {
 	places := g.randomTopicPartitions(3)
 	epoch, current := pickRandom(g, int32(0), 0, 0, 1, -1), pickRandom(g, int32(-1), -1, 0, 1)
 	g.appendRequestStep(kmsg.OffsetForLeaderEpoch, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-		req.ReplicaID = -1
+		req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
 		for _, topic := range distinctTopics(places) {
-			t := kmsg.NewOffsetForLeaderEpochRequestTopic()
-			t.Topic = v.addTestCasePrefix(topic)
+			t := kmsg.OffsetForLeaderEpochRequestTopic{Topic: v.addTestCasePrefix(topic)}
 			for _, n := range partitionsOfTopic(places, topic) {
-				p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-				p.Partition, p.LeaderEpoch, p.CurrentLeaderEpoch = n, epoch, current
+				p := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: n, LeaderEpoch: epoch, CurrentLeaderEpoch: current}
 				t.Partitions = append(t.Partitions, p)
 			}
 			req.Topics = append(req.Topics, t)
@@ -422,15 +414,11 @@ func (g *requestGenerator) generateDeleteRecords() {
 	places := g.randomTopicPartitions(2)
 	offset := pickRandom(g, int64(-1), 0, 1, 2, 3, 1000, -2)
 	g.appendRequestStep(kmsg.DeleteRecords, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDeleteRecordsRequest()
-		req.TimeoutMillis = 10000
+		req := &kmsg.DeleteRecordsRequest{TimeoutMillis: 10000}
 		for _, topic := range distinctTopics(places) {
-			t := kmsg.NewDeleteRecordsRequestTopic()
-			t.Topic = v.addTestCasePrefix(topic)
+			t := kmsg.DeleteRecordsRequestTopic{Topic: v.addTestCasePrefix(topic)}
 			for _, n := range partitionsOfTopic(places, topic) {
-				p := kmsg.NewDeleteRecordsRequestTopicPartition()
-				p.Partition, p.Offset = n, offset
-				t.Partitions = append(t.Partitions, p)
+				t.Partitions = append(t.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: n, Offset: offset})
 			}
 			req.Topics = append(req.Topics, t)
 		}
@@ -444,8 +432,7 @@ func (g *requestGenerator) generateDescribeProducers() {
 	g.appendRequestStep(kmsg.DescribeProducers, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for _, n := range names {
-			t := kmsg.NewDescribeProducersRequestTopic()
-			t.Topic, t.Partitions = v.addTestCasePrefix(n), partitions
+			t := kmsg.DescribeProducersRequestTopic{Topic: v.addTestCasePrefix(n), Partitions: partitions}
 			req.Topics = append(req.Topics, t)
 		}
 		return req
@@ -458,9 +445,7 @@ func (g *requestGenerator) generateDescribeLogDirs() {
 	g.appendRequestStep(kmsg.DescribeLogDirs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for _, n := range names {
-			t := kmsg.NewDescribeLogDirsRequestTopic()
-			t.Topic, t.Partitions = v.addTestCasePrefix(n), partitions
-			req.Topics = append(req.Topics, t)
+			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: v.addTestCasePrefix(n), Partitions: partitions})
 		}
 		return req
 	}, nil)

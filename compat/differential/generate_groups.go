@@ -85,8 +85,7 @@ func (g *requestGenerator) generateJoinGroup(group, name string, static bool) {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
 		for _, p := range protocols {
-			jp := kmsg.NewJoinGroupRequestProtocol()
-			jp.Name, jp.Metadata = p, encodeSubscription(v, topics)
+			jp := kmsg.JoinGroupRequestProtocol{Name: p, Metadata: encodeSubscription(v, topics)}
 			if junk {
 				jp.Metadata = []byte("junk")
 			}
@@ -154,8 +153,7 @@ func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 	bare := g.oneInNChance(20)
 	g.appendRequestStep(kmsg.SyncGroup, func(v *brokerState, version int16) kmsg.Request {
 		m := v.groupMemberByName(group, name)
-		req := kmsg.NewPtrSyncGroupRequest()
-		req.Group, req.MemberID, req.Generation = v.addTestCasePrefix(group), m.id, m.generation+off
+		req := &kmsg.SyncGroupRequest{Group: v.addTestCasePrefix(group), MemberID: m.id, Generation: m.generation + off}
 		if version >= 3 {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
@@ -167,8 +165,7 @@ func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 			// requests comparable, each assignment contains the member's symbolic name, and
 			// the list is sorted by that name.
 			for _, id := range m.others {
-				a := kmsg.NewSyncGroupRequestGroupAssignment()
-				a.MemberID, a.MemberAssignment = id, []byte("for "+v.normaliseMemberID(id))
+				a := kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: []byte("for " + v.normaliseMemberID(id))}
 				req.GroupAssignment = append(req.GroupAssignment, a)
 			}
 			slices.SortFunc(req.GroupAssignment, func(a, b kmsg.SyncGroupRequestGroupAssignment) int {
@@ -188,8 +185,7 @@ func (g *requestGenerator) generateHeartbeat() {
 	group, name, off, static := g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneError(), g.oneInNChance(12)
 	g.appendRequestStep(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
 		m := v.groupMemberByName(group, name)
-		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.MemberID, req.Generation = v.addTestCasePrefix(group), m.id, m.generation+off
+		req := &kmsg.HeartbeatRequest{Group: v.addTestCasePrefix(group), MemberID: m.id, Generation: m.generation + off}
 		if version >= 3 {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
@@ -204,15 +200,13 @@ func (g *requestGenerator) generateLeaveGroup() {
 		delete(g.joined, group+"/"+n)
 	}
 	g.appendRequestStep(kmsg.LeaveGroup, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = v.addTestCasePrefix(group)
+		req := &kmsg.LeaveGroupRequest{Group: v.addTestCasePrefix(group)}
 		for _, n := range names {
 			if version < 3 {
 				req.MemberID = v.groupMemberByName(group, n).id
 				break
 			}
-			m := kmsg.NewLeaveGroupRequestMember()
-			m.MemberID, m.InstanceID = v.groupMemberByName(group, n).id, staticInstanceID(v, n, static)
+			m := kmsg.LeaveGroupRequestMember{MemberID: v.groupMemberByName(group, n).id, InstanceID: staticInstanceID(v, n, static)}
 			if static {
 				m.MemberID = ""
 			}
@@ -236,8 +230,7 @@ func (g *requestGenerator) generateDescribeGroups() {
 	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(classicNames) }))
 	operations := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDescribeGroupsRequest()
-		req.IncludeAuthorizedOperations = operations
+		req := &kmsg.DescribeGroupsRequest{IncludeAuthorizedOperations: operations}
 		for _, n := range names {
 			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
 		}

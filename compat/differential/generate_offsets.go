@@ -28,8 +28,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 	}
 	retention, epoch := pickRandom(g, int64(-1), -1, 1000), pickRandom(g, int32(-1), 0, 3)
 	g.appendRequestStep(kmsg.OffsetCommit, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.Generation, req.RetentionTimeMillis = v.addTestCasePrefix(group), -1, -1
+		req := &kmsg.OffsetCommitRequest{Group: v.addTestCasePrefix(group), Generation: -1, RetentionTimeMillis: -1}
 		if version <= 4 {
 			req.RetentionTimeMillis = retention
 		}
@@ -63,13 +62,11 @@ func (g *requestGenerator) generateOffsetFetch() {
 		as = pickRandom(g, memberNames...)
 	}
 	g.appendRequestStep(kmsg.OffsetFetch, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrOffsetFetchRequest()
-		req.RequireStable = stable && version >= 7
+		req := &kmsg.OffsetFetchRequest{RequireStable: stable && version >= 7}
 		if version < 8 {
 			req.Group = v.addTestCasePrefix(groups[0])
 			for _, topic := range distinctTopics(places) {
-				t := kmsg.NewOffsetFetchRequestTopic()
-				t.Topic, t.Partitions = v.addTestCasePrefix(topic), partitionsOfTopic(places, topic)
+				t := kmsg.OffsetFetchRequestTopic{Topic: v.addTestCasePrefix(topic), Partitions: partitionsOfTopic(places, topic)}
 				req.Topics = append(req.Topics, t)
 			}
 			if all && version >= 2 {
@@ -78,15 +75,13 @@ func (g *requestGenerator) generateOffsetFetch() {
 			return req
 		}
 		for _, name := range groups {
-			r := kmsg.NewOffsetFetchRequestGroup()
-			r.Group, r.MemberEpoch = v.addTestCasePrefix(name), -1
+			r := kmsg.OffsetFetchRequestGroup{Group: v.addTestCasePrefix(name), MemberEpoch: -1}
 			if as != "" && version >= 9 {
 				m := v.groupMemberByName(name, as)
 				r.MemberID, r.MemberEpoch = &m.id, m.generation+off
 			}
 			for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
-				t := kmsg.NewOffsetFetchRequestGroupTopic()
-				t.Partitions = partitionsOfTopic(places, topic)
+				t := kmsg.OffsetFetchRequestGroupTopic{Partitions: partitionsOfTopic(places, topic)}
 				if version >= 10 {
 					t.TopicID = v.topicID(topic)
 				} else {
@@ -106,15 +101,11 @@ func (g *requestGenerator) generateOffsetFetch() {
 func (g *requestGenerator) generateOffsetDelete() {
 	group, places := g.randomGroupID(groupNames), g.randomTopicPartitions(2)
 	g.appendRequestStep(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrOffsetDeleteRequest()
-		req.Group = v.addTestCasePrefix(group)
+		req := &kmsg.OffsetDeleteRequest{Group: v.addTestCasePrefix(group)}
 		for _, topic := range distinctTopics(places) {
-			t := kmsg.NewOffsetDeleteRequestTopic()
-			t.Topic = v.addTestCasePrefix(topic)
+			t := kmsg.OffsetDeleteRequestTopic{Topic: v.addTestCasePrefix(topic)}
 			for _, n := range partitionsOfTopic(places, topic) {
-				p := kmsg.NewOffsetDeleteRequestTopicPartition()
-				p.Partition = n
-				t.Partitions = append(t.Partitions, p)
+				t.Partitions = append(t.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: n})
 			}
 			req.Topics = append(req.Topics, t)
 		}

@@ -17,8 +17,7 @@ func (g *requestGenerator) generateFindCoordinator() {
 	}
 	names := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, "g0", "x0", "c0", "!") }))
 	g.appendRequestStep(kmsg.FindCoordinator, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorType = kind
+		req := &kmsg.FindCoordinatorRequest{CoordinatorType: kind}
 		if version < 1 {
 			req.CoordinatorType = 0
 		}
@@ -38,8 +37,7 @@ func (g *requestGenerator) generateDescribeCluster() {
 		endpoint = pickRandom(g, int8(0), 2, 9)
 	}
 	g.appendRequestStep(kmsg.DescribeCluster, func(_ *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		req.IncludeClusterAuthorizedOperations, req.EndpointType = operations, 1
+		req := &kmsg.DescribeClusterRequest{IncludeClusterAuthorizedOperations: operations, EndpointType: 1}
 		if version >= 1 {
 			req.EndpointType = endpoint
 		}

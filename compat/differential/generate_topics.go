@@ -14,11 +14,9 @@ var topicActions = []weightedFuzzAction{
 
 // generateValidCreateTopics adds a valid CreateTopics request for the given topics to the test case.
 func (g *requestGenerator) generateValidCreateTopics(names []string) {
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 10000
+	req := &kmsg.CreateTopicsRequest{TimeoutMillis: 10000}
 	for _, name := range names {
-		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1+g.Int32N(3), 1
+		t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1 + g.Int32N(3), ReplicationFactor: 1}
 		if g.oneInNChance(4) {
 			t.Configs = append(t.Configs, g.randomCreateTopicConfig(false))
 		}
@@ -43,8 +41,7 @@ func (g *requestGenerator) generateCreateTopics(req *kmsg.CreateTopicsRequest) {
 }
 
 func (g *requestGenerator) generateRandomCreateTopics() {
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneInNChance(6)
+	req := &kmsg.CreateTopicsRequest{TimeoutMillis: 10000, ValidateOnly: g.oneInNChance(6)}
 	for range 1 + g.IntN(2) {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.ReplicationFactor = pickRandom(g, topicNames...), 1
@@ -82,8 +79,7 @@ func (g *requestGenerator) randomReplicaAssignment() (int32, int16, []kmsg.Creat
 		first = 1
 	}
 	for i := range 1 + g.Int32N(2) {
-		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-		a.Partition, a.Replicas = first+i, []int32{1}
+		a := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: first + i, Replicas: []int32{1}}
 		if g.oneInNChance(6) {
 			a.Replicas = pickRandom(g, []int32{}, []int32{5}, []int32{1, 1}, []int32{-1})
 		}
@@ -105,8 +101,7 @@ func (g *requestGenerator) generateDeleteTopics() {
 		delete(g.made, n)
 	}
 	g.appendRequestStep(kmsg.DeleteTopics, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.TimeoutMillis = 10000
+		req := &kmsg.DeleteTopicsRequest{TimeoutMillis: 10000}
 		for _, n := range names {
 			name := v.addTestCasePrefix(n)
 			if version < 6 {
@@ -134,8 +129,7 @@ func (g *requestGenerator) generateCreatePartitions() {
 	var topics []kmsg.CreatePartitionsRequestTopic
 	validate := g.oneInNChance(5)
 	for _, n := range names {
-		t := kmsg.NewCreatePartitionsRequestTopic()
-		t.Topic, t.Count = n, g.made[n]+1
+		t := kmsg.CreatePartitionsRequestTopic{Topic: n, Count: g.made[n] + 1}
 		if g.oneInNChance(4) {
 			t.Count = pickRandom(g, g.made[n], 0, -1, g.made[n]-1)
 		}
@@ -153,8 +147,7 @@ func (g *requestGenerator) generateCreatePartitions() {
 		topics = append(topics, t)
 	}
 	g.appendRequestStep(kmsg.CreatePartitions, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrCreatePartitionsRequest()
-		req.TimeoutMillis, req.ValidateOnly = 10000, validate
+		req := &kmsg.CreatePartitionsRequest{TimeoutMillis: 10000, ValidateOnly: validate}
 		for _, t := range topics {
 			t.Topic = v.addTestCasePrefix(t.Topic)
 			req.Topics = append(req.Topics, t)
@@ -202,16 +195,12 @@ func (g *requestGenerator) generateDescribeTopicPartitions() {
 		cursor, at = g.randomTopic(), g.randomPartition(names[0])
 	}
 	g.appendRequestStep(kmsg.DescribeTopicPartitions, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-		req.ResponsePartitionLimit = limit
+		req := &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: limit}
 		for _, n := range names {
-			t := kmsg.NewDescribeTopicPartitionsRequestTopic()
-			t.Topic = v.addTestCasePrefix(n)
-			req.Topics = append(req.Topics, t)
+			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: v.addTestCasePrefix(n)})
 		}
 		if cursor != "" {
-			c := kmsg.NewDescribeTopicPartitionsRequestCursor()
-			c.Topic, c.Partition = v.addTestCasePrefix(cursor), at
+			c := kmsg.DescribeTopicPartitionsRequestCursor{Topic: v.addTestCasePrefix(cursor), Partition: at}
 			req.Cursor = &c
 		}
 		return req

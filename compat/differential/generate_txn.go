@@ -79,8 +79,7 @@ func (g *requestGenerator) generateInitProducerID(name, transactional string, ti
 		timeout = 60000
 	}
 	g.appendRequestStep(kmsg.InitProducerID, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = timeout, -1, -1
+		req := &kmsg.InitProducerIDRequest{TransactionTimeoutMillis: timeout, ProducerID: -1, ProducerEpoch: -1}
 		if transactional != "" {
 			id := v.addTestCasePrefix(transactional)
 			req.TransactionalID = &id
@@ -198,8 +197,7 @@ func (g *requestGenerator) generateTxnOffsetCommit(name, group string, off int16
 				t.Topic = v.addTestCasePrefix(topic)
 			}
 			for _, n := range partitionsOfTopic(places, topic) {
-				tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-				tp.Partition, tp.Offset, tp.LeaderEpoch = n, offset, -1
+				tp := kmsg.TxnOffsetCommitRequestTopicPartition{Partition: n, Offset: offset, LeaderEpoch: -1}
 				t.Partitions = append(t.Partitions, tp)
 			}
 			req.Topics = append(req.Topics, t)
@@ -260,8 +258,7 @@ func (g *requestGenerator) generateListTransactions() {
 	duration := pickRandom(g, int64(-1), -1, 0, 1_000_000)
 	pattern := pickRandom(g, "", "", ".*x0", "[", "none")
 	g.appendRequestStep(kmsg.ListTransactions, func(v *brokerState, version int16) kmsg.Request {
-		req := kmsg.NewPtrListTransactionsRequest()
-		req.StateFilters, req.DurationFilterMillis = states, -1
+		req := &kmsg.ListTransactionsRequest{StateFilters: states, DurationFilterMillis: -1}
 		if of != "" {
 			req.ProducerIDFilters = []int64{v.producerByName(of).id}
 		}

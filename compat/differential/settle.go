@@ -90,11 +90,7 @@ func (s *brokerClient) partitionCountsAfterRequest(a requestResult) map[string]i
 // allPartitionsAvailable reports whether a topic has the expected number of partitions and all are
 // available. It also records the topic id.
 func (s *brokerClient) allPartitionsAvailable(ctx context.Context, topic string, want int32) bool {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Version = 12
-	rt := kmsg.NewMetadataRequestTopic()
-	rt.Topic = &topic
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
 	resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.MetadataResponse)
 	if !ok || len(resp.Topics) != 1 {
 		return false
@@ -130,8 +126,7 @@ func (s *brokerClient) isPartitionAvailable(ctx context.Context, topic string, p
 // isTransactionCompleting reports whether a transaction is still waiting for its commit or abort markers to
 // be written.
 func (s *brokerClient) isTransactionCompleting(ctx context.Context, id string) bool {
-	req := kmsg.NewPtrDescribeTransactionsRequest()
-	req.TransactionalIDs = []string{id}
+	req := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.DescribeTransactionsResponse)
 	return ok && len(resp.TransactionStates) == 1 && strings.HasPrefix(resp.TransactionStates[0].State, "Prepare")
 }
@@ -151,8 +146,7 @@ func (w *testCaseRun) cleanUp(ctx context.Context) {
 		}
 		del.Version = 2
 		s.roundTrip(ctx, del, false)
-		topics := kmsg.NewPtrDeleteTopicsRequest()
-		topics.Version, topics.TimeoutMillis = 5, 10000
+		topics := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10000}
 		for name := range s.view.topics {
 			topics.TopicNames = append(topics.TopicNames, s.view.addTestCasePrefix(name))
 		}
@@ -168,8 +162,7 @@ func (s *brokerClient) leaveGroup(ctx context.Context, group, name string) {
 		return
 	}
 	classic := kmsg.NewPtrLeaveGroupRequest()
-	lm := kmsg.NewLeaveGroupRequestMember()
-	lm.MemberID = m.id
+	lm := kmsg.LeaveGroupRequestMember{MemberID: m.id}
 	classic.Version, classic.Group, classic.Members = 4, s.view.addTestCasePrefix(group), append(classic.Members, lm)
 	s.roundTrip(ctx, classic, false)
 	next := kmsg.NewPtrConsumerGroupHeartbeatRequest()

@@ -18,8 +18,7 @@ func (s *brokerClient) waitForCoordinators(ctx context.Context) error {
 	for kind := range int8(2) {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.addTestCasePrefix("warm")}
-		groups := kmsg.NewPtrDescribeGroupsRequest()
-		groups.Version = 5
+		groups := &kmsg.DescribeGroupsRequest{Version: 5}
 		txns := kmsg.NewPtrDescribeTransactionsRequest()
 		for i := range warmNames {
 			groups.Groups = append(groups.Groups, s.view.addTestCasePrefix(fmt.Sprint("warm", i)))

@@ -66,8 +66,7 @@ func (t *TargetBroker) runAsScenario(ctx context.Context, steps func(*T)) error 
 // WaitForCoordinator waits until a key has a coordinator, and returns the coordinator's node id.
 // keyType is 0 for a group id and 1 for a transactional id.
 func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorType, req.CoordinatorKey = keyType, key
+	req := &kmsg.FindCoordinatorRequest{CoordinatorType: keyType, CoordinatorKey: key}
 	resp := RetryWhileCoordinatorBusy(t, t.NewestAPIVersion(kmsg.FindCoordinator, 3), req, func(r *kmsg.FindCoordinatorResponse) []int16 { return []int16{r.ErrorCode} })
 	t.RequireNoErrorCode("FindCoordinator", resp.ErrorCode)
 	return resp.NodeID

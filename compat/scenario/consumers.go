@@ -118,8 +118,7 @@ func (m *ConsumerGroupMember) RequireHeartbeatError(what string, want *kerr.Erro
 
 // DescribeConsumerGroup describes a consumer group.
 func (t *T) DescribeConsumerGroup(group string) kmsg.ConsumerGroupDescribeResponseGroup {
-	req := kmsg.NewPtrConsumerGroupDescribeRequest()
-	req.Groups = []string{group}
+	req := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{group}}
 	g := RequireOneElement(t, "groups", RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.ConsumerGroupDescribe, 1), req).Groups)
 	t.RequireNoErrorCode("ConsumerGroupDescribe", g.ErrorCode)
 	return g

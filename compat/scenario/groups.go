@@ -7,14 +7,9 @@ import (
 // DeleteCommittedOffset deletes a committed offset. It returns the top-level error code and the partition's
 // error code.
 func (t *T) DeleteCommittedOffset(group, topic string, partition int32) (top, part int16) {
-	req := kmsg.NewPtrOffsetDeleteRequest()
-	req.Group = group
-	rt := kmsg.NewOffsetDeleteRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewOffsetDeleteRequestTopicPartition()
-	rp.Partition = partition
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.OffsetDeleteRequest{Group: group, Topics: []kmsg.OffsetDeleteRequestTopic{{
+		Topic: topic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: partition}},
+	}}}
 	resp := RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
 	if resp.ErrorCode != 0 {
 		return resp.ErrorCode, 0

@@ -12,8 +12,7 @@ import (
 func (t *T) NewGroupID() string {
 	name := t.UniqueName("g")
 	t.WaitUntil("a coordinator for "+name, func() bool {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey = name
+		req := &kmsg.FindCoordinatorRequest{CoordinatorKey: name}
 		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, t.NewestAPIVersion(kmsg.FindCoordinator, 3), req)
 		if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 			return false
@@ -28,8 +27,7 @@ func (t *T) NewGroupID() string {
 		return true
 	})
 	t.Cleanup(func() {
-		req := kmsg.NewPtrDeleteGroupsRequest()
-		req.Groups = []string{name}
+		req := &kmsg.DeleteGroupsRequest{Groups: []string{name}}
 		RoundTripOnConn[*kmsg.DeleteGroupsResponse](t, t.Dial(), t.NewestAPIVersion(kmsg.DeleteGroups, 1), req)
 	})
 	return name
@@ -75,9 +73,7 @@ func (m *ClassicGroupMember) NewJoinGroupRequest() *kmsg.JoinGroupRequest {
 	req.Group, req.MemberID, req.InstanceID, req.ProtocolType = m.Group, m.ID, m.Instance, m.Kind
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = m.Session, m.Rebalance
 	for _, p := range m.Protocols {
-		jp := kmsg.NewJoinGroupRequestProtocol()
-		jp.Name, jp.Metadata = p, m.Metadata(p)
-		req.Protocols = append(req.Protocols, jp)
+		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: p, Metadata: m.Metadata(p)})
 	}
 	return req
 }
@@ -128,8 +124,7 @@ func (m *ClassicGroupMember) NewSyncGroupRequest(assign map[string]string) *kmsg
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
 	req.ProtocolType, req.Protocol = &m.Kind, &m.Protocols[0]
 	for id, a := range InOrder(assign) {
-		ga := kmsg.NewSyncGroupRequestGroupAssignment()
-		ga.MemberID, ga.MemberAssignment = id, []byte(a)
+		ga := kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: []byte(a)}
 		req.GroupAssignment = append(req.GroupAssignment, ga)
 	}
 	return req
@@ -142,8 +137,7 @@ func (m *ClassicGroupMember) Sync(assign map[string]string) *kmsg.SyncGroupRespo
 
 // Heartbeat sends a heartbeat with the given API version and returns the error code.
 func (m *ClassicGroupMember) Heartbeat(version int16) int16 {
-	req := kmsg.NewPtrHeartbeatRequest()
-	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
+	req := &kmsg.HeartbeatRequest{Group: m.Group, Generation: m.Generation, MemberID: m.ID, InstanceID: m.Instance}
 	return RoundTripOnConn[*kmsg.HeartbeatResponse](m.T, m.Conn, version, req).ErrorCode
 }
 
@@ -154,11 +148,9 @@ func (m *ClassicGroupMember) HeartbeatAtNewestVersion() int16 {
 
 // Leave leaves the group and returns the error code of the member.
 func (m *ClassicGroupMember) Leave() int16 {
-	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Group = m.Group
-	lm := kmsg.NewLeaveGroupRequestMember()
-	lm.MemberID, lm.InstanceID = m.ID, m.Instance
-	req.Members = append(req.Members, lm)
+	req := &kmsg.LeaveGroupRequest{
+		Group: m.Group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.ID, InstanceID: m.Instance}},
+	}
 	resp := RoundTripOnConn[*kmsg.LeaveGroupResponse](m.T, m.Conn, m.T.NewestAPIVersion(kmsg.LeaveGroup, 4), req)
 	m.T.RequireNoErrorCode("leave", resp.ErrorCode)
 	return RequireOneElement(m.T, "members", resp.Members).ErrorCode
@@ -217,8 +209,7 @@ func (t *T) JoinAndSyncTwoMembers(group string) (leader, follower *ClassicGroupM
 
 // DescribeGroup returns the description of a group.
 func (t *T) DescribeGroup(version int16, group string) kmsg.DescribeGroupsResponseGroup {
-	req := kmsg.NewPtrDescribeGroupsRequest()
-	req.Groups = []string{group}
+	req := &kmsg.DescribeGroupsRequest{Groups: []string{group}}
 	resp := RoundTrip[*kmsg.DescribeGroupsResponse](t, version, req)
 	g := RequireOneElement(t, "groups", resp.Groups)
 	RequireEqual(t, "group", g.Group, group)
@@ -240,10 +231,8 @@ type OffsetToCommit struct {
 // NewOffsetCommitRequest returns an OffsetCommit request without a member id or generation, as sent
 // by a client that is not a member of the group.
 func (t *T) NewOffsetCommitRequest(version int16, group, topic string, commits ...OffsetToCommit) *kmsg.OffsetCommitRequest {
-	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.Generation, req.RetentionTimeMillis = group, -1, -1
-	rt := kmsg.NewOffsetCommitRequestTopic()
-	rt.Topic = topic
+	req := &kmsg.OffsetCommitRequest{Group: group, Generation: -1, RetentionTimeMillis: -1}
+	rt := kmsg.OffsetCommitRequestTopic{Topic: topic}
 	if version >= 10 {
 		rt.TopicID = t.TopicID(topic)
 	}
@@ -293,15 +282,11 @@ func (t *T) NewOffsetFetchRequest(version int16, group, topic string, partitions
 	req := kmsg.NewPtrOffsetFetchRequest()
 	if version < 8 {
 		req.Group = group
-		rt := kmsg.NewOffsetFetchRequestTopic()
-		rt.Topic, rt.Partitions = topic, partitions
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: topic, Partitions: partitions})
 		return req
 	}
-	rg := kmsg.NewOffsetFetchRequestGroup()
-	rg.Group, rg.MemberEpoch = group, -1
-	rt := kmsg.NewOffsetFetchRequestGroupTopic()
-	rt.Topic, rt.Partitions = topic, partitions
+	rg := kmsg.OffsetFetchRequestGroup{Group: group, MemberEpoch: -1}
+	rt := kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: partitions}
 	if version >= 10 {
 		rt.TopicID = t.TopicID(topic)
 	}

@@ -16,12 +16,9 @@ func (t *T) TopicMetadata(version int16, name string) kmsg.MetadataResponseTopic
 // NewMetadataRequest returns a Metadata request for the named topics. If no names are given, the
 // request asks only for the brokers.
 func NewMetadataRequest(names ...string) *kmsg.MetadataRequest {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 	for _, name := range names {
-		rt := kmsg.NewMetadataRequestTopic()
-		rt.Topic = &name
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
 	return req
 }

@@ -38,12 +38,9 @@ func (t *T) ListPartitionOffset(version int16, topic string, partition int32, at
 func NewListOffsetsRequest(topic string, partition int32, at int64, epoch int32) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
-	rt := kmsg.NewListOffsetsRequestTopic()
-	rt.Topic = topic
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
 	rp.Partition, rp.Timestamp, rp.CurrentLeaderEpoch = partition, at, epoch
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{rp}}}
 	return req
 }
 
@@ -70,14 +67,9 @@ func (t *T) RequireOffsetForTimestamp(version int16, topic string, at, wantOffse
 // OffsetForLeaderEpoch asks for the end offset of a leader epoch. The argument current sets
 // CurrentLeaderEpoch; -1 disables the broker's epoch check.
 func (t *T) OffsetForLeaderEpoch(version int16, topic string, partition, current, epoch int32) kmsg.OffsetForLeaderEpochResponseTopicPartition {
-	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-	req.ReplicaID = -1
-	rt := kmsg.NewOffsetForLeaderEpochRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-	rp.Partition, rp.CurrentLeaderEpoch, rp.LeaderEpoch = partition, current, epoch
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
+	rp := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: partition, CurrentLeaderEpoch: current, LeaderEpoch: epoch}
+	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{rp}}}
 	resp := RoundTrip[*kmsg.OffsetForLeaderEpochResponse](t, version, req)
 	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }

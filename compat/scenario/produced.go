@@ -16,8 +16,7 @@ var NoTopic = [16]byte{5, 5, 5}
 func (t *T) ExpectedProduceResponse(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	for name, partitions := range topics {
-		rt := kmsg.NewProduceResponseTopic()
-		rt.Topic, rt.TopicID, rt.Partitions = name, NoTopic, partitions
+		rt := kmsg.ProduceResponseTopic{Topic: name, TopicID: NoTopic, Partitions: partitions}
 		if name != missing {
 			rt.TopicID = t.TopicID(name)
 		}

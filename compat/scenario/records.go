@@ -20,17 +20,13 @@ type PartitionToProduce struct {
 
 // NewProduceRequest returns a Produce request for partitions of one topic.
 func (t *T) NewProduceRequest(version int16, acks int16, topic string, portions ...PartitionToProduce) *kmsg.ProduceRequest {
-	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = acks, 5000
-	rt := kmsg.NewProduceRequestTopic()
-	rt.Topic = topic
+	req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 5000}
+	rt := kmsg.ProduceRequestTopic{Topic: topic}
 	if version >= 13 {
 		rt.TopicID = t.TopicID(topic)
 	}
 	for _, p := range portions {
-		rp := kmsg.NewProduceRequestTopicPartition()
-		rp.Partition, rp.Records = p.Partition, p.Records
-		rt.Partitions = append(rt.Partitions, rp)
+		rt.Partitions = append(rt.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p.Partition, Records: p.Records})
 	}
 	req.Topics = append(req.Topics, rt)
 	return req
@@ -71,8 +67,7 @@ func (t *T) NewFetchRequest(version int16, topic string, parts ...PartitionToFet
 
 // NewFetchRequestTopic builds the entry for one topic in a Fetch request.
 func (t *T) NewFetchRequestTopic(version int16, topic string, parts ...PartitionToFetch) kmsg.FetchRequestTopic {
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic = topic
+	rt := kmsg.FetchRequestTopic{Topic: topic}
 	if version >= 13 {
 		rt.TopicID = t.TopicID(topic)
 	}
@@ -133,14 +128,9 @@ func (t *T) DeleteRecords(topic string, offset int64) kmsg.DeleteRecordsResponse
 
 // DeletePartitionRecords deletes the records of a partition below an offset.
 func (t *T) DeletePartitionRecords(version int16, topic string, partition int32, offset int64) kmsg.DeleteRecordsResponseTopicPartition {
-	req := kmsg.NewPtrDeleteRecordsRequest()
-	req.TimeoutMillis = 5000
-	rt := kmsg.NewDeleteRecordsRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewDeleteRecordsRequestTopicPartition()
-	rp.Partition, rp.Offset = partition, offset
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.DeleteRecordsRequest{TimeoutMillis: 5000, Topics: []kmsg.DeleteRecordsRequestTopic{{
+		Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: offset}},
+	}}}
 	resp := RoundTrip[*kmsg.DeleteRecordsResponse](t, version, req)
 	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }

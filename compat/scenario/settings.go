@@ -25,10 +25,9 @@ var TopicSettings = []string{
 // DescribeConfigs describes the given config keys of one resource, or all its configs if keys is
 // nil. The callback may modify the request before it is sent.
 func (t *T) DescribeConfigs(version int16, kind kmsg.ConfigResourceType, name string, keys []string, change func(*kmsg.DescribeConfigsRequest)) kmsg.DescribeConfigsResponseResource {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	rr := kmsg.NewDescribeConfigsRequestResource()
-	rr.ResourceType, rr.ResourceName, rr.ConfigNames = kind, name, keys
-	req.Resources = append(req.Resources, rr)
+	req := &kmsg.DescribeConfigsRequest{
+		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: keys}},
+	}
 	if change != nil {
 		change(req)
 	}
@@ -78,16 +77,11 @@ func NewDeleteConfigChange(name string) ConfigChange {
 
 // NewIncrementalAlterConfigsRequest returns an IncrementalAlterConfigs request for one resource.
 func NewIncrementalAlterConfigsRequest(kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
-	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
-	rr.ResourceType, rr.ResourceName = kind, name
+	rr := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
 	for _, c := range changes {
-		rc := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		rc.Op, rc.Name, rc.Value = c.Op, c.Name, c.Value
-		rr.Configs = append(rr.Configs, rc)
+		rr.Configs = append(rr.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: c.Op, Name: c.Name, Value: c.Value})
 	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = append(req.Resources, rr)
-	return req
+	return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{rr}}
 }
 
 // AlterConfigs changes configs of one resource and returns the response.

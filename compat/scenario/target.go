@@ -72,9 +72,7 @@ func NewSecuredTargetBroker(ctx context.Context, addr string, dialer DialFunc, s
 	if len(t.versions) == 0 {
 		return nil, errors.New("the broker advertises no API")
 	}
-	md := kmsg.NewPtrMetadataRequest()
-	md.Version = 1
-	md.Topics = []kmsg.MetadataRequestTopic{}
+	md := &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{}}
 	if resp, err = c.RoundTrip(md); err != nil {
 		return nil, err
 	}

@@ -40,8 +40,7 @@ func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
 
 // NewCreateTopicsRequest returns a CreateTopics request for one topic.
 func NewCreateTopicsRequest(name string, partitions int32, settings ...string) *kmsg.CreateTopicsRequest {
-	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 1
+	topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1}
 	for _, s := range settings {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
 		key, value, _ := strings.Cut(s, "=")
@@ -60,9 +59,7 @@ func (t *T) DeleteTopicOnCleanup(name string) {
 
 // DeleteTopic deletes a topic and returns the error code.
 func (t *T) DeleteTopic(name string) int16 {
-	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TopicNames = []string{name}
-	req.TimeoutMillis = 10000
+	req := &kmsg.DeleteTopicsRequest{TopicNames: []string{name}, TimeoutMillis: 10000}
 	resp := RoundTripOnConn[*kmsg.DeleteTopicsResponse](t, t.Dial(), t.NewestAPIVersion(kmsg.DeleteTopics, 3), req)
 	return RequireOneElement(t, "topics", resp.Topics).ErrorCode
 }
@@ -80,8 +77,7 @@ func (t *T) WaitForPartitions(name string, partitions int32) {
 	t.WaitUntil("partitions of "+name, func() bool {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID = -1
-		topic := kmsg.NewListOffsetsRequestTopic()
-		topic.Topic = name
+		topic := kmsg.ListOffsetsRequestTopic{Topic: name}
 		for p := range partitions {
 			ask := kmsg.NewListOffsetsRequestTopicPartition()
 			ask.Partition, ask.Timestamp = p, -1
@@ -103,10 +99,7 @@ func (t *T) TopicID(name string) [16]byte {
 	if id, ok := t.topicIDs[name]; ok {
 		return id
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	topic := kmsg.NewMetadataRequestTopic()
-	topic.Topic = &name
-	req.Topics = append(req.Topics, topic)
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
 	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 12), req)
 	got := RequireOneElement(t, "topics", resp.Topics)
 	t.RequireNoErrorCode("metadata of "+name, got.ErrorCode)
@@ -149,11 +142,9 @@ func (t *T) TopicExists(name string) bool {
 // CreatePartitions increases a topic's partition count to the given number. The callback may modify
 // the request before it is sent.
 func (t *T) CreatePartitions(version int16, topic string, count int32, change func(*kmsg.CreatePartitionsRequest)) kmsg.CreatePartitionsResponseTopic {
-	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.TimeoutMillis = 5000
-	rt := kmsg.NewCreatePartitionsRequestTopic()
-	rt.Topic, rt.Count = topic, count
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.CreatePartitionsRequest{
+		TimeoutMillis: 5000, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}},
+	}
 	if change != nil {
 		change(req)
 	}

@@ -49,8 +49,7 @@ func IsCoordinatorBusy(code int16) bool {
 func (t *T) NewTransactionalID() string {
 	t.RequireAPIs(kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.EndTxn)
 	id := t.UniqueName("txn")
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorType, req.CoordinatorKey = 1, id
+	req := &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: id}
 	version := t.NewestAPIVersion(kmsg.FindCoordinator, 3)
 	t.WaitUntil("a coordinator of "+id, func() bool {
 		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, version, req)
@@ -111,11 +110,8 @@ func (p *TxnProducer) AddPartitions(topic string, partitions ...int32) {
 
 // NewAddPartitionsRequest returns an AddPartitionsToTxn request for one topic.
 func (p *TxnProducer) NewAddPartitionsRequest(topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
-	req := kmsg.NewPtrAddPartitionsToTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch = p.TxnID, p.ID, p.Epoch
-	rt := kmsg.NewAddPartitionsToTxnRequestTopic()
-	rt.Topic, rt.Partitions = topic, partitions
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.AddPartitionsToTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch}
+	req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: topic, Partitions: partitions})
 	return req
 }
 
@@ -161,8 +157,7 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 // EndTransaction commits or aborts the transaction. It then waits until partition 0 of each given
 // topic has no open transaction.
 func (p *TxnProducer) EndTransaction(commit bool, topics ...string) {
-	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, p.Epoch, commit
+	req := &kmsg.EndTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: commit}
 	version := p.T.NewestAPIVersion(kmsg.EndTxn, 3)
 	if p.Modern {
 		version = 5

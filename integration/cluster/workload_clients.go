@@ -475,8 +475,7 @@ func (f *finalReader) logDiagnostics() {
 		described, err := f.adm.DescribeGroups(ctx, g.name)
 		f.t.Logf("group %s: %+v, %v", g.name, described[g.name], err)
 		for _, stable := range []bool{false, true} {
-			req := kmsg.NewPtrOffsetFetchRequest()
-			req.RequireStable = stable
+			req := &kmsg.OffsetFetchRequest{RequireStable: stable}
 			rg := kmsg.NewOffsetFetchRequestGroup()
 			rg.Group = g.name
 			req.Groups = append(req.Groups, rg)

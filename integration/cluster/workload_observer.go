@@ -86,8 +86,7 @@ type leaderAndEpoch struct{ node, epoch int32 }
 // coordinatorOf asks a broker for the leader of a group's partition of __consumer_offsets.
 func coordinatorOf(ctx context.Context, broker kmsg.Requestor, group string) (leaderAndEpoch, bool) {
 	none := leaderAndEpoch{-1, -1}
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(offsetsTopic)}}
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(offsetsTopic)}}}
 	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return none, false

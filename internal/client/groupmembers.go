@@ -43,8 +43,7 @@ func (cl *Client) DescribeStreamsGroupMembers(ctx context.Context, name string) 
 	if coordinator.Err != nil {
 		return Group{}, coordinator.Err
 	}
-	req := kmsg.NewPtrStreamsGroupDescribeRequest()
-	req.Groups = []string{name}
+	req := &kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}
 	resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(coordinator.NodeID)))
 	if err != nil || len(resp.Groups) != 1 {
 		return Group{}, cmp.Or(err, errors.New("the coordinator did not describe the streams group"))

@@ -95,8 +95,7 @@ func (cl *Client) describeDirs(ctx context.Context, brokers []int32, scrub scrub
 	var asking sync.WaitGroup
 	for i, id := range brokers {
 		asking.Go(func() {
-			req := kmsg.NewPtrDescribeLogDirsRequest()
-			req.Topics = topics
+			req := &kmsg.DescribeLogDirsRequest{Topics: topics}
 			dirstate.Ask(req)
 			scrubstate.Ask(req, scrub)
 			quarantinestate.Ask.Put(&req.UnknownTags, quarantinestate.Request{})

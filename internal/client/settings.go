@@ -86,8 +86,7 @@ type SettingSource struct {
 
 // ReadSettingSources returns all layers of all settings of some resources, as one broker knows them.
 func (cl *Client) ReadSettingSources(ctx context.Context, broker int32, resources []Resource) (found []SettingSource, _ error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
+	req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true}
 	for _, r := range resources {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name})
 	}

@@ -73,8 +73,7 @@ const (
 
 // fetchOffsets returns the responses by group. If some are missing, err says why. If topics is nil, it asks for all topics.
 func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topics []kmsg.OffsetFetchRequestGroupTopic, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.RequireStable = kind == onlyStable
+	req := &kmsg.OffsetFetchRequest{RequireStable: kind == onlyStable}
 	for _, name := range groups {
 		g := kmsg.NewOffsetFetchRequestGroup()
 		if g.Group, g.Topics = name, slices.Clone(topics); kind == withOrigins {

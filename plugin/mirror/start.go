@@ -385,8 +385,7 @@ func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []str
 
 // unreadableTopics lists the topics that the login may not read at the source. It finds none before Kafka 2.3, which does not report that.
 func (c *command) unreadableTopics(ctx context.Context, topics []string) (denied []string) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations = true
+	req := &kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true}
 	resp, err := client.SendToBroker[*kmsg.MetadataResponse](ctx, c.source, client.AnyBroker, req)
 	if err != nil {
 		return nil

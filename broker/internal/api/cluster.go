@@ -103,8 +103,7 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 		if !ok || b.Fenced && !req.IncludeFencedBrokers {
 			continue
 		}
-		rb := kmsg.NewDescribeClusterResponseBroker()
-		rb.NodeID, rb.Host, rb.Port, rb.Rack, rb.IsFenced = b.ID, host, port, b.Rack, b.Fenced
+		rb := kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: host, Port: port, Rack: b.Rack, IsFenced: b.Fenced}
 		resp.Brokers = append(resp.Brokers, rb)
 	}
 	return resp, nil
@@ -126,8 +125,7 @@ func (e *HandlerEnv) describeControllers(ctx context.Context, call *rpc.Request,
 	for c := range e.Image().Controllers() {
 		for _, at := range c.Endpoints {
 			if at.Listener == call.Conn.Listener {
-				rb := kmsg.NewDescribeClusterResponseBroker()
-				rb.NodeID, rb.Host, rb.Port = c.ID, at.Host, int32(at.Port)
+				rb := kmsg.DescribeClusterResponseBroker{NodeID: c.ID, Host: at.Host, Port: int32(at.Port)}
 				resp.Brokers = append(resp.Brokers, rb)
 			}
 		}
@@ -308,8 +306,7 @@ func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *rpc.Request
 	if !isMetadataPartitionOnlyRequest(req) {
 		unknown := kerr.UnknownTopicOrPartition
 		for _, t := range req.Topics {
-			rt := kmsg.NewDescribeQuorumResponseTopic()
-			rt.Topic = t.Topic
+			rt := kmsg.DescribeQuorumResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
 				rp := kmsg.NewDescribeQuorumResponseTopicPartition()
 				rp.Partition, rp.ErrorCode, rp.ErrorMessage = p.Partition, unknown.Code, &unknown.Description
@@ -332,8 +329,7 @@ func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *rpc.Request
 	} else {
 		rp.ErrorCode, rp.ErrorMessage = kerr.NotLeaderForPartition.Code, &kerr.NotLeaderForPartition.Description
 	}
-	rt := kmsg.NewDescribeQuorumResponseTopic()
-	rt.Topic, rt.Partitions = metadataTopic, []kmsg.DescribeQuorumResponseTopicPartition{rp}
+	rt := kmsg.DescribeQuorumResponseTopic{Topic: metadataTopic, Partitions: []kmsg.DescribeQuorumResponseTopicPartition{rp}}
 	resp.Topics = []kmsg.DescribeQuorumResponseTopic{rt}
 	return resp, nil
 }
@@ -358,11 +354,9 @@ func toQuorumReplicaStates(replicas []QuorumReplica) []kmsg.DescribeQuorumRespon
 func toQuorumResponseNodes(voters []QuorumReplica) []kmsg.DescribeQuorumResponseNode {
 	var out []kmsg.DescribeQuorumResponseNode
 	for _, v := range voters {
-		node := kmsg.NewDescribeQuorumResponseNode()
-		node.NodeID = v.ID
+		node := kmsg.DescribeQuorumResponseNode{NodeID: v.ID}
 		for _, ep := range v.Endpoints {
-			l := kmsg.NewDescribeQuorumResponseNodeListener()
-			l.Name, l.Host, l.Port = ep.Name, ep.Host, ep.Port
+			l := kmsg.DescribeQuorumResponseNodeListener{Name: ep.Name, Host: ep.Host, Port: ep.Port}
 			node.Listeners = append(node.Listeners, l)
 		}
 		out = append(out, node)
@@ -396,8 +390,7 @@ func newElectLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	resp.ErrorCode = errorCode
 	for _, t := range req.Topics {
-		rt := kmsg.NewElectLeadersResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.ElectLeadersResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			rp := kmsg.NewElectLeadersResponseTopicPartition()
 			rp.Partition, rp.ErrorCode = p, errorCode
@@ -429,8 +422,7 @@ func newAlterReassignmentsErrorResponse(req *kmsg.AlterPartitionAssignmentsReque
 	message := kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
 	resp.ErrorCode, resp.ErrorMessage = errorCode, message
 	for _, t := range req.Topics {
-		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition, rp.ErrorCode, rp.ErrorMessage = p.Partition, errorCode, message
@@ -461,12 +453,9 @@ func newListReassignmentsErrorResponse(req *kmsg.ListPartitionReassignmentsReque
 	resp.ErrorCode = errorCode
 	resp.ErrorMessage = kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
 	for _, t := range req.Topics {
-		rt := kmsg.NewListPartitionReassignmentsResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic}
 		for _, n := range t.Partitions {
-			rp := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-			rp.Partition = n
-			rt.Partitions = append(rt.Partitions, rp)
+			rt.Partitions = append(rt.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{Partition: n})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}

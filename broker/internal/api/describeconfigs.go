@@ -304,8 +304,7 @@ func (d *configDescriber) describeConfigEntry(def *config.SettingDefinition, val
 	}
 	if d.req.IncludeSynonyms {
 		for _, syn := range synonyms {
-			s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-			s.Name, s.Source = syn.Name, kmsg.ConfigSource(syn.Source)
+			s := kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: syn.Name, Source: kmsg.ConfigSource(syn.Source)}
 			if !def.IsSensitive() {
 				s.Value = kmsg.StringPtr(normalizeConfigValue(def, syn.Value))
 			}
@@ -347,8 +346,7 @@ func serveListConfigResources(_ context.Context, env *HandlerEnv, call *rpc.Requ
 			continue
 		}
 		for _, name := range env.configResourceNames(call.Conn, im, kind) {
-			r := kmsg.NewListConfigResourcesResponseConfigResource()
-			r.Type, r.Name = int8(kind), name
+			r := kmsg.ListConfigResourcesResponseConfigResource{Type: int8(kind), Name: name}
 			if err := reserveResponseMemory(call, &r); err != nil {
 				return resp, err
 			}

@@ -65,8 +65,7 @@ func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request
 }
 
 func (e *HandlerEnv) describeGroup(ctx context.Context, call *rpc.Request, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
-	one := kmsg.NewPtrDescribeGroupsRequest()
-	one.Version, one.Groups = req.Version, []string{id}
+	one := &kmsg.DescribeGroupsRequest{Version: req.Version, Groups: []string{id}}
 	out, err := e.Groups.CallShard(ctx, id, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: one})
 	if ctx.Err() != nil {
 		return kmsg.DescribeGroupsResponseGroup{}, ctx.Err()
@@ -173,9 +172,7 @@ func topicsAssignedToMembers(g kmsg.ConsumerGroupDescribeResponseGroup) (topics 
 func serveDeleteGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	add := func(id string, errorCode int16) {
-		g := kmsg.NewDeleteGroupsResponseGroup()
-		g.Group, g.ErrorCode = id, errorCode
-		resp.Groups = append(resp.Groups, g)
+		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: errorCode})
 	}
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDelete, removeDuplicates(req.Groups))
 	for _, id := range may {
@@ -183,8 +180,7 @@ func serveDeleteGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 			add(id, code)
 			continue
 		}
-		one := kmsg.NewPtrDeleteGroupsRequest()
-		one.Version, one.Groups = req.Version, []string{id}
+		one := &kmsg.DeleteGroupsRequest{Version: req.Version, Groups: []string{id}}
 		out, err := env.Groups.CallShard(ctx, id, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: one})
 		if ctx.Err() != nil {
 			return resp, ctx.Err()

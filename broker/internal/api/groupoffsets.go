@@ -114,11 +114,9 @@ func mergeOffsetCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.
 }
 
 func newOffsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16) kmsg.OffsetCommitResponseTopic {
-	rt := kmsg.NewOffsetCommitResponseTopic()
-	rt.Topic, rt.TopicID = t.Topic, t.TopicID
+	rt := kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 	for _, p := range t.Partitions {
-		rp := kmsg.NewOffsetCommitResponseTopicPartition()
-		rp.Partition, rp.ErrorCode = p.Partition, errorCode
+		rp := kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: errorCode}
 		rt.Partitions = append(rt.Partitions, rp)
 	}
 	return rt
@@ -145,9 +143,7 @@ func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request, r
 	one := kmsg.NewOffsetFetchRequestGroup()
 	one.Group = req.Group
 	for _, t := range req.Topics {
-		gt := kmsg.NewOffsetFetchRequestGroupTopic()
-		gt.Topic, gt.Partitions = t.Topic, t.Partitions
-		one.Topics = append(one.Topics, gt)
+		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 	if req.Topics != nil && one.Topics == nil {
 		one.Topics = []kmsg.OffsetFetchRequestGroupTopic{} // An empty list means no topics, null would mean all.
@@ -167,8 +163,7 @@ func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetF
 	resp.ErrorCode = rg.ErrorCode
 	if rg.ErrorCode != 0 && req.Version < 2 {
 		for _, t := range req.Topics {
-			rt := kmsg.NewOffsetFetchResponseTopic()
-			rt.Topic = t.Topic
+			rt := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
 				rp := kmsg.NewOffsetFetchResponseTopicPartition()
 				rp.Partition, rp.Offset, rp.ErrorCode = p, -1, rg.ErrorCode
@@ -180,8 +175,7 @@ func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetF
 		return
 	}
 	for _, t := range rg.Topics {
-		rt := kmsg.NewOffsetFetchResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseTopicPartition()
 			rp.Partition, rp.Offset, rp.LeaderEpoch = p.Partition, p.Offset, p.LeaderEpoch
@@ -195,8 +189,7 @@ func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetF
 // fetchOffsets returns the committed offsets of one group, in the response format of version 8
 // and later.
 func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
-	rg := kmsg.NewOffsetFetchResponseGroup()
-	rg.Group = g.Group
+	rg := kmsg.OffsetFetchResponseGroup{Group: g.Group}
 	if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
 		rg.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		return rg, nil
@@ -240,10 +233,9 @@ func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *k
 // newSingleGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
 // coordinator shard. The request has version 8 or later.
 func newSingleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
-	body := kmsg.NewPtrOffsetFetchRequest()
-	body.Version, body.RequireStable = max(req.Version, 8), req.RequireStable
-	body.Groups = []kmsg.OffsetFetchRequestGroup{g}
-	return body
+	return &kmsg.OffsetFetchRequest{
+		Version: max(req.Version, 8), RequireStable: req.RequireStable, Groups: []kmsg.OffsetFetchRequestGroup{g},
+	}
 }
 
 // filterOffsetFetchTopics splits the requested topics into topics to send to the coordinator and topics
@@ -275,8 +267,7 @@ func (e *HandlerEnv) filterOffsetFetchTopics(call *rpc.Request, version int16, g
 			asked.Topics = append(asked.Topics, t)
 			continue
 		}
-		rt := kmsg.NewOffsetFetchResponseGroupTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		rt := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			rp.Partition, rp.Offset, rp.ErrorCode = p, -1, errorCode
@@ -317,8 +308,7 @@ func serveOffsetDelete(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 				there.Partitions = append(there.Partitions, p)
 				continue
 			}
-			rp := kmsg.NewOffsetDeleteResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, errorCode
+			rp := kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: errorCode}
 			if errorCode == 0 {
 				rp.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			}

@@ -98,8 +98,7 @@ func serveFindCoordinator(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 
 // findCoordinatorForKey returns the FindCoordinator result for one group id or transactional id.
 func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *rpc.Request, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
-	c := kmsg.NewFindCoordinatorResponseCoordinator()
-	c.Key, c.NodeID, c.Port = key, -1, -1
+	c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
 	refuse := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
 		c.ErrorCode, c.ErrorMessage = err.Code, kmsg.StringPtr(err.Description)
 		if (err == kerr.CoordinatorNotAvailable || kind == coordinatorOfShareStates) && call.Version >= 4 {

@@ -52,8 +52,7 @@ func (id ControllerIdentity) Serve(ctx context.Context, call *rpc.Request) (rpc.
 		resp.UnknownTags.Set(hasLogTag, []byte{1})
 	}
 	if id.ClusterID == "" {
-		self := kmsg.NewDescribeClusterResponseBroker()
-		self.NodeID, self.Host, self.Port = id.Node.ID, id.Node.Host, int32(id.Node.Port)
+		self := kmsg.DescribeClusterResponseBroker{NodeID: id.Node.ID, Host: id.Node.Host, Port: int32(id.Node.Port)}
 		self.UnknownTags.Set(directoryTag, id.Node.Directory[:])
 		resp.Brokers = append(resp.Brokers, self)
 	}

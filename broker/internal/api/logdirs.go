@@ -91,9 +91,7 @@ func describeLogDirTopics(dir *logdir.Dir, replicas []*replica.Partition, moves 
 			continue
 		}
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic() {
-			t := kmsg.NewDescribeLogDirsResponseDirTopic()
-			t.Topic = p.Topic()
-			topics = append(topics, t)
+			topics = append(topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: p.Topic()})
 		}
 		rp.Partition = p.Index()
 		t := &topics[len(topics)-1]

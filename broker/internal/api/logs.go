@@ -40,8 +40,7 @@ func serveListOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, r
 	var refused []kmsg.ListOffsetsResponseTopic
 	loading := map[topicPartition]kmsg.ListOffsetsRequestTopicPartition{}
 	for _, t := range req.Topics {
-		rt := kmsg.NewListOffsetsResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		if !measuresLag && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			for _, p := range t.Partitions {
 				rt.Partitions = append(rt.Partitions, newListOffsetsErrorResult(p.Partition, kerr.TopicAuthorizationFailed.Code))
@@ -196,12 +195,10 @@ func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *rpc.Req
 	all := env.hasClusterActionPermission(call.Conn)
 	var refused []kmsg.OffsetForLeaderEpochResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
-		rt := kmsg.NewOffsetForLeaderEpochResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.OffsetForLeaderEpochResponseTopic{Topic: t.Topic}
 		may := all || env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic)
 		for _, p := range t.Partitions {
-			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
-			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
+			rp := kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: p.Partition, LeaderEpoch: -1, EndOffset: -1}
 			if !may {
 				rp.ErrorCode = kerr.TopicAuthorizationFailed.Code
 			} else if r, err := view.localReplicaByTopicName(t.Topic, p.Partition); err != nil {
@@ -300,12 +297,10 @@ func serveDescribeProducers(_ context.Context, env *HandlerEnv, call *rpc.Reques
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	view := env.newPartitionLookup(call)
 	for _, t := range req.Topics {
-		rt := kmsg.NewDescribeProducersResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		refusal, message := view.authorizeDescribeProducers(t.Topic)
 		for _, n := range t.Partitions {
-			rp := kmsg.NewDescribeProducersResponseTopicPartition()
-			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, refusal, nilIfEmpty(message)
+			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: n, ErrorCode: refusal, ErrorMessage: nilIfEmpty(message)}
 			if refusal == 0 {
 				rp.ActiveProducers, rp.ErrorCode = view.activeProducers(t.Topic, n)
 			}

@@ -285,8 +285,7 @@ func (e *HandlerEnv) offlineReplicas(c *rpc.Conn, im *controller.Image, p *contr
 
 // newTopicErrorResult returns a topic entry with the given error code and no partitions.
 func (m *topicMetadataBuilder) newTopicErrorResult(name *string, id kafkaid.ID, errorCode int16) kmsg.MetadataResponseTopic {
-	rt := kmsg.NewMetadataResponseTopic()
-	rt.Topic, rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = name, id, errorCode, unasked
+	rt := kmsg.MetadataResponseTopic{Topic: name, TopicID: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
 	if name == nil && m.req.Version < 12 && errorCode == 0 {
 		panic(fmt.Sprintf("BUG: Metadata version %d has a topic without a name", m.req.Version))
 	}
@@ -315,8 +314,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *rpc.
 	left = max(min(left, req.ResponsePartitionLimit), 1)
 	for _, name := range names {
 		if left == 0 { // The next page begins with this topic, even if it does not exist.
-			cursor := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
-			cursor.Topic = name
+			cursor := kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}
 			resp.NextCursor = &cursor
 			break
 		}
@@ -348,8 +346,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *rpc.
 			resp.Topics = append(resp.Topics, rt)
 		}
 		if next < int32(len(t.Partitions)) {
-			cursor := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
-			cursor.Topic, cursor.Partition = name, next
+			cursor := kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: next}
 			resp.NextCursor = &cursor
 			break
 		}
@@ -400,10 +397,9 @@ func topicNamesStartingAtCursor(im *controller.Image, req *kmsg.DescribeTopicPar
 }
 
 func newDescribeTopicPartitionsResult(name string, errorCode int16) kmsg.DescribeTopicPartitionsResponseTopic {
-	rt := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	rt.Topic, rt.ErrorCode = kmsg.StringPtr(name), errorCode
-	rt.AuthorizedOperations = unasked
-	return rt
+	return kmsg.DescribeTopicPartitionsResponseTopic{
+		Topic: kmsg.StringPtr(name), ErrorCode: errorCode, AuthorizedOperations: unasked,
+	}
 }
 
 func (e *HandlerEnv) describePartition(c *rpc.Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {

@@ -244,9 +244,7 @@ func (e *HandlerEnv) routesForListener(c *rpc.Conn) map[int16]route {
 }
 
 func (r route) advertisedVersions(key int16) kmsg.ApiVersionsResponseApiKey {
-	k := kmsg.NewApiVersionsResponseApiKey()
-	k.ApiKey, k.MinVersion, k.MaxVersion = key, r.advertisedMin, r.max
-	return k
+	return kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: r.advertisedMin, MaxVersion: r.max}
 }
 
 // newRouteTable returns the routes indexed by the int16 API key that request headers use.

@@ -212,9 +212,7 @@ func newDetailedDeleteTopicError(name *string, id kafkaid.ID, err *kerr.Error) *
 }
 
 func newDeleteTopicErrorResult(name *string, id kafkaid.ID, errorCode int16) kmsg.DeleteTopicsResponseTopic {
-	rt := kmsg.NewDeleteTopicsResponseTopic()
-	rt.Topic, rt.TopicID, rt.ErrorCode = name, id, errorCode
-	return rt
+	return kmsg.DeleteTopicsResponseTopic{Topic: name, TopicID: id, ErrorCode: errorCode}
 }
 
 // serveCreatePartitions serves CreatePartitions (37), versions 0 to 3. The requested count is
@@ -234,8 +232,7 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 	body, protected := *req, env.protectedTopics(env.Image())
 	body.Topics = nil
 	for _, t := range req.Topics {
-		rt := kmsg.NewCreatePartitionsResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.CreatePartitionsResponseTopic{Topic: t.Topic}
 		// Duplicate topics need no authorization check, because the controller rejects them as long as it gets each entry.
 		switch once := times[t.Topic] == 1; {
 		case once && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic):

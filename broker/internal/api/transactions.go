@@ -134,8 +134,7 @@ func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Req
 		return resp, err
 	}
 	for _, t := range out.Topics {
-		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
 			rp.Partition, rp.ErrorCode = p.Partition, txn.FencedCodeForVersion(p.ErrorCode, req.Version, 2)
@@ -281,14 +280,12 @@ func serveDescribeTransactions(ctx context.Context, env *HandlerEnv, call *rpc.R
 }
 
 func (e *HandlerEnv) describeTransaction(ctx context.Context, call *rpc.Request, id string) (kmsg.DescribeTransactionsResponseTransactionState, error) {
-	st := kmsg.NewDescribeTransactionsResponseTransactionState()
-	st.TransactionalID = id
+	st := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, id) {
 		st.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return st, nil
 	}
-	one := kmsg.NewPtrDescribeTransactionsRequest()
-	one.TransactionalIDs = []string{id}
+	one := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	out, errorCode, err := callTxnCoordinator[*kmsg.DescribeTransactionsResponse](ctx, e, call, id, one)
 	if st.ErrorCode = errorCode; errorCode != 0 || err != nil {
 		return st, err

@@ -174,11 +174,9 @@ func toClientTxnOffsetCommitErrorCode(c, version int16) int16 {
 }
 
 func newTxnOffsetCommitErrorResult(t kmsg.TxnOffsetCommitRequestTopic, errorCode int16) kmsg.TxnOffsetCommitResponseTopic {
-	rt := kmsg.NewTxnOffsetCommitResponseTopic()
-	rt.Topic, rt.TopicID = t.Topic, t.TopicID
+	rt := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 	for _, p := range t.Partitions {
-		rp := kmsg.NewTxnOffsetCommitResponseTopicPartition()
-		rp.Partition, rp.ErrorCode = p.Partition, errorCode
+		rp := kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: errorCode}
 		rt.Partitions = append(rt.Partitions, rp)
 	}
 	return rt

@@ -160,14 +160,11 @@ func groupCoordinatorMarkerErrorCode(err error) int16 {
 // buildTxnMarkerResult builds the response entry for a marker. The callback provides the error code
 // of each partition.
 func buildTxnMarkerResult(m kmsg.WriteTxnMarkersRequestMarker, code func(topic string, n int32) int16) kmsg.WriteTxnMarkersResponseMarker {
-	rm := kmsg.NewWriteTxnMarkersResponseMarker()
-	rm.ProducerID = m.ProducerID
+	rm := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
 	for _, t := range m.Topics {
-		rt := kmsg.NewWriteTxnMarkersResponseMarkerTopic()
-		rt.Topic = t.Topic
+		rt := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
 		for _, n := range t.Partitions {
-			rp := kmsg.NewWriteTxnMarkersResponseMarkerTopicPartition()
-			rp.Partition, rp.ErrorCode = n, code(t.Topic, n)
+			rp := kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: n, ErrorCode: code(t.Topic, n)}
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		rm.Topics = append(rm.Topics, rt)

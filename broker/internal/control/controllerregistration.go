@@ -76,8 +76,7 @@ func (c *Controller) register(ctx context.Context, req *kmsg.ControllerRegistrat
 // controllerRegistrationRequest returns the request that registers this controller's endpoints and
 // supported features with the active controller.
 func (p *Plane) controllerRegistrationRequest() *kmsg.ControllerRegistrationRequest {
-	req := kmsg.NewPtrControllerRegistrationRequest()
-	req.ControllerID, req.IncarnationID = p.dir.Meta.NodeID, datadir.NewID()
+	req := &kmsg.ControllerRegistrationRequest{ControllerID: p.dir.Meta.NodeID, IncarnationID: datadir.NewID()}
 	for _, ep := range p.settings.KRaft(p.dir.Meta.DirectoryID).Endpoints {
 		l := kmsg.NewControllerRegistrationRequestListener()
 		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.Host, ep.Port, p.settings.ControllerProtocol(ep.Name).ID()

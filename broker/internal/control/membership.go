@@ -92,8 +92,7 @@ func brokerRegistrationRequest(
 	}
 	req.Listeners = registrationListeners(listeners)
 	for name, levels := range controller.SupportedFeatures() {
-		f := kmsg.NewBrokerRegistrationRequestFeature()
-		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
+		f := kmsg.BrokerRegistrationRequestFeature{Name: name, MinSupportedVersion: levels.Min, MaxSupportedVersion: levels.Max}
 		req.Features = append(req.Features, f)
 	}
 	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})

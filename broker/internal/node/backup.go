@@ -115,8 +115,7 @@ func (r *backupRole) Call(ctx context.Context, node int32, request []byte) ([]by
 	if node == r.node.Settings.NodeID {
 		return r.ServeStep(ctx, request), nil
 	}
-	req := kmsg.NewPtrWriteTxnMarkersRequest()
-	req.Version = 1
+	req := &kmsg.WriteTxnMarkersRequest{Version: 1}
 	backupstate.SetStep(&req.UnknownTags, request)
 	resp, err := r.peers.Do(ctx, node, req)
 	if err != nil {

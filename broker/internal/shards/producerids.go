@@ -82,8 +82,7 @@ func (o Options) allocateProducerIDs(ctx context.Context) (first int64, count in
 	case <-ctx.Done():
 		return 0, 0, ctx.Err()
 	}
-	req := kmsg.NewPtrAllocateProducerIDsRequest()
-	req.BrokerID, req.BrokerEpoch = o.Settings.NodeID, o.BrokerEpoch()
+	req := &kmsg.AllocateProducerIDsRequest{BrokerID: o.Settings.NodeID, BrokerEpoch: o.BrokerEpoch()}
 	resp, err := o.Controller.Send(ctx, req)
 	if err != nil {
 		return 0, 0, err

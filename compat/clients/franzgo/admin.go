@@ -28,8 +28,7 @@ func (p *producer) addOffsetToTransaction(ctx context.Context, group, member str
 		return err
 	}
 	txn, _ := p.cl.OptValue(kgo.TransactionalID).(string)
-	add := kmsg.NewPtrAddOffsetsToTxnRequest()
-	add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.Group = txn, id, epoch, group
+	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: txn, ProducerID: id, ProducerEpoch: epoch, Group: group}
 	added, err := add.RequestWith(ctx, p.cl)
 	if err != nil {
 		return err
@@ -40,12 +39,9 @@ func (p *producer) addOffsetToTransaction(ctx context.Context, group, member str
 	commit := kmsg.NewPtrTxnOffsetCommitRequest()
 	commit.TransactionalID, commit.ProducerID, commit.ProducerEpoch, commit.Group = txn, id, epoch, group
 	commit.MemberID, commit.Generation = member, generation
-	t := kmsg.NewTxnOffsetCommitRequestTopic()
-	t.Topic = topic
 	at := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 	at.Partition, at.Offset = int32(partition), offset
-	t.Partitions = append(t.Partitions, at)
-	commit.Topics = append(commit.Topics, t)
+	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{at}}}
 	answer, err := commit.RequestWith(ctx, p.cl)
 	if err != nil {
 		return err

@@ -23,9 +23,7 @@ func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]i
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = kind
 	for name, partitions := range scenario.InOrder(topics) {
-		rt := kmsg.NewElectLeadersRequestTopic()
-		rt.Topic, rt.Partitions = name, partitions
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: name, Partitions: partitions})
 	}
 	return scenario.RoundTrip[*kmsg.ElectLeadersResponse](t, version, req)
 }

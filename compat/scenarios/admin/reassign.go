@@ -21,12 +21,10 @@ var reassignScenarios = []scenario.Scenario{
 
 func reassignPartition(t *scenario.T, version int16, topic string, partition int32, replicas []int32) int16 {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-	rp.Partition, rp.Replicas = partition, replicas
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{
+		Topic:      topic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}},
+	})
 	resp := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, version, req)
 	t.RequireNoErrorCode("reassign", resp.ErrorCode)
 	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
@@ -39,8 +37,7 @@ func testNoReassignmentInProgress(t *scenario.T) {
 	})
 	t.ForEachAPIVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
-		rt := kmsg.NewListPartitionReassignmentsRequestTopic()
-		rt.Topic, rt.Partitions = topic, []int32{0}
+		rt := kmsg.ListPartitionReassignmentsRequestTopic{Topic: topic, Partitions: []int32{0}}
 		req.Topics = append(req.Topics, rt)
 		resp := scenario.RoundTrip[*kmsg.ListPartitionReassignmentsResponse](t, v, req)
 		t.RequireNoErrorCode("list", resp.ErrorCode)
@@ -80,12 +77,9 @@ func testAllowReplicationFactorChange(t *scenario.T) {
 		for _, may := range []bool{true, false} {
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			req.AllowReplicationFactorChange = may
-			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
-			rt.Topic = topic
+			rt := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 			for _, replicas := range [][]int32{t.DefaultReplicaIDs(), {}} {
-				rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-				rp.Replicas = replicas
-				rt.Partitions = append(rt.Partitions, rp)
+				rt.Partitions = append(rt.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Replicas: replicas})
 			}
 			req.Topics = append(req.Topics, rt)
 			resp := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
@@ -105,8 +99,7 @@ func testReassignResponses(t *scenario.T) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 5000
 		add := func(name string, replicas map[int32][]int32) {
-			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
-			rt.Topic = name
+			rt := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: name}
 			for n, r := range scenario.InOrder(replicas) {
 				rt.Partitions = append(rt.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: n, Replicas: r})
 			}

@@ -17,8 +17,7 @@ var refusedScenarios = []scenario.Scenario{
 
 func testUnregisterUnknownBroker(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.UnregisterBroker, 0, 0, func(v int16) {
-		req := kmsg.NewPtrUnregisterBrokerRequest()
-		req.BrokerID = 4711
+		req := &kmsg.UnregisterBrokerRequest{BrokerID: 4711}
 		t.RequireErrorCode("unregister", scenario.RoundTrip[*kmsg.UnregisterBrokerResponse](t, v, req).ErrorCode, kerr.BrokerIDNotRegistered)
 	})
 }
@@ -27,13 +26,9 @@ func testMoveReplicaToUnknownLogDir(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.AlterReplicaLogDirs, 0, 2, func(v int16) {
 		move := func(dir, topic string, partition int32) int16 {
-			req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-			rd := kmsg.NewAlterReplicaLogDirsRequestDir()
-			rd.Dir = dir
-			rt := kmsg.NewAlterReplicaLogDirsRequestDirTopic()
-			rt.Topic, rt.Partitions = topic, []int32{partition}
-			rd.Topics = append(rd.Topics, rt)
-			req.Dirs = append(req.Dirs, rd)
+			req := &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{
+				Dir: dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: []int32{partition}}},
+			}}}
 			resp := scenario.RoundTrip[*kmsg.AlterReplicaLogDirsResponse](t, v, req)
 			return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 		}

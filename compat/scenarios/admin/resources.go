@@ -140,8 +140,7 @@ func testListConfigResourcesResponse(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		list := func(kinds ...int8) *kmsg.ListConfigResourcesResponse {
-			req := kmsg.NewPtrListConfigResourcesRequest()
-			req.ResourceTypes = kinds
+			req := &kmsg.ListConfigResourcesRequest{ResourceTypes: kinds}
 			got := scenario.RoundTrip[*kmsg.ListConfigResourcesResponse](t, v, req)
 			got.ConfigResources = slices.DeleteFunc(got.ConfigResources, func(r kmsg.ListConfigResourcesResponseConfigResource) bool {
 				return r.Type == int8(kmsg.ConfigResourceTypeTopic) && r.Name != topic

@@ -119,12 +119,9 @@ func testFranzStaticMembership(t *scenario.T) {
 	for _, cl := range []*kgo.Client{a, b} { // A group can be deleted only when it is empty.
 		cl.Close()
 	}
-	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Group = group
+	req := &kmsg.LeaveGroupRequest{Group: group}
 	for _, instance := range []string{"a", "b"} {
-		m := kmsg.NewLeaveGroupRequestMember()
-		m.InstanceID = &instance
-		req.Members = append(req.Members, m)
+		req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{InstanceID: &instance})
 	}
 	t.RequireNoErrorCode("the members leave", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, t.NewestAPIVersion(kmsg.LeaveGroup, 4), req).ErrorCode)
 }

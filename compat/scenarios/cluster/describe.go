@@ -25,8 +25,7 @@ var describeScenarios = []scenario.Scenario{
 
 func testDescribeCluster(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		req.EndpointType = 1
+		req := &kmsg.DescribeClusterRequest{EndpointType: 1}
 		resp := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
 		t.RequireNoErrorCode("describe", resp.ErrorCode)
 		if resp.ClusterID == "" {
@@ -51,8 +50,7 @@ func testDescribeCluster(t *scenario.T) {
 
 func testClusterAuthorizedOperations(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		req.EndpointType, req.IncludeClusterAuthorizedOperations = 1, true
+		req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
 		got := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req).ClusterAuthorizedOperations
 		if got&^(1<<13|1<<14) != scenario.ClusterOperations {
 			t.Fatalf("operations: got %b, want %b", got, scenario.ClusterOperations)
@@ -63,8 +61,7 @@ func testClusterAuthorizedOperations(t *scenario.T) {
 func testDescribeClusterEndpointType(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 1, 2, func(v int16) {
 		for endpoint, want := range scenario.InOrder(map[int8]*kerr.Error{2: kerr.MismatchedEndpointType, 3: kerr.UnsupportedEndpointType, 0: kerr.UnsupportedEndpointType}) {
-			req := kmsg.NewPtrDescribeClusterRequest()
-			req.EndpointType = endpoint
+			req := &kmsg.DescribeClusterRequest{EndpointType: endpoint}
 			resp := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
 			t.RequireErrorCode(fmt.Sprint("endpoint type ", endpoint), resp.ErrorCode, want)
 			t.CheckErrorMessage(resp.ErrorMessage, "")
@@ -92,8 +89,7 @@ func testUpdateFeaturesErrors(t *scenario.T) {
 			level int16
 		}{{"no.such.feature", 1}, {"metadata.version", 30000}, {"metadata.version", -1}} {
 			req := kmsg.NewPtrUpdateFeaturesRequest()
-			u := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-			u.Feature, u.MaxVersionLevel, u.UpgradeType = f.name, f.level, 1
+			u := kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: f.name, MaxVersionLevel: f.level, UpgradeType: 1}
 			req.FeatureUpdates = append(req.FeatureUpdates, u)
 			req.ValidateOnly = v >= 1
 			resp := scenario.RoundTrip[*kmsg.UpdateFeaturesResponse](t, v, req)
@@ -109,8 +105,7 @@ func testUpdateFeaturesErrors(t *scenario.T) {
 func testDescribeClusterResponse(t *scenario.T) {
 	id := scenario.RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), scenario.NewMetadataRequest()).ClusterID
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		req.EndpointType = 1
+		req := &kmsg.DescribeClusterRequest{EndpointType: 1}
 		want := scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeClusterResponse) {
 			r.EndpointType, r.ClusterID, r.ClusterAuthorizedOperations = 1, *id, scenario.NotAsked
 			for _, b := range t.Brokers() {

@@ -56,9 +56,7 @@ func testDescribeLogDirsOfNamedPartitions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for name, partitions := range scenario.InOrder(map[string][]int32{topic: {1, 7}, t.UniqueName("missing"): {0}}) {
-			rt := kmsg.NewDescribeLogDirsRequestTopic()
-			rt.Topic, rt.Partitions = name, partitions
-			req.Topics = append(req.Topics, rt)
+			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: name, Partitions: partitions})
 		}
 		var got []int32
 		for _, dir := range scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, v, req).Dirs {

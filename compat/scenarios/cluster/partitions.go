@@ -21,12 +21,9 @@ var partitionsScenarios = []scenario.Scenario{
 }
 
 func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) *kmsg.DescribeTopicPartitionsResponse {
-	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-	req.ResponsePartitionLimit, req.Cursor = limit, cursor
+	req := &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: limit, Cursor: cursor}
 	for _, name := range topics {
-		rt := kmsg.NewDescribeTopicPartitionsRequestTopic()
-		rt.Topic = name
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
 	return scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
 }
@@ -52,8 +49,7 @@ func testDescribePartitionsPaging(t *scenario.T) {
 		}
 		scenario.RequireEqual(t, "next topic", resp.NextCursor.Topic, topic)
 		scenario.RequireEqual(t, "next partition", resp.NextCursor.Partition, int32(len(seen)))
-		c := kmsg.NewDescribeTopicPartitionsRequestCursor()
-		c.Topic, c.Partition = resp.NextCursor.Topic, resp.NextCursor.Partition
+		c := kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic, Partition: resp.NextCursor.Partition}
 		cursor = &c
 	}
 	scenario.RequireEqualLists(t, "partitions", seen, []int32{0, 1, 2, 3, 4})
@@ -90,8 +86,7 @@ func testDescribePartitionsSortOrder(t *scenario.T) {
 
 func testRejectsNegativeCursorPartition(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	c := kmsg.NewDescribeTopicPartitionsRequestCursor()
-	c.Topic, c.Partition = topic, -1
+	c := kmsg.DescribeTopicPartitionsRequestCursor{Topic: topic, Partition: -1}
 	rt := scenario.RequireOneElement(t, "topics", describeTopicPartitions(t, 10, &c, topic).Topics)
 	t.RequireStringEqual("topic", rt.Topic, topic)
 	t.RequireErrorCode("negative partition", rt.ErrorCode, kerr.InvalidRequest)

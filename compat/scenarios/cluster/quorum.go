@@ -18,13 +18,9 @@ var quorumScenarios = []scenario.Scenario{
 }
 
 func newDescribeQuorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	rt := kmsg.NewDescribeQuorumRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewDescribeQuorumRequestTopicPartition()
-	rp.Partition = partition
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{
+		Topic: topic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}},
+	}}}
 	return req
 }
 
@@ -122,8 +118,7 @@ func testDescribeQuorumErrorResponses(t *scenario.T) {
 		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest("__cluster_metadata", 1), newDescribeQuorumRequest("other", 0), two, also} {
 			want := scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
 			for _, topic := range req.Topics {
-				rt := kmsg.NewDescribeQuorumResponseTopic()
-				rt.Topic = topic.Topic
+				rt := kmsg.DescribeQuorumResponseTopic{Topic: topic.Topic}
 				for _, n := range topic.Partitions {
 					rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 						rp.Partition, rp.ErrorCode, rp.ErrorMessage = n.Partition, kerr.UnknownTopicOrPartition.Code, &kerr.UnknownTopicOrPartition.Description

@@ -21,8 +21,7 @@ var alterScenarios = []scenario.Scenario{
 }
 
 func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
-	rr := kmsg.NewAlterConfigsRequestResource()
-	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, topic
+	rr := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
 	for _, s := range settings {
 		rc := kmsg.NewAlterConfigsRequestResourceConfig()
 		name, value, given := strings.Cut(s, "=")
@@ -32,9 +31,7 @@ func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigs
 		}
 		rr.Configs = append(rr.Configs, rc)
 	}
-	req := kmsg.NewPtrAlterConfigsRequest()
-	req.Resources = append(req.Resources, rr)
-	return req
+	return &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{rr}}
 }
 
 func testAlterReplacesAllConfigs(t *scenario.T) {

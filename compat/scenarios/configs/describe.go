@@ -197,10 +197,9 @@ func testDescribeRejectsOtherBrokerID(t *scenario.T) {
 func testDescribeInvalidResourceType(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, kind := range []kmsg.ConfigResourceType{0, 1, 3, 99} {
-			req := kmsg.NewPtrDescribeConfigsRequest()
-			rr := kmsg.NewDescribeConfigsRequestResource()
-			rr.ResourceType, rr.ResourceName = kind, "x"
-			req.Resources = append(req.Resources, rr)
+			req := &kmsg.DescribeConfigsRequest{
+				Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: "x"}},
+			}
 			got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req).Resources)
 			t.RequireErrorCode(fmt.Sprint("type ", kind), got.ErrorCode, kerr.InvalidRequest)
 		}
@@ -265,8 +264,7 @@ func testDescribeConfigsErrorResponses(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		describe := func(what string, want map[string]kmsg.DescribeConfigsResponseResource, asked ...kmsg.DescribeConfigsRequestResource) {
-			req := kmsg.NewPtrDescribeConfigsRequest()
-			req.Resources = asked
+			req := &kmsg.DescribeConfigsRequest{Resources: asked}
 			got := scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req)
 			resp := kmsg.NewPtrDescribeConfigsResponse()
 			for _, a := range asked {
@@ -302,8 +300,7 @@ func testDescribeConfigsErrorResponses(t *scenario.T) {
 		for _, kind := range []int8{0, 3, 64, math.MaxInt8} {
 			asked := of(kmsg.ConfigResourceType(kind), "odd")
 			for _, all := range [][]kmsg.DescribeConfigsRequestResource{{asked}, {asked, of(kmsg.ConfigResourceTypeTopic, topic)}, {of(kmsg.ConfigResourceTypeTopic, topic), asked}} {
-				req := kmsg.NewPtrDescribeConfigsRequest()
-				req.Resources = all
+				req := &kmsg.DescribeConfigsRequest{Resources: all}
 				for _, r := range scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req).Resources {
 					t.RequireErrorCode("an unknown resource type, and the other resources of the request", r.ErrorCode, kerr.InvalidRequest)
 				}
@@ -404,9 +401,7 @@ func testUnknownResourceTypeFailsRequest(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, 3} {
-			rr := kmsg.NewDescribeConfigsRequestResource()
-			rr.ResourceType, rr.ResourceName = kind, topic
-			req.Resources = append(req.Resources, rr)
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: topic})
 		}
 		resp := scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req)
 		scenario.RequireEqual(t, "resources", len(resp.Resources), 2)

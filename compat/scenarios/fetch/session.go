@@ -98,8 +98,7 @@ func testSessionForgetsPartitions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: t.EndOffset(topic)}, scenario.PartitionToFetch{Partition: 1})
 		s.SendNextFetch(func(r *kmsg.FetchRequest) {
-			f := kmsg.NewFetchRequestForgottenTopic()
-			f.Topic, f.Partitions = topic, []int32{0}
+			f := kmsg.FetchRequestForgottenTopic{Topic: topic, Partitions: []int32{0}}
 			if v >= 13 {
 				f.TopicID = t.TopicID(topic)
 			}

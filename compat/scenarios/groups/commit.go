@@ -198,8 +198,7 @@ func testOffsetCommitResponse(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
 		req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2}, scenario.OffsetToCommit{Partition: 2}, scenario.OffsetToCommit{Partition: -1})
-		gone := kmsg.NewOffsetCommitRequestTopic()
-		gone.Topic, gone.TopicID, gone.Partitions = missing, [16]byte{7, 7}, req.Topics[0].Partitions[:1]
+		gone := kmsg.OffsetCommitRequestTopic{Topic: missing, TopicID: [16]byte{7, 7}, Partitions: req.Topics[0].Partitions[:1]}
 		req.Topics = append(req.Topics, gone)
 		got := scenario.RoundTrip[*kmsg.OffsetCommitResponse](t, v, req)
 		unknown, missed := kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Code
@@ -207,8 +206,7 @@ func testOffsetCommitResponse(t *scenario.T) {
 			missed = kerr.UnknownTopicID.Code
 		}
 		answered := func(topic string, id [16]byte, codes map[int32]int16) kmsg.OffsetCommitResponseTopic {
-			rt := kmsg.NewOffsetCommitResponseTopic()
-			rt.Topic, rt.TopicID = topic, id
+			rt := kmsg.OffsetCommitResponseTopic{Topic: topic, TopicID: id}
 			for _, n := range slices.Sorted(maps.Keys(codes)) {
 				rt.Partitions = append(rt.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: n, ErrorCode: codes[n]})
 			}

@@ -507,8 +507,7 @@ func testConsumerGroupResponses(t *scenario.T) {
 // checkConsumerGroupDescription checks the ConsumerGroupDescribe response for a group with one member.
 func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.ConsumerGroupHeartbeatRequest, epoch int32) {
 	topic, missing := joined.SubscribedTopicNames[0], t.UniqueName("missing")
-	req := kmsg.NewPtrConsumerGroupDescribeRequest()
-	req.Groups, req.IncludeAuthorizedOperations = []string{joined.Group, missing}, true
+	req := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{joined.Group, missing}, IncludeAuthorizedOperations: true}
 	got := scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, version, req)
 	slices.SortFunc(got.Groups, func(a, b kmsg.ConsumerGroupDescribeResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	scenario.RequireEqual(t, "groups", len(got.Groups), 2)
@@ -535,8 +534,7 @@ func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.Co
 
 func testDescribeRejectsEmptyGroupID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(v int16) {
-		req := kmsg.NewPtrConsumerGroupDescribeRequest()
-		req.Groups = []string{""}
+		req := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{""}}
 		g := scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, v, req).Groups)
 		t.RequireErrorCode("describe", g.ErrorCode, kerr.InvalidGroupID)
 	})

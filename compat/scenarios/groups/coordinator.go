@@ -19,8 +19,7 @@ var coordinatorScenarios = []scenario.Scenario{
 func testFindCoordinator(t *scenario.T) {
 	group := t.NewGroupID()
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys = group, []string{group, "another"}
+		req := &kmsg.FindCoordinatorRequest{CoordinatorKey: group, CoordinatorKeys: []string{group, "another"}}
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		if v < 4 {
 			t.RequireNoErrorCode("find", resp.ErrorCode)
@@ -44,8 +43,7 @@ func testFindCoordinator(t *scenario.T) {
 
 func testFindCoordinatorUnknownKeyType(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "k", []string{"k"}, 3
+		req := &kmsg.FindCoordinatorRequest{CoordinatorKey: "k", CoordinatorKeys: []string{"k"}, CoordinatorType: 3}
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		if v < 4 {
 			t.RequireErrorCode("find", resp.ErrorCode, kerr.InvalidRequest)
@@ -61,8 +59,7 @@ func testFindCoordinatorUnknownKeyType(t *scenario.T) {
 
 func testRejectsInvalidShareGroupKey(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "nonsense", []string{"nonsense"}, 2
+		req := &kmsg.FindCoordinatorRequest{CoordinatorKey: "nonsense", CoordinatorKeys: []string{"nonsense"}, CoordinatorType: 2}
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		code := resp.ErrorCode
 		if v >= 4 {
@@ -79,8 +76,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 	id := t.UniqueName("x")
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		find := func(key string) (code int16, node int32) {
-			req := kmsg.NewPtrFindCoordinatorRequest()
-			req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = key, []string{key}, 1
+			req := &kmsg.FindCoordinatorRequest{CoordinatorKey: key, CoordinatorKeys: []string{key}, CoordinatorType: 1}
 			resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 			if v < 4 {
 				return resp.ErrorCode, resp.NodeID
@@ -103,8 +99,7 @@ func testFindCoordinatorResponse(t *scenario.T) {
 			}
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.CoordinatorType, req.CoordinatorKey, req.CoordinatorKeys = int8(kind), key, []string{key, key + ".2"}
-			want := kmsg.NewPtrFindCoordinatorResponse()
-			want.ErrorMessage, want.NodeID, want.Host, want.Port = new("NONE"), b.NodeID, b.Host, b.Port
+			want := &kmsg.FindCoordinatorResponse{ErrorMessage: new("NONE"), NodeID: b.NodeID, Host: b.Host, Port: b.Port}
 			for _, k := range req.CoordinatorKeys {
 				want.Coordinators = append(want.Coordinators, scenario.BuildWithDefaults(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 					c.Key, c.NodeID, c.Host, c.Port, c.ErrorMessage = k, b.NodeID, b.Host, b.Port, new("")

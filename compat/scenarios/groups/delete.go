@@ -19,8 +19,7 @@ var deleteScenarios = []scenario.Scenario{
 }
 
 func deleteGroup(t *scenario.T, version int16, group string) int16 {
-	req := kmsg.NewPtrDeleteGroupsRequest()
-	req.Groups = []string{group}
+	req := &kmsg.DeleteGroupsRequest{Groups: []string{group}}
 	g := scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, version, req).Groups)
 	scenario.RequireEqual(t, "group", g.Group, group)
 	return g.ErrorCode
@@ -57,8 +56,7 @@ func testDeleteGroupsResponse(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 3, func(v int16) {
 		empty := t.NewGroupID()
 		t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
-		req := kmsg.NewPtrDeleteGroupsRequest()
-		req.Groups = []string{m.Group, missing, empty, empty, missing}
+		req := &kmsg.DeleteGroupsRequest{Groups: []string{m.Group, missing, empty, empty, missing}}
 		want := kmsg.NewPtrDeleteGroupsResponse()
 		for group, code := range scenario.InOrder(map[string]int16{m.Group: kerr.NonEmptyGroup.Code, missing: kerr.GroupIDNotFound.Code, empty: 0}) {
 			want.Groups = append(want.Groups, kmsg.DeleteGroupsResponseGroup{Group: group, ErrorCode: code})

@@ -80,8 +80,7 @@ func testDescribeRebalancingGroup(t *scenario.T) {
 func testDescribeAuthorizedOperations(t *scenario.T) {
 	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.DescribeGroups, 3, 6, func(v int16) {
-		req := kmsg.NewPtrDescribeGroupsRequest()
-		req.Groups = []string{m.Group}
+		req := &kmsg.DescribeGroupsRequest{Groups: []string{m.Group}}
 		g := scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
 		scenario.RequireEqual(t, "not asked for", g.AuthorizedOperations, math.MinInt32)
 		req.IncludeAuthorizedOperations = true
@@ -94,8 +93,7 @@ func testDescribeAuthorizedOperations(t *scenario.T) {
 
 // findListedGroup returns a group from ListGroups, or nil if it is not in the response.
 func findListedGroup(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
-	req := kmsg.NewPtrListGroupsRequest()
-	req.StatesFilter, req.TypesFilter = states, types
+	req := &kmsg.ListGroupsRequest{StatesFilter: states, TypesFilter: types}
 	resp := scenario.RoundTrip[*kmsg.ListGroupsResponse](t, version, req)
 	t.RequireNoErrorCode("ListGroups", resp.ErrorCode)
 	for _, g := range resp.Groups {
@@ -139,8 +137,7 @@ func testListGroupsStateFilter(t *scenario.T) {
 		}
 		scenario.RequireEqual(t, "listed as Empty or Stable", findListedGroup(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
 		scenario.RequireEqual(t, "the empty group listed as Empty", findListedGroup(t, v, empty, []string{"Empty"}, nil) != nil, true)
-		req := kmsg.NewPtrListGroupsRequest()
-		req.StatesFilter = []string{"Empty"}
+		req := &kmsg.ListGroupsRequest{StatesFilter: []string{"Empty"}}
 		for _, g := range scenario.RoundTrip[*kmsg.ListGroupsResponse](t, v, req).Groups {
 			scenario.RequireEqual(t, "state of "+g.Group+", listed as Empty", g.GroupState, "Empty")
 		}
@@ -166,8 +163,7 @@ func testDescribeGroupsResponse(t *scenario.T) {
 	m.JoinAndSync()
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
-		req := kmsg.NewPtrDescribeGroupsRequest()
-		req.Groups = []string{m.Group, missing}
+		req := &kmsg.DescribeGroupsRequest{Groups: []string{m.Group, missing}}
 		describe := func() *kmsg.DescribeGroupsResponse {
 			got := scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req)
 			slices.SortFunc(got.Groups, func(a, b kmsg.DescribeGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
@@ -213,8 +209,7 @@ func testListGroupsResponse(t *scenario.T) {
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		list := func(what string, states, types []string, want ...kmsg.ListGroupsResponseGroup) {
-			req := kmsg.NewPtrListGroupsRequest()
-			req.StatesFilter, req.TypesFilter = states, types
+			req := &kmsg.ListGroupsRequest{StatesFilter: states, TypesFilter: types}
 			got := scenario.RoundTrip[*kmsg.ListGroupsResponse](t, v, req)
 			got.Groups = slices.DeleteFunc(got.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group != m.Group && g.Group != empty })
 			resp := &kmsg.ListGroupsResponse{Groups: want}
@@ -226,9 +221,7 @@ func testListGroupsResponse(t *scenario.T) {
 			}
 			scenario.RequireEqualFields(t, what, got, resp)
 		}
-		stable := scenario.BuildWithDefaults(func(g *kmsg.ListGroupsResponseGroup) {
-			g.Group, g.ProtocolType, g.GroupState, g.GroupType = m.Group, m.Kind, "Stable", "classic"
-		})
+		stable := kmsg.ListGroupsResponseGroup{Group: m.Group, ProtocolType: m.Kind, GroupState: "Stable", GroupType: "classic"}
 		simple := scenario.BuildWithDefaults(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
 		list("all", nil, nil, stable, simple)
 		if v >= 4 {

@@ -55,8 +55,7 @@ func testLeaveGroupInAllAPIVersions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 0, 2, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Join()
-		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group, req.MemberID = m.Group, m.ID
+		req := &kmsg.LeaveGroupRequest{Group: m.Group, MemberID: m.ID}
 		t.RequireNoErrorCode("leave", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode)
 		t.RequireErrorCode("leave again", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode, kerr.UnknownMemberID)
 		req.Group = ""
@@ -67,12 +66,9 @@ func testLeaveGroupInAllAPIVersions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Join()
-		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = m.Group
+		req := &kmsg.LeaveGroupRequest{Group: m.Group}
 		for _, id := range []string{"nobody", m.ID} {
-			lm := kmsg.NewLeaveGroupRequestMember()
-			lm.MemberID, lm.Reason = id, new("tired")
-			req.Members = append(req.Members, lm)
+			req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{MemberID: id, Reason: new("tired")})
 		}
 		resp := scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req)
 		t.RequireNoErrorCode("leave", resp.ErrorCode)
@@ -90,15 +86,11 @@ func testLeaveByInstanceID(t *scenario.T) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Instance = new("instance-f")
 		m.Join()
-		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = m.Group
+		req := &kmsg.LeaveGroupRequest{Group: m.Group}
 		for _, instance := range []string{"no-such-instance", "instance-f"} {
-			lm := kmsg.NewLeaveGroupRequestMember()
-			lm.InstanceID = &instance
-			req.Members = append(req.Members, lm)
+			req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{InstanceID: &instance})
 		}
-		fenced := kmsg.NewLeaveGroupRequestMember()
-		fenced.MemberID, fenced.InstanceID = "nobody", m.Instance
+		fenced := kmsg.LeaveGroupRequestMember{MemberID: "nobody", InstanceID: m.Instance}
 		req.Members = append([]kmsg.LeaveGroupRequestMember{fenced}, req.Members...)
 		resp := scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req)
 		t.RequireNoErrorCode("leave", resp.ErrorCode)
@@ -134,8 +126,7 @@ func testHeartbeatResponse(t *scenario.T) {
 			{"the previous generation", m.ID, m.Generation - 1, kerr.IllegalGeneration},
 			{"a future generation", m.ID, m.Generation + 1, kerr.IllegalGeneration},
 		} {
-			req := kmsg.NewPtrHeartbeatRequest()
-			req.Group, req.Generation, req.MemberID = m.Group, c.generation, c.id
+			req := &kmsg.HeartbeatRequest{Group: m.Group, Generation: c.generation, MemberID: c.id}
 			want := kmsg.NewPtrHeartbeatResponse()
 			if c.want != nil {
 				want.ErrorCode = c.want.Code
@@ -149,11 +140,9 @@ func testLeaveGroupResponse(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 0, 5, func(v int16) {
 		m := t.JoinSingleMemberGroup(t.NewGroupID())
 		leave := func(what string, want *kmsg.LeaveGroupResponse, ids ...string) {
-			req := kmsg.NewPtrLeaveGroupRequest()
-			req.Group, req.MemberID = m.Group, ids[0]
+			req := &kmsg.LeaveGroupRequest{Group: m.Group, MemberID: ids[0]}
 			for _, id := range ids {
-				lm := kmsg.NewLeaveGroupRequestMember()
-				lm.MemberID = id
+				lm := kmsg.LeaveGroupRequestMember{MemberID: id}
 				if v >= 5 {
 					lm.Reason = new("enough")
 				}

@@ -70,8 +70,7 @@ func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 5, Metadata: nil}, scenario.OffsetToCommit{Partition: 1, Offset: 6, Metadata: nil})
 	asking := func(group string, topics ...string) *kmsg.OffsetDeleteRequest {
-		req := kmsg.NewPtrOffsetDeleteRequest()
-		req.Group = group
+		req := &kmsg.OffsetDeleteRequest{Group: group}
 		for _, name := range topics {
 			req.Topics = append(req.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name})
 		}
@@ -131,11 +130,7 @@ func testOffsetFetchAllTopics(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(2)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 2, 10, func(v int16) {
-		req := kmsg.NewPtrOffsetFetchRequest()
-		req.Group = group
-		rg := kmsg.NewOffsetFetchRequestGroup()
-		rg.Group, rg.MemberEpoch = group, -1
-		req.Groups = append(req.Groups, rg)
+		req := &kmsg.OffsetFetchRequest{Group: group, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}}
 		sum := int64(0)
 		ps := t.SendOffsetFetch(v, req)
 		for _, p := range ps {
@@ -145,8 +140,7 @@ func testOffsetFetchAllTopics(t *scenario.T) {
 		scenario.RequireEqual(t, "sum of offsets", sum, 3)
 	})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 2, 7, func(v int16) {
-		req := kmsg.NewPtrOffsetFetchRequest()
-		req.Group, req.Topics = group, []kmsg.OffsetFetchRequestTopic{}
+		req := &kmsg.OffsetFetchRequest{Group: group, Topics: []kmsg.OffsetFetchRequestTopic{}}
 		scenario.RequireEqual(t, "an empty list returns no offsets", len(t.SendOffsetFetch(v, req)), 0)
 	})
 }
@@ -219,8 +213,7 @@ func testOffsetFetchResponse(t *scenario.T) {
 		}
 		answer := func(group string, topics map[string][]told) *kmsg.OffsetFetchResponse {
 			want := kmsg.NewPtrOffsetFetchResponse()
-			rg := kmsg.NewOffsetFetchResponseGroup()
-			rg.Group = group
+			rg := kmsg.OffsetFetchResponseGroup{Group: group}
 			for name, parts := range topics {
 				old, rt := kmsg.NewOffsetFetchResponseTopic(), kmsg.NewOffsetFetchResponseGroupTopic()
 				old.Topic, rt.Topic = name, name
@@ -292,12 +285,10 @@ func testOffsetDeleteResponse(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: 5}, scenario.OffsetToCommit{Partition: 1, Offset: 6})
-	req := kmsg.NewPtrOffsetDeleteRequest()
-	req.Group = group
+	req := &kmsg.OffsetDeleteRequest{Group: group}
 	topics := map[string][]int32{topic: {0, 2, -1}, missing: {0}}
 	for name, partitions := range scenario.InOrder(topics) {
-		rt := kmsg.NewOffsetDeleteRequestTopic()
-		rt.Topic = name
+		rt := kmsg.OffsetDeleteRequestTopic{Topic: name}
 		for _, n := range partitions {
 			rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: n})
 		}
@@ -310,8 +301,7 @@ func testOffsetDeleteResponse(t *scenario.T) {
 	want := kmsg.NewPtrOffsetDeleteResponse()
 	unknown := kerr.UnknownTopicOrPartition.Code
 	for name, codes := range scenario.InOrder(map[string]map[int32]int16{topic: {0: 0, 2: unknown, -1: unknown}, missing: {0: unknown}, empty: nil}) {
-		rt := kmsg.NewOffsetDeleteResponseTopic()
-		rt.Topic = name
+		rt := kmsg.OffsetDeleteResponseTopic{Topic: name}
 		for n, code := range codes {
 			rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: n, ErrorCode: code})
 		}
@@ -339,14 +329,10 @@ func testOffsetDeleteUnknownGroupAndPartition(t *scenario.T) {
 func testOffsetDeleteListsTopicOnce(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
-	req := kmsg.NewPtrOffsetDeleteRequest()
-	req.Group = group
-	rt := kmsg.NewOffsetDeleteRequestTopic()
-	rt.Topic = topic
+	req := &kmsg.OffsetDeleteRequest{Group: group}
+	rt := kmsg.OffsetDeleteRequestTopic{Topic: topic}
 	for _, n := range []int32{0, 7} {
-		rp := kmsg.NewOffsetDeleteRequestTopicPartition()
-		rp.Partition = n
-		rt.Partitions = append(rt.Partitions, rp)
+		rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: n})
 	}
 	req.Topics = append(req.Topics, rt)
 	resp := scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
@@ -370,9 +356,7 @@ func testOffsetFetchWithUnknownTopics(t *scenario.T) {
 		rg := &req.Groups[0]
 		rg.MemberID, rg.MemberEpoch, rg.Topics = &member, joined.MemberEpoch, nil
 		for _, id := range ids {
-			rt := kmsg.NewOffsetFetchRequestGroupTopic()
-			rt.TopicID, rt.Partitions = id, []int32{0}
-			rg.Topics = append(rg.Topics, rt)
+			rg.Topics = append(rg.Topics, kmsg.OffsetFetchRequestGroupTopic{TopicID: id, Partitions: []int32{0}})
 		}
 		return scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 10, req).Groups)
 	}

@@ -28,10 +28,7 @@ func testMetadataReturnsTopicIDs(t *scenario.T) {
 func testMetadataByTopicID(t *scenario.T) {
 	topic := t.CreateUniqueTopic(2)
 	ask1 := func(v int16, id [16]byte) kmsg.MetadataResponseTopic {
-		req := kmsg.NewPtrMetadataRequest()
-		rt := kmsg.NewMetadataRequestTopic()
-		rt.TopicID = id
-		req.Topics = append(req.Topics, rt)
+		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}
 		return scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 	}
 	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
@@ -65,9 +62,7 @@ func testMetadataByIDResponseFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		for _, id := range [][16]byte{{6, 6}, t.TopicID(topic), t.TopicID(topic)} {
-			rt := kmsg.NewMetadataRequestTopic()
-			rt.TopicID = id
-			req.Topics = append(req.Topics, rt)
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: id})
 		}
 		got := requestMetadataAndSortTopics(t, v, req)
 		unknown := scenario.BuildWithDefaults(func(rt *kmsg.MetadataResponseTopic) {
@@ -81,9 +76,7 @@ func testMetadataWithMixedIDsAndNames(t *scenario.T) {
 	topic, other := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1)
 	mixed := func(v int16) *kmsg.MetadataResponse {
 		req := scenario.NewMetadataRequest(other)
-		rt := kmsg.NewMetadataRequestTopic()
-		rt.TopicID = t.TopicID(topic)
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: t.TopicID(topic)})
 		return requestMetadataAndSortTopics(t, v, req)
 	}
 	t.ForEachAPIVersion(kmsg.Metadata, 10, 11, func(v int16) {

@@ -171,9 +171,7 @@ func testMetadataResponseFields(t *scenario.T) {
 			return // This version would auto-create the unknown topic.
 		}
 		unknown := func(name string, e *kerr.Error) kmsg.MetadataResponseTopic {
-			return scenario.BuildWithDefaults(func(rt *kmsg.MetadataResponseTopic) {
-				rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.NotAsked
-			})
+			return kmsg.MetadataResponseTopic{Topic: &name, ErrorCode: e.Code, AuthorizedOperations: scenario.NotAsked}
 		}
 		all := []kmsg.MetadataResponseTopic{unknown("a b", kerr.InvalidTopicException), unknown(missing, kerr.UnknownTopicOrPartition), want}
 		req = scenario.NewMetadataRequest(missing, topic, "a b")

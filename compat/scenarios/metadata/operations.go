@@ -43,11 +43,7 @@ func testClusterAuthorizedOperations(t *scenario.T) {
 func testAuthorizedOperationsOfUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.Metadata, 8, 13, func(v int16) {
-		req := kmsg.NewPtrMetadataRequest()
-		req.IncludeTopicAuthorizedOperations = true
-		rt := kmsg.NewMetadataRequestTopic()
-		rt.Topic = &name
-		req.Topics = append(req.Topics, rt)
+		req := &kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
 		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		t.RequireErrorCode("metadata", got.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "operations", got.AuthorizedOperations, scenario.TopicOperations)

@@ -59,8 +59,7 @@ func testOffsetForLeaderEpochResponse(t *scenario.T) {
 	topic, missing := t.CreateUniqueTopic(3), t.UniqueName("missing")
 	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b"))
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
-		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-		req.ReplicaID = -1
+		req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
 		of := func(n, current, epoch int32) kmsg.OffsetForLeaderEpochRequestTopicPartition {
 			return kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: n, CurrentLeaderEpoch: current, LeaderEpoch: epoch}
 		}

@@ -154,9 +154,7 @@ func testListOffsetsDuplicateTopic(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		req := scenario.NewListOffsetsRequest(topic, 0, -1, -1)
 		req.Topics = append(req.Topics, scenario.NewListOffsetsRequest(topic, 1, -1, -1).Topics...)
-		none := kmsg.NewListOffsetsRequestTopic()
-		none.Topic = empty
-		req.Topics = append(req.Topics, none)
+		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: empty})
 		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "topic", rt.Topic, topic)
 		var partitions []int32
@@ -196,8 +194,7 @@ func testListOffsetsResponseFields(t *scenario.T) {
 	topic, other, missing := t.CreateUnlimitedRetentionTopic(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 1000, 2000, 3000))
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		req := kmsg.NewPtrListOffsetsRequest()
-		req.ReplicaID, req.TimeoutMillis = -1, 5000
+		req := &kmsg.ListOffsetsRequest{ReplicaID: -1, TimeoutMillis: 5000}
 		add := func(name string, partitions ...kmsg.ListOffsetsRequestTopicPartition) {
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name, Partitions: partitions})
 		}

@@ -24,8 +24,7 @@ var answersScenarios = []scenario.Scenario{
 // newProduceRequest returns a Produce request for several topics. The argument "missing" is the name
 // of a topic that does not exist on the broker.
 func newProduceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionToProduce, missing string) *kmsg.ProduceRequest {
-	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, 5000
+	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 5000}
 	for name, portions := range scenario.InOrder(topics) {
 		var rt kmsg.ProduceRequestTopic
 		if name == missing {
@@ -212,8 +211,7 @@ func testTransactionalProduceResponse(t *scenario.T) {
 			want[missing] = []kmsg.ProduceResponseTopicPartition{newProducePartitionError(0, kerr.UnknownTopicID)}
 		}
 		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(want, missing))
-		describe := kmsg.NewPtrDescribeTransactionsRequest()
-		describe.TransactionalIDs = []string{p.TxnID}
+		describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.TxnID}}
 		var in []string
 		for _, rt := range scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, describe).TransactionStates[0].Topics {
 			slices.Sort(rt.Partitions)

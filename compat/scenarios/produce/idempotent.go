@@ -127,10 +127,9 @@ func testInitProducerID(t *scenario.T) {
 func testDescribeProducers(t *scenario.T) {
 	topic := t.CreateUnlimitedRetentionTopic()
 	describe := func(topic string, partition int32) kmsg.DescribeProducersResponseTopicPartition {
-		req := kmsg.NewPtrDescribeProducersRequest()
-		rt := kmsg.NewDescribeProducersRequestTopic()
-		rt.Topic, rt.Partitions = topic, []int32{partition}
-		req.Topics = append(req.Topics, rt)
+		req := &kmsg.DescribeProducersRequest{
+			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{partition}}},
+		}
 		resp := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req)
 		return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 	}

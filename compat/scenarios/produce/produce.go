@@ -33,8 +33,7 @@ func testAcks0GetsNoResponse(t *scenario.T) {
 	c := t.Dial()
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	t.SendRequest(c, version, t.NewProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}))
-	md := kmsg.NewPtrMetadataRequest()
-	md.Topics = []kmsg.MetadataRequestTopic{}
+	md := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 	scenario.RoundTripOnConn[*kmsg.MetadataResponse](t, c, 4, md) // Fails if the Produce got a response.
 	t.MustProduce(topic, scenario.NewBatchFromValues("b"))        // Returns when the followers have both records.
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a", "b"})
@@ -81,8 +80,7 @@ func testProduceInAllAPIVersions(t *scenario.T) {
 
 func testProduceWithoutTopics(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		req := kmsg.NewPtrProduceRequest()
-		req.Acks, req.TimeoutMillis = -1, 1000
+		req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000}
 		scenario.RequireEqual(t, "topics", len(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics), 0)
 	})
 }

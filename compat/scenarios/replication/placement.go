@@ -115,8 +115,7 @@ func testProducerIDsAreUnique(t *scenario.T) {
 
 // brokerHasPartitionLog reports whether the broker has a log of partition 0.
 func brokerHasPartitionLog(t *scenario.T, topic string) bool {
-	req := kmsg.NewPtrDescribeLogDirsRequest()
-	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0}}}
+	req := &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0}}}}
 	dirs := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 1, req).Dirs
 	return slices.ContainsFunc(dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return len(d.Topics) > 0 })
 }

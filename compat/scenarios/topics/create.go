@@ -102,8 +102,7 @@ func newManualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.C
 	req.Topics[0].ReplicationFactor = -1
 	for p := range int32(10) {
 		if rs, ok := replicas[p]; ok {
-			a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-			a.Partition, a.Replicas = p, rs
+			a := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: rs}
 			req.Topics[0].ReplicaAssignment = append(req.Topics[0].ReplicaAssignment, a)
 		}
 	}

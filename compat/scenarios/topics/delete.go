@@ -22,13 +22,9 @@ var deleteScenarios = []scenario.Scenario{
 func testDeleteTopics(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 		name := t.CreateUniqueTopic(1)
-		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.TopicNames = []string{name}
-		req.TimeoutMillis = 5000
+		req := &kmsg.DeleteTopicsRequest{TopicNames: []string{name}, TimeoutMillis: 5000}
 		if v >= 6 {
-			rt := kmsg.NewDeleteTopicsRequestTopic()
-			rt.Topic = &name
-			req.Topics = append(req.Topics, rt)
+			req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 		}
 		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
 		t.RequireNoErrorCode("delete", got.ErrorCode)
@@ -37,8 +33,7 @@ func testDeleteTopics(t *scenario.T) {
 	})
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		name := t.CreateUniqueTopic(1)
-		rt := kmsg.NewDeleteTopicsRequestTopic()
-		rt.TopicID = t.TopicID(name)
+		rt := kmsg.DeleteTopicsRequestTopic{TopicID: t.TopicID(name)}
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Topics = append(req.Topics, rt)
 		req.TimeoutMillis = 5000

@@ -65,9 +65,7 @@ func testCreatePartitionsErrors(t *scenario.T) {
 	assign := func(replicas ...[]int32) func(*kmsg.CreatePartitionsRequest) {
 		return func(r *kmsg.CreatePartitionsRequest) {
 			for _, rs := range replicas {
-				a := kmsg.NewCreatePartitionsRequestTopicAssignment()
-				a.Replicas = rs
-				r.Topics[0].Assignment = append(r.Topics[0].Assignment, a)
+				r.Topics[0].Assignment = append(r.Topics[0].Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: rs})
 			}
 		}
 	}
@@ -79,8 +77,7 @@ func testCreatePartitionsErrors(t *scenario.T) {
 		t.RequireErrorCode("other replication factor", t.CreatePartitions(v, topic, 2, assign([]int32{node, node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.CheckDetails(func() {
 			req := kmsg.NewPtrCreatePartitionsRequest()
-			rt := kmsg.NewCreatePartitionsRequestTopic()
-			rt.Topic, rt.Count = topic, 3
+			rt := kmsg.CreatePartitionsRequestTopic{Topic: topic, Count: 3}
 			req.Topics = append(req.Topics, rt, rt)
 			got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req).Topics)
 			scenario.RequireEqual(t, "topic", got.Topic, topic)
@@ -93,8 +90,7 @@ func testCreatePartitionsErrors(t *scenario.T) {
 func testCreatePartitionsResponseFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		name, same, missing := t.CreateUniqueTopic(1), t.CreateUniqueTopic(2), t.UniqueName("missing")
-		req := kmsg.NewPtrCreatePartitionsRequest()
-		req.TimeoutMillis = 5000
+		req := &kmsg.CreatePartitionsRequest{TimeoutMillis: 5000}
 		for topic, count := range scenario.InOrder(map[string]int32{name: 2, same: 2, missing: 2}) {
 			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: topic, Count: count})
 		}
@@ -115,12 +111,9 @@ func testCreatePartitionsResponseFields(t *scenario.T) {
 func testDescribeCursorAtUnknownTopic(t *scenario.T) {
 	topic := t.CreateUniqueTopic(2)
 	missing := topic + "-missing" // Sorted directly after topic.
-	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-	req.ResponsePartitionLimit = 2
+	req := &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 2}
 	for _, name := range []string{missing, topic} {
-		rt := kmsg.NewDescribeTopicPartitionsRequestTopic()
-		rt.Topic = name
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
 	resp := scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
 	got := scenario.RequireOneElement(t, "topics", resp.Topics)

@@ -60,8 +60,7 @@ func testDeleteRecordsDuplicatePartition(t *scenario.T) {
 		for range 5 {
 			t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 		}
-		req := kmsg.NewPtrDeleteRecordsRequest()
-		req.TimeoutMillis = 5000
+		req := &kmsg.DeleteRecordsRequest{TimeoutMillis: 5000}
 		for _, named := range [][]kmsg.DeleteRecordsRequestTopicPartition{{{Partition: 0, Offset: 4}, {Partition: 1}, {Partition: 0, Offset: 3}}, {}, {{Partition: 0, Offset: 2}}} {
 			req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: named})
 		}

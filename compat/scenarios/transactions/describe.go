@@ -19,8 +19,7 @@ var describeScenarios = []scenario.Scenario{
 func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	t, topic := p.T, p.T.CreateUniqueTopic(1)
 	describe := func() kmsg.DescribeTransactionsResponseTransactionState {
-		req := kmsg.NewPtrDescribeTransactionsRequest()
-		req.TransactionalIDs = []string{p.TxnID}
+		req := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.TxnID}}
 		return scenario.RequireOneElement(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, req).TransactionStates)
 	}
 	listed := func(states ...string) []string {
@@ -51,10 +50,7 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "start time is set", got.StartTimestamp > 0, true)
 	scenario.RequireEqual(t, "its topic", scenario.RequireOneElement(t, "topics", got.Topics).Topic, topic)
 
-	req := kmsg.NewPtrDescribeProducersRequest()
-	rt := kmsg.NewDescribeProducersRequestTopic()
-	rt.Topic, rt.Partitions = topic, []int32{0}
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}}
 	producer := func() kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
 		resp := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req)
 		described := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
@@ -77,8 +73,7 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 	p := t.NewTxnV1Producer()
 	p.Produce(topic, 3, 0, 1)
 
-	describe := kmsg.NewPtrDescribeTransactionsRequest()
-	describe.TransactionalIDs = []string{p.TxnID, unknownID}
+	describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.TxnID, unknownID}}
 	got := scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, describe)
 	scenario.RequireEqual(t, "transactions", len(got.TransactionStates), 2)
 	state := &got.TransactionStates[0]
@@ -113,8 +108,7 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 	}
 	found := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, producers)
 	told := kmsg.NewPtrDescribeProducersResponse()
-	rt := kmsg.NewDescribeProducersResponseTopic()
-	rt.Topic = topic
+	rt := kmsg.DescribeProducersResponseTopic{Topic: topic}
 	for i := range int32(2) {
 		at := found.Topics[0].Partitions[i].ActiveProducers[0].LastTimestamp
 		rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
@@ -127,9 +121,7 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 		t.RequireRecentTimestamp("last timestamp", at)
 	}
 	refused := func(n int32, e *kerr.Error, message *string) kmsg.DescribeProducersResponseTopicPartition {
-		return scenario.BuildWithDefaults(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
-			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, e.Code, message
-		})
+		return kmsg.DescribeProducersResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: message}
 	}
 	rt.Partitions = append(rt.Partitions, refused(2, kerr.UnknownTopicOrPartition, nil), refused(-1, kerr.UnknownTopicOrPartition, nil))
 	told.Topics = []kmsg.DescribeProducersResponseTopic{

@@ -72,8 +72,7 @@ func testEndTxnResponseFields(t *scenario.T) {
 		p := &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		end := func(what string, commit bool, epoch int16, want kmsg.EndTxnResponse) {
-			req := kmsg.NewPtrEndTxnRequest()
-			req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, epoch, commit
+			req := &kmsg.EndTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: epoch, Commit: commit}
 			got := scenario.RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.EndTxnResponse) []int16 { return []int16{r.ErrorCode} })
 			scenario.RequireEqualFields(t, what, got, &want)
 			clear(p.Added)
@@ -124,8 +123,7 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 				return scenario.BuildWithDefaults(func(m *kmsg.WriteTxnMarkersResponseMarker) {
 					m.ProducerID = of.ID
 					for _, e := range entries {
-						rt := kmsg.NewWriteTxnMarkersResponseMarkerTopic()
-						rt.Topic = e.topic
+						rt := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: e.topic}
 						for _, n := range slices.Sorted(maps.Keys(e.codes)) {
 							rt.Partitions = append(rt.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: n, ErrorCode: e.codes[n]})
 						}
@@ -191,8 +189,7 @@ func sortWriteTxnMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.Write
 // describeActiveProducers returns the active producers of the topic's partition 0, as reported by
 // DescribeProducers.
 func describeActiveProducers(t *scenario.T, topic string) []kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
-	req := kmsg.NewPtrDescribeProducersRequest()
-	req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
+	req := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}}
 	got := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req).Topics).Partitions)
 	t.RequireNoErrorCode("DescribeProducers", got.ErrorCode)
 	return got.ActiveProducers

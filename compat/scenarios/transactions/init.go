@@ -42,8 +42,7 @@ func testUnknownTransactionalID(t *scenario.T) {
 		t.RequireErrorCode("AddPartitionsToTxn", code, kerr.InvalidProducerIDMapping)
 	})
 	t.ForEachAPIVersion(kmsg.EndTxn, 0, 5, func(v int16) {
-		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, id, epoch, true
+		req := &kmsg.EndTxnRequest{TransactionalID: p.TxnID, ProducerID: id, ProducerEpoch: epoch, Commit: true}
 		t.RequireErrorCode("EndTxn", scenario.RoundTrip[*kmsg.EndTxnResponse](t, v, req).ErrorCode, kerr.InvalidProducerIDMapping)
 	})
 }

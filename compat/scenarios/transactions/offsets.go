@@ -30,8 +30,7 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 	version := int16(5)
 	if !p.Modern {
 		version = t.NewestAPIVersion(kmsg.TxnOffsetCommit, 3)
-		req := kmsg.NewPtrAddOffsetsToTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = p.TxnID, p.ID, p.Epoch, group
+		req := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group}
 		t.WaitUntil("adding the group's offsets", func() bool {
 			resp := scenario.RoundTrip[*kmsg.AddOffsetsToTxnResponse](t, t.NewestAPIVersion(kmsg.AddOffsetsToTxn, 3), req)
 			if scenario.IsCoordinatorBusy(resp.ErrorCode) {
@@ -43,8 +42,7 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch, req.Generation = p.TxnID, group, p.ID, p.Epoch, -1
-	rt := kmsg.NewTxnOffsetCommitRequestTopic()
-	rt.Topic = topic
+	rt := kmsg.TxnOffsetCommitRequestTopic{Topic: topic}
 	for i, metadata := range []string{strings.Repeat("m", 10<<10), "ok"} {
 		rp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 		rp.Partition, rp.Offset, rp.Metadata = int32(i), 7, &metadata
@@ -85,8 +83,7 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 }
 
 func sendAddOffsetsToTxn(p *scenario.TxnProducer, version int16, group string) *kmsg.AddOffsetsToTxnResponse {
-	req := kmsg.NewPtrAddOffsetsToTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = p.TxnID, p.ID, p.Epoch, group
+	req := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group}
 	return scenario.RetryWhileCoordinatorBusy(p.T, version, req, func(r *kmsg.AddOffsetsToTxnResponse) []int16 { return []int16{r.ErrorCode} })
 }
 
@@ -95,8 +92,7 @@ func testAddOffsetsResponseFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.AddOffsetsToTxn, 0, 4, func(v int16) {
 		p := t.NewTxnV1Producer()
 		scenario.RequireEqualFields(t, "a group", sendAddOffsetsToTxn(p, v, group), &kmsg.AddOffsetsToTxnResponse{})
-		described := kmsg.NewPtrDescribeTransactionsRequest()
-		described.TransactionalIDs = []string{p.TxnID}
+		described := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.TxnID}}
 		state := scenario.RequireOneElement(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, described).TransactionStates)
 		scenario.RequireEqual(t, "state", state.State, "Ongoing")
 		in := scenario.RequireOneElement(t, "topics", state.Topics)
@@ -116,8 +112,7 @@ func testAddOffsetsResponseFields(t *scenario.T) {
 func newTxnOffsetCommitRequest(p *scenario.TxnProducer, group, topic string, partitions ...int32) *kmsg.TxnOffsetCommitRequest {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch, req.Generation = p.TxnID, group, p.ID, p.Epoch, -1
-	rt := kmsg.NewTxnOffsetCommitRequestTopic()
-	rt.Topic = topic
+	rt := kmsg.TxnOffsetCommitRequestTopic{Topic: topic}
 	for _, n := range partitions {
 		rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.TxnOffsetCommitRequestTopicPartition) {
 			rp.Partition, rp.Offset, rp.LeaderEpoch = n, 10+int64(n), 0
@@ -152,8 +147,7 @@ func sendTxnOffsetCommit(t *scenario.T, version int16, req *kmsg.TxnOffsetCommit
 func expectedTxnOffsetCommitResponse(entries ...topicErrorCodes) *kmsg.TxnOffsetCommitResponse {
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	for _, e := range entries {
-		rt := kmsg.NewTxnOffsetCommitResponseTopic()
-		rt.Topic = e.topic
+		rt := kmsg.TxnOffsetCommitResponseTopic{Topic: e.topic}
 		for _, p := range slices.Sorted(maps.Keys(e.codes)) {
 			rt.Partitions = append(rt.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p, ErrorCode: e.codes[p]})
 		}

@@ -76,12 +76,9 @@ type topicErrorCodes struct {
 func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitionsToTxnResponse {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	for _, e := range entries {
-		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
-		rt.Topic = e.topic
+		rt := kmsg.AddPartitionsToTxnResponseTopic{Topic: e.topic}
 		for p, code := range e.codes {
-			rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
-				rp.Partition, rp.ErrorCode = p, code
-			}))
+			rt.Partitions = append(rt.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: p, ErrorCode: code})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
@@ -166,8 +163,7 @@ func testAddPartitionsForMultipleTxns(t *scenario.T) {
 		answered := func(of *scenario.TxnProducer, codes ...int16) kmsg.AddPartitionsToTxnResponseTransaction {
 			return scenario.BuildWithDefaults(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
 				x.TransactionalID = of.TxnID
-				rt := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
-				rt.Topic = topic
+				rt := kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: topic}
 				for i, code := range codes {
 					rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
 						rp.Partition, rp.ErrorCode = int32(i), code
@@ -177,8 +173,7 @@ func testAddPartitionsForMultipleTxns(t *scenario.T) {
 			})
 		}
 		add := func(what string, req []kmsg.AddPartitionsToTxnRequestTransaction, want ...kmsg.AddPartitionsToTxnResponseTransaction) {
-			in := kmsg.NewPtrAddPartitionsToTxnRequest()
-			in.Transactions = req
+			in := &kmsg.AddPartitionsToTxnRequest{Transactions: req}
 			got := scenario.RetryWhileCoordinatorBusy(t, v, in, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 				for _, x := range r.Transactions {
 					for _, rp := range x.Topics[0].Partitions {
@@ -187,8 +182,7 @@ func testAddPartitionsForMultipleTxns(t *scenario.T) {
 				}
 				return codes
 			})
-			resp := kmsg.NewPtrAddPartitionsToTxnResponse()
-			resp.Transactions = want
+			resp := &kmsg.AddPartitionsToTxnResponse{Transactions: want}
 			scenario.RequireEqualFields(t, what, sortAddPartitionsResponse(got), sortAddPartitionsResponse(resp))
 		}
 		list := func(all ...kmsg.AddPartitionsToTxnRequestTransaction) []kmsg.AddPartitionsToTxnRequestTransaction {

@@ -122,10 +122,7 @@ func (c *Cluster) readTopicMetadata(ctx context.Context, topic string) (t kmsg.M
 
 // readTopicMetadataOnNode returns what a node knows about a topic.
 func (c *Cluster) readTopicMetadataOnNode(ctx context.Context, node int, topic string) (kmsg.MetadataResponseTopic, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	rt := kmsg.NewMetadataRequestTopic()
-	rt.Topic = &topic
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
 	resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, node, req)
 	if err != nil {
 		return kmsg.MetadataResponseTopic{}, err
@@ -210,12 +207,9 @@ func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partit
 	defer cancel()
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
-	rt := kmsg.NewListOffsetsRequestTopic()
-	rt.Topic = topic
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
 	rp.Partition, rp.Timestamp, rp.CurrentLeaderEpoch = partition, which, -1
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{rp}}}
 	for {
 		resp, err := sendTypedRequest[*kmsg.ListOffsetsResponse](ctx, c, node, req)
 		if err != nil {
@@ -239,12 +233,9 @@ func (c *Cluster) fetchPartition(ctx context.Context, node int, q RecordQuery, i
 	if q.CommittedOnly {
 		req.IsolationLevel = 1
 	}
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic, rt.TopicID = q.Topic, id
 	rp := kmsg.NewFetchRequestTopicPartition()
 	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = partition, from, 16<<20, -1
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: q.Topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{rp}}}
 	r, err := sendTypedRequest[*kmsg.FetchResponse](ctx, c, node, req)
 	if err != nil {
 		return kmsg.FetchResponseTopicPartition{}, err

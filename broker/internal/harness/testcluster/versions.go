@@ -63,9 +63,7 @@ func (l apiVersionLimiter) Serve(ctx context.Context, call *rpc.Request) (rpc.Re
 	case call.Version > top && asksVersions:
 		resp := kmsg.NewPtrApiVersionsResponse()
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
-		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MaxVersion = call.Key, top
-		resp.ApiKeys = append(resp.ApiKeys, k)
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: call.Key, MaxVersion: top})
 		return encodeResponse(call, resp), nil
 	case call.Version > top:
 		return rpc.Response{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Max: top}

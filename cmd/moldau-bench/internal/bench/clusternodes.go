@@ -185,8 +185,7 @@ func (c *cluster) describeQuorum(ctx context.Context) (kmsg.DescribeQuorumRespon
 
 func (c *cluster) describeQuorumAt(ctx context.Context, node int) (p kmsg.DescribeQuorumResponseTopicPartition, _ error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic := kmsg.NewDescribeQuorumRequestTopic()
-	topic.Topic = "__cluster_metadata"
+	topic := kmsg.DescribeQuorumRequestTopic{Topic: "__cluster_metadata"}
 	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Topics = append(req.Topics, topic)
 	resp, err := c.sendRequest(ctx, node, req)

@@ -85,8 +85,7 @@ func (c *minimalServerConn) handleRequest(ctx context.Context, q requestHeader, 
 	case *kmsg.DeleteTopicsRequest:
 		resp = c.server.handleDeleteTopics(req)
 	case *kmsg.InitProducerIDRequest:
-		answer := kmsg.NewPtrInitProducerIDResponse()
-		answer.ProducerID, answer.ProducerEpoch = c.server.nextProducerID(), 0
+		answer := &kmsg.InitProducerIDResponse{ProducerID: c.server.nextProducerID(), ProducerEpoch: 0}
 		resp = answer
 	default:
 		return fmt.Errorf("BUG: API %d is offered and not served", q.key)
@@ -156,8 +155,7 @@ const timestampEarliest = -2
 func (f *MinimalServer) handleListOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
-		answer := kmsg.NewListOffsetsResponseTopic()
-		answer.Topic = t.Topic
+		answer := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		for _, q := range t.Partitions {
 			a := kmsg.NewListOffsetsResponseTopicPartition()
 			a.Partition = q.Partition

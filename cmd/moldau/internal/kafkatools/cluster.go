@@ -131,8 +131,7 @@ func printClusterID(ctx context.Context, w io.Writer, cl *client.Client) error {
 
 // unregisterBroker removes the registration of a broker.
 func unregisterBroker(ctx context.Context, e *Env, cl *client.Client, id int32) error {
-	req := kmsg.NewPtrUnregisterBrokerRequest()
-	req.BrokerID = id
+	req := &kmsg.UnregisterBrokerRequest{BrokerID: id}
 	resp, err := client.SendRequest[*kmsg.UnregisterBrokerResponse](ctx, cl, req)
 	if client.IsUnsupportedAPIError(err) {
 		fmt.Fprintln(e.Out, "The target cluster does not support the broker unregistration API.")
@@ -160,8 +159,7 @@ func unregisterController(ctx context.Context, e *Env, cl *client.Client, id int
 }
 
 func listEndpoints(ctx context.Context, w io.Writer, cl *client.Client, fenced bool) error {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType, req.IncludeFencedBrokers = 1, fenced
+	req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeFencedBrokers: fenced}
 	resp, err := client.SendRequest[*kmsg.DescribeClusterResponse](ctx, cl, req)
 	if err != nil {
 		return err

@@ -105,8 +105,7 @@ func (t *configTool) listEntityNames(ctx context.Context, kind string) ([]string
 		names = groups.Groups()
 	}
 	if kind == "groups" || kind == "client-metrics" {
-		req := kmsg.NewPtrListConfigResourcesRequest()
-		req.ResourceTypes = []int8{int8(entityKinds[kind].resource)}
+		req := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(entityKinds[kind].resource)}}
 		resp, err := client.SendRequest[*kmsg.ListConfigResourcesResponse](ctx, t.cl, req)
 		switch {
 		case client.IsUnsupportedAPIError(err) && kind == "groups":

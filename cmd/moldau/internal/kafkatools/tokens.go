@@ -112,8 +112,7 @@ func (t *delegationTokenTool) printTableHeader() {
 func formatTokenDate(millis int64) string { return time.UnixMilli(millis).Format("2006-01-02T15:04") }
 
 func (t *delegationTokenTool) create(ctx context.Context) error {
-	req := kmsg.NewPtrCreateDelegationTokenRequest()
-	req.MaxLifetimeMillis = t.o.intValue("max-life-time-period", -1)
+	req := &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: t.o.intValue("max-life-time-period", -1)}
 	renewers := t.o.trimmedValues("renewer-principal")
 	for _, renewer := range renewers {
 		kind, name, _ := strings.Cut(renewer, ":")

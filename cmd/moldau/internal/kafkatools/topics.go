@@ -297,8 +297,7 @@ func (t *topicTool) create(ctx context.Context) error {
 	if err := t.connect(ctx, "createTopics"); err != nil {
 		return err
 	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
+	req := &kmsg.CreateTopicsRequest{TimeoutMillis: int32(t.cl.Timeout.Milliseconds())}
 	req.Topics = append(req.Topics, *topic)
 	resp, err := client.SendRequest[*kmsg.CreateTopicsResponse](ctx, t.cl, req)
 	if err != nil {
@@ -370,9 +369,7 @@ func (t *topicTool) delete(ctx context.Context) error {
 		return err
 	}
 	t.cl.AnnounceTopicDeletion(ctx, t.e.Err, names...)
-	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
-	req.TopicNames = names
+	req := &kmsg.DeleteTopicsRequest{TimeoutMillis: int32(t.cl.Timeout.Milliseconds()), TopicNames: names}
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
@@ -401,8 +398,7 @@ func (t *topicTool) alter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
+	req := &kmsg.CreatePartitionsRequest{TimeoutMillis: int32(t.cl.Timeout.Milliseconds())}
 	for _, name := range names {
 		rt := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: topic.NumPartitions}
 		for i, a := range topic.ReplicaAssignment {

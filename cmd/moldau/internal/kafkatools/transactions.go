@@ -136,8 +136,7 @@ func cells(values ...any) (row []string) {
 }
 
 func (t transactionTool) list(ctx context.Context) error {
-	req := kmsg.NewPtrListTransactionsRequest()
-	req.DurationFilterMillis = t.numbers["--duration-filter"]
+	req := &kmsg.ListTransactionsRequest{DurationFilterMillis: t.numbers["--duration-filter"]}
 	if pattern := t.stringValue("--transactional-id-pattern"); pattern != "" {
 		req.TransactionalIDPattern = &pattern
 	}

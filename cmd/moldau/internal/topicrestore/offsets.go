@@ -175,8 +175,7 @@ func (w *offsetWriter) findLeader(ctx context.Context) error {
 	if w.leader >= 0 {
 		return nil
 	}
-	ask := kmsg.NewPtrMetadataRequest()
-	ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &w.Name}}
+	ask := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &w.Name}}}
 	resp, err := ask.RequestWith(ctx, w.Client.Raw)
 	if err != nil {
 		return err
