@@ -21,6 +21,16 @@ func (t *T) RequireErrorCode(what string, got int16, want *kerr.Error) {
 	}
 }
 
+// RequireNoError fails the scenario if err is not nil.
+func (t *T) RequireNoError(what string, err error) {
+	if err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+}
+
+// MustSendRaw writes b to the connection as it is, and fails the scenario if that is not possible.
+func (t *T) MustSendRaw(c *Conn, b []byte) { t.RequireNoError("send", c.SendRaw(b)) }
+
 // RequireNoErrorCode fails the scenario if the received error code is not 0.
 func (t *T) RequireNoErrorCode(what string, got int16) { t.RequireErrorCode(what, got, nil) }
 

@@ -48,6 +48,13 @@ func (t *T) MustProduce(topic string, b Batch) int64 {
 	return p.BaseOffset
 }
 
+// MustProduceBatches calls MustProduce n times, each time with one record whose value is "a".
+func (t *T) MustProduceBatches(topic string, n int) {
+	for range n {
+		t.MustProduce(topic, NewBatchFromValues("a"))
+	}
+}
+
 // PartitionToFetch is a partition to fetch.
 type PartitionToFetch struct {
 	Partition int32

@@ -106,9 +106,7 @@ func (t *T) RestartBroker() {
 		t.watchdog.pause() // The restart has its own limit.
 		defer t.watchdog.restart()
 	}
-	if err := t.restarts.waitForRestart(t.ctx); err != nil {
-		t.Fatalf("restart of the broker: %v", err)
-	}
+	t.RequireNoError("restart of the broker", t.restarts.waitForRestart(t.ctx))
 	t.CloseConnections()
 }
 
@@ -127,18 +125,14 @@ func (t *T) RunWhileBrokerStopped(f func()) {
 	if target.stop == nil || target.restarts == nil {
 		t.Skipf("no commands to stop and restart the broker were given")
 	}
-	if err := target.stop(t.ctx); err != nil {
-		t.Fatalf("stop the broker: %v", err)
-	}
+	t.RequireNoError("stop the broker", target.stop(t.ctx))
 	t.CloseConnections()
 	target.stopped = true
 	failed := t.runAndRecover(func(*T) { f() })
 	target.stopped = false
 	// Restart the broker even if this scenario has failed or timed out, because later
 	// scenarios need it.
-	if err := target.Restart(context.WithoutCancel(t.ctx)); err != nil {
-		t.Fatalf("start the broker again: %v", err)
-	}
+	t.RequireNoError("start the broker again", target.Restart(context.WithoutCancel(t.ctx)))
 	if failed != nil {
 		panic(failed)
 	}

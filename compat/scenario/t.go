@@ -109,9 +109,7 @@ func (t *T) DialWithClientID(clientID string) *Conn { return t.openConn(t.target
 
 func (t *T) openConn(dialer DialFunc, clientID string) *Conn {
 	c, err := dial(t.ctx, dialer, t.CurrentBrokerAddr(), clientID)
-	if err != nil {
-		t.Fatalf("connect: %v", err)
-	}
+	t.RequireNoError("connect", err)
 	c.answered = t.target.answered
 	t.adopt(c)
 	return c

@@ -20,9 +20,7 @@ func NewFranzClient(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}, opts...)...)
-	if err != nil {
-		t.Fatalf("a client of franz-go: %v", err)
-	}
+	t.RequireNoError("a client of franz-go", err)
 	t.Cleanup(cl.Close)
 	return cl
 }

@@ -44,13 +44,6 @@ func (s *SaramaFixture) NewConfig() *sarama.Config {
 	return c
 }
 
-// RequireNoError fails the scenario if err is not nil.
-func (s *SaramaFixture) RequireNoError(what string, err error) {
-	if err != nil {
-		s.T.Fatalf("%s: %v", what, err)
-	}
-}
-
 // CloseOnCleanup calls the given function at the end of the scenario and ignores its error.
 // A producer closes only after its last retry, so the wait ends at the time limit.
 func (s *SaramaFixture) CloseOnCleanup(closing func() error) {
@@ -73,7 +66,7 @@ func (s *SaramaFixture) BootstrapAddrs() []string { return []string{s.T.CurrentB
 // NewProducer returns a producer that is closed at the end of the scenario.
 func (s *SaramaFixture) NewProducer(c *sarama.Config) sarama.SyncProducer {
 	p, err := sarama.NewSyncProducer(s.BootstrapAddrs(), c)
-	s.RequireNoError("a producer", err)
+	s.T.RequireNoError("a producer", err)
 	s.CloseOnCleanup(p.Close)
 	return p
 }
@@ -85,16 +78,16 @@ func (s *SaramaFixture) ProduceNumberedRecords(p sarama.SyncProducer, topic stri
 	for i := range n {
 		all = append(all, &sarama.ProducerMessage{Topic: topic, Partition: int32(i % partitions), Value: sarama.StringEncoder(strconv.Itoa(from + i))})
 	}
-	s.RequireNoError("produce", p.SendMessages(all))
+	s.T.RequireNoError("produce", p.SendMessages(all))
 }
 
 // ReadRecords reads n records from partition 0, starting at the given offset.
 func (s *SaramaFixture) ReadRecords(c *sarama.Config, topic string, at int64, n int) (got []*sarama.ConsumerMessage) {
 	consumer, err := sarama.NewConsumer(s.BootstrapAddrs(), c)
-	s.RequireNoError("a consumer", err)
+	s.T.RequireNoError("a consumer", err)
 	s.CloseOnCleanup(consumer.Close)
 	partition, err := consumer.ConsumePartition(topic, 0, at)
-	s.RequireNoError("consume", err)
+	s.T.RequireNoError("consume", err)
 	for len(got) < n {
 		select {
 		case m := <-partition.Messages():
@@ -105,7 +98,7 @@ func (s *SaramaFixture) ReadRecords(c *sarama.Config, topic string, at int64, n 
 			s.T.Fatalf("%d of %d records came", len(got), n)
 		}
 	}
-	s.RequireNoError("end of consuming", partition.Close())
+	s.T.RequireNoError("end of consuming", partition.Close())
 	return got
 }
 
@@ -131,7 +124,7 @@ type SaramaGroupMember struct {
 // NewGroupMember returns a member that joins the group and reads records in the background.
 func (s *SaramaFixture) NewGroupMember(group, topic string) *SaramaGroupMember {
 	g, err := sarama.NewConsumerGroup(s.BootstrapAddrs(), group, s.NewConfig())
-	s.RequireNoError("a member", err)
+	s.T.RequireNoError("a member", err)
 	m := &SaramaGroupMember{got: make(chan *sarama.ConsumerMessage, 1000), fail: make(chan error, 1)}
 	ctx, cancel := context.WithCancel(s.T.Context())
 	var running sync.WaitGroup

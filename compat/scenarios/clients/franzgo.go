@@ -29,9 +29,7 @@ var franzgoScenarios = []scenario.Scenario{
 
 // produceWithFranz produces records with a franz-go client. An error fails the scenario.
 func produceWithFranz(t *scenario.T, cl *kgo.Client, records ...*kgo.Record) {
-	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
-		t.Fatalf("produce by franz-go: %v", err)
-	}
+	t.RequireNoError("produce by franz-go", cl.ProduceSync(t.Context(), records...).FirstErr())
 }
 
 // newNumberedRecords returns n records with consecutive numbers as values. It distributes them
@@ -166,9 +164,7 @@ func testFranzFencesOldProducer(t *scenario.T) {
 		return cl
 	}
 	begin := func(cl *kgo.Client, value string) {
-		if err := cl.BeginTransaction(); err != nil {
-			t.Fatalf("begin: %v", err)
-		}
+		t.RequireNoError("begin", cl.BeginTransaction())
 		produceWithFranz(t, cl, &kgo.Record{Topic: topic, Value: []byte(value)})
 	}
 	first := transactional()
@@ -178,9 +174,7 @@ func testFranzFencesOldProducer(t *scenario.T) {
 		t.Fatalf("commit of the fenced producer: got %v, want INVALID_PRODUCER_EPOCH or PRODUCER_FENCED", err)
 	}
 	begin(second, "by the second producer")
-	if err := second.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
-		t.Fatalf("commit of the second producer: %v", err)
-	}
+	t.RequireNoError("commit of the second producer", second.EndTransaction(t.Context(), kgo.TryCommit))
 	reader := client.NewFranzClient(t, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	scenario.RequireEqualLists(t, "committed values", client.FranzRecordValues(client.PollFranzRecords(t, reader, 1)), []string{"by the second producer"})
 }
@@ -215,19 +209,13 @@ func testFranzExactlyOnce(t *scenario.T) {
 // abort is true. The function returns the number of committed records.
 func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to string, leave, abort bool) int {
 	polled := s.PollRecords(t.Context(), 20)
-	if err := polled.Err(); err != nil {
-		t.Fatalf("poll: %v", err)
-	}
-	if err := s.Begin(); err != nil {
-		t.Fatalf("begin: %v", err)
-	}
+	t.RequireNoError("poll", polled.Err())
+	t.RequireNoError("begin", s.Begin())
 	var out []*kgo.Record
 	for _, r := range polled.Records() {
 		out = append(out, &kgo.Record{Topic: to, Value: r.Value})
 	}
-	if err := s.ProduceSync(t.Context(), out...).FirstErr(); err != nil {
-		t.Fatalf("produce in a transaction: %v", err)
-	}
+	t.RequireNoError("produce in a transaction", s.ProduceSync(t.Context(), out...).FirstErr())
 	if leave {
 		return 0
 	}
@@ -246,33 +234,28 @@ func testFranzAdmin(t *scenario.T) {
 		kmsg.DescribeGroups, kmsg.DeleteGroups, kmsg.DeleteTopics)
 	admin := kadm.NewClient(client.NewFranzClient(t))
 	topic, group := t.UniqueName("admin"), t.NewGroupID()
-	fine := func(what string, err error) {
-		if err != nil {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
 	_, err := admin.CreateTopic(t.Context(), 2, 1, map[string]*string{"retention.ms": new("1234567")}, topic)
-	fine("create a topic", err)
+	t.RequireNoError("create a topic", err)
 	t.DeleteTopicOnCleanup(topic)
 	t.WaitForPartitions(topic, 2)
 	produceWithFranz(t, client.NewFranzClient(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), newNumberedRecords(topic, 2, 0, 10)...)
 
 	more, err := admin.CreatePartitions(t.Context(), 1, topic)
-	fine("more partitions", err)
-	fine("more partitions", more.Error())
+	t.RequireNoError("more partitions", err)
+	t.RequireNoError("more partitions", more.Error())
 	t.WaitForPartitions(topic, 3)
 	topics, err := admin.ListTopics(t.Context(), topic)
-	fine("list topics", err)
+	t.RequireNoError("list topics", err)
 	scenario.RequireEqual(t, "partitions", len(topics[topic].Partitions), 3)
 
 	altered, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: new("7654321")}, {Op: kadm.AppendConfig, Name: "cleanup.policy", Value: new("compact")}}, topic)
-	fine("alter settings", err)
+	t.RequireNoError("alter settings", err)
 	_, err = altered.On(topic, func(r *kadm.AlterConfigsResponse) error { return r.Err })
-	fine("alter settings", err)
+	t.RequireNoError("alter settings", err)
 	for name, want := range scenario.InOrder(map[string]string{"retention.ms": "7654321", "cleanup.policy": "delete,compact"}) {
 		scenario.WaitUntilEqual(t, "the altered topic config "+name, func() string {
 			described, err := admin.DescribeTopicConfigs(t.Context(), topic)
-			fine("describe settings", err)
+			t.RequireNoError("describe settings", err)
 			got := map[string]string{}
 			for _, c := range described[0].Configs {
 				got[c.Key] = c.MaybeValue()
@@ -282,29 +265,29 @@ func testFranzAdmin(t *scenario.T) {
 	}
 
 	deleted, err := admin.DeleteRecords(t.Context(), kadm.Offsets{topic: {0: {Topic: topic, Partition: 0, At: 2}}})
-	fine("delete records", err)
-	fine("delete records", deleted.Error())
+	t.RequireNoError("delete records", err)
+	t.RequireNoError("delete records", deleted.Error())
 	starts, err := admin.ListStartOffsets(t.Context(), topic)
-	fine("starts", err)
+	t.RequireNoError("starts", err)
 	ends, err := admin.ListEndOffsets(t.Context(), topic)
-	fine("ends", err)
+	t.RequireNoError("ends", err)
 	for p, want := range scenario.InOrder(map[int32][2]int64{0: {2, 5}, 1: {0, 5}, 2: {0, 0}}) {
 		start, _ := starts.Lookup(topic, p)
 		end, _ := ends.Lookup(topic, p)
 		scenario.RequireEqual(t, fmt.Sprint("offsets of partition ", p), [2]int64{start.Offset, end.Offset}, want)
 	}
 
-	fine("commit", admin.CommitAllOffsets(t.Context(), group, kadm.Offsets{topic: {0: {Topic: topic, Partition: 0, At: 4}, 1: {Topic: topic, Partition: 1, At: 1}}}))
+	t.RequireNoError("commit", admin.CommitAllOffsets(t.Context(), group, kadm.Offsets{topic: {0: {Topic: topic, Partition: 0, At: 4}, 1: {Topic: topic, Partition: 1, At: 1}}}))
 	lags, err := admin.Lag(t.Context(), group)
-	fine("lag", err)
+	t.RequireNoError("lag", err)
 	lag := lags[group]
-	fine("lag", lag.Error())
+	t.RequireNoError("lag", lag.Error())
 	scenario.RequireEqual(t, "lag of the group", lag.Lag.Total(), 5)
 	removed, err := admin.DeleteGroups(t.Context(), group)
-	fine("delete the group", err)
-	fine("delete the group", removed.Error())
+	t.RequireNoError("delete the group", err)
+	t.RequireNoError("delete the group", removed.Error())
 	gone, err := admin.DeleteTopics(t.Context(), topic)
-	fine("delete the topic", err)
-	fine("delete the topic", gone.Error())
+	t.RequireNoError("delete the topic", err)
+	t.RequireNoError("delete the topic", gone.Error())
 	t.WaitUntil("the topic's end", func() bool { return !t.TopicExists(topic) })
 }

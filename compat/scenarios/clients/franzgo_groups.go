@@ -62,9 +62,7 @@ func testFranzConsumerGroup(t *scenario.T, opts ...kgo.Opt) {
 	})
 	checkSameElements(t, "records of two members", got, client.ConsecutiveNumberStrings(0, 60))
 	for cl := range members {
-		if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
-			t.Fatalf("commit: %v", err)
-		}
+		t.RequireNoError("commit", cl.CommitUncommittedOffsets(t.Context()))
 	}
 	for cl := range members {
 		cl.Close()

@@ -65,7 +65,7 @@ func testSaramaCompressionCodecs(s *client.SaramaFixture) {
 				m.Timestamp = start
 			}
 		}
-		s.RequireNoError(codec.String(), s.NewProducer(c).SendMessages(sent))
+		s.T.RequireNoError(codec.String(), s.NewProducer(c).SendMessages(sent))
 		for i, m := range s.ReadRecords(c, topic, sent[0].Offset, len(sent)) {
 			scenario.RequireEqual(s.T, fmt.Sprint(codec, ", record ", i), formatSaramaRecord(m.Offset, m.Key, m.Value, m.Timestamp), formatSaramaRecord(sent[i].Offset, encodeSaramaValue(sent[i].Key), encodeSaramaValue(sent[i].Value), sent[i].Timestamp))
 			scenario.RequireEqual(s.T, fmt.Sprint(codec, ", headers of record ", i), len(m.Headers), len(sent[i].Headers))
@@ -134,18 +134,18 @@ func testSaramaConsumerGroup(s *client.SaramaFixture) {
 func testSaramaOffsetManager(s *client.SaramaFixture) {
 	topic, group := s.T.CreateUniqueTopic(1), s.T.NewGroupID()
 	client, err := sarama.NewClient(s.BootstrapAddrs(), s.NewConfig())
-	s.RequireNoError("a client", err)
+	s.T.RequireNoError("a client", err)
 	s.CloseOnCleanup(client.Close)
 	manage := func(use func(sarama.OffsetManager, sarama.PartitionOffsetManager)) {
 		m, err := sarama.NewOffsetManagerFromClient(group, client)
-		s.RequireNoError("an offset manager", err)
+		s.T.RequireNoError("an offset manager", err)
 		p, err := m.ManagePartition(topic, 0)
-		s.RequireNoError("a partition's offset", err)
+		s.T.RequireNoError("a partition's offset", err)
 		use(m, p)
 		p.AsyncClose()
 		m.Commit() // Write the pending offsets before the manager closes.
-		s.RequireNoError("end of a partition's offset", p.Close())
-		s.RequireNoError("end of an offset manager", m.Close())
+		s.T.RequireNoError("end of a partition's offset", p.Close())
+		s.T.RequireNoError("end of an offset manager", m.Close())
 	}
 	manage(func(m sarama.OffsetManager, p sarama.PartitionOffsetManager) {
 		offset, metadata := p.NextOffset()
@@ -167,7 +167,7 @@ func testSaramaOffsetOutOfRange(s *client.SaramaFixture) {
 	s.ProduceNumberedRecords(s.NewProducer(s.NewConfig()), topic, 1, 0, 5)
 	s.T.RequireNoErrorCode("delete records", s.T.DeleteRecords(topic, 2).ErrorCode)
 	consumer, err := sarama.NewConsumer(s.BootstrapAddrs(), s.NewConfig())
-	s.RequireNoError("a consumer", err)
+	s.T.RequireNoError("a consumer", err)
 	s.CloseOnCleanup(consumer.Close)
 	for _, at := range []int64{1, 6} {
 		if _, err := consumer.ConsumePartition(topic, 0, at); !errors.Is(err, sarama.ErrOffsetOutOfRange) {
@@ -186,14 +186,14 @@ func testSaramaTransactions(s *client.SaramaFixture) {
 	c.Producer.Transaction.Retry.Backoff = 20 * time.Millisecond
 	p := s.NewProducer(c)
 	for i, commit := range []bool{true, false, true} {
-		s.RequireNoError("begin", p.BeginTxn())
+		s.T.RequireNoError("begin", p.BeginTxn())
 		s.ProduceNumberedRecords(p, topic, 1, 10*i, 10)
-		s.RequireNoError("offsets", p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{topic: {{Partition: 0, Offset: int64(10 * (i + 1)), LeaderEpoch: -1}}}, group))
+		s.T.RequireNoError("offsets", p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{topic: {{Partition: 0, Offset: int64(10 * (i + 1)), LeaderEpoch: -1}}}, group))
 		end := p.AbortTxn
 		if commit {
 			end = p.CommitTxn
 		}
-		s.RequireNoError("end", end())
+		s.T.RequireNoError("end", end())
 		want := []int64{10, 10, 30}[i]
 		scenario.WaitUntilEqual(s.T, "the group's offset", func() int64 {
 			return s.T.CommittedOffset(s.T.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset
@@ -209,40 +209,40 @@ func testSaramaAdmin(s *client.SaramaFixture) {
 	s.T.RequireAPIs(kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.DescribeConfigs, kmsg.DeleteRecords,
 		kmsg.ListGroups, kmsg.DeleteGroups, kmsg.DeleteTopics)
 	admin, err := sarama.NewClusterAdmin(s.BootstrapAddrs(), s.NewConfig())
-	s.RequireNoError("an admin client", err)
+	s.T.RequireNoError("an admin client", err)
 	s.CloseOnCleanup(admin.Close)
 	topic, group := s.T.UniqueName("admin"), s.T.NewGroupID()
-	s.RequireNoError("create a topic", admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1, ConfigEntries: map[string]*string{"retention.ms": new("1234567")}}, false))
+	s.T.RequireNoError("create a topic", admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1, ConfigEntries: map[string]*string{"retention.ms": new("1234567")}}, false))
 	s.T.DeleteTopicOnCleanup(topic)
 	s.T.WaitForPartitions(topic, 2)
 	if err := admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1}, false); !errors.Is(err, sarama.ErrTopicAlreadyExists) {
 		s.T.Fatalf("create a topic twice: got %v, want %v", err, sarama.ErrTopicAlreadyExists)
 	}
 	s.ProduceNumberedRecords(s.NewProducer(s.NewConfig()), topic, 2, 0, 10)
-	s.RequireNoError("more partitions", admin.CreatePartitions(topic, 3, nil, false))
+	s.T.RequireNoError("more partitions", admin.CreatePartitions(topic, 3, nil, false))
 	s.T.WaitForPartitions(topic, 3)
-	s.RequireNoError("alter settings", admin.AlterConfig(sarama.TopicResource, topic, map[string]*string{"retention.ms": new("7654321")}, false))
+	s.T.RequireNoError("alter settings", admin.AlterConfig(sarama.TopicResource, topic, map[string]*string{"retention.ms": new("7654321")}, false))
 	scenario.WaitUntilEqual(s.T, "the altered topic config retention.ms", func() string {
 		described, err := admin.DescribeConfigs([]*sarama.ConfigResource{{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{"retention.ms"}}}, sarama.DescribeConfigsOptions{})
-		s.RequireNoError("describe settings", err)
+		s.T.RequireNoError("describe settings", err)
 		entries := scenario.RequireOneElement(s.T, "resources", described).Configs
 		return scenario.RequireOneElement(s.T, "configs", entries).Value
 	}, "7654321")
 	topics, err := admin.ListTopics()
-	s.RequireNoError("list topics", err)
+	s.T.RequireNoError("list topics", err)
 	scenario.RequireEqual(s.T, "partitions", topics[topic].NumPartitions, 3)
-	s.RequireNoError("delete records", admin.DeleteRecords(topic, map[int32]int64{0: 2}))
+	s.T.RequireNoError("delete records", admin.DeleteRecords(topic, map[int32]int64{0: 2}))
 	scenario.RequireEqual(s.T, "start of the log", s.T.StartOffset(topic), 2)
 
 	s.T.RequireNoErrorCode("commit", scenario.RequireOneElement(s.T, "partitions", s.T.CommitOffsets(s.T.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 4})))
 	offsets, err := admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {0}})
-	s.RequireNoError("offsets of a group", err)
+	s.T.RequireNoError("offsets of a group", err)
 	scenario.RequireEqual(s.T, "offset", offsets.GetBlock(topic, 0).Offset, 4)
 	groups, err := admin.ListConsumerGroups()
-	s.RequireNoError("list groups", err)
+	s.T.RequireNoError("list groups", err)
 	_, listed := groups[group]
 	scenario.RequireEqual(s.T, "the group is listed", listed, true)
-	s.RequireNoError("delete the group", admin.DeleteConsumerGroup(group))
-	s.RequireNoError("delete the topic", admin.DeleteTopic(topic))
+	s.T.RequireNoError("delete the group", admin.DeleteConsumerGroup(group))
+	s.T.RequireNoError("delete the topic", admin.DeleteTopic(topic))
 	s.T.WaitUntil("the topic's end", func() bool { return !s.T.TopicExists(topic) })
 }

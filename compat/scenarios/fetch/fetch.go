@@ -56,9 +56,7 @@ func testFetchInAllAPIVersions(t *scenario.T) {
 
 func testFetchAtLogEnd(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 10 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 10)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		p := t.Fetch(v, topic, 10)
 		t.RequireNoErrorCode("at the end", p.ErrorCode)
@@ -74,9 +72,7 @@ func testFetchAtLogEnd(t *scenario.T) {
 
 func testFetchBelowLogStart(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 5 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 5)
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 3).LowWatermark, 3)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for _, offset := range []int64{0, 2} {
@@ -199,9 +195,7 @@ func testIdleFetchReturnsNoError(t *scenario.T) {
 
 func testFetchAfterAllRecordsDeleted(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 10 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 10)
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 10).LowWatermark, 10)
 	t.ForEachAPIVersion(kmsg.Fetch, 5, 18, func(v int16) {
 		p := t.Fetch(v, topic, 10)

@@ -164,9 +164,7 @@ func testSessionRotatesPartitionOrder(t *scenario.T) {
 
 func testSessionReportsLogStartOffset(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 5 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 5)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, _ := t.NewFetchSession(version, topic, scenario.PartitionToFetch{Offset: 5})
 	scenario.RequireEqualLists(t, "nothing new", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)

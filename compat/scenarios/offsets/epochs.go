@@ -19,9 +19,7 @@ var epochsScenarios = []scenario.Scenario{
 
 func testLeaderEpochEndOffset(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 10 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 10)
 	current := t.LeaderEpoch(topic)
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		p := t.OffsetForLeaderEpoch(v, topic, 0, -1, current)

@@ -30,9 +30,7 @@ var listScenarios = []scenario.Scenario{
 
 func testListOffsetsEarliestAndLatest(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 5 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 5)
 	t.DeleteRecords(topic, 2)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.RequireOffsetForTimestamp(v, topic, -1, 5, -1)
@@ -109,9 +107,7 @@ func testListOffsetsMaxTimestamp(t *scenario.T) {
 
 func testListTieredStorageOffsets(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 3 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 3)
 	t.DeleteRecords(topic, 1)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 8, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -4, 1, -1) })
 	t.ForEachAPIVersion(kmsg.ListOffsets, 9, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -5, -1, -1) })

@@ -206,9 +206,7 @@ func testTruncatedProduceRequests(t *scenario.T) {
 				c := t.Dial()
 				cut := slices.Clone(whole[:end])
 				binary.BigEndian.PutUint32(cut, uint32(end-4))
-				if err := c.SendRaw(cut); err != nil {
-					t.Fatalf("send: %v", err)
-				}
+				t.MustSendRaw(c, cut)
 				t.RequireConnClosed(c)
 				_ = c.Close()
 			}

@@ -40,18 +40,14 @@ func testAPIVersionsWithTooNewVersion(t *scenario.T) {
 		frame := []byte{0, 0, 0, 0, 0, 18, 0, 0, 0, 0, 0, 77, 255, 255, 0, 0, 0, 0}
 		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 		binary.BigEndian.PutUint16(frame[6:], uint16(v))
-		if err := c.SendRaw(frame); err != nil {
-			t.Fatalf("send: %v", err)
-		}
+		t.MustSendRaw(c, frame)
 		b, err := c.ReadFrame()
 		if err != nil {
 			t.Fatalf("version %d: %v", v, err)
 		}
 		scenario.RequireEqual(t, "correlation id", binary.BigEndian.Uint32(b), 77)
 		resp := kmsg.NewPtrApiVersionsResponse()
-		if err := resp.ReadFrom(b[4:]); err != nil {
-			t.Fatalf("a body of version 0: %v", err)
-		}
+		t.RequireNoError("a body of version 0", resp.ReadFrom(b[4:]))
 		t.RequireErrorCode("ApiVersions", resp.ErrorCode, kerr.UnsupportedVersion)
 		// In this error response, Kafka lists only the supported versions of ApiVersions
 		// itself (ApiVersionsRequest.getErrorResponse).

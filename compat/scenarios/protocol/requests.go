@@ -32,9 +32,7 @@ var requestsScenarios = []scenario.Scenario{
 func testUnsupportedVersion(t *scenario.T) {
 	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.Produce, kmsg.Fetch, kmsg.CreateTopics, kmsg.JoinGroup} {
 		c := t.Dial()
-		if err := c.SendRaw(minimalRequestFrame(key.Int16(), 99)); err != nil {
-			t.Fatalf("send: %v", err)
-		}
+		t.MustSendRaw(c, minimalRequestFrame(key.Int16(), 99))
 		t.RequireConnClosed(c)
 	}
 }
@@ -42,9 +40,7 @@ func testUnsupportedVersion(t *scenario.T) {
 func testUnsupportedAPIKey(t *scenario.T) {
 	for _, key := range []int16{-1, 4, 5, 6, 7, 1000, 32767} {
 		c := t.Dial()
-		if err := c.SendRaw(minimalRequestFrame(key, 0)); err != nil {
-			t.Fatalf("send: %v", err)
-		}
+		t.MustSendRaw(c, minimalRequestFrame(key, 0))
 		t.RequireConnClosed(c)
 	}
 }
@@ -65,9 +61,7 @@ func minimalRequestFrame(key, version int16) []byte {
 func newMalformedFrameScenario(b ...byte) func(*scenario.T) {
 	return func(t *scenario.T) {
 		c := t.Dial()
-		if err := c.SendRaw(b); err != nil {
-			t.Fatalf("send: %v", err)
-		}
+		t.MustSendRaw(c, b)
 		t.RequireConnClosed(c)
 		t.RequireNoErrorCode("another connection", requestAPIVersions(t, t.Dial(), 0).ErrorCode)
 	}
@@ -77,9 +71,7 @@ func testClientIDLongerThanFrame(t *scenario.T) {
 	other := t.Dial()
 	t.RequireNoErrorCode("another connection", requestAPIVersions(t, other, 0).ErrorCode)
 	c := t.Dial()
-	if err := c.SendRaw([]byte{0, 0, 0, 12, 0, 3, 0, 1, 0, 0, 0, 1, 0x75, 0x30, 'a', 'b'}); err != nil {
-		t.Fatalf("send: %v", err)
-	}
+	t.MustSendRaw(c, []byte{0, 0, 0, 12, 0, 3, 0, 1, 0, 0, 0, 1, 0x75, 0x30, 'a', 'b'})
 	t.RequireConnClosed(c)
 	t.RequireNoErrorCode("the other connection is still open", requestAPIVersions(t, other, 0).ErrorCode)
 }
@@ -95,9 +87,7 @@ func testMalformedRequestBody(t *scenario.T) {
 		b = be.AppendUint16(b, 5)
 		b = be.AppendUint32(b, 1)
 		b = append(b, 0xff, 0xff)
-		if err := c.SendRaw(append(b, body...)); err != nil {
-			t.Fatalf("send: %v", err)
-		}
+		t.MustSendRaw(c, append(b, body...))
 		t.RequireConnClosed(c)
 	}
 }
@@ -105,9 +95,7 @@ func testMalformedRequestBody(t *scenario.T) {
 func testArrayLongerThanFrame(t *scenario.T) {
 	c := t.Dial()
 	// Metadata v1 with 2147483647 topics.
-	if err := c.SendRaw([]byte{0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff}); err != nil {
-		t.Fatalf("send: %v", err)
-	}
+	t.MustSendRaw(c, []byte{0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff})
 	t.RequireConnClosed(c)
 }
 
@@ -117,18 +105,14 @@ func testRejectsNullForRequiredArray(t *scenario.T) {
 	scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, topics)
 	c := t.Dial()
 	// DeleteTopics v1 with null topics and timeout 0.
-	if err := c.SendRaw([]byte{0, 0, 0, 18, 0, 20, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0}); err != nil {
-		t.Fatalf("send: %v", err)
-	}
+	t.MustSendRaw(c, []byte{0, 0, 0, 18, 0, 20, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0})
 	t.RequireConnClosed(c)
 }
 
 func testNullClientID(t *scenario.T) {
 	c := t.Dial()
 	// Metadata v1 without topics, correlation id 9.
-	if err := c.SendRaw([]byte{0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 9, 0xff, 0xff, 0, 0, 0, 0}); err != nil {
-		t.Fatalf("send: %v", err)
-	}
+	t.MustSendRaw(c, []byte{0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 9, 0xff, 0xff, 0, 0, 0, 0})
 	b, err := c.ReadFrame()
 	if err != nil {
 		t.Fatalf("%v", err)
@@ -144,9 +128,7 @@ func testSkipsUnknownTaggedFields(t *scenario.T) {
 	b = append(b, 1, 0x64, 2, 'x', 'y')            // One tagged field in the header: 100.
 	b = append(b, 1, 0, 0, 0)                      // No topics, three booleans.
 	b = append(b, 2, 0x65, 1, 'z', 0x66, 0)        // Two tagged fields in the body.
-	if err := c.SendRaw(append(be.AppendUint32(nil, uint32(len(b))), b...)); err != nil {
-		t.Fatalf("send: %v", err)
-	}
+	t.MustSendRaw(c, append(be.AppendUint32(nil, uint32(len(b))), b...))
 	got, err := c.ReadFrame()
 	if err != nil {
 		t.Fatalf("%v", err)
@@ -166,9 +148,7 @@ func testRequestSentInSmallPieces(t *scenario.T) {
 	c := t.Dial()
 	req := kmsg.NewPtrApiVersionsRequest()
 	for _, b := range c.EncodeFrame(req, 1) {
-		if err := c.SendRaw([]byte{b}); err != nil {
-			t.Fatalf("send: %v", err)
-		}
+		t.MustSendRaw(c, []byte{b})
 		t.Sleep(time.Millisecond)
 	}
 	scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, scenario.PendingRequest{Correlation: 1, Request: req})

@@ -91,9 +91,7 @@ func testFranzSurvivesBrokerRestart(t *scenario.T) {
 	})
 	w.waitForMoreRecords(100)
 	before := client.PollFranzRecords(t, reader, 50)
-	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
-		t.Fatalf("commit: %v", err)
-	}
+	t.RequireNoError("commit", reader.CommitUncommittedOffsets(t.Context()))
 	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)
 	w.waitForMoreRecords(100)
@@ -107,9 +105,7 @@ func testFranzSurvivesBrokerRestart(t *scenario.T) {
 		}
 	}
 	scenario.RequireEqualLists(t, "what was read", got, client.ConsecutiveNumberStrings(0, n))
-	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
-		t.Fatalf("commit after the restart: %v", err)
-	}
+	t.RequireNoError("commit after the restart", reader.CommitUncommittedOffsets(t.Context()))
 	scenario.RequireEqual(t, "committed", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset, int64(n))
 	reader.Close()
 }

@@ -20,9 +20,7 @@ var All = []scenario.Scenario{
 
 func testDeleteAllRecordsThenProduce(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 10 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 10)
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, -1).LowWatermark, 10)
 	scenario.RequireEqual(t, "base offset", t.MustProduce(topic, scenario.NewBatchFromValues("b")), 10)
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 10)), []string{"b"})

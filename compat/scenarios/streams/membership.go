@@ -87,9 +87,7 @@ func testOverlongMemberID(t *scenario.T) {
 	// kmsg does not encode such a string, so it replaces a short one in the frame.
 	overlong := kbin.AppendCompactBytes(nil, bytes.Repeat([]byte("x"), 1<<15))
 	request := bytes.Replace(conn.EncodeFrame(&req, 1)[4:], kbin.AppendCompactString(nil, req.MemberID), overlong, 1)
-	if err := conn.SendRaw(kbin.AppendBytes(nil, request)); err != nil {
-		t.Fatalf("send the heartbeat: %v", err)
-	}
+	t.RequireNoError("send the heartbeat", conn.SendRaw(kbin.AppendBytes(nil, request)))
 	t.RequireConnClosed(conn)
 	m.waitForActiveTasks("0_0")
 }

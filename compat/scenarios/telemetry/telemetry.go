@@ -129,9 +129,7 @@ func testPushWithUnknownSubscription(t *scenario.T) {
 func testCompressedPush(t *scenario.T) {
 	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
 		compressor, err := kgo.DefaultCompressor(codec)
-		if err != nil {
-			t.Fatalf("BUG: %v", err)
-		}
+		t.RequireNoError("BUG", err)
 		data, kind := compressor.Compress(new(bytes.Buffer), bytes.Repeat(emptyMetrics, 100))
 		code := newClientInstance(t, t.Dial()).pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.CompressionType, r.Metrics = int8(kind), data })
 		t.RequireNoErrorCode(fmt.Sprintf("compression type %d", kind), code)

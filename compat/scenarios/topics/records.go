@@ -22,9 +22,7 @@ var recordsScenarios = []scenario.Scenario{
 
 func testDeleteRecordsOffsetBounds(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 10 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 10)
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		for _, offset := range []int64{11, -2, 1 << 40} {
 			p := t.DeletePartitionRecords(v, topic, 0, offset)
@@ -57,9 +55,7 @@ func testDeleteRecordsErrors(t *scenario.T) {
 func testDeleteRecordsDuplicatePartition(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		topic := t.CreateUniqueTopic(2)
-		for range 5 {
-			t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-		}
+		t.MustProduceBatches(topic, 5)
 		req := &kmsg.DeleteRecordsRequest{TimeoutMillis: 5000}
 		for _, named := range [][]kmsg.DeleteRecordsRequestTopicPartition{{{Partition: 0, Offset: 4}, {Partition: 1}, {Partition: 0, Offset: 3}}, {}, {{Partition: 0, Offset: 2}}} {
 			req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: named})
@@ -81,9 +77,7 @@ func testDeleteRecordsDuplicatePartition(t *scenario.T) {
 
 func testDeleteRecordsInAllVersions(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	for range 10 {
-		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
-	}
+	t.MustProduceBatches(topic, 10)
 	start := int64(0)
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		start += 2
