@@ -94,10 +94,6 @@ func (g *requestGenerator) generateConsumerGroupDescribe() {
 	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(consumerNames) }))
 	operations := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.ConsumerGroupDescribe, func(v *brokerState, _ int16) kmsg.Request {
-		req := &kmsg.ConsumerGroupDescribeRequest{IncludeAuthorizedOperations: operations}
-		for _, n := range names {
-			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
-		}
-		return req
+		return &kmsg.ConsumerGroupDescribeRequest{Groups: v.addTestCasePrefixes(names), IncludeAuthorizedOperations: operations}
 	}, nil)
 }

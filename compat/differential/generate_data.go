@@ -116,11 +116,7 @@ func (g *requestGenerator) generateProduce(acks int16, txn *string, places []top
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 13) {
 			t := kmsg.NewProduceRequestTopic()
-			if version >= 13 {
-				t.TopicID = v.topicID(topic)
-			} else {
-				t.Topic = v.addTestCasePrefix(topic)
-			}
+			t.Topic, t.TopicID = v.topicNameOrID(topic, version >= 13)
 			for i, place := range places {
 				if place.topic == topic {
 					p := kmsg.ProduceRequestTopicPartition{Partition: place.partition, Records: batches[i].encode(v, place.String())}

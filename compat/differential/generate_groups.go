@@ -230,11 +230,7 @@ func (g *requestGenerator) generateDescribeGroups() {
 	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(classicNames) }))
 	operations := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
-		req := &kmsg.DescribeGroupsRequest{IncludeAuthorizedOperations: operations}
-		for _, n := range names {
-			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
-		}
-		return req
+		return &kmsg.DescribeGroupsRequest{Groups: v.addTestCasePrefixes(names), IncludeAuthorizedOperations: operations}
 	}, nil)
 }
 
@@ -263,10 +259,6 @@ func (g *requestGenerator) generateListGroups() {
 func (g *requestGenerator) generateDeleteGroups() {
 	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(groupNames) }))
 	g.appendRequestStep(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDeleteGroupsRequest()
-		for _, n := range names {
-			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
-		}
-		return req
+		return &kmsg.DeleteGroupsRequest{Groups: v.addTestCasePrefixes(names)}
 	}, nil)
 }

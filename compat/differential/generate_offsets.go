@@ -38,11 +38,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
 			t := kmsg.NewOffsetCommitRequestTopic()
-			if version >= 10 {
-				t.TopicID = v.topicID(topic)
-			} else {
-				t.Topic = v.addTestCasePrefix(topic)
-			}
+			t.Topic, t.TopicID = v.topicNameOrID(topic, version >= 10)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetCommitRequestTopicPartition()
 				p.Partition, p.Offset, p.Metadata, p.LeaderEpoch = n, offset, metadata, epoch
@@ -82,11 +78,7 @@ func (g *requestGenerator) generateOffsetFetch() {
 			}
 			for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
 				t := kmsg.OffsetFetchRequestGroupTopic{Partitions: partitionsOfTopic(places, topic)}
-				if version >= 10 {
-					t.TopicID = v.topicID(topic)
-				} else {
-					t.Topic = v.addTestCasePrefix(topic)
-				}
+				t.Topic, t.TopicID = v.topicNameOrID(topic, version >= 10)
 				r.Topics = append(r.Topics, t)
 			}
 			if all {

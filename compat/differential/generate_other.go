@@ -21,9 +21,7 @@ func (g *requestGenerator) generateFindCoordinator() {
 		if version < 1 {
 			req.CoordinatorType = 0
 		}
-		for _, n := range names {
-			req.CoordinatorKeys = append(req.CoordinatorKeys, v.addTestCasePrefix(n))
-		}
+		req.CoordinatorKeys = v.addTestCasePrefixes(names)
 		if version < 4 {
 			req.CoordinatorKey, req.CoordinatorKeys = v.addTestCasePrefix(names[0]), nil
 		}

@@ -191,11 +191,7 @@ func (g *requestGenerator) generateTxnOffsetCommit(name, group string, off int16
 		}
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewTxnOffsetCommitRequestTopic()
-			if version >= 6 {
-				t.TopicID = v.topicID(topic)
-			} else {
-				t.Topic = v.addTestCasePrefix(topic)
-			}
+			t.Topic, t.TopicID = v.topicNameOrID(topic, version >= 6)
 			for _, n := range partitionsOfTopic(places, topic) {
 				tp := kmsg.TxnOffsetCommitRequestTopicPartition{Partition: n, Offset: offset, LeaderEpoch: -1}
 				t.Partitions = append(t.Partitions, tp)
@@ -236,11 +232,7 @@ func (g *requestGenerator) generateDescribeTransactions() {
 		names = append(names, "!")
 	}
 	g.appendRequestStep(kmsg.DescribeTransactions, func(v *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDescribeTransactionsRequest()
-		for _, n := range names {
-			req.TransactionalIDs = append(req.TransactionalIDs, v.addTestCasePrefix(n))
-		}
-		return req
+		return &kmsg.DescribeTransactionsRequest{TransactionalIDs: v.addTestCasePrefixes(names)}
 	}, nil)
 }
 

@@ -73,6 +73,22 @@ func (v *brokerState) addTestCasePrefix(n string) string {
 	return v.prefix + n
 }
 
+// addTestCasePrefixes applies addTestCasePrefix to each name.
+func (v *brokerState) addTestCasePrefixes(names []string) (sent []string) {
+	for _, n := range names {
+		sent = append(sent, v.addTestCasePrefix(n))
+	}
+	return sent
+}
+
+// topicNameOrID returns how a request names a topic: by its id or by its name. The other result is zero.
+func (v *brokerState) topicNameOrID(topic string, byID bool) (name string, id [16]byte) {
+	if byID {
+		return "", v.topicID(topic)
+	}
+	return v.addTestCasePrefix(topic), id
+}
+
 // topicID returns the last known id of a topic.
 func (v *brokerState) topicID(name string) [16]byte {
 	if t, ok := v.topics[name]; ok {
