@@ -140,20 +140,18 @@ func aclsListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List all ACLs, or those that apply to a principal or a resource", Args: requireArgs(),
 		Example: "  moldau acls list --topic orders    # includes matching wildcard and prefixed ACLs",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				acls, err := f.find(ctx, cl, true)
-				if err != nil {
-					return err
-				}
-				t := newTable("PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PREFIX", "HOST")
-				for _, acl := range acls {
-					permission, operation, resource := acl.Words()
-					t.addRow(acl.Principal, permission, operation, resource, acl.Name, acl.Prefix, acl.Host)
-				}
-				return a.printTable(cmd, t)
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, _ []string) error {
+			acls, err := f.find(ctx, cl, true)
+			if err != nil {
+				return err
+			}
+			t := newTable("PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PREFIX", "HOST")
+			for _, acl := range acls {
+				permission, operation, resource := acl.Words()
+				t.addRow(acl.Principal, permission, operation, resource, acl.Name, acl.Prefix, acl.Host)
+			}
+			return a.printTable(cmd, t)
+		}),
 	}
 	f.registerFlags(c)
 	return a.addFormatFlag(c)

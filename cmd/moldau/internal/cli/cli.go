@@ -175,6 +175,13 @@ func (a *app) runWithClient(cmd *cobra.Command, f func(context.Context, *client.
 	return a.addErrorHint(f(ctx, cl))
 }
 
+// withClient returns the RunE of a command that does all its work inside runWithClient.
+func (a *app) withClient(f func(context.Context, *cobra.Command, *client.Client, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error { return f(ctx, cmd, cl, args) })
+	}
+}
+
 // addErrorHint adds a troubleshooting hint for the user to err.
 func (a *app) addErrorHint(err error) error {
 	if err == nil {

@@ -20,20 +20,18 @@ func disksCommand(a *app) *cobra.Command {
 		Use: "disks", Short: "Show the disk usage and state of each log directory", Args: requireArgs(),
 		Long: "Show each log directory of the running brokers. FULL-IN estimates when the disk will be full, based on\n" +
 			"the last hour. The exit code is 1 if a directory is offline or full, or if a broker does not respond. See\n" + DocsURL + "docs/guide/disks.md",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				cluster, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{})
-				if err != nil {
-					return err
-				}
-				var brokers []int32
-				for _, b := range cluster.Brokers {
-					brokers = append(brokers, b.NodeID)
-				}
-				t, problems := tabulateDisks(cl.LogDirs(ctx, brokers))
-				return errors.Join(a.printTable(cmd, t), problems)
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, _ []string) error {
+			cluster, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{})
+			if err != nil {
+				return err
+			}
+			var brokers []int32
+			for _, b := range cluster.Brokers {
+				brokers = append(brokers, b.NodeID)
+			}
+			t, problems := tabulateDisks(cl.LogDirs(ctx, brokers))
+			return errors.Join(a.printTable(cmd, t), problems)
+		}),
 	})
 }
 

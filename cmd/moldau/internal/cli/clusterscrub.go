@@ -30,22 +30,20 @@ func scrubCommand(a *app) *cobra.Command {
 			"corrupt records from the other replicas. If you interrupt the command, the brokers continue. The exit\n" +
 			"code is 1 if records are lost or still corrupt, or if a replica could not be checked. It needs ALTER\n" +
 			"permission on the cluster, and DESCRIBE on TOPIC. See\n" + DocsURL + "docs/guide/disks.md",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				s := scrubRun{cl: cl, request: scrubstate.Request{Topic: strings.Join(args, ""), BytesPerSecond: rate}}
-				if err := s.start(ctx); err != nil {
-					return err
-				}
-				bar := newProgressBar(cmd.ErrOrStderr())
-				err := s.await(cmd.Context(), bar, a.timeout, wait)
-				bar.close()
-				if err != nil {
-					return err
-				}
-				t, problems := s.tabulate()
-				return errors.Join(a.printTable(cmd, t), problems)
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			s := scrubRun{cl: cl, request: scrubstate.Request{Topic: strings.Join(args, ""), BytesPerSecond: rate}}
+			if err := s.start(ctx); err != nil {
+				return err
+			}
+			bar := newProgressBar(cmd.ErrOrStderr())
+			err := s.await(cmd.Context(), bar, a.timeout, wait)
+			bar.close()
+			if err != nil {
+				return err
+			}
+			t, problems := s.tabulate()
+			return errors.Join(a.printTable(cmd, t), problems)
+		}),
 	})
 	c.Flags().Func("rate", "the `bytes` per second for each disk, such as 50MiB; -1 is no limit (default: moldau.scrub.bytes.per.second)", func(text string) error {
 		var ok bool

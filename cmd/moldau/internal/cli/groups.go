@@ -53,26 +53,24 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 	var members bool
 	c := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: requireAtLeastOneArg("GROUP"),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				var groups []client.Group
-				for _, name := range names {
-					g, err := adm.DescribeGroupOfAnyType(ctx, name)
-					if err != nil {
-						return wrapTopicOrGroupError("group", name, err)
-					}
-					groups = append(groups, g)
-				}
-				if members {
-					return a.printTable(cmd, buildMembersTable(groups))
-				}
-				t, err := buildLagTable(ctx, adm, groups, cmd.ErrOrStderr())
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, adm *client.Client, names []string) error {
+			var groups []client.Group
+			for _, name := range names {
+				g, err := adm.DescribeGroupOfAnyType(ctx, name)
 				if err != nil {
-					return err
+					return wrapTopicOrGroupError("group", name, err)
 				}
-				return a.printTable(cmd, t)
-			})
-		},
+				groups = append(groups, g)
+			}
+			if members {
+				return a.printTable(cmd, buildMembersTable(groups))
+			}
+			t, err := buildLagTable(ctx, adm, groups, cmd.ErrOrStderr())
+			if err != nil {
+				return err
+			}
+			return a.printTable(cmd, t)
+		}),
 	}
 	c.Flags().BoolVar(&members, "members", false, "show the members instead of the partitions")
 	return a.addFormatFlag(c)
@@ -212,31 +210,29 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 	var ok consent
 	c := &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete groups with no active members, and their committed offsets", Args: requireAtLeastOneArg("GROUP"),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				var changes []change
-				if !ok.isGiven() {
-					for _, name := range names {
-						g, err := adm.DescribeGroupOfAnyType(ctx, name)
-						if err != nil {
-							return wrapTopicOrGroupError("group", name, err)
-						}
-						if err := checkHasNoMembers(g); err != nil {
-							return err
-						}
-						changes = append(changes, change{"delete", "group", name, "all its offsets"})
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, adm *client.Client, names []string) error {
+			var changes []change
+			if !ok.isGiven() {
+				for _, name := range names {
+					g, err := adm.DescribeGroupOfAnyType(ctx, name)
+					if err != nil {
+						return wrapTopicOrGroupError("group", name, err)
 					}
-					return a.preview(cmd, ok, a.bootstrap, changes...)
-				}
-				resps, err := adm.DeleteGroups(ctx, names...)
-				for _, r := range resps.Sorted() {
-					if err = errors.Join(err, wrapTopicOrGroupError("group", r.Group, r.Err)); r.Err == nil {
-						changes = append(changes, change{"delete", "group", r.Group, ""})
+					if err := checkHasNoMembers(g); err != nil {
+						return err
 					}
+					changes = append(changes, change{"delete", "group", name, "all its offsets"})
 				}
-				return errors.Join(err, a.printChanges(cmd, true, changes...))
-			})
-		},
+				return a.preview(cmd, ok, a.bootstrap, changes...)
+			}
+			resps, err := adm.DeleteGroups(ctx, names...)
+			for _, r := range resps.Sorted() {
+				if err = errors.Join(err, wrapTopicOrGroupError("group", r.Group, r.Err)); r.Err == nil {
+					changes = append(changes, change{"delete", "group", r.Group, ""})
+				}
+			}
+			return errors.Join(err, a.printChanges(cmd, true, changes...))
+		}),
 	}
 	ok.registerFlags(c)
 	return a.addFormatFlag(c)

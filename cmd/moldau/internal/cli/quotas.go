@@ -41,23 +41,21 @@ func quotaChanges(action string, quotas []client.Quota) (changes []change) {
 func quotasListCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
 		Use: "list", Short: "List the quotas", Args: requireArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				quotas, err := cl.ListQuotas(ctx)
-				if err != nil {
-					return err
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, _ []string) error {
+			quotas, err := cl.ListQuotas(ctx)
+			if err != nil {
+				return err
+			}
+			t := newTable("USER", "CLIENT ID", "IP", "QUOTA", "LIMIT")
+			for _, q := range quotas {
+				var limit any = q.FormatValue()
+				if a.format == "json" {
+					limit = q.Value
 				}
-				t := newTable("USER", "CLIENT ID", "IP", "QUOTA", "LIMIT")
-				for _, q := range quotas {
-					var limit any = q.FormatValue()
-					if a.format == "json" {
-						limit = q.Value
-					}
-					t.addRow(q.Entity.User, q.Entity.ClientID, q.Entity.IP, q.Name, limit)
-				}
-				return a.printTable(cmd, t)
-			})
-		},
+				t.addRow(q.Entity.User, q.Entity.ClientID, q.Entity.IP, q.Name, limit)
+			}
+			return a.printTable(cmd, t)
+		}),
 	})
 }
 

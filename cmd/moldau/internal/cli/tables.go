@@ -108,19 +108,17 @@ func tableStatusCommand(a *app) *cobra.Command {
 		Use: "status [TOPIC]", Short: "Show the rows, files, lag and problems of tables", Args: cobra.MaximumNArgs(1),
 		Long: "Show the tables of the topics that you may read. With TOPIC, also show where the table is, and its gaps.\n" +
 			"The exit code is 4 if a table is stalled or stopped, or if a broker does not respond.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				topic := strings.Join(args, "")
-				all, err := cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Status, Topic: topic})
-				if err != nil {
-					return err
-				}
-				if topic != "" && len(all.Tables) == 0 {
-					return command.NewNoTableError(topic)
-				}
-				return a.printTables(cmd, all)
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			topic := strings.Join(args, "")
+			all, err := cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Status, Topic: topic})
+			if err != nil {
+				return err
+			}
+			if topic != "" && len(all.Tables) == 0 {
+				return command.NewNoTableError(topic)
+			}
+			return a.printTables(cmd, all)
+		}),
 	})
 }
 
@@ -166,15 +164,13 @@ func flushTableCommand(a *app) *cobra.Command {
 		Use: "flush TOPIC", Short: "Wait until a table has caught up with its topic", Args: requireArgs("TOPIC"),
 		Long: "Make the brokers commit now, and wait until the table has all records that were committed before. It also waits\n" +
 			"for the transactions that are open. It fails if the table makes no progress for the time of --timeout.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				table, err := a.flushTable(ctx, cmd, cl, args[0])
-				if err != nil {
-					return err
-				}
-				return a.printChanges(cmd, true, change{Action: "flush", Kind: "table", Name: "kafka." + table.Name, What: units.Count(table.Rows, "row")})
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			table, err := a.flushTable(ctx, cmd, cl, args[0])
+			if err != nil {
+				return err
+			}
+			return a.printChanges(cmd, true, change{Action: "flush", Kind: "table", Name: "kafka." + table.Name, What: units.Count(table.Rows, "row")})
+		}),
 	})
 }
 
@@ -224,29 +220,27 @@ func resumeTableCommand(a *app) *cobra.Command {
 			"ALTER_CONFIGS permission on the topic.\n\n" +
 			"After a restore with another " + config.RemoteURL + ", it takes the table over from the old cluster, which must be gone.\n" +
 			"That also needs ALTER on the cluster.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				t, err := command.Read(ctx, cl, args[0])
-				if err != nil {
-					return err
-				}
-				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name, What: t.DescribeResume()}
-				switch {
-				case done.What == "":
-					fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
-					return a.printChanges(cmd, f.isGiven())
-				case f.isGiven() && !fromStart && t.ResumesFromStart():
-					return fmt.Errorf("nothing was changed, because all records of a partition may get a second row: %s; add --from-start if you accept that", done.What)
-				}
-				if !f.isGiven() {
-					return a.preview(cmd, f, a.bootstrap, done)
-				}
-				if err := t.Resume(ctx, cl, fromStart); err != nil {
-					return err
-				}
-				return errors.Join(a.printChanges(cmd, true, done), checkResumed(ctx, cl, t.Topic))
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			t, err := command.Read(ctx, cl, args[0])
+			if err != nil {
+				return err
+			}
+			done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name, What: t.DescribeResume()}
+			switch {
+			case done.What == "":
+				fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
+				return a.printChanges(cmd, f.isGiven())
+			case f.isGiven() && !fromStart && t.ResumesFromStart():
+				return fmt.Errorf("nothing was changed, because all records of a partition may get a second row: %s; add --from-start if you accept that", done.What)
+			}
+			if !f.isGiven() {
+				return a.preview(cmd, f, a.bootstrap, done)
+			}
+			if err := t.Resume(ctx, cl, fromStart); err != nil {
+				return err
+			}
+			return errors.Join(a.printChanges(cmd, true, done), checkResumed(ctx, cl, t.Topic))
+		}),
 	})
 	c.Flags().BoolVar(&fromStart, "from-start", false, "resume even if the divergence point of a partition has not been found, and read that partition from the beginning")
 	f.registerFlags(c)
@@ -270,22 +264,20 @@ func dropTableCommand(a *app) *cobra.Command {
 			"topic stays. With a backup, the files stay for as long as a restore could need them. If the table is\n" +
 			"that of an earlier topic of this name, the present topic then gets its own. It needs DELETE and\n" +
 			"ALTER_CONFIGS permissions on the topic.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				t, err := command.Read(ctx, cl, args[0])
-				if err != nil {
-					return err
-				}
-				done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: escaped(t.DescribeDrop())}
-				if !f.isGiven() {
-					return a.preview(cmd, f, a.bootstrap, done)
-				}
-				if err := t.Drop(ctx, cl); err != nil {
-					return err
-				}
-				return a.printChanges(cmd, true, done)
-			})
-		},
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			t, err := command.Read(ctx, cl, args[0])
+			if err != nil {
+				return err
+			}
+			done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: escaped(t.DescribeDrop())}
+			if !f.isGiven() {
+				return a.preview(cmd, f, a.bootstrap, done)
+			}
+			if err := t.Drop(ctx, cl); err != nil {
+				return err
+			}
+			return a.printChanges(cmd, true, done)
+		}),
 	})
 	f.registerFlags(c)
 	return c

@@ -26,25 +26,23 @@ func verifyTableCommand(a *app) *cobra.Command {
 			"record below the table's end has exactly one row with its values. It needs credentials for the bucket in\n" +
 			"the AWS_ variables, and the registry for values with a schema. The exit code is 4 if they differ, or if\n" +
 			"a file is corrupt.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				report, err := a.verifyTable(ctx, cmd, cl, args[0], url)
-				if err != nil {
-					return err
-				}
-				if w := cmd.OutOrStdout(); a.format == "json" {
-					err = writeJSON(w, report)
-				} else {
-					printVerification(w, args[0], report)
-				}
-				if report.ProblemCount > 0 {
-					return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the "+
-						"topic, which loses the rows of records that the topic no longer has; but rows from before a change of %s "+
-						"may differ and still be correct", report.ProblemCount, config.TableContext)}
-				}
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			report, err := a.verifyTable(ctx, cmd, cl, args[0], url)
+			if err != nil {
 				return err
-			})
-		},
+			}
+			if w := cmd.OutOrStdout(); a.format == "json" {
+				err = writeJSON(w, report)
+			} else {
+				printVerification(w, args[0], report)
+			}
+			if report.ProblemCount > 0 {
+				return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the "+
+					"topic, which loses the rows of records that the topic no longer has; but rows from before a change of %s "+
+					"may differ and still be correct", report.ProblemCount, config.TableContext)}
+			}
+			return err
+		}),
 	})
 	c.Flags().StringVar(&url, "remote", "", "the `URL` of the tables as this machine reaches them (default: "+config.TablesURL+" of the brokers)")
 	a.registry.registerFlags(c.Flags())

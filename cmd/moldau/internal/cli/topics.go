@@ -25,21 +25,19 @@ func topicsListCommand(a *app) *cobra.Command {
 	var internal bool
 	c := &cobra.Command{
 		Use: "list", Short: "List topics", Args: requireArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				topics, err := adm.ListTopicsWithInternal(ctx)
-				if err != nil {
-					return err
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, adm *client.Client, _ []string) error {
+			topics, err := adm.ListTopicsWithInternal(ctx)
+			if err != nil {
+				return err
+			}
+			t, hidden := newTable("TOPIC", "PARTITIONS", "REPLICAS"), adm.InternalTopics(ctx)
+			for _, d := range topics.Sorted() {
+				if internal || !d.IsInternal && !hidden.HoldsSchemas(d.Topic) {
+					t.addRow(d.Topic, len(d.Partitions), d.Partitions.NumReplicas())
 				}
-				t, hidden := newTable("TOPIC", "PARTITIONS", "REPLICAS"), adm.InternalTopics(ctx)
-				for _, d := range topics.Sorted() {
-					if internal || !d.IsInternal && !hidden.HoldsSchemas(d.Topic) {
-						t.addRow(d.Topic, len(d.Partitions), d.Partitions.NumReplicas())
-					}
-				}
-				return a.printTable(cmd, t)
-			})
-		},
+			}
+			return a.printTable(cmd, t)
+		}),
 	}
 	c.Flags().BoolVar(&internal, "internal", false, "also list internal topics")
 	return a.addFormatFlag(c)
@@ -120,43 +118,41 @@ func parseKeyValuePairs(flag string, items []string) (map[string]string, error) 
 func topicsDescribeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: requireAtLeastOneArg("TOPIC"),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				topics, err := adm.ListTopicsWithInternal(ctx, names...)
-				if err != nil {
-					return err
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, adm *client.Client, names []string) error {
+			topics, err := adm.ListTopicsWithInternal(ctx, names...)
+			if err != nil {
+				return err
+			}
+			var partitions []client.TopicPartition
+			for _, d := range topics.Sorted() {
+				if d.Err != nil {
+					return wrapTopicOrGroupError("topic", d.Topic, d.Err)
 				}
-				var partitions []client.TopicPartition
-				for _, d := range topics.Sorted() {
-					if d.Err != nil {
-						return wrapTopicOrGroupError("topic", d.Topic, d.Err)
-					}
-					for _, p := range d.Partitions.Sorted() {
-						partitions = append(partitions, client.TopicPartition{Topic: d.Topic, Partition: p.Partition})
-					}
+				for _, p := range d.Partitions.Sorted() {
+					partitions = append(partitions, client.TopicPartition{Topic: d.Topic, Partition: p.Partition})
 				}
-				starts, err := adm.OffsetsForTimestamp(ctx, partitions, client.Earliest)
-				if err != nil {
-					return err
+			}
+			starts, err := adm.OffsetsForTimestamp(ctx, partitions, client.Earliest)
+			if err != nil {
+				return err
+			}
+			ends, err := adm.OffsetsForTimestamp(ctx, partitions, client.Latest)
+			if err != nil {
+				return err
+			}
+			cell := func(offset client.OffsetLookupResult) any {
+				if offset.Err != nil { // The partition is offline.
+					return nil
 				}
-				ends, err := adm.OffsetsForTimestamp(ctx, partitions, client.Latest)
-				if err != nil {
-					return err
-				}
-				cell := func(offset client.OffsetLookupResult) any {
-					if offset.Err != nil { // The partition is offline.
-						return nil
-					}
-					return offset.At
-				}
-				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
-				for _, at := range partitions {
-					p := topics[at.Topic].Partitions[at.Partition]
-					t.addRow(at.Topic, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, cell(starts[at]), cell(ends[at]))
-				}
-				return a.printTable(cmd, t)
-			})
-		},
+				return offset.At
+			}
+			t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
+			for _, at := range partitions {
+				p := topics[at.Topic].Partitions[at.Partition]
+				t.addRow(at.Topic, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, cell(starts[at]), cell(ends[at]))
+			}
+			return a.printTable(cmd, t)
+		}),
 	}
 	return a.addFormatFlag(c)
 }
@@ -265,39 +261,37 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 	var ok consent
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				if !ok.isGiven() {
-					changes, err := describeTopicDeletions(ctx, adm, names, ifExists, noFlush)
-					return cmp.Or(err, a.preview(cmd, ok, a.bootstrap, changes...))
-				}
-				if !noFlush {
-					if err := a.flushBeforeDeletion(cmd, adm, names); err != nil {
-						return err
-					}
-				}
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // A flush may take longer.
-				defer cancel()
-				resps, err := adm.DeleteTopics(ctx, names...)
-				if err != nil {
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, adm *client.Client, names []string) error {
+			if !ok.isGiven() {
+				changes, err := describeTopicDeletions(ctx, adm, names, ifExists, noFlush)
+				return cmp.Or(err, a.preview(cmd, ok, a.bootstrap, changes...))
+			}
+			if !noFlush {
+				if err := a.flushBeforeDeletion(cmd, adm, names); err != nil {
 					return err
 				}
-				var errs []error
-				var changes []change
-				for _, r := range resps.Sorted() {
-					switch {
-					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
-					case errors.Is(r.Err, kerr.PolicyViolation): // Only the message names the policy.
-						errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
-					case r.Err != nil:
-						errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, r.Err))
-					default:
-						changes = append(changes, change{"delete", "topic", r.Topic, ""})
-					}
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // A flush may take longer.
+			defer cancel()
+			resps, err := adm.DeleteTopics(ctx, names...)
+			if err != nil {
+				return err
+			}
+			var errs []error
+			var changes []change
+			for _, r := range resps.Sorted() {
+				switch {
+				case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
+				case errors.Is(r.Err, kerr.PolicyViolation): // Only the message names the policy.
+					errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
+				case r.Err != nil:
+					errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, r.Err))
+				default:
+					changes = append(changes, change{"delete", "topic", r.Topic, ""})
 				}
-				return errors.Join(append(errs, a.printChanges(cmd, true, changes...))...)
-			})
-		},
+			}
+			return errors.Join(append(errs, a.printChanges(cmd, true, changes...))...)
+		}),
 	}
 	c.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
 	c.Flags().BoolVar(&noFlush, "no-flush", false, "delete the topic even if its table has not caught up")

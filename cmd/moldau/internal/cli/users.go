@@ -21,21 +21,19 @@ func usersCommand(a *app) *cobra.Command {
 func usersListCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
 		Use: "list", Short: "List the users and their SCRAM mechanisms", Args: requireArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				users, err := cl.DescribeUserSCRAMs(ctx)
-				if err := errors.Join(err, users.Error()); err != nil {
-					return err
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, _ []string) error {
+			users, err := cl.DescribeUserSCRAMs(ctx)
+			if err := errors.Join(err, users.Error()); err != nil {
+				return err
+			}
+			t := newTable("USER", "MECHANISM", "ITERATIONS")
+			for _, u := range users.Sorted() {
+				for _, c := range u.CredInfos {
+					t.addRow(u.User, c.Mechanism.String(), c.Iterations)
 				}
-				t := newTable("USER", "MECHANISM", "ITERATIONS")
-				for _, u := range users.Sorted() {
-					for _, c := range u.CredInfos {
-						t.addRow(u.User, c.Mechanism.String(), c.Iterations)
-					}
-				}
-				return a.printTable(cmd, t)
-			})
-		},
+			}
+			return a.printTable(cmd, t)
+		}),
 	})
 }
 
@@ -79,27 +77,25 @@ func usersDeleteCommand(a *app) *cobra.Command {
 	var ok consent
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a user and its delegation tokens; its ACLs and quotas remain", Args: requireArgs("NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				deletion, missing := change{"delete", "user", args[0], ""}, &NotFoundError{"user " + args[0] + " does not exist"}
-				if !ok.isGiven() {
-					users, err := cl.DescribeUserSCRAMs(ctx, args[0])
-					if err = cmp.Or(err, users.Error()); errors.Is(err, kerr.ResourceNotFound) {
-						return missing
-					} else if err != nil {
-						return err
-					}
-					deletion.What = "its passwords, its delegation tokens and its connections"
-					return a.preview(cmd, ok, a.bootstrap, deletion)
-				}
-				if found, err := cl.DeleteUser(ctx, args[0]); err != nil {
-					return err
-				} else if !found {
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			deletion, missing := change{"delete", "user", args[0], ""}, &NotFoundError{"user " + args[0] + " does not exist"}
+			if !ok.isGiven() {
+				users, err := cl.DescribeUserSCRAMs(ctx, args[0])
+				if err = cmp.Or(err, users.Error()); errors.Is(err, kerr.ResourceNotFound) {
 					return missing
+				} else if err != nil {
+					return err
 				}
-				return a.printChanges(cmd, true, deletion)
-			})
-		},
+				deletion.What = "its passwords, its delegation tokens and its connections"
+				return a.preview(cmd, ok, a.bootstrap, deletion)
+			}
+			if found, err := cl.DeleteUser(ctx, args[0]); err != nil {
+				return err
+			} else if !found {
+				return missing
+			}
+			return a.printChanges(cmd, true, deletion)
+		}),
 	}
 	ok.registerFlags(c)
 	return a.addFormatFlag(c)

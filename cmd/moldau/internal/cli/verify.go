@@ -93,29 +93,27 @@ func clusterVerifyCommand(a *app) *cobra.Command {
 			"and also works on Apache Kafka. Replicas may begin at different offsets, and compacted ones may lack\n" +
 			"different old values. The exit code is 6 if replicas differ otherwise, and 1 if one could not be read to\n" +
 			"its end. It needs READ and DESCRIBE_CONFIGS permissions on the topics. See\n" + DocsURL + "docs/guide/verify.md",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				partitions, err := compare.ListPartitions(ctx, cl, args...)
-				if errors.Is(err, compare.ErrNoTopic) {
-					return &NotFoundError{"there is no topic " + strings.Join(args, "")}
-				}
-				if err != nil {
-					return err
-				}
-				if len(partitions) == 0 {
-					return errors.New("nothing was compared: no partition has several replicas, or this user may not describe its topic")
-				}
-				bar := newProgressBar(cmd.ErrOrStderr())
-				findings, err := compare.Replicas(cmd.Context(), cl, partitions, func(p compare.Progress) {
-					bar.draw(operator.Progress{Done: p.DonePartitions, Moves: len(partitions), Copied: p.DoneBytes, Bytes: max(p.Bytes, p.DoneBytes)}, "partitions")
-				})
-				if bar.close(); err != nil {
-					return err
-				}
-				t, verdict := tabulateDifferences(findings)
-				return a.printVerdict(cmd, t, verdict, fmt.Sprintf("the replicas of %s are consistent", units.Count(len(partitions), "partition")))
+		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			partitions, err := compare.ListPartitions(ctx, cl, args...)
+			if errors.Is(err, compare.ErrNoTopic) {
+				return &NotFoundError{"there is no topic " + strings.Join(args, "")}
+			}
+			if err != nil {
+				return err
+			}
+			if len(partitions) == 0 {
+				return errors.New("nothing was compared: no partition has several replicas, or this user may not describe its topic")
+			}
+			bar := newProgressBar(cmd.ErrOrStderr())
+			findings, err := compare.Replicas(cmd.Context(), cl, partitions, func(p compare.Progress) {
+				bar.draw(operator.Progress{Done: p.DonePartitions, Moves: len(partitions), Copied: p.DoneBytes, Bytes: max(p.Bytes, p.DoneBytes)}, "partitions")
 			})
-		},
+			if bar.close(); err != nil {
+				return err
+			}
+			t, verdict := tabulateDifferences(findings)
+			return a.printVerdict(cmd, t, verdict, fmt.Sprintf("the replicas of %s are consistent", units.Count(len(partitions), "partition")))
+		}),
 	})
 }
 
