@@ -49,24 +49,16 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 		total.DonePartitions, total.DoneBytes = total.DonePartitions+partitions, total.DoneBytes+int64(bytes)
 		progress(total)
 	}
-	var running sync.WaitGroup
 	var metadata [2]sharedMetadata
-	found, slots := make([][]Finding, len(partitions)), make(chan struct{}, parallel)
-	for i, p := range partitions {
-		if slots <- struct{}{}; ctx.Err() != nil {
-			break
-		}
-		running.Go(func() {
-			defer func() { <-slots }()
-			onRead := func(bytes int) { advance(0, bytes) }
-			found[i] = inPasses(!p.IsWhole, maxLackingKeys, func(c *comparison) []Finding {
-				return compareMirror(ctx, c, &leaderCursor{cl: source, metadata: &metadata[atSource], side: atSource, Mirrored: p, onRead: onRead},
-					&leaderCursor{cl: mirror, metadata: &metadata[atMirror], side: atMirror, Mirrored: p, onRead: onRead})
-			})
-			advance(1, 0)
+	found := make([][]Finding, len(partitions))
+	forEachInParallel(ctx, partitions, parallel, func(i int, p Mirrored) {
+		onRead := func(bytes int) { advance(0, bytes) }
+		found[i] = inPasses(!p.IsWhole, maxLackingKeys, func(c *comparison) []Finding {
+			return compareMirror(ctx, c, &leaderCursor{cl: source, metadata: &metadata[atSource], side: atSource, Mirrored: p, onRead: onRead},
+				&leaderCursor{cl: mirror, metadata: &metadata[atMirror], side: atMirror, Mirrored: p, onRead: onRead})
 		})
-	}
-	running.Wait()
+		advance(1, 0)
+	})
 	return slices.Concat(found...), ctx.Err()
 }
 
@@ -76,29 +68,21 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 	withGap = make([]string, len(partitions))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var running sync.WaitGroup
 	var metadata sharedMetadata
-	slots := make(chan struct{}, 4*parallel) // Each partition needs only one fetch, so more can run at once.
-	for i, p := range partitions {
-		if slots <- struct{}{}; ctx.Err() != nil {
-			break
+	// Each partition needs only one fetch, so more can run at once.
+	forEachInParallel(ctx, partitions, 4*parallel, func(i int, p Mirrored) {
+		cur := &leaderCursor{cl: source, metadata: &metadata, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
+		hasFirst, err := false, cur.retry(ctx, cur.readBounds)
+		if err == nil {
+			err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(b batch.Batch) { hasFirst = hasFirst || b.BaseOffset() <= cur.start && !b.IsFiller() })
 		}
-		running.Go(func() {
-			defer func() { <-slots }()
-			cur := &leaderCursor{cl: source, metadata: &metadata, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
-			hasFirst, err := false, cur.retry(ctx, cur.readBounds)
-			if err == nil {
-				err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(b batch.Batch) { hasFirst = hasFirst || b.BaseOffset() <= cur.start && !b.IsFiller() })
-			}
-			if p.IsWhole && !p.IsPolicyUnknown && !hasFirst && cur.start < cur.end {
-				withGap[i] = fmt.Sprint(p.TopicPartition)
-			}
-			if err != nil {
-				cancel(fmt.Errorf("%v: %w", p.TopicPartition, err))
-			}
-		})
-	}
-	running.Wait()
+		if p.IsWhole && !p.IsPolicyUnknown && !hasFirst && cur.start < cur.end {
+			withGap[i] = fmt.Sprint(p.TopicPartition)
+		}
+		if err != nil {
+			cancel(fmt.Errorf("%v: %w", p.TopicPartition, err))
+		}
+	})
 	return slices.DeleteFunc(withGap, func(name string) bool { return name == "" }), context.Cause(ctx)
 }
 

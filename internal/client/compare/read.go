@@ -104,23 +104,32 @@ func Replicas(ctx context.Context, cl *client.Client, partitions []Partition, pr
 	for _, p := range partitions {
 		total.Bytes += p.sizeBytes
 	}
-	var running sync.WaitGroup
 	var silent sync.Map
-	found, slots := make([][]Finding, len(partitions)), make(chan struct{}, parallel)
-	for i, p := range partitions {
+	found := make([][]Finding, len(partitions))
+	forEachInParallel(ctx, partitions, parallel, func(i int, p Partition) {
+		var read int64
+		r := reader{cl: cl, Partition: p, silent: &silent, onRead: func(bytes int) { read += int64(bytes); advance(0, int64(bytes), 0) }}
+		found[i] = inPasses(r.compacted, maxLackingKeys, func(c *comparison) []Finding { return r.compare(ctx, c) })
+		advance(1, 0, read-p.sizeBytes)
+	})
+	return slices.Concat(found...), ctx.Err()
+}
+
+// forEachInParallel calls do for each item, with at most limit calls at a time, and waits for them. It starts no
+// more calls once ctx is done.
+func forEachInParallel[T any](ctx context.Context, items []T, limit int, do func(i int, item T)) {
+	var running sync.WaitGroup
+	slots := make(chan struct{}, limit)
+	for i, item := range items {
 		if slots <- struct{}{}; ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			var read int64
-			r := reader{cl: cl, Partition: p, silent: &silent, onRead: func(bytes int) { read += int64(bytes); advance(0, int64(bytes), 0) }}
-			found[i] = inPasses(r.compacted, maxLackingKeys, func(c *comparison) []Finding { return r.compare(ctx, c) })
-			advance(1, 0, read-p.sizeBytes)
+			do(i, item)
 		})
 	}
 	running.Wait()
-	return slices.Concat(found...), ctx.Err()
 }
 
 // reader reads the replicas of one partition.
