@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"io"
@@ -83,10 +84,7 @@ func (m *MoldauBroker) LogOutput() string { return m.Log.String() }
 // again.
 func (m *MoldauBroker) Start(t testing.TB) {
 	t.Helper()
-	listen := m.Address
-	if listen == "" {
-		listen = "127.0.0.1:0"
-	}
+	listen := cmp.Or(m.Address, "127.0.0.1:0")
 	m.StartWithArgs(t, "--listen", listen)
 }
 

@@ -54,9 +54,7 @@ func Config(config ...string) Option {
 		if err != nil {
 			o.errs = append(o.errs, err)
 		}
-		for name, value := range set {
-			o.Settings[name] = value
-		}
+		maps.Copy(o.Settings, set)
 	}
 }
 

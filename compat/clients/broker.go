@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -74,10 +75,7 @@ func startMoldau(ctx context.Context, root string) (*runningBroker, error) {
 }
 
 func startApacheKafka(ctx context.Context, root string) (*runningBroker, error) {
-	port := os.Getenv("APACHE_PORT")
-	if port == "" {
-		port = "19692"
-	}
+	port := cmp.Or(os.Getenv("APACHE_PORT"), "19692")
 	data, err := os.MkdirTemp("", "clients-apache")
 	if err != nil {
 		return nil, err

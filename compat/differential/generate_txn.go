@@ -1,6 +1,8 @@
 package differential
 
 import (
+	"cmp"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -75,9 +77,7 @@ func (g *requestGenerator) generateTransactionalProduce(name string, place topic
 // the producer's current ID and epoch, possibly with a deliberate off-by-one error.
 func (g *requestGenerator) generateInitProducerID(name, transactional string, timeout int32) {
 	owns, off := transactional != "" && g.oneInNChance(4), int16(g.randomOffByOneError())
-	if timeout == 0 {
-		timeout = 60000
-	}
+	timeout = cmp.Or(timeout, 60000)
 	g.appendRequestStep(kmsg.InitProducerID, func(v *brokerState, version int16) kmsg.Request {
 		req := &kmsg.InitProducerIDRequest{TransactionTimeoutMillis: timeout, ProducerID: -1, ProducerEpoch: -1}
 		if transactional != "" {

@@ -126,15 +126,12 @@ func parseConnLimits(ctx context.Context, values map[string]string, listeners []
 func parsePerIPLimits(ctx context.Context, text string) (map[string]int, error) {
 	out := map[string]int{}
 	for _, item := range dropEmpty(config.SplitList(text)) {
-		i := strings.LastIndex(item, ":")
-		if i < 0 {
+		address, number, found := strings.CutLast(item, ":")
+		limit, err := strconv.Atoi(number)
+		if !found || err != nil || limit < 0 {
 			return nil, &Error{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
 		}
-		limit, err := strconv.Atoi(item[i+1:])
-		if err != nil || limit < 0 {
-			return nil, &Error{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
-		}
-		host := strings.Trim(item[:i], "[]")
+		host := strings.Trim(address, "[]")
 		ips, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
 		if err != nil {
 			return nil, &Error{"max.connections.per.ip.overrides", item, host + " cannot be looked up"}

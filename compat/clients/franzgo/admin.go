@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -101,10 +102,7 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 		entries[k] = &v
 	}
 	answer, err := c.admin.CreateTopic(ctx, int32(partitions), 1, entries, topic)
-	if err == nil {
-		err = answer.Err
-	}
-	return err
+	return cmp.Or(err, answer.Err)
 }
 
 func (c *client) Topics() ([]string, error) {
@@ -150,10 +148,7 @@ func (c *client) AddPartitions(topic string, total int) error {
 	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answers, err := c.admin.UpdatePartitions(ctx, total, topic)
-	if err == nil {
-		err = answers.Error()
-	}
-	return err
+	return cmp.Or(err, answers.Error())
 }
 
 func (c *client) DeleteRecords(topic string, partition int, before int64) error {
@@ -162,10 +157,7 @@ func (c *client) DeleteRecords(topic string, partition int, before int64) error 
 	at := kadm.Offsets{}
 	at.AddOffset(topic, int32(partition), before, -1)
 	answers, err := c.admin.DeleteRecords(ctx, at)
-	if err == nil {
-		err = answers.Error()
-	}
-	return err
+	return cmp.Or(err, answers.Error())
 }
 
 func (c *client) Groups() ([]string, error) {
@@ -179,18 +171,12 @@ func (c *client) DeleteGroup(group string) error {
 	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answer, err := c.admin.DeleteGroup(ctx, group)
-	if err == nil {
-		err = answer.Err
-	}
-	return err
+	return cmp.Or(err, answer.Err)
 }
 
 func (c *client) DeleteTopic(topic string) error {
 	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answer, err := c.admin.DeleteTopic(ctx, topic)
-	if err == nil {
-		err = answer.Err
-	}
-	return err
+	return cmp.Or(err, answer.Err)
 }

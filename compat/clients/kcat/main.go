@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -223,10 +224,7 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 		entries[k] = &v
 	}
 	answer, err := c.admin.CreateTopic(ctx, int32(partitions), 1, entries, topic)
-	if err == nil {
-		err = answer.Err
-	}
-	return err
+	return cmp.Or(err, answer.Err)
 }
 
 var errAdmin = script.NewNotApplicableError("kcat has no requests of administration")

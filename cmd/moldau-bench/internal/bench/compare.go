@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -475,8 +476,6 @@ func (c brokerComparison) measureIdlePartitionCost(ctx context.Context, peers []
 	c.measureIdleResourceUsage(ctx, there, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := to[p.name]
 		s.partitions, s.err = u, err
-		if s.idleFor == 0 {
-			s.idleFor = d
-		}
+		s.idleFor = cmp.Or(s.idleFor, d)
 	})
 }

@@ -1,6 +1,7 @@
 package environment
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -15,9 +16,7 @@ import (
 // An empty field means the broker's default. The default separator between topics is a comma.
 // White space around a topic is ignored, so each topic can be written on its own line.
 func parseTopicsToCreate(text, separator string) ([]broker.Topic, error) {
-	if separator == "" {
-		separator = ","
-	}
+	separator = cmp.Or(separator, ",")
 	var topics []broker.Topic
 	for _, item := range strings.Split(text, separator) {
 		item = strings.TrimSpace(item)

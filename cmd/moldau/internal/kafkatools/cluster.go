@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,9 +176,7 @@ func listEndpoints(ctx context.Context, w io.Writer, cl *client.Client, fenced b
 			rack = max(rack, len(*b.Rack))
 		}
 	}
-	if rack == 0 {
-		rack = 10
-	}
+	rack = cmp.Or(rack, 10)
 	line := func(id, at, port, where, state, kind any) {
 		fmt.Fprintf(w, "%-10v %-*v %-10v %-*v %-10v %-15v\n", id, host, at, port, rack, where, state, kind)
 	}

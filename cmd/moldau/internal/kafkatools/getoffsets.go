@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -142,10 +143,7 @@ func buildPartitionFilter(o *parsedOptions) (func(topic string, partition int32)
 		if m == nil {
 			return nil, newIllegalArgumentException("org.apache.kafka.tools.TerseException: Invalid rule specification: " + rule)
 		}
-		expr := m[1]
-		if expr == "" {
-			expr = ".*"
-		}
+		expr := cmp.Or(m[1], ".*")
 		topic, err := compileTopicFilter(expr)
 		if err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -150,10 +151,7 @@ func formatReassignFile(a assignment, disks map[int32]client.Disks) []byte {
 	for _, p := range a.partitions() {
 		entry := reassignFileEntry{Topic: p.Topic, Partition: &p.Partition, Replicas: a[p]}
 		for _, id := range a[p] {
-			dir := disks[id].Replicas[p].Dir
-			if dir == "" {
-				dir = anyDir
-			}
+			dir := cmp.Or(disks[id].Replicas[p].Dir, anyDir)
 			entry.LogDirs = append(entry.LogDirs, dir)
 		}
 		file.Partitions = append(file.Partitions, entry)

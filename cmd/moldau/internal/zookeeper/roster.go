@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -127,12 +128,7 @@ func decide(s situation) (decision, error) {
 
 // knownRoster returns a copy of the stored roster, with what ZooKeeper has forgotten.
 func (s situation) knownRoster() roster {
-	r := roster{s.stored.Cluster, map[int32]member{}}
-	for _, cluster := range []string{s.self.Cluster, s.remembered.Cluster} {
-		if r.Cluster == "" {
-			r.Cluster = cluster
-		}
-	}
+	r := roster{cmp.Or(s.stored.Cluster, s.self.Cluster, s.remembered.Cluster), map[int32]member{}}
 	if r.Cluster == s.remembered.Cluster {
 		maps.Copy(r.Brokers, s.remembered.Brokers)
 	}

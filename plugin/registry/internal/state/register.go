@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/moldau-broker/moldau/internal/schema"
@@ -80,9 +81,7 @@ func referencesFor(importing bool) Filter {
 
 func (c *Candidate) storedAsGiven() *record.Content {
 	given := c.Content
-	if given.Type == "" {
-		given.Type = schema.Avro
-	}
+	given.Type = cmp.Or(given.Type, schema.Avro)
 	return &given
 }
 
