@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -20,7 +19,7 @@ func brokerAddress(b kmsg.MetadataResponseBroker) string {
 
 // SortBrokers sorts brokers by their node ids. Kafka returns them in any order.
 func SortBrokers(brokers []kmsg.MetadataResponseBroker) {
-	slices.SortFunc(brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	SortBy(brokers, func(x kmsg.MetadataResponseBroker) int32 { return x.NodeID })
 }
 
 // nodeIDForAddress returns the ID of the broker that listens at addr. A host may have several names,

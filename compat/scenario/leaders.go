@@ -16,7 +16,7 @@ type ReplicaAssignment map[int32][]int32
 // result is empty if the broker does not know the topic.
 func (t *T) PartitionMetadata(topic string) []kmsg.MetadataResponseTopicPartition {
 	all := t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 9), topic).Partitions
-	slices.SortFunc(all, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+	SortBy(all, func(p kmsg.MetadataResponseTopicPartition) int32 { return p.Partition })
 	return all
 }
 

@@ -1,9 +1,6 @@
 package scenario
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -28,9 +25,9 @@ func (t *T) ExpectedProduceResponse(topics map[string][]kmsg.ProduceResponseTopi
 // SortProduceResponse sorts the topics of a response by their number of partitions, and the
 // partitions by their index.
 func SortProduceResponse(resp *kmsg.ProduceResponse) *kmsg.ProduceResponse {
-	slices.SortFunc(resp.Topics, func(a, b kmsg.ProduceResponseTopic) int { return cmp.Compare(len(a.Partitions), len(b.Partitions)) })
+	SortBy(resp.Topics, func(rt kmsg.ProduceResponseTopic) int { return len(rt.Partitions) })
 	for _, rt := range resp.Topics {
-		slices.SortFunc(rt.Partitions, func(a, b kmsg.ProduceResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+		SortBy(rt.Partitions, func(p kmsg.ProduceResponseTopicPartition) int32 { return p.Partition })
 	}
 	return resp
 }

@@ -134,6 +134,11 @@ func fingerprint(part string, req any) uint32 {
 	return crc32.ChecksumIEEE([]byte(part + brokerName.ReplaceAllString(text, "$1")))
 }
 
+// SortBy sorts items by a key. Scenarios use it on the lists of a response whose order Kafka does not promise.
+func SortBy[T any, K cmp.Ordered](items []T, key func(T) K) {
+	slices.SortFunc(items, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
+}
+
 // InOrder iterates over a map in the same order in every run. Scenarios use it so that their requests can be
 // matched with the recorded ones, and so that a broker gets the same failure each time.
 func InOrder[K comparable, V any](m map[K]V) iter.Seq2[K, V] {

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -97,9 +95,9 @@ func testElectLeadersResponse(t *scenario.T) {
 			{Topic: missing, Partitions: []kmsg.ElectLeadersResponseTopicPartition{answered(0, kerr.UnknownTopicOrPartition, "No such topic as "+missing)}},
 		}
 		for _, r := range []*kmsg.ElectLeadersResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.ElectLeadersResponseTopic) int { return strings.Compare(a.Topic, b.Topic) })
+			scenario.SortBy(r.Topics, func(rt kmsg.ElectLeadersResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {
-				slices.SortFunc(rt.Partitions, func(a, b kmsg.ElectLeadersResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+				scenario.SortBy(rt.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) int32 { return p.Partition })
 			}
 		}
 		scenario.RequireEqualFields(t, "ElectLeaders", got, want)

@@ -1,9 +1,6 @@
 package admin
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -127,11 +124,9 @@ func testReassignResponses(t *scenario.T) {
 			}
 		})
 		for _, r := range []*kmsg.AlterPartitionAssignmentsResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.AlterPartitionAssignmentsResponseTopic) int { return strings.Compare(a.Topic, b.Topic) })
+			scenario.SortBy(r.Topics, func(rt kmsg.AlterPartitionAssignmentsResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {
-				slices.SortFunc(rt.Partitions, func(a, b kmsg.AlterPartitionAssignmentsResponseTopicPartition) int {
-					return int(a.Partition - b.Partition)
-				})
+				scenario.SortBy(rt.Partitions, func(p kmsg.AlterPartitionAssignmentsResponseTopicPartition) int32 { return p.Partition })
 			}
 		}
 		scenario.RequireEqualFields(t, "AlterPartitionReassignments", got, want)

@@ -116,7 +116,7 @@ func testDescribeClusterResponse(t *scenario.T) {
 		})
 		check := func(what string) {
 			got := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
-			slices.SortFunc(got.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })
+			scenario.SortBy(got.Brokers, func(x kmsg.DescribeClusterResponseBroker) int32 { return x.NodeID })
 			// Kafka reports an arbitrary broker as the controller, so accept any broker id.
 			scenario.RequireEqual(t, "the controller is a broker", slices.ContainsFunc(want.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == got.ControllerID }), true)
 			want.ControllerID = got.ControllerID

@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -81,7 +79,7 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 		got := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, v, req)
 		d := scenario.RequireOneElement(t, "directories", got.Dirs)
 		for _, rt := range d.Topics {
-			slices.SortFunc(rt.Partitions, func(a, b kmsg.DescribeLogDirsResponseDirTopicPartition) int { return int(a.Partition - b.Partition) })
+			scenario.SortBy(rt.Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) int32 { return p.Partition })
 		}
 		if d.Dir == "" || v >= 4 && (d.UsableBytes <= 0 || d.TotalBytes < d.UsableBytes) {
 			t.Fatalf("directory %q, %d of %d bytes", d.Dir, d.UsableBytes, d.TotalBytes)

@@ -73,7 +73,7 @@ func testDescribeQuorumResponse(t *scenario.T) {
 		got := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
 		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", got.Topics).Partitions)
 		slices.SortFunc(p.CurrentVoters, func(a, b replicaState) int { return int(a.ReplicaID - b.ReplicaID) })
-		slices.SortFunc(got.Nodes, func(a, b kmsg.DescribeQuorumResponseNode) int { return int(a.NodeID - b.NodeID) })
+		scenario.SortBy(got.Nodes, func(x kmsg.DescribeQuorumResponseNode) int32 { return x.NodeID })
 		scenario.RequireEqual(t, "voters", len(p.CurrentVoters), len(t.Brokers()))
 		leader := slices.IndexFunc(p.CurrentVoters, func(s replicaState) bool { return s.ReplicaID == p.LeaderID })
 		if leader < 0 || p.LeaderEpoch <= 0 || p.HighWatermark <= 0 || p.CurrentVoters[leader].LogEndOffset < p.HighWatermark {

@@ -1,7 +1,6 @@
 package configs
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 
@@ -118,9 +117,7 @@ func testAlterConfigsResponses(t *scenario.T) {
 		}
 		got := scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req)
 		for _, r := range []*kmsg.AlterConfigsResponse{got, resp} {
-			slices.SortFunc(r.Resources, func(a, b kmsg.AlterConfigsResponseResource) int {
-				return strings.Compare(a.ResourceName, b.ResourceName)
-			})
+			scenario.SortBy(r.Resources, func(x kmsg.AlterConfigsResponseResource) string { return x.ResourceName })
 		}
 		scenario.RequireEqualFields(t, "AlterConfigs", got, resp)
 		scenario.WaitUntilEqual(t, "retention.ms", func() string { return t.TopicConfigValue(topic, "retention.ms") }, "777")
@@ -136,9 +133,7 @@ func testAlterConfigsResponses(t *scenario.T) {
 		}
 		got := scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req)
 		for _, r := range []*kmsg.IncrementalAlterConfigsResponse{got, resp} {
-			slices.SortFunc(r.Resources, func(a, b kmsg.IncrementalAlterConfigsResponseResource) int {
-				return strings.Compare(a.ResourceName, b.ResourceName)
-			})
+			scenario.SortBy(r.Resources, func(x kmsg.IncrementalAlterConfigsResponseResource) string { return x.ResourceName })
 		}
 		scenario.RequireEqualFields(t, "IncrementalAlterConfigs", got, resp)
 		scenario.WaitUntilEqual(t, "retention.ms", func() string { return t.TopicConfigValue(topic, "retention.ms") }, "888")

@@ -273,9 +273,7 @@ func testDescribeConfigsErrorResponses(t *scenario.T) {
 				resp.Resources = append(resp.Resources, rr)
 			}
 			for _, r := range []*kmsg.DescribeConfigsResponse{got, resp} {
-				slices.SortFunc(r.Resources, func(a, b kmsg.DescribeConfigsResponseResource) int {
-					return strings.Compare(a.ResourceName, b.ResourceName)
-				})
+				scenario.SortBy(r.Resources, func(x kmsg.DescribeConfigsResponseResource) string { return x.ResourceName })
 			}
 			scenario.RequireEqualFields(t, what, got, resp)
 		}

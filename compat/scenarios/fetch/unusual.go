@@ -1,7 +1,6 @@
 package fetch
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 	"strconv"
@@ -119,9 +118,9 @@ func normalizeFetchResponse(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
 		once[i].Partitions = append(once[i].Partitions, rt.Partitions...)
 	}
 	resp.Topics = once
-	slices.SortFunc(resp.Topics, func(a, b kmsg.FetchResponseTopic) int { return cmp.Compare(len(a.Partitions), len(b.Partitions)) })
+	scenario.SortBy(resp.Topics, func(rt kmsg.FetchResponseTopic) int { return len(rt.Partitions) })
 	for _, rt := range resp.Topics {
-		slices.SortFunc(rt.Partitions, func(a, b kmsg.FetchResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+		scenario.SortBy(rt.Partitions, func(p kmsg.FetchResponseTopicPartition) int32 { return p.Partition })
 	}
 	return resp
 }

@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -217,11 +216,9 @@ func testOffsetCommitResponse(t *scenario.T) {
 			answered(missing, [16]byte{7, 7}, map[int32]int16{0: missed}),
 		}}
 		for _, r := range []*kmsg.OffsetCommitResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.OffsetCommitResponseTopic) int {
-				return cmp.Compare(len(a.Partitions), len(b.Partitions))
-			})
+			scenario.SortBy(r.Topics, func(rt kmsg.OffsetCommitResponseTopic) int { return len(rt.Partitions) })
 			for _, rt := range r.Topics {
-				slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetCommitResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+				scenario.SortBy(rt.Partitions, func(p kmsg.OffsetCommitResponseTopicPartition) int32 { return p.Partition })
 			}
 		}
 		scenario.RequireEqualFields(t, "OffsetCommit", got, want)

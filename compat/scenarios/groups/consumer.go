@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -509,7 +508,7 @@ func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.Co
 	topic, missing := joined.SubscribedTopicNames[0], t.UniqueName("missing")
 	req := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{joined.Group, missing}, IncludeAuthorizedOperations: true}
 	got := scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, version, req)
-	slices.SortFunc(got.Groups, func(a, b kmsg.ConsumerGroupDescribeResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
+	scenario.SortBy(got.Groups, func(g kmsg.ConsumerGroupDescribeResponseGroup) string { return g.Group })
 	scenario.RequireEqual(t, "groups", len(got.Groups), 2)
 	host := scenario.RequireOneElement(t, "members", got.Groups[0].Members).ClientHost
 	assigned := kmsg.Assignment{TopicPartitions: []kmsg.AssignmentTopicPartition{{TopicID: t.TopicID(topic), Topic: topic, Partitions: []int32{0, 1}}}}

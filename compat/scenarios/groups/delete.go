@@ -1,9 +1,6 @@
 package groups
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -63,7 +60,7 @@ func testDeleteGroupsResponse(t *scenario.T) {
 		}
 		got := scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, v, req)
 		for _, r := range []*kmsg.DeleteGroupsResponse{got, want} {
-			slices.SortFunc(r.Groups, func(a, b kmsg.DeleteGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
+			scenario.SortBy(r.Groups, func(g kmsg.DeleteGroupsResponseGroup) string { return g.Group })
 		}
 		scenario.RequireEqualFields(t, "DeleteGroups", got, want)
 		scenario.RequireEqual(t, "state of the group with a member", t.GroupState(m.Group), "Stable")

@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -166,7 +165,7 @@ func testDescribeGroupsResponse(t *scenario.T) {
 		req := &kmsg.DescribeGroupsRequest{Groups: []string{m.Group, missing}}
 		describe := func() *kmsg.DescribeGroupsResponse {
 			got := scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req)
-			slices.SortFunc(got.Groups, func(a, b kmsg.DescribeGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
+			scenario.SortBy(got.Groups, func(g kmsg.DescribeGroupsResponseGroup) string { return g.Group })
 			return got
 		}
 		got := describe()
@@ -214,7 +213,7 @@ func testListGroupsResponse(t *scenario.T) {
 			got.Groups = slices.DeleteFunc(got.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group != m.Group && g.Group != empty })
 			resp := &kmsg.ListGroupsResponse{Groups: want}
 			for _, r := range []*kmsg.ListGroupsResponse{got, resp} {
-				slices.SortFunc(r.Groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
+				scenario.SortBy(r.Groups, func(g kmsg.ListGroupsResponseGroup) string { return g.Group })
 			}
 			if len(got.Groups) == 0 {
 				got.Groups = nil // The decoder returns an empty list as nil.

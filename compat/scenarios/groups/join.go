@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -380,7 +379,7 @@ func testJoinGroupResponse(t *scenario.T) {
 			jm.MemberID, jm.ProtocolMetadata = other.ID, []byte("metadata of range")
 		}))
 		for _, r := range []*kmsg.JoinGroupResponse{leader, want} {
-			slices.SortFunc(r.Members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
+			scenario.SortBy(r.Members, func(x kmsg.JoinGroupResponseMember) string { return x.MemberID })
 		}
 		scenario.RequireEqualFields(t, "the leader of two", leader, want)
 		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {

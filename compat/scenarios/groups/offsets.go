@@ -264,18 +264,16 @@ func testOffsetFetchResponse(t *scenario.T) {
 }
 
 func sortOffsetFetchResponse(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchResponse {
-	slices.SortFunc(resp.Topics, func(a, b kmsg.OffsetFetchResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+	scenario.SortBy(resp.Topics, func(rt kmsg.OffsetFetchResponseTopic) string { return rt.Topic })
 	for _, rt := range resp.Topics {
-		slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetFetchResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+		scenario.SortBy(rt.Partitions, func(p kmsg.OffsetFetchResponseTopicPartition) int32 { return p.Partition })
 	}
 	for _, g := range resp.Groups {
 		slices.SortFunc(g.Topics, func(a, b kmsg.OffsetFetchResponseGroupTopic) int {
 			return cmp.Or(cmp.Compare(len(a.Partitions), len(b.Partitions)), slices.Compare(a.TopicID[:], b.TopicID[:]), cmp.Compare(a.Topic, b.Topic))
 		})
 		for _, rt := range g.Topics {
-			slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetFetchResponseGroupTopicPartition) int {
-				return cmp.Compare(a.Partition, b.Partition)
-			})
+			scenario.SortBy(rt.Partitions, func(p kmsg.OffsetFetchResponseGroupTopicPartition) int32 { return p.Partition })
 		}
 	}
 	return resp
@@ -309,9 +307,9 @@ func testOffsetDeleteResponse(t *scenario.T) {
 	}
 	got := scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
 	for _, r := range []*kmsg.OffsetDeleteResponse{got, want} {
-		slices.SortFunc(r.Topics, func(a, b kmsg.OffsetDeleteResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+		scenario.SortBy(r.Topics, func(rt kmsg.OffsetDeleteResponseTopic) string { return rt.Topic })
 		for _, rt := range r.Topics {
-			slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetDeleteResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+			scenario.SortBy(rt.Partitions, func(p kmsg.OffsetDeleteResponseTopicPartition) int32 { return p.Partition })
 		}
 	}
 	scenario.RequireEqualFields(t, "OffsetDelete", got, want)

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -151,7 +150,7 @@ func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.Me
 func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics ...kmsg.MetadataResponseTopic) *kmsg.MetadataResponse {
 	t.RequireValidClusterMetadata(v, got)
 	for i := range got.Topics {
-		slices.SortFunc(got.Topics[i].Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+		scenario.SortBy(got.Topics[i].Partitions, func(p kmsg.MetadataResponseTopicPartition) int32 { return p.Partition })
 	}
 	scenario.SortBrokers(got.Brokers)
 	return scenario.BuildPtrWithDefaults(func(r *kmsg.MetadataResponse) {
@@ -192,8 +191,6 @@ func testMetadataResponseFields(t *scenario.T) {
 // requestMetadataAndSortTopics sends a request and returns the response with its topics sorted by name.
 func requestMetadataAndSortTopics(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
-	slices.SortFunc(got.Topics, func(a, b kmsg.MetadataResponseTopic) int {
-		return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))
-	})
+	scenario.SortBy(got.Topics, func(rt kmsg.MetadataResponseTopic) string { return scenario.ValueOrDefault(rt.Topic, "") })
 	return got
 }

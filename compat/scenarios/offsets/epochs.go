@@ -1,9 +1,6 @@
 package offsets
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -86,11 +83,9 @@ func testOffsetForLeaderEpochResponse(t *scenario.T) {
 			want.Topics[0].Partitions[3] = told(2, nil, 0, 0)
 		}
 		for _, r := range []*kmsg.OffsetForLeaderEpochResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.OffsetForLeaderEpochResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+			scenario.SortBy(r.Topics, func(rt kmsg.OffsetForLeaderEpochResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {
-				slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetForLeaderEpochResponseTopicPartition) int {
-					return cmp.Compare(a.Partition, b.Partition)
-				})
+				scenario.SortBy(rt.Partitions, func(p kmsg.OffsetForLeaderEpochResponseTopicPartition) int32 { return p.Partition })
 			}
 		}
 		scenario.RequireEqualFields(t, "OffsetForLeaderEpoch", got, want)

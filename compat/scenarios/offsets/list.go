@@ -1,7 +1,6 @@
 package offsets
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 
@@ -221,9 +220,9 @@ func testListOffsetsResponseFields(t *scenario.T) {
 			want.Topics[1].Partitions[1] = told(1, nil, -1, -1, -1)
 		}
 		for _, r := range []*kmsg.ListOffsetsResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.ListOffsetsResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+			scenario.SortBy(r.Topics, func(rt kmsg.ListOffsetsResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {
-				slices.SortFunc(rt.Partitions, func(a, b kmsg.ListOffsetsResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+				scenario.SortBy(rt.Partitions, func(p kmsg.ListOffsetsResponseTopicPartition) int32 { return p.Partition })
 			}
 		}
 		scenario.RequireEqualFields(t, "ListOffsets", got, want)

@@ -199,7 +199,7 @@ func testCreateTopicsResponseFields(t *scenario.T) {
 			rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		})
 		for _, rt := range []*kmsg.CreateTopicsResponseTopic{&made, &got.Topics[0]} {
-			slices.SortFunc(rt.Configs, func(a, b kmsg.CreateTopicsResponseTopicConfig) int { return strings.Compare(a.Name, b.Name) })
+			scenario.SortBy(rt.Configs, func(x kmsg.CreateTopicsResponseTopicConfig) string { return x.Name })
 		}
 		scenario.RequireEqualFields(t, "CreateTopics", got, scenario.BuildPtrWithDefaults(func(r *kmsg.CreateTopicsResponse) {
 			r.Topics = []kmsg.CreateTopicsResponseTopic{made, refused}

@@ -2,7 +2,6 @@ package topics
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -120,9 +119,7 @@ func testDeleteTopicsResponseFields(t *scenario.T) {
 		req.TopicNames, req.TimeoutMillis = []string{name, missing}, 5000
 		req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}, {Topic: &missing}, {TopicID: [16]byte{8}}}
 		got := scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req)
-		slices.SortFunc(got.Topics, func(a, b kmsg.DeleteTopicsResponseTopic) int {
-			return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))
-		})
+		scenario.SortBy(got.Topics, func(rt kmsg.DeleteTopicsResponseTopic) string { return scenario.ValueOrDefault(rt.Topic, "") })
 		answered := func(name *string, id [16]byte, e *kerr.Error) kmsg.DeleteTopicsResponseTopic {
 			return scenario.BuildWithDefaults(func(rt *kmsg.DeleteTopicsResponseTopic) {
 				if rt.Topic, rt.TopicID = name, id; e != nil {

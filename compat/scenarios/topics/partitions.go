@@ -2,8 +2,6 @@ package topics
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -102,7 +100,7 @@ func testCreatePartitionsResponseFields(t *scenario.T) {
 			{Topic: missing, ErrorCode: kerr.UnknownTopicOrPartition.Code},
 		}
 		for _, r := range []*kmsg.CreatePartitionsResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.CreatePartitionsResponseTopic) int { return strings.Compare(a.Topic, b.Topic) })
+			scenario.SortBy(r.Topics, func(rt kmsg.CreatePartitionsResponseTopic) string { return rt.Topic })
 		}
 		scenario.RequireEqualFields(t, "CreatePartitions", got, want)
 	})

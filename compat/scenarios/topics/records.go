@@ -2,8 +2,6 @@ package topics
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -112,9 +110,9 @@ func testDeleteRecordsResponseFields(t *scenario.T) {
 			{Topic: missing, Partitions: []kmsg.DeleteRecordsResponseTopicPartition{refused(0, kerr.UnknownTopicOrPartition)}},
 		}
 		for _, r := range []*kmsg.DeleteRecordsResponse{got, want} {
-			slices.SortFunc(r.Topics, func(a, b kmsg.DeleteRecordsResponseTopic) int { return strings.Compare(a.Topic, b.Topic) })
+			scenario.SortBy(r.Topics, func(rt kmsg.DeleteRecordsResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {
-				slices.SortFunc(rt.Partitions, func(a, b kmsg.DeleteRecordsResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+				scenario.SortBy(rt.Partitions, func(p kmsg.DeleteRecordsResponseTopicPartition) int32 { return p.Partition })
 			}
 		}
 		scenario.RequireEqualFields(t, "DeleteRecords", got, want)

@@ -1,7 +1,6 @@
 package transactions
 
 import (
-	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -174,13 +173,11 @@ func boolToInt(b bool) int {
 }
 
 func sortWriteTxnMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarkersResponse {
-	slices.SortFunc(resp.Markers, func(a, b kmsg.WriteTxnMarkersResponseMarker) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	scenario.SortBy(resp.Markers, func(x kmsg.WriteTxnMarkersResponseMarker) int64 { return x.ProducerID })
 	for _, m := range resp.Markers {
-		slices.SortFunc(m.Topics, func(a, b kmsg.WriteTxnMarkersResponseMarkerTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+		scenario.SortBy(m.Topics, func(rt kmsg.WriteTxnMarkersResponseMarkerTopic) string { return rt.Topic })
 		for _, rt := range m.Topics {
-			slices.SortFunc(rt.Partitions, func(a, b kmsg.WriteTxnMarkersResponseMarkerTopicPartition) int {
-				return cmp.Compare(a.Partition, b.Partition)
-			})
+			scenario.SortBy(rt.Partitions, func(p kmsg.WriteTxnMarkersResponseMarkerTopicPartition) int32 { return p.Partition })
 		}
 	}
 	return resp

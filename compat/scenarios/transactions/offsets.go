@@ -1,7 +1,6 @@
 package transactions
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -134,11 +133,9 @@ func sendTxnOffsetCommit(t *scenario.T, version int16, req *kmsg.TxnOffsetCommit
 		}
 		return codes
 	})
-	slices.SortFunc(got.Topics, func(a, b kmsg.TxnOffsetCommitResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+	scenario.SortBy(got.Topics, func(rt kmsg.TxnOffsetCommitResponseTopic) string { return rt.Topic })
 	for _, rt := range got.Topics {
-		slices.SortFunc(rt.Partitions, func(a, b kmsg.TxnOffsetCommitResponseTopicPartition) int {
-			return cmp.Compare(a.Partition, b.Partition)
-		})
+		scenario.SortBy(rt.Partitions, func(p kmsg.TxnOffsetCommitResponseTopicPartition) int32 { return p.Partition })
 	}
 	return got
 }
@@ -153,7 +150,7 @@ func expectedTxnOffsetCommitResponse(entries ...topicErrorCodes) *kmsg.TxnOffset
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	slices.SortFunc(resp.Topics, func(a, b kmsg.TxnOffsetCommitResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+	scenario.SortBy(resp.Topics, func(rt kmsg.TxnOffsetCommitResponseTopic) string { return rt.Topic })
 	return resp
 }
 

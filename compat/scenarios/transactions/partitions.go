@@ -1,9 +1,6 @@
 package transactions
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -87,21 +84,15 @@ func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitio
 
 // sortAddPartitionsResponse sorts the entries of a response, because Kafka returns them in random order.
 func sortAddPartitionsResponse(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddPartitionsToTxnResponse {
-	slices.SortFunc(resp.Topics, func(a, b kmsg.AddPartitionsToTxnResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+	scenario.SortBy(resp.Topics, func(rt kmsg.AddPartitionsToTxnResponseTopic) string { return rt.Topic })
 	for _, rt := range resp.Topics {
-		slices.SortFunc(rt.Partitions, func(a, b kmsg.AddPartitionsToTxnResponseTopicPartition) int {
-			return cmp.Compare(a.Partition, b.Partition)
-		})
+		scenario.SortBy(rt.Partitions, func(p kmsg.AddPartitionsToTxnResponseTopicPartition) int32 { return p.Partition })
 	}
-	slices.SortFunc(resp.Transactions, func(a, b kmsg.AddPartitionsToTxnResponseTransaction) int {
-		return cmp.Compare(a.TransactionalID, b.TransactionalID)
-	})
+	scenario.SortBy(resp.Transactions, func(x kmsg.AddPartitionsToTxnResponseTransaction) string { return x.TransactionalID })
 	for _, x := range resp.Transactions {
-		slices.SortFunc(x.Topics, func(a, b kmsg.AddPartitionsToTxnResponseTransactionTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+		scenario.SortBy(x.Topics, func(rt kmsg.AddPartitionsToTxnResponseTransactionTopic) string { return rt.Topic })
 		for _, rt := range x.Topics {
-			slices.SortFunc(rt.Partitions, func(a, b kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) int {
-				return cmp.Compare(a.Partition, b.Partition)
-			})
+			scenario.SortBy(rt.Partitions, func(p kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) int32 { return p.Partition })
 		}
 	}
 	return resp
