@@ -123,10 +123,7 @@ func (t Topic) toCreateTopicsEntry() kmsg.CreateTopicsRequestTopic {
 		rt.ReplicationFactor = t.Replicas
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
-		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		value := t.Configs[name]
-		c.Name, c.Value = name, &value
-		rt.Configs = append(rt.Configs, c)
+		rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(t.Configs[name])})
 	}
 	return rt
 }

@@ -116,9 +116,7 @@ func (s *brokerClient) isPartitionAvailable(ctx context.Context, topic string, p
 	req.Version, req.ReplicaID = 7, -1
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
 	rp.Partition, rp.Timestamp = partition, -1
-	rt := kmsg.NewListOffsetsRequestTopic()
-	rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{rp}}}
 	resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.ListOffsetsResponse)
 	return ok && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 && resp.Topics[0].Partitions[0].ErrorCode == 0
 }

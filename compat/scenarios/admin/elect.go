@@ -85,15 +85,14 @@ func testElectLeadersResponse(t *scenario.T) {
 		answered := func(n int32, e *kerr.Error, says string) kmsg.ElectLeadersResponseTopicPartition {
 			return kmsg.ElectLeadersResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}
 		}
-		want := kmsg.NewPtrElectLeadersResponse()
-		want.Topics = []kmsg.ElectLeadersResponseTopic{
+		want := &kmsg.ElectLeadersResponse{Topics: []kmsg.ElectLeadersResponseTopic{
 			{Topic: topic, Partitions: []kmsg.ElectLeadersResponseTopicPartition{
 				answered(-1, kerr.UnknownTopicOrPartition, "No such partition as "+topic+"--1"),
 				answered(0, kerr.ElectionNotNeeded, "Leader election not needed for topic partition."),
 				answered(2, kerr.UnknownTopicOrPartition, "No such partition as "+topic+"-2"),
 			}},
 			{Topic: missing, Partitions: []kmsg.ElectLeadersResponseTopicPartition{answered(0, kerr.UnknownTopicOrPartition, "No such topic as "+missing)}},
-		}
+		}}
 		for _, r := range []*kmsg.ElectLeadersResponse{got, want} {
 			scenario.SortBy(r.Topics, func(rt kmsg.ElectLeadersResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {

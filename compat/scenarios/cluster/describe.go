@@ -149,8 +149,8 @@ func testDescribeACLsResponse(t *scenario.T) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeACLsResponse) {
-			r.ErrorCode, r.ErrorMessage = kerr.SecurityDisabled.Code, new("No Authorizer is configured on the broker")
-		}))
+		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), &kmsg.DescribeACLsResponse{
+			ErrorCode: kerr.SecurityDisabled.Code, ErrorMessage: new("No Authorizer is configured on the broker"),
+		})
 	})
 }

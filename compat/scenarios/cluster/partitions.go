@@ -49,8 +49,7 @@ func testDescribePartitionsPaging(t *scenario.T) {
 		}
 		scenario.RequireEqual(t, "next topic", resp.NextCursor.Topic, topic)
 		scenario.RequireEqual(t, "next partition", resp.NextCursor.Partition, int32(len(seen)))
-		c := kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic, Partition: resp.NextCursor.Partition}
-		cursor = &c
+		cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic, Partition: resp.NextCursor.Partition}
 	}
 	scenario.RequireEqualLists(t, "partitions", seen, []int32{0, 1, 2, 3, 4})
 }

@@ -18,10 +18,9 @@ var quorumScenarios = []scenario.Scenario{
 }
 
 func newDescribeQuorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
-	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{
+	return &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{
 		Topic: topic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}},
 	}}}
-	return req
 }
 
 func testDescribeQuorum(t *scenario.T) {

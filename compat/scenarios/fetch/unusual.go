@@ -154,15 +154,14 @@ func testFetchResponse(t *scenario.T) {
 			unknown := func(n int32) kmsg.FetchResponseTopicPartition {
 				return partition(n, kerr.UnknownTopicOrPartition, -1, -1, []byte{})
 			}
-			want := kmsg.NewPtrFetchResponse()
-			want.Topics = []kmsg.FetchResponseTopic{
+			want := &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{
 				{Topic: topic, TopicID: t.TopicID(topic), Partitions: []kmsg.FetchResponseTopicPartition{
 					unknown(-1), partition(0, nil, 3, 1, stored), partition(1, nil, 0, 0, []byte{}),
 					partition(2, kerr.OffsetOutOfRange, -1, -1, []byte{}), unknown(3),
 				}},
 				{Topic: other, TopicID: t.TopicID(other), Partitions: []kmsg.FetchResponseTopicPartition{partition(0, nil, 0, 0, []byte{}), unknown(1)}},
 				{Topic: missing, TopicID: scenario.NoTopic, Partitions: []kmsg.FetchResponseTopicPartition{unknown(1)}},
-			}
+			}}
 			if v >= 13 {
 				want.Topics[2].Partitions[0] = partition(1, kerr.UnknownTopicID, -1, -1, []byte{})
 			}

@@ -496,9 +496,9 @@ func testConsumerGroupResponses(t *scenario.T) {
 		want.Assignment = nil
 		scenario.RequireEqualFields(t, "the second", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, beat), want)
 		t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { checkConsumerGroupDescription(t, dv, req, epoch) })
-		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.BuildPtrWithDefaults(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
-			r.MemberID, r.MemberEpoch = &req.MemberID, -1
-		}))
+		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), &kmsg.ConsumerGroupHeartbeatResponse{
+			MemberID: &req.MemberID, MemberEpoch: -1,
+		})
 		left = true
 	})
 }

@@ -382,9 +382,9 @@ func testJoinGroupResponse(t *scenario.T) {
 			scenario.SortBy(r.Members, func(x kmsg.JoinGroupResponseMember) string { return x.MemberID })
 		}
 		scenario.RequireEqualFields(t, "the leader of two", leader, want)
-		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {
-			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 2, &m.Kind, new("range"), m.ID, other.ID
-		}))
+		scenario.RequireEqualFields(t, "the follower", follower, &kmsg.JoinGroupResponse{
+			Generation: 2, ProtocolType: &m.Kind, Protocol: new("range"), LeaderID: m.ID, MemberID: other.ID,
+		})
 		stranger := t.NewClassicGroupMember(m.Group, "range")
 		stranger.ID = "nobody"
 		scenario.RequireEqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {

@@ -208,14 +208,13 @@ func testListOffsetsResponseFields(t *scenario.T) {
 				}
 			})
 		}
-		want := kmsg.NewPtrListOffsetsResponse()
-		want.Topics = []kmsg.ListOffsetsResponseTopic{
+		want := &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{
 			{Topic: topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{
 				told(-1, kerr.UnknownTopicOrPartition, -1, -1, -1), told(0, nil, 1, 2000, 0), told(1, kerr.UnknownTopicOrPartition, -1, -1, -1),
 			}},
 			{Topic: other, Partitions: []kmsg.ListOffsetsResponseTopicPartition{told(0, nil, 0, -1, 0), told(1, kerr.UnknownLeaderEpoch, -1, -1, -1)}},
 			{Topic: missing, Partitions: []kmsg.ListOffsetsResponseTopicPartition{told(0, kerr.UnknownTopicOrPartition, -1, -1, -1)}},
-		}
+		}}
 		if v < 4 { // These versions have no leader epoch.
 			want.Topics[1].Partitions[1] = told(1, nil, -1, -1, -1)
 		}

@@ -93,12 +93,11 @@ func testCreatePartitionsResponseFields(t *scenario.T) {
 			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: topic, Count: count})
 		}
 		got := scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req)
-		want := kmsg.NewPtrCreatePartitionsResponse()
-		want.Topics = []kmsg.CreatePartitionsResponseTopic{
+		want := &kmsg.CreatePartitionsResponse{Topics: []kmsg.CreatePartitionsResponseTopic{
 			{Topic: name},
 			{Topic: same, ErrorCode: kerr.InvalidPartitions.Code, ErrorMessage: new("Topic already has 2 partition(s).")},
 			{Topic: missing, ErrorCode: kerr.UnknownTopicOrPartition.Code},
-		}
+		}}
 		for _, r := range []*kmsg.CreatePartitionsResponse{got, want} {
 			scenario.SortBy(r.Topics, func(rt kmsg.CreatePartitionsResponseTopic) string { return rt.Topic })
 		}

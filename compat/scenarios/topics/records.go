@@ -102,13 +102,12 @@ func testDeleteRecordsResponseFields(t *scenario.T) {
 		refused := func(n int32, e *kerr.Error) kmsg.DeleteRecordsResponseTopicPartition {
 			return kmsg.DeleteRecordsResponseTopicPartition{Partition: n, LowWatermark: -1, ErrorCode: e.Code}
 		}
-		want := kmsg.NewPtrDeleteRecordsResponse()
-		want.Topics = []kmsg.DeleteRecordsResponseTopic{
+		want := &kmsg.DeleteRecordsResponse{Topics: []kmsg.DeleteRecordsResponseTopic{
 			{Topic: name, Partitions: []kmsg.DeleteRecordsResponseTopicPartition{
 				refused(-1, kerr.UnknownTopicOrPartition), {Partition: 0, LowWatermark: 2}, refused(1, kerr.OffsetOutOfRange), refused(2, kerr.UnknownTopicOrPartition),
 			}},
 			{Topic: missing, Partitions: []kmsg.DeleteRecordsResponseTopicPartition{refused(0, kerr.UnknownTopicOrPartition)}},
-		}
+		}}
 		for _, r := range []*kmsg.DeleteRecordsResponse{got, want} {
 			scenario.SortBy(r.Topics, func(rt kmsg.DeleteRecordsResponseTopic) string { return rt.Topic })
 			for _, rt := range r.Topics {

@@ -81,8 +81,7 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 		slices.Sort(state.Topics[i].Partitions)
 	}
 	t.RequireRecentTimestamp("start", state.StartTimestamp)
-	want := kmsg.NewPtrDescribeTransactionsResponse()
-	want.TransactionStates = []kmsg.DescribeTransactionsResponseTransactionState{
+	want := &kmsg.DescribeTransactionsResponse{TransactionStates: []kmsg.DescribeTransactionsResponseTransactionState{
 		scenario.BuildWithDefaults(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.State, s.TimeoutMillis, s.StartTimestamp = p.TxnID, "Ongoing", 60000, state.StartTimestamp
 			s.ProducerID, s.ProducerEpoch = p.ID, p.Epoch
@@ -91,7 +90,7 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 		scenario.BuildWithDefaults(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ErrorCode = unknownID, kerr.TransactionalIDNotFound.Code
 		}),
-	}
+	}}
 	scenario.RequireEqualFields(t, "DescribeTransactions", got, want)
 	checkDescribeProducers(p, topic)
 	checkListTransactions(p)
@@ -102,10 +101,9 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 // records to each of partitions 0 and 1.
 func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 	t, missing := p.T, p.T.UniqueName("missing")
-	producers := kmsg.NewPtrDescribeProducersRequest()
-	producers.Topics = []kmsg.DescribeProducersRequestTopic{
+	producers := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{
 		{Topic: topic, Partitions: []int32{0, 1, 2, -1}}, {Topic: missing, Partitions: []int32{0}}, {Topic: "a b", Partitions: []int32{0}},
-	}
+	}}
 	found := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, producers)
 	told := kmsg.NewPtrDescribeProducersResponse()
 	rt := kmsg.DescribeProducersResponseTopic{Topic: topic}

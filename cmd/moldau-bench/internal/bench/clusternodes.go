@@ -184,10 +184,9 @@ func (c *cluster) describeQuorum(ctx context.Context) (kmsg.DescribeQuorumRespon
 }
 
 func (c *cluster) describeQuorumAt(ctx context.Context, node int) (p kmsg.DescribeQuorumResponseTopicPartition, _ error) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic := kmsg.DescribeQuorumRequestTopic{Topic: "__cluster_metadata"}
-	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
-	req.Topics = append(req.Topics, topic)
+	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}},
+	}}
 	resp, err := c.sendRequest(ctx, node, req)
 	if err != nil {
 		return p, err

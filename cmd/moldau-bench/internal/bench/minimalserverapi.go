@@ -85,8 +85,7 @@ func (c *minimalServerConn) handleRequest(ctx context.Context, q requestHeader, 
 	case *kmsg.DeleteTopicsRequest:
 		resp = c.server.handleDeleteTopics(req)
 	case *kmsg.InitProducerIDRequest:
-		answer := &kmsg.InitProducerIDResponse{ProducerID: c.server.nextProducerID(), ProducerEpoch: 0}
-		resp = answer
+		resp = &kmsg.InitProducerIDResponse{ProducerID: c.server.nextProducerID(), ProducerEpoch: 0}
 	default:
 		return fmt.Errorf("BUG: API %d is offered and not served", q.key)
 	}
