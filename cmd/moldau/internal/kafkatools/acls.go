@@ -57,10 +57,7 @@ func (t *aclTool) run(ctx context.Context) error {
 		return err
 	}
 	defer t.cl.Close()
-	if err := action(ctx, acls); err != nil {
-		return wrapInExecutionException(err)
-	}
-	return nil
+	return wrapInExecutionException(action(ctx, acls))
 }
 
 // fetchMatchingACLs returns the ACLs of all resources that match a filter.

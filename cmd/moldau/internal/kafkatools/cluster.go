@@ -83,10 +83,7 @@ func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error
 	case "list-endpoints":
 		err = listEndpoints(ctx, e.Out, cl, p.has("--include-fenced-brokers"))
 	}
-	if err != nil {
-		return wrapInExecutionException(err)
-	}
-	return nil
+	return wrapInExecutionException(err)
 }
 
 // connectAdminClient connects to the cluster given by --bootstrap-server. call is the name of the
@@ -100,20 +97,16 @@ func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string)
 		fmt.Fprintln(e.Out, "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.")
 		file = p.stringValue("--config")
 	}
-	connection, err := e.adminConnection(ctx, p.stringValue("--bootstrap-server"), file)
-	if err != nil {
-		return nil, err
-	}
-	cl, err := e.connect(ctx, connection.forCall(call))
-	if err != nil {
-		return nil, wrapInExecutionException(err)
-	}
-	return cl, nil
+	return e.connectAdminTo(ctx, p.stringValue("--bootstrap-server"), file, call)
 }
 
 // wrapInExecutionException wraps a request's error in an ExecutionException, as Kafka's Java tools
 // do, so that the printed message includes the name of the original exception.
+// It returns nil if err is nil.
 func wrapInExecutionException(err error) error {
+	if err == nil {
+		return nil
+	}
 	return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
 }
 
@@ -172,9 +165,7 @@ func listEndpoints(ctx context.Context, w io.Writer, cl *client.Client, fenced b
 	host, rack := 0, 0
 	for _, b := range resp.Brokers {
 		host = max(host, len(b.Host))
-		if b.Rack != nil {
-			rack = max(rack, len(*b.Rack))
-		}
+		rack = max(rack, len(stringOrDefault(b.Rack, "")))
 	}
 	rack = cmp.Or(rack, 10)
 	line := func(id, at, port, where, state, kind any) {
@@ -182,10 +173,7 @@ func listEndpoints(ctx context.Context, w io.Writer, cl *client.Client, fenced b
 	}
 	line("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")
 	for _, b := range resp.Brokers {
-		where, state := "null", "unfenced"
-		if b.Rack != nil {
-			where = *b.Rack
-		}
+		where, state := stringOrDefault(b.Rack, "null"), "unfenced"
 		if b.IsFenced {
 			state = "fenced"
 		}

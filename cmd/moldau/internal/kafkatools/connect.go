@@ -159,15 +159,17 @@ func (e *Env) connect(ctx context.Context, c connectionConfig) (*client.Client, 
 
 // connectAdmin is adminConnection and connect, for the tools that do nothing between the two.
 func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (*client.Client, error) {
-	connection, err := e.adminConnection(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"))
+	return e.connectAdminTo(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"), call)
+}
+
+// connectAdminTo is connectAdmin with the values of --bootstrap-server and --command-config.
+func (e *Env) connectAdminTo(ctx context.Context, servers, file, call string) (*client.Client, error) {
+	connection, err := e.adminConnection(ctx, servers, file)
 	if err != nil {
 		return nil, err
 	}
 	cl, err := e.connect(ctx, connection.forCall(call))
-	if err != nil {
-		return nil, wrapInExecutionException(err)
-	}
-	return cl, nil
+	return cl, wrapInExecutionException(err)
 }
 
 // waitForBroker waits until a broker answers or refuses the login.

@@ -403,10 +403,7 @@ func (t *reassignTool) clearThrottles(ctx context.Context, plan *reassignPlan) e
 		fmt.Fprintf(t.Out, "Clearing topic-level throttles on topic%s %s\n", plural(len(topics)), strings.Join(topics, ","))
 		err = t.cl.ChangeSettings(ctx, lists)
 	}
-	if err != nil {
-		return wrapInExecutionException(err)
-	}
-	return nil
+	return wrapInExecutionException(err)
 }
 
 func plural(n int) string {

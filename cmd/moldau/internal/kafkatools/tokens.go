@@ -91,10 +91,7 @@ func (t *delegationTokenTool) run(ctx context.Context, action string) error {
 		return err
 	}
 	defer t.cl.Close()
-	if err := tokenActions[action].run(t, ctx); err != nil {
-		return wrapInExecutionException(err)
-	}
-	return nil
+	return wrapInExecutionException(tokenActions[action].run(t, ctx))
 }
 
 // decodeBase64 decodes base64 text. Like Java's decoder, it accepts text with or without padding.
