@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,17 +72,11 @@ func (t TargetBroker) listEndAndStartOffsets(ctx context.Context, topic string) 
 	adm := kadm.NewClient(cl)
 	defer adm.Close()
 	first, err := adm.ListStartOffsets(ctx, topic)
-	if err == nil {
-		err = first.Error()
-	}
-	if err != nil {
+	if err := cmp.Or(err, first.Error()); err != nil {
 		return nil, nil, fmt.Errorf("the offsets of %s: %w", topic, err)
 	}
 	last, err := adm.ListEndOffsets(ctx, topic)
-	if err == nil {
-		err = last.Error()
-	}
-	if err != nil {
+	if err := cmp.Or(err, last.Error()); err != nil {
 		return nil, nil, fmt.Errorf("the offsets of %s: %w", topic, err)
 	}
 	ends, starts = map[int32]int64{}, map[int32]kgo.Offset{}

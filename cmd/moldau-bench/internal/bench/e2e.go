@@ -61,13 +61,12 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLa
 	}
 	total := load.recordCount(warmUp + load.Duration)
 	skip := load.recordCount(warmUp)
-	r, err := runWorkers(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
+	return runWorkers(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			return produceAtRate(ctx, producer, load, total)
 		}
 		return consumeAndMeasureLatency(ctx, consumer, skip, total, sum)
 	})
-	return r, err
 }
 
 func (load EndToEndLatencyConfig) recordCount(d time.Duration) int64 {

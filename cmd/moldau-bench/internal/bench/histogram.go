@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"math"
 	"math/bits"
 	"time"
 )
@@ -60,11 +61,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.total == 0 {
 		return 0
 	}
-	rank := uint64(q * float64(h.total))
-	if float64(rank) < q*float64(h.total) {
-		rank++
-	}
-	rank = max(rank, 1)
+	rank := max(uint64(math.Ceil(q*float64(h.total))), 1)
 	var seen uint64
 	for i, n := range h.counts {
 		if seen += n; seen >= rank {
