@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -16,10 +17,7 @@ import (
 // ApacheHome returns the directory into which "compat/apache/control tools" installs the jars and tools
 // of Apache Kafka.
 func ApacheHome() string {
-	if home := os.Getenv("APACHE_HOME"); home != "" {
-		return home
-	}
-	return RepoPath(".apache")
+	return cmp.Or(os.Getenv("APACHE_HOME"), RepoPath(".apache"))
 }
 
 // ApacheToolPath returns the path of a command-line tool of Apache Kafka. It skips the test if the
