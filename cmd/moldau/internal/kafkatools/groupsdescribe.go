@@ -125,12 +125,8 @@ func formatAssignment(partitions []client.TopicPartition) string {
 	if len(partitions) == 0 {
 		return "-"
 	}
-	byTopic := map[string][]int32{}
-	for _, p := range partitions {
-		byTopic[p.Topic] = append(byTopic[p.Topic], p.Partition)
-	}
 	var out []string
-	for topic, numbers := range byTopic {
+	for topic, numbers := range client.GroupByTopic(partitions) {
 		out = append(out, topic+":"+joinIDsWithCommas(slices.Sorted(slices.Values(numbers))))
 	}
 	slices.Sort(out)

@@ -259,11 +259,7 @@ func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions
 	if len(partitions) == 0 {
 		return nil
 	}
-	names := map[string]bool{}
-	for _, p := range partitions {
-		names[p.Topic] = true
-	}
-	topics, err := t.cl.ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(names))...)
+	topics, err := t.cl.ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(client.GroupByTopic(partitions)))...)
 	if err != nil {
 		return err
 	}
