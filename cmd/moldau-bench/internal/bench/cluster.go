@@ -15,7 +15,9 @@ import (
 
 // clusterBench compares a Moldau cluster with an Apache Kafka cluster.
 type clusterBench struct {
-	kafkaComparisonOptions
+	scale                       float64
+	moldau, apache, dir, report string
+
 	parts      []string
 	partitions int
 	idle       time.Duration
@@ -54,8 +56,25 @@ const partLimit = 8 * time.Minute
 
 func newClusterBenchCommand() *cobra.Command {
 	var b clusterBench
-	cmd := b.newCommand("cluster", "three nodes of this broker and three of Apache Kafka", b.run)
+	cmd := &cobra.Command{
+		Use:    "cluster",
+		Hidden: true,
+		Short:  "Measure three nodes of this broker and three of Apache Kafka (make check WHAT=bench-cluster)",
+		Args:   cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
+			return b.run(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
 	set := cmd.Flags()
+	set.Float64Var(&b.scale, "scale", 1, "a factor for the length of each run that measures speed")
+	set.StringVar(&b.moldau, "moldau", "bin/moldau", "the `program` of this broker")
+	set.StringVar(&b.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
+	set.StringVar(&b.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
+	set.StringVar(&b.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
 	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
 	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover, freeze and cut measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
@@ -72,7 +91,7 @@ func listClusterParts() string {
 	return strings.Join(names, ", ")
 }
 
-// run runs the selected sections of the benchmark.
+// run runs the selected sections of the benchmark. A missed performance target appears in the report, but is no error.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterMeasurementGroup) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
@@ -93,11 +112,13 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		}
 	}
 	defer b.killClustersExceptFirstN(0)
-	if !parts[0].withApache {
-		b.apache = ""
-	}
-	if err := b.startBrokers(ctx, b.startCluster); err != nil {
+	if err := b.startCluster(ctx, "Moldau", newMoldauCommandBuilder(b.moldau)); err != nil {
 		return err
+	}
+	if b.apache != "" && parts[0].withApache {
+		if err := b.startCluster(ctx, nameApache, newKafkaCommandBuilder(b.apache)); err != nil {
+			return err
+		}
 	}
 	for _, part := range parts {
 		err = errors.Join(err, b.runSection(ctx, part, out))

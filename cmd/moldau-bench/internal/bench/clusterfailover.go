@@ -100,11 +100,11 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 	}
 	defer cl.CloseAllowingRebalance()
 	var partition int32
-	if err := retryUntilSuccess(ctx, func() (err error) {
+	if err := retryUntilSuccess(ctx, 2*time.Millisecond, func() (err error) {
 		partition, err = findPartitionByLeader(ctx, cl, topic, node)
 		return err
 	}); err != nil {
-		return 0, err
+		return 0, contextCauseOr(ctx, err)
 	}
 	outage := func() error {
 		if retry.Sleep(ctx, delay) != nil {
@@ -171,7 +171,7 @@ func maxProduceLatencyDuring(ctx context.Context, event func() error, produce fu
 	return r.Latency.Max, err
 }
 
-// retryUntilSuccess calls the given function every few milliseconds until it succeeds.
-func retryUntilSuccess(ctx context.Context, ask func() error) error {
-	return contextCauseOr(ctx, retry.Policy{Pause: retry.Every(2 * time.Millisecond)}.Do(ctx, ask))
+// retryUntilSuccess calls ask until it succeeds. If ctx ends, it returns the last error of ask.
+func retryUntilSuccess(ctx context.Context, pause time.Duration, ask func() error) error {
+	return retry.Policy{Pause: retry.Every(pause), IsFinal: func(error) bool { return false }}.Do(ctx, ask)
 }

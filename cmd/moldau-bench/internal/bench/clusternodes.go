@@ -12,8 +12,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // clusterSize is the number of nodes in a cluster. It is also the replication factor of the topics.
@@ -40,8 +38,6 @@ type cluster struct {
 	nodes  []*brokerProcess // By node id.
 	admins []string         // The addresses of the nodes' metrics.
 	hosts  []string         // The nodes' IP addresses from createNetwork. Empty if the nodes use the loopback interface.
-
-	settings string // Lines that follow nodeSettings.
 }
 
 // nodeCommandBuilder prepares a node with the given settings file, and returns its command line.
@@ -73,12 +69,12 @@ func newKafkaCommandBuilder(home string) nodeCommandBuilder {
 // startWithSettings starts a node with a new data directory under dir. It appends the node's command line
 // to p.argv. It does not wait until the node is ready.
 func (p *brokerProcess) startWithSettings(ctx context.Context, dir, settings string, command nodeCommandBuilder) error {
-	p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
-	p.log = p.data + ".log"
-	if err := os.WriteFile(p.data+".properties", []byte(settings+"log.dirs="+p.data+"\n"), 0o644); err != nil {
+	data := filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
+	p.log = data + ".log"
+	if err := os.WriteFile(data+".properties", []byte(settings+"log.dirs="+data+"\n"), 0o644); err != nil {
 		return err
 	}
-	argv, err := command(ctx, p.data+".properties")
+	argv, err := command(ctx, data+".properties")
 	if err != nil {
 		return err
 	}
@@ -110,7 +106,7 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuil
 			p.argv = commandOnHost(c.hosts[id])
 		}
 		settings := fmt.Sprintf(nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], c.admins[id])
-		if err := p.startWithSettings(ctx, dir, settings+c.settings, command); err != nil {
+		if err := p.startWithSettings(ctx, dir, settings, command); err != nil {
 			return err
 		}
 		c.nodes = append(c.nodes, p)
@@ -172,31 +168,21 @@ func (c *cluster) sendRequest(ctx context.Context, node int, req kmsg.Request) (
 	return cl.SeedBrokers()[0].Request(ctx, req)
 }
 
-// activeControllerID returns the id of the active controller.
+// activeControllerID returns the id of the active controller. It fails if there is none.
 func (c *cluster) activeControllerID(ctx context.Context) (int, error) {
-	p, err := c.describeQuorum(ctx)
-	return int(p.LeaderID), err
-}
-
-// describeQuorum returns the state of the metadata quorum. It fails if there is no leader.
-func (c *cluster) describeQuorum(ctx context.Context) (kmsg.DescribeQuorumResponseTopicPartition, error) {
-	return c.describeQuorumAt(ctx, 0)
-}
-
-func (c *cluster) describeQuorumAt(ctx context.Context, node int) (p kmsg.DescribeQuorumResponseTopicPartition, _ error) {
 	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
 		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}},
 	}}
-	resp, err := c.sendRequest(ctx, node, req)
+	resp, err := c.sendRequest(ctx, 0, req)
 	if err != nil {
-		return p, err
+		return 0, err
 	}
 	topics := resp.(*kmsg.DescribeQuorumResponse).Topics
 	if len(topics) == 0 || len(topics[0].Partitions) == 0 || topics[0].Partitions[0].LeaderID < 0 {
-		return p, errors.New("DescribeQuorum names no active controller")
+		return 0, errors.New("DescribeQuorum names no active controller")
 	}
-	p = topics[0].Partitions[0]
-	return p, kerr.ErrorForCode(p.ErrorCode)
+	p := topics[0].Partitions[0]
+	return int(p.LeaderID), kerr.ErrorForCode(p.ErrorCode)
 }
 
 // checkReplicasInSync returns an error unless the node's metadata lists all brokers and shows all replicas
@@ -223,12 +209,7 @@ func (c *cluster) checkReplicasInSync(ctx context.Context, node int) error {
 // awaitReplicasInSync polls until checkReplicasInSync succeeds. It pauses between requests, because the Metadata
 // response may be large.
 func (c *cluster) awaitReplicasInSync(ctx context.Context, node int) error {
-	for {
-		err := c.checkReplicasInSync(ctx, node)
-		if err == nil || retry.Sleep(ctx, 100*time.Millisecond) != nil {
-			return err
-		}
-	}
+	return retryUntilSuccess(ctx, 100*time.Millisecond, func() error { return c.checkReplicasInSync(ctx, node) })
 }
 
 // startNodeAndAwaitISR starts a stopped node and waits until its replicas are in sync. It reads the

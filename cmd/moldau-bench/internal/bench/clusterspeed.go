@@ -19,14 +19,11 @@ func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(co
 	}
 	trials = append(trials, further...)
 	runs, err := runTrialsInterleaved(trials)
-	if err != nil {
-		return nil, err
+	var medians []float64
+	for _, values := range runs {
+		medians = append(medians, medianOf(values))
 	}
-	out := make([]float64, len(trials))
-	for i := range runs {
-		out[i] = medianOf(runs[i])
-	}
-	return out, nil
+	return medians, err
 }
 
 // measureLatencyAndCPU measures the latency, and the CPU time with large batches.

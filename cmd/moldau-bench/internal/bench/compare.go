@@ -141,22 +141,16 @@ func (c brokerComparison) run(ctx context.Context, out io.Writer) error {
 
 // errorIfAnyFailed returns an error if a measurement has failed.
 func (f comparisonResults) errorIfAnyFailed() error {
-	n := 0
-	count := func(errs ...error) {
-		for _, err := range errs {
-			if err != nil {
-				n++
-			}
-		}
-	}
+	var errs []error
 	for _, s := range f.atRest {
-		count(s.startErr, s.idleErr, s.err)
+		errs = append(errs, s.startErr, s.idleErr, s.err)
 	}
 	for _, r := range f.rows {
 		for _, c := range r.cells {
-			count(c.err)
+			errs = append(errs, c.err)
 		}
 	}
+	n := len(slices.DeleteFunc(errs, func(err error) bool { return err == nil }))
 	if n == 0 {
 		return nil
 	}
@@ -255,12 +249,8 @@ func (c brokerComparison) medianStartupTime(ctx context.Context, p *brokerProces
 	if err := c.ensureBrokerRunning(ctx, p); err != nil {
 		return 0, err
 	}
-	starts := c.starts
-	if p.name == nameApache {
-		starts = min(starts, apacheStarts)
-	}
 	var took []time.Duration
-	for range max(starts, 1) {
+	for range c.countStarts(p.name) {
 		if err := p.stop(); err != nil {
 			return 0, err
 		}
@@ -270,13 +260,16 @@ func (c brokerComparison) medianStartupTime(ctx context.Context, p *brokerProces
 		}
 		took = append(took, d)
 	}
-	slices.Sort(took)
-	return took[len(took)/2], nil
+	return medianOf(took), nil
 }
 
-// apacheStarts limits how many times the startup of Apache Kafka is measured, because each
-// startup takes seconds.
-const apacheStarts = 2
+// countStarts returns how often the startup of the named broker is measured.
+func (c brokerComparison) countStarts(name string) int {
+	if name == nameApache {
+		return min(max(c.starts, 1), 2) // Each of its starts takes seconds.
+	}
+	return max(c.starts, 1)
+}
 
 // ensureBrokerRunning starts a broker if it is not running. If that fails, the broker is excluded
 // from the rest of the comparison.
@@ -463,7 +456,7 @@ func (c brokerComparison) measureIdlePartitionCost(ctx context.Context, peers []
 		began := time.Now()
 		limited, cancel := p.contextCanceledOnExit(ctx, cellLimit)
 		made, err := createTopicsFixture(limited, p.asTargetBroker(), c.partitions)
-		defer c.removeTestData(ctx, p, made.deleteTopicsFunc(p.asTargetBroker()))
+		defer made.deleteTopics(ctx, p)
 		s.created, s.err = time.Since(began), contextCauseOr(limited, err)
 		cancel()
 		if s.err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // ConsumeConfig configures the consumer benchmark, MeasureConsume.
@@ -146,12 +147,9 @@ type fetchLatencyHook struct {
 	}
 }
 
-// keyFetch is the API key of Fetch.
-const keyFetch = 1
-
 // OnBrokerE2E is called by the client after each response.
 func (f *fetchLatencyHook) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
-	if key != keyFetch || e2e.Err() != nil {
+	if key != kmsg.Fetch.Int16() || e2e.Err() != nil {
 		return
 	}
 	f.mu.Lock()

@@ -35,11 +35,7 @@ func (c brokerComparison) newTimeLeftEstimator(peers []*brokerProcess) *timeLeft
 	s := workloadScale(c.scale)
 	first := 3*time.Second + c.idle
 	for _, p := range peers {
-		starts := c.starts
-		if p.name == nameApache {
-			starts = min(starts, apacheStarts)
-		}
-		first += time.Duration(1+max(starts, 1)) * estimatedStartStopTime(p.name)
+		first += time.Duration(1+c.countStarts(p.name)) * estimatedStartStopTime(p.name)
 		warm := float64(c.warmUpBytes(p.name))
 		first += timeToProcess(warm, 280<<20) + timeToProcess(warm, 550<<20) + timeToProcess(float64(s.scaledCount(warmSmall)), 7000)
 	}

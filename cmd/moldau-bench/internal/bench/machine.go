@@ -1,53 +1,49 @@
 package bench
 
 import (
-	"fmt"
 	"os"
 	"runtime"
+	"strconv"
 	"strings"
 	"time"
 )
 
 // machineInfo describes the machine on which a comparison ran.
 type machineInfo struct {
-	model, kernel        string
-	cores                int
-	memoryBytes          int64
-	when                 time.Time
-	goVersion, goos, gar string
+	model, kernel string
+	cores         int
+	memoryBytes   int64
+	when          time.Time
 }
 
 func readMachineInfo() machineInfo {
-	m := machineInfo{
-		model: "unknown processor", cores: runtime.NumCPU(), when: time.Now().UTC(),
-		goVersion: runtime.Version(), goos: runtime.GOOS, gar: runtime.GOARCH,
-	}
-	if name, ok := readProcField("/proc/cpuinfo", "model name"); ok {
+	m := machineInfo{model: "unknown processor", cores: runtime.NumCPU(), when: time.Now().UTC(), kernel: strings.TrimSpace(readProcFile("sys/kernel/osrelease"))}
+	if name, ok := findProcField(readProcFile("cpuinfo"), "model name"); ok {
 		m.model = name
 	}
-	if total, ok := readProcField("/proc/meminfo", "MemTotal"); ok {
-		var kib int64
-		if _, err := fmt.Sscan(total, &kib); err == nil {
-			m.memoryBytes = kib << 10
-		}
-	}
-	if release, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
-		m.kernel = strings.TrimSpace(string(release))
-	}
+	total, _ := findProcField(readProcFile("meminfo"), "MemTotal")
+	m.memoryBytes, _ = parseProcBytes(total) // It is 0 if it is unknown.
 	return m
 }
 
-// readProcField reads a file of "name: value" lines, as in /proc, and returns the value for the
-// given name.
-func readProcField(path, name string) (string, bool) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return "", false
-	}
-	for line := range strings.Lines(string(text)) {
+// readProcFile returns a file of /proc, or "" if this system does not have it.
+func readProcFile(name string) string {
+	text, _ := os.ReadFile("/proc/" + name)
+	return string(text)
+}
+
+// findProcField returns the value for a name in a text of "name: value" lines.
+func findProcField(text, name string) (string, bool) {
+	for line := range strings.Lines(text) {
 		if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == name {
 			return strings.TrimSpace(value), true
 		}
 	}
 	return "", false
+}
+
+// parseProcBytes parses a value such as "2048 kB".
+func parseProcBytes(value string) (int64, error) {
+	kib, err := strconv.ParseInt(strings.TrimSuffix(value, " kB"), 10, 64)
+	return kib << 10, err
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"sync"
 )
 
@@ -49,15 +49,8 @@ func NewMinimalServer(addr, dir string, log *slog.Logger) (*MinimalServer, error
 	if err != nil {
 		return nil, err
 	}
-	host, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		return nil, err
-	}
-	n, err := strconv.ParseInt(port, 10, 32)
-	if err != nil {
-		return nil, err
-	}
-	f := &MinimalServer{dir: dir, listener: l, host: host, port: int32(n), log: log}
+	bound := l.Addr().(*net.TCPAddr)
+	f := &MinimalServer{dir: dir, listener: l, host: bound.IP.String(), port: int32(bound.Port), log: log}
 	f.mu.topics = map[string]*minimalServerTopic{}
 	f.appended.mu.ch = make(chan struct{})
 	return f, nil
@@ -79,9 +72,9 @@ func (f *MinimalServer) Serve(ctx context.Context) error {
 		}
 		go func() {
 			defer conn.Close()
-			stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-			defer stop()
-			err := newMinimalServerConn(f, conn.(*net.TCPConn)).serve(ctx)
+			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+			c := &minimalServerConn{server: f, conn: conn.(*net.TCPConn), in: bufio.NewReaderSize(conn, smallRead)}
+			err := c.serve(ctx)
 			if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && ctx.Err() == nil {
 				f.log.Warn("connection ended", slog.Any("err", err))
 			}
@@ -134,9 +127,8 @@ func (f *MinimalServer) deleteTopic(name string) {
 	}
 }
 
-// findPartition returns a partition, or nil.
-func (f *MinimalServer) findPartition(topic string, n int32) *minimalServerPartition {
-	t := f.findTopic(topic)
+// partition returns a partition, or nil. t is nil for a topic that does not exist.
+func (t *minimalServerTopic) partition(n int32) *minimalServerPartition {
 	if t == nil || n < 0 || int(n) >= len(t.partitions) {
 		return nil
 	}

@@ -4,33 +4,26 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // minimalServerAPIVersions lists the API versions that MinimalServer supports. The franz-go client needs
 // these APIs to create a topic, write to it and read it. Within each listed range, all versions have
 // the same wire format.
-var minimalServerAPIVersions = []struct{ key, low, high int16 }{
-	{keyProduce, 9, 11},
-	{keyFetch, 12, 12},
-	{keyListOffsets, 6, 6},
-	{keyMetadata, 9, 12},
-	{keyAPIVersions, 0, 3},
-	{keyCreateTopics, 5, 6},
-	{keyDeleteTopics, 4, 5},
-	{keyInitProducerID, 2, 4},
+var minimalServerAPIVersions = []struct {
+	key       kmsg.Key
+	low, high int16
+}{
+	{kmsg.Produce, 9, 11},
+	{kmsg.Fetch, 12, 12},
+	{kmsg.ListOffsets, 6, 6},
+	{kmsg.Metadata, 9, 12},
+	{kmsg.ApiVersions, 0, 3},
+	{kmsg.CreateTopics, 5, 6},
+	{kmsg.DeleteTopics, 4, 5},
+	{kmsg.InitProducerID, 2, 4},
 }
-
-// API keys.
-const (
-	keyProduce        = 0
-	keyListOffsets    = 2
-	keyMetadata       = 3
-	keyAPIVersions    = 18
-	keyCreateTopics   = 19
-	keyDeleteTopics   = 20
-	keyInitProducerID = 22
-)
 
 // supportsAPIVersion reports whether MinimalServer supports the version of a request.
 func supportsAPIVersion(q requestHeader) bool {
@@ -43,29 +36,29 @@ func supportsAPIVersion(q requestHeader) bool {
 }
 
 // hasFlexibleHeader reports whether the header of a request has tagged fields.
-func hasFlexibleHeader(q requestHeader) bool { return q.key != keyAPIVersions || q.version >= 3 }
+func hasFlexibleHeader(q requestHeader) bool { return q.key != kmsg.ApiVersions || q.version >= 3 }
 
 // handleRequest handles one request.
 func (c *minimalServerConn) handleRequest(ctx context.Context, q requestHeader, r *requestReader) error {
 	if !supportsAPIVersion(q) {
-		if q.key == keyAPIVersions {
+		if q.key == kmsg.ApiVersions {
 			// If the request version is too new, respond with version 0, as the protocol
 			// requires.
 			r.skip(r.left)
 			resp := c.server.handleAPIVersions()
-			resp.ErrorCode = codeBadVersion
-			return c.sendResponse(requestHeader{keyAPIVersions, 0, q.correlation}, resp)
+			resp.ErrorCode = kerr.UnsupportedVersion.Code
+			return c.sendResponse(requestHeader{kmsg.ApiVersions, 0, q.correlation}, resp)
 		}
 		return fmt.Errorf("API %d version %d is not served by the probe", q.key, q.version)
 	}
-	if q.key == keyProduce {
+	if q.key == kmsg.Produce {
 		return c.handleProduce(q, r)
 	}
 	body := make([]byte, r.left)
 	if r.readBytes(body); r.err != nil {
 		return r.err
 	}
-	req := kmsg.RequestForKey(q.key)
+	req := q.key.Request()
 	req.SetVersion(q.version)
 	if err := req.ReadFrom(body); err != nil {
 		return err
@@ -104,7 +97,7 @@ func (c *minimalServerConn) sendResponse(q requestHeader, resp kmsg.Response) er
 func (f *MinimalServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, v := range minimalServerAPIVersions {
-		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: v.key, MinVersion: v.low, MaxVersion: v.high})
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: v.key.Int16(), MinVersion: v.low, MaxVersion: v.high})
 	}
 	return resp
 }
@@ -135,7 +128,7 @@ func buildTopicMetadata(name string, t *minimalServerTopic) kmsg.MetadataRespons
 	d := kmsg.NewMetadataResponseTopic()
 	d.Topic = &name
 	if t == nil {
-		d.ErrorCode = codeUnknownTopic
+		d.ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return d
 	}
 	for n := range t.partitions {
@@ -158,8 +151,8 @@ func (f *MinimalServer) handleListOffsets(req *kmsg.ListOffsetsRequest) *kmsg.Li
 		for _, q := range t.Partitions {
 			a := kmsg.NewListOffsetsResponseTopicPartition()
 			a.Partition = q.Partition
-			if p := f.findPartition(t.Topic, q.Partition); p == nil {
-				a.ErrorCode = codeUnknownTopic
+			if p := f.findTopic(t.Topic).partition(q.Partition); p == nil {
+				a.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			} else {
 				a.Offset, a.LeaderEpoch = 0, 0
 				if q.Timestamp != timestampEarliest {

@@ -8,6 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // minimalServerConn handles the requests of one connection, one at a time.
@@ -28,10 +31,6 @@ const (
 	largestFrame = 128 << 20
 	largestBatch = 16 << 20
 )
-
-func newMinimalServerConn(f *MinimalServer, conn *net.TCPConn) *minimalServerConn {
-	return &minimalServerConn{server: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
-}
 
 // requestReader reads the fields of one request from a connection. After the first error, all further
 // reads fail.
@@ -110,8 +109,9 @@ func (r *requestReader) skipTaggedFields() {
 
 // requestHeader is the header of a request.
 type requestHeader struct {
-	key, version int16
-	correlation  int32
+	key         kmsg.Key
+	version     int16
+	correlation int32
 }
 
 // serve handles requests until the client disconnects.
@@ -127,7 +127,7 @@ func (c *minimalServerConn) serve(ctx context.Context) error {
 			return fmt.Errorf("a frame of %d bytes", size)
 		}
 		r.left = int(size)
-		q := requestHeader{key: r.readInt16(), version: r.readInt16(), correlation: r.readInt32()}
+		q := requestHeader{key: kmsg.Key(r.readInt16()), version: r.readInt16(), correlation: r.readInt32()}
 		if n := r.readInt16(); n > 0 { // The client's id.
 			r.skip(int(n))
 		}
@@ -147,7 +147,7 @@ func (c *minimalServerConn) serve(ctx context.Context) error {
 func (c *minimalServerConn) beginResponse(q requestHeader) {
 	c.out = binary.BigEndian.AppendUint32(c.out[:0], 0)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(q.correlation))
-	if hasFlexibleHeader(q) && q.key != keyAPIVersions {
+	if hasFlexibleHeader(q) && q.key != kmsg.ApiVersions {
 		c.out = append(c.out, 0)
 	}
 }
@@ -199,14 +199,6 @@ func (c *minimalServerConn) handleProduce(q requestHeader, r *requestReader) err
 	return err
 }
 
-// Kafka error codes that MinimalServer returns.
-const (
-	codeUnknownTopic   = 3
-	codeCorruptMessage = 2
-	codeStorage        = 56
-	codeBadVersion     = 35
-)
-
 func (c *minimalServerConn) produceToPartition(topic *minimalServerTopic, r *requestReader) error {
 	index := r.readInt32()
 	size := r.readCompactLength()
@@ -224,16 +216,16 @@ func (c *minimalServerConn) produceToPartition(topic *minimalServerTopic, r *req
 	}
 	var base int64 = -1
 	var code int16
-	if topic == nil || index < 0 || int(index) >= len(topic.partitions) {
-		code = codeUnknownTopic
+	if p := topic.partition(index); p == nil {
+		code = kerr.UnknownTopicOrPartition.Code
 	} else {
 		var err error
-		base, err = topic.partitions[index].appendBatch(batch)
+		base, err = p.appendBatch(batch)
 		switch {
 		case errors.Is(err, errBadBatch):
-			code = codeCorruptMessage
+			code = kerr.CorruptMessage.Code
 		case err != nil:
-			code = codeStorage
+			code = kerr.KafkaStorageError.Code
 		}
 	}
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(index))

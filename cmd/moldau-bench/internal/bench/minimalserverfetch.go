@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -63,13 +64,13 @@ func (c *minimalServerConn) buildFetchResponse(q requestHeader, req *kmsg.FetchR
 			var span logFileRange
 			var end int64
 			var code int16
-			switch {
-			case topic == nil || p.Partition < 0 || int(p.Partition) >= len(topic.partitions):
-				code, unknown = codeUnknownTopic, true
+			switch log := topic.partition(p.Partition); {
+			case log == nil:
+				code, unknown = kerr.UnknownTopicOrPartition.Code, true
 			case left > 0:
-				span, end = topic.partitions[p.Partition].fileRangeForFetch(p.FetchOffset, min(int64(p.PartitionMaxBytes), left))
+				span, end = log.fileRangeForFetch(p.FetchOffset, min(int64(p.PartitionMaxBytes), left))
 			default:
-				end = topic.partitions[p.Partition].endOffset()
+				end = log.endOffset()
 			}
 			left -= span.size
 			total += span.size

@@ -12,10 +12,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // brokerProcess is a broker that the benchmark runs as a child process.
@@ -24,7 +25,6 @@ type brokerProcess struct {
 	addr string
 	argv []string // Starts the broker, each time on the same data.
 	log  string   // The file with its output.
-	data string   // Its data directory, or empty.
 
 	process *os.Process   // Nil if the broker is not running.
 	exited  chan struct{} // Closed when the process has ended.
@@ -197,7 +197,7 @@ func requestAPIVersions(ctx context.Context, addr string) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	q := binary.BigEndian.AppendUint32(nil, 10)
-	q = binary.BigEndian.AppendUint16(q, keyAPIVersions)
+	q = binary.BigEndian.AppendUint16(q, uint16(kmsg.ApiVersions))
 	q = binary.BigEndian.AppendUint16(q, 0)      // Version.
 	q = binary.BigEndian.AppendUint32(q, 1)      // Correlation id.
 	q = binary.BigEndian.AppendUint16(q, 0xffff) // No client id.
@@ -246,7 +246,7 @@ func newMoldauProcess(name, program, dir string, settings ...string) (*brokerPro
 	for _, s := range settings {
 		argv = append(argv, "--set", s)
 	}
-	return &brokerProcess{name: name, addr: addr, argv: argv, log: home + ".log", data: home}, nil
+	return &brokerProcess{name: name, addr: addr, argv: argv, log: home + ".log"}, nil
 }
 
 // newMinimalServerProcess returns a brokerProcess that runs MinimalServer from the current executable.
@@ -312,14 +312,10 @@ func newApacheKafkaProcess(ctx context.Context, dir, control string) (*brokerPro
 	if found == nil {
 		return nil, fmt.Errorf("%s start does not say which process it started:\n%s", control, text)
 	}
-	pid, err := strconv.Atoi(found[2])
-	if err != nil {
-		return nil, err
-	}
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	line, err := os.ReadFile("/proc/" + found[2] + "/cmdline")
 	if err != nil {
 		return nil, err
 	}
 	argv := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
-	return &brokerProcess{name: nameApache, addr: found[1], argv: argv, log: filepath.Join(dir, "apache.log"), data: data}, nil
+	return &brokerProcess{name: nameApache, addr: found[1], argv: argv, log: filepath.Join(dir, "apache.log")}, nil
 }

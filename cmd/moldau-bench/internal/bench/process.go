@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -24,29 +22,15 @@ type ResourceUsage struct {
 type memoryUsage struct{ anonBytes, fileBytes int64 }
 
 // parseProcMemoryUsage parses the text of /proc/PID/status.
-func parseProcMemoryUsage(status string) (memoryUsage, error) {
-	var m memoryUsage
-	seen := 0
-	for line := range strings.Lines(status) {
-		name, value, _ := strings.Cut(line, ":")
-		var to *int64
-		switch name {
-		case "RssAnon":
-			to = &m.anonBytes
-		case "RssFile":
-			to = &m.fileBytes
-		default:
-			continue
+func parseProcMemoryUsage(status string) (m memoryUsage, err error) {
+	for name, to := range map[string]*int64{"RssAnon": &m.anonBytes, "RssFile": &m.fileBytes} {
+		value, ok := findProcField(status, name)
+		if !ok {
+			return m, errors.New("/proc/PID/status lacks RssAnon or RssFile (Linux 4.5 or later has them)")
 		}
-		kib, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(value), "kB")), 10, 64)
-		if err != nil {
+		if *to, err = parseProcBytes(value); err != nil {
 			return m, fmt.Errorf("%s in /proc/PID/status: %w", name, err)
 		}
-		*to = kib << 10
-		seen++
-	}
-	if seen != 2 {
-		return m, errors.New("/proc/PID/status lacks RssAnon or RssFile (Linux 4.5 or later has them)")
 	}
 	return m, nil
 }

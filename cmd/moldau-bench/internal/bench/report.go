@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -65,7 +66,7 @@ func (f comparisonResults) renderMarkdown() string {
 		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows), f.endedBy)
 	}
 	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers.\n\n",
-		m.model, m.cores, units.FormatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion)
+		m.model, m.cores, units.FormatBytes(m.memoryBytes), runtime.GOOS, m.kernel, runtime.GOARCH, runtime.Version())
 	b.WriteString("All brokers run at the same time, and one client measures them in turn. The *floor* is a probe that does\n" +
 		"only what every broker must do: frames, CRC, write and sendfile. Absolute figures depend on the\n" +
 		"machine, so read the ratio to the floor, which was measured in the same minutes. CPU is the user and\n" +

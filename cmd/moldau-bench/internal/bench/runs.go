@@ -117,18 +117,13 @@ func (r *Result) addRunTotals(other Result) {
 // medianRun returns the median run according to the given metric. A failed run counts as worse than
 // any successful run.
 func medianRun(cells []workloadResult, by comparisonMetric) workloadResult {
-	sorted := slices.Clone(cells)
-	slices.SortStableFunc(sorted, func(a, b workloadResult) int {
-		switch {
-		case a.err != nil && b.err != nil:
-			return 0
-		case a.err != nil:
-			return 1
-		case b.err != nil:
-			return -1
+	cost := func(c workloadResult) float64 {
+		if c.err != nil {
+			return math.Inf(1)
 		}
-		return cmp.Compare(by.valueFromResult(a.Result), by.valueFromResult(b.Result))
-	})
+		return by.valueFromResult(c.Result)
+	}
+	sorted := slices.SortedStableFunc(slices.Values(cells), func(a, b workloadResult) int { return cmp.Compare(cost(a), cost(b)) })
 	middle := sorted[(len(sorted)-1)/2]
 	middle.runs = len(sorted)
 	for _, c := range sorted {

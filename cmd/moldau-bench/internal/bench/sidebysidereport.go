@@ -13,12 +13,11 @@ type kafkaComparisonRow struct {
 	goals  []performanceGoal
 }
 
-// performanceGoal is a performance target: a limit for a value measured on Moldau.
+// performanceGoal is a performance target: an upper limit for a value measured on Moldau.
 type performanceGoal struct {
 	text     string
 	limit    float64
 	ofApache bool // limit is multiplied by Apache Kafka's value.
-	atLeast  bool // limit is a lower limit.
 }
 
 func (g performanceGoal) formatPassOrFail(values []float64) string {
@@ -28,7 +27,7 @@ func (g performanceGoal) formatPassOrFail(values []float64) string {
 		}
 		g.limit *= values[1]
 	}
-	if g.atLeast && values[0] >= g.limit || !g.atLeast && values[0] <= g.limit {
+	if values[0] <= g.limit {
 		return g.text + ": met"
 	}
 	return g.text + ": **missed**"

@@ -1,8 +1,8 @@
 package bench
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // TargetBroker is the broker to measure, and the topic to use.
@@ -27,8 +29,6 @@ type TargetBroker struct {
 	Replicas int16
 	// TopicConfigs are the settings of a created topic.
 	TopicConfigs map[string]string
-	// TLS configures the encryption of all connections; nil means no encryption.
-	TLS *tls.Config
 }
 
 // newClient returns a client of the target.
@@ -37,9 +37,6 @@ func (t TargetBroker) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 		// A node may not know a new topic yet, so refresh metadata sooner than the client's
 		// default of 5 s.
 		opts = append([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond), kgo.UnknownTopicRetries(-1)}, opts...)
-	}
-	if t.TLS != nil {
-		opts = append([]kgo.Opt{kgo.DialTLSConfig(t.TLS)}, opts...)
 	}
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)
 }
@@ -60,10 +57,7 @@ func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func
 	for key, value := range t.TopicConfigs {
 		configs[key] = &value
 	}
-	resp, err := adm.CreateTopic(ctx, int32(max(t.Partitions, 1)), max(t.Replicas, 1), configs, name)
-	if err == nil {
-		err = resp.Err
-	}
+	_, err = adm.CreateTopic(ctx, int32(max(t.Partitions, 1)), max(t.Replicas, 1), configs, name)
 	if err == nil {
 		err = awaitLeaders(ctx, adm, name)
 	}
@@ -84,8 +78,6 @@ func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func
 // awaitLeaders waits until every partition of a new topic has a leader, because Kafka
 // answers CreateTopics before its brokers know the topic.
 func awaitLeaders(ctx context.Context, adm *kadm.Client, name string) error {
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
 	for {
 		topics, err := adm.ListTopics(ctx, name)
 		if err != nil {
@@ -94,9 +86,7 @@ func awaitLeaders(ctx context.Context, adm *kadm.Client, name string) error {
 		detail := topics[name]
 		err = detail.Err
 		for _, p := range detail.Partitions {
-			if err == nil {
-				err = p.Err
-			}
+			err = cmp.Or(err, p.Err)
 		}
 		if err == nil && len(detail.Partitions) > 0 {
 			return nil
@@ -104,10 +94,8 @@ func awaitLeaders(ctx context.Context, adm *kadm.Client, name string) error {
 		if err != nil && !kerr.IsRetriable(err) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return errors.Join(ctx.Err(), err)
-		case <-again.C:
 		}
 	}
 }

@@ -37,20 +37,6 @@ func createTopicsFixture(ctx context.Context, t TargetBroker, n int) (topicsFixt
 	return c, nil
 }
 
-// deleteTopicsFunc returns a function that deletes the topics.
-func (c topicsFixture) deleteTopicsFunc(t TargetBroker) func(context.Context) {
-	return func(ctx context.Context) {
-		cl, err := t.newClient()
-		if err != nil {
-			return
-		}
-		defer cl.CloseAllowingRebalance()
-		for _, name := range c.topics {
-			_, _ = kadm.NewClient(cl).DeleteTopics(ctx, name)
-		}
-	}
-}
-
 // produceToEachPartition sends a record to each partition.
 func (c topicsFixture) produceToEachPartition(ctx context.Context, t TargetBroker) error {
 	cl, err := t.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -70,14 +56,21 @@ func (c topicsFixture) produceToEachPartition(ctx context.Context, t TargetBroke
 	return first.Err()
 }
 
-// removeTestData removes the test data if the broker is running.
-func (c brokerComparison) removeTestData(ctx context.Context, p *brokerProcess, remove func(context.Context)) {
+// deleteTopics deletes the topics if the broker is running, also after ctx has ended.
+func (c topicsFixture) deleteTopics(ctx context.Context, p *brokerProcess) {
 	if !p.isRunning() {
 		return
 	}
-	limited, cancel := p.contextCanceledOnExit(context.WithoutCancel(ctx), removeLimit)
+	ctx, cancel := p.contextCanceledOnExit(context.WithoutCancel(ctx), removeLimit)
 	defer cancel()
-	remove(limited)
+	cl, err := p.asTargetBroker().newClient()
+	if err != nil {
+		return
+	}
+	defer cl.CloseAllowingRebalance()
+	for _, name := range c.topics {
+		_, _ = kadm.NewClient(cl).DeleteTopics(ctx, name)
+	}
 }
 
 // removeLimit is the timeout for removing the test data.
