@@ -74,7 +74,7 @@ func TestNormalise(t *testing.T) {
 	view := func(prefix string, producer int64, topic byte, member string) *brokerState {
 		v := newBrokerState(prefix, 1_000_000)
 		v.setProducer("p0", producer, 3)
-		v.setTopic("t0", [16]byte{topic}, 1)
+		v.setTopic("t0", [16]byte{topic})
 		v.normaliseBrokerAssignedID("member", member)
 		return v
 	}

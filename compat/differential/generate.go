@@ -140,12 +140,7 @@ func (g *requestGenerator) randomTopic() string {
 	case g.oneInNChance(10) || len(g.made) == 0:
 		return pickRandom(g, topicNames...)
 	}
-	names := make([]string, 0, len(g.made))
-	for _, n := range topicNames {
-		if g.made[n] > 0 {
-			names = append(names, n)
-		}
-	}
+	names := slices.DeleteFunc(slices.Clone(topicNames), func(n string) bool { return g.made[n] <= 0 })
 	if len(names) == 0 {
 		return topicNames[0]
 	}

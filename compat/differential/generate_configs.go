@@ -74,25 +74,18 @@ func (g *requestGenerator) randomConfigResource() (kmsg.ConfigResourceType, stri
 }
 
 func (g *requestGenerator) generateDescribeConfigs() {
-	type asked struct {
-		kind  kmsg.ConfigResourceType
-		name  string
-		names []string
-	}
-	resources := randomList(g, 2, func() asked {
-		var a asked
-		a.kind, a.name = g.randomConfigResource()
+	resources := randomList(g, 2, func() (r kmsg.DescribeConfigsRequestResource) {
+		r.ResourceType, r.ResourceName = g.randomConfigResource()
 		if !g.oneInNChance(3) {
-			a.names = removeDuplicates(randomList(g, 4, func() string { n, _ := g.randomConfigEntry(g.oneInNChance(10)); return n }))
+			r.ConfigNames = removeDuplicates(randomList(g, 4, func() string { n, _ := g.randomConfigEntry(g.oneInNChance(10)); return n }))
 		}
-		return a
+		return r
 	})
 	synonyms, docs := g.oneInNChance(2), g.oneInNChance(4)
 	g.appendRequestStep(kmsg.DescribeConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: synonyms, IncludeDocumentation: docs}
-		for _, a := range resources {
-			r := kmsg.NewDescribeConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.addTestCasePrefix(a.name), a.names
+		for _, r := range resources {
+			r.ResourceName = v.addTestCasePrefix(r.ResourceName)
 			req.Resources = append(req.Resources, r)
 		}
 		return req
@@ -109,41 +102,32 @@ func (g *requestGenerator) generateAlterConfigs() {
 		configs = append(configs, c)
 	}
 	g.appendRequestStep(kmsg.AlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
-		req := &kmsg.AlterConfigsRequest{ValidateOnly: validate}
 		r := kmsg.AlterConfigsRequestResource{ResourceType: kind, ResourceName: v.addTestCasePrefix(name), Configs: configs}
-		req.Resources = append(req.Resources, r)
-		return req
+		return &kmsg.AlterConfigsRequest{ValidateOnly: validate, Resources: []kmsg.AlterConfigsRequestResource{r}}
 	}, nil)
 }
 
 func (g *requestGenerator) generateIncrementalAlterConfigs() {
-	type asked struct {
-		kind    kmsg.ConfigResourceType
-		name    string
-		configs []kmsg.IncrementalAlterConfigsRequestResourceConfig
-	}
-	resources := randomList(g, 2, func() (a asked) {
-		a.kind, a.name = g.randomConfigResource()
+	resources := randomList(g, 2, func() (r kmsg.IncrementalAlterConfigsRequestResource) {
+		r.ResourceType, r.ResourceName = g.randomConfigResource()
 		for range 1 + g.IntN(2) {
-			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
+			c := kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet}
 			c.Name, c.Value = g.randomConfigEntry(g.oneInNChance(6))
-			c.Op = kmsg.IncrementalAlterConfigOpSet
 			if g.oneInNChance(3) {
 				c.Op = pickRandom(g, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
 			}
-			a.configs = append(a.configs, c)
+			r.Configs = append(r.Configs, c)
 		}
-		return a
+		return r
 	})
-	if len(resources) == 2 && resources[0].name == resources[1].name {
+	if len(resources) == 2 && resources[0].ResourceName == resources[1].ResourceName {
 		resources = resources[:1] // Duplicate resources are covered by a separate compat test.
 	}
 	validate := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.IncrementalAlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validate}
-		for _, a := range resources {
-			r := kmsg.NewIncrementalAlterConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.addTestCasePrefix(a.name), a.configs
+		for _, r := range resources {
+			r.ResourceName = v.addTestCasePrefix(r.ResourceName)
 			req.Resources = append(req.Resources, r)
 		}
 		return req

@@ -2,6 +2,7 @@ package differential
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -51,14 +52,10 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 			req.Topics = slices.Clone(m.owned)
 		}
 		if subscribe {
-			req.SubscribedTopicNames = []string{}
-			for _, t := range topics {
-				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.addTestCasePrefix(t))
-			}
+			req.SubscribedTopicNames = v.addTestCasePrefixes(topics)
 		}
 		if regex && version >= 1 {
-			pattern := v.addTestCasePrefix("t.*")
-			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, &pattern
+			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, new(v.addTestCasePrefix("t.*"))
 		}
 		return req
 	}, func(v *brokerState, resp kmsg.Response) {
@@ -78,7 +75,7 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 				m.owned = append(m.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
 			slices.SortFunc(m.owned, func(a, b kmsg.ConsumerGroupHeartbeatRequestTopic) int {
-				return slices.Compare([]byte(v.normaliseTopicID(a.TopicID)), []byte(v.normaliseTopicID(b.TopicID)))
+				return strings.Compare(v.normaliseTopicID(a.TopicID), v.normaliseTopicID(b.TopicID))
 			})
 		}
 		v.members[key] = m

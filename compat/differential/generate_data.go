@@ -111,8 +111,7 @@ func (g *requestGenerator) generateProduce(acks int16, txn *string, places []top
 	g.appendRequestStep(kmsg.Produce, func(v *brokerState, version int16) kmsg.Request {
 		req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 10000}
 		if txn != nil {
-			id := v.addTestCasePrefix(*txn)
-			req.TransactionID = &id
+			req.TransactionID = new(v.addTestCasePrefix(*txn))
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 13) {
 			t := kmsg.NewProduceRequestTopic()
@@ -144,22 +143,29 @@ func (v *brokerState) dedupeUnknownTopics(topics []string, byID bool) []string {
 	})
 }
 
+// partOfTopic is a topicPartition, or a type that embeds one.
+type partOfTopic interface{ topicName() string }
+
+func (a topicPartition) topicName() string { return a.topic }
+
 // distinctTopics returns the distinct topics of the given partitions, in order of first appearance.
-func distinctTopics(places []topicPartition) []string {
+func distinctTopics[P partOfTopic](places []P) []string {
 	var names []string
 	for _, p := range places {
-		names = append(names, p.topic)
+		names = append(names, p.topicName())
 	}
 	return removeDuplicates(names)
+}
+
+func filterByTopic[P partOfTopic](places []P, topic string) []P {
+	return slices.DeleteFunc(slices.Clone(places), func(p P) bool { return p.topicName() != topic })
 }
 
 // partitionsOfTopic returns the partitions of one topic.
 func partitionsOfTopic(places []topicPartition, topic string) []int32 {
 	var all []int32
-	for _, p := range places {
-		if p.topic == topic {
-			all = append(all, p.partition)
-		}
+	for _, p := range filterByTopic(places, topic) {
+		all = append(all, p.partition)
 	}
 	return all
 }
@@ -193,35 +199,19 @@ func (g *requestGenerator) randomFetchPartitions() []fetchPartitionSpec {
 	return all
 }
 
-func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec) []kmsg.FetchRequestTopic {
-	var topics []kmsg.FetchRequestTopic
-	var named []topicPartition
-	for _, f := range parts {
-		named = append(named, f.topicPartition)
-	}
-	told := v.dedupeUnknownTopics(distinctTopics(named), version >= 13)
-	for _, f := range parts {
-		if !slices.Contains(told, f.topic) {
-			continue
+func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec) (topics []kmsg.FetchRequestTopic) {
+	for _, topic := range v.dedupeUnknownTopics(distinctTopics(parts), version >= 13) {
+		t := kmsg.FetchRequestTopic{Topic: v.addTestCasePrefix(topic)}
+		if version >= 13 {
+			t.TopicID = v.topicID(topic)
 		}
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = f.partition, f.offset, f.max
-		p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = f.current, f.epoch, -1
-		name, id := v.addTestCasePrefix(f.topic), v.topicID(f.topic)
-		found := false
-		for i := range topics {
-			if topics[i].Topic == name {
-				topics[i].Partitions, found = append(topics[i].Partitions, p), true
-			}
-		}
-		if !found {
-			t := kmsg.FetchRequestTopic{Topic: name}
-			if version >= 13 {
-				t.TopicID = id
-			}
+		for _, f := range filterByTopic(parts, topic) {
+			p := kmsg.NewFetchRequestTopicPartition()
+			p.Partition, p.FetchOffset, p.PartitionMaxBytes = f.partition, f.offset, f.max
+			p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = f.current, f.epoch, -1
 			t.Partitions = append(t.Partitions, p)
-			topics = append(topics, t)
 		}
+		topics = append(topics, t)
 	}
 	return topics
 }
@@ -367,23 +357,17 @@ func (g *requestGenerator) generateListOffsets() {
 	isolation := int8(g.IntN(2))
 	g.appendRequestStep(kmsg.ListOffsets, func(v *brokerState, _ int16) kmsg.Request {
 		req := &kmsg.ListOffsetsRequest{ReplicaID: -1, IsolationLevel: isolation, TimeoutMillis: 5000}
-		for _, a := range parts {
-			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp, p.CurrentLeaderEpoch = a.partition, a.when, a.epoch
-			if !a.literal {
-				p.Timestamp += v.base
-			}
-			found := false
-			for i := range req.Topics {
-				if req.Topics[i].Topic == v.addTestCasePrefix(a.topic) {
-					req.Topics[i].Partitions, found = append(req.Topics[i].Partitions, p), true
+		for _, topic := range distinctTopics(parts) {
+			t := kmsg.ListOffsetsRequestTopic{Topic: v.addTestCasePrefix(topic)}
+			for _, a := range filterByTopic(parts, topic) {
+				p := kmsg.NewListOffsetsRequestTopicPartition()
+				p.Partition, p.Timestamp, p.CurrentLeaderEpoch = a.partition, a.when, a.epoch
+				if !a.literal {
+					p.Timestamp += v.base
 				}
+				t.Partitions = append(t.Partitions, p)
 			}
-			if !found {
-				t := kmsg.NewListOffsetsRequestTopic()
-				t.Topic, t.Partitions = v.addTestCasePrefix(a.topic), append(t.Partitions, p)
-				req.Topics = append(req.Topics, t)
-			}
+			req.Topics = append(req.Topics, t)
 		}
 		return req
 	}, nil)

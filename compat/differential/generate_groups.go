@@ -34,10 +34,7 @@ func (g *requestGenerator) randomGroupID(usual []string) string {
 // protocol.
 func encodeSubscription(v *brokerState, topics []string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
-	m.Version = 1
-	for _, t := range topics {
-		m.Topics = append(m.Topics, v.addTestCasePrefix(t))
-	}
+	m.Version, m.Topics = 1, v.addTestCasePrefixes(topics)
 	return m.AppendTo(nil)
 }
 
@@ -47,8 +44,7 @@ func staticInstanceID(v *brokerState, member string, static bool) *string {
 	if !static {
 		return nil
 	}
-	id := v.addTestCasePrefix("static-" + member)
-	return &id
+	return new(v.addTestCasePrefix("static-" + member))
 }
 
 func (g *requestGenerator) generateRandomJoinGroup() {
@@ -173,7 +169,7 @@ func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 			})
 		}
 		return req
-	}, func(*brokerState, kmsg.Response) {})
+	}, nil)
 }
 
 // normaliseMemberID returns the symbolic name of a member ID.

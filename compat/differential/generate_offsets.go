@@ -23,8 +23,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 	}
 	metadata := g.randomNullableString("said")
 	if g.oneInNChance(15) {
-		long := strings.Repeat("m", 5000)
-		metadata = &long
+		metadata = new(strings.Repeat("m", 5000))
 	}
 	retention, epoch := pickRandom(g, int64(-1), -1, 1000), pickRandom(g, int32(-1), 0, 3)
 	g.appendRequestStep(kmsg.OffsetCommit, func(v *brokerState, version int16) kmsg.Request {

@@ -49,9 +49,6 @@ func (g *requestGenerator) generateDescribeCluster() {
 func (g *requestGenerator) generateDescribeACLs() {
 	kind, pattern := pickRandom(g, kmsg.ACLResourceTypeAny, kmsg.ACLResourceTypeTopic), pickRandom(g, kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeLiteral)
 	g.appendRequestStep(kmsg.DescribeACLs, func(_ *brokerState, _ int16) kmsg.Request {
-		req := kmsg.NewPtrDescribeACLsRequest()
-		req.ResourceType, req.ResourcePatternType = kind, pattern
-		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		return req
+		return &kmsg.DescribeACLsRequest{ResourceType: kind, ResourcePatternType: pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
 	}, nil)
 }

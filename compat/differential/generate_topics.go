@@ -43,9 +43,7 @@ func (g *requestGenerator) generateCreateTopics(req *kmsg.CreateTopicsRequest) {
 func (g *requestGenerator) generateRandomCreateTopics() {
 	req := &kmsg.CreateTopicsRequest{TimeoutMillis: 10000, ValidateOnly: g.oneInNChance(6)}
 	for range 1 + g.IntN(2) {
-		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.ReplicationFactor = pickRandom(g, topicNames...), 1
-		t.NumPartitions = 1 + g.Int32N(3)
+		t := kmsg.CreateTopicsRequestTopic{Topic: pickRandom(g, topicNames...), NumPartitions: 1 + g.Int32N(3), ReplicationFactor: 1}
 		if g.oneInNChance(12) {
 			t.Topic = pickRandom(g, badTopics...)
 		}
@@ -134,8 +132,7 @@ func (g *requestGenerator) generateCreatePartitions() {
 			t.Count = pickRandom(g, g.made[n], 0, -1, g.made[n]-1)
 		}
 		if g.oneInNChance(5) {
-			a := kmsg.NewCreatePartitionsRequestTopicAssignment()
-			a.Replicas = pickRandom(g, []int32{1}, []int32{1}, []int32{7}, []int32{}, []int32{1, 1})
+			a := kmsg.CreatePartitionsRequestTopicAssignment{Replicas: pickRandom(g, []int32{1}, []int32{1}, []int32{7}, []int32{}, []int32{1, 1})}
 			t.Assignment = append(t.Assignment, a)
 			if g.oneInNChance(4) {
 				t.Assignment = append(t.Assignment, a)
@@ -163,25 +160,17 @@ func (g *requestGenerator) generateMetadata() {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = create
 		req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = operations, operations
-		if all {
-			if version > 0 {
-				req.Topics = nil
-			}
+		// Before version 4, a Metadata request auto-creates the missing topics that it names. To
+		// avoid that, name no topics, which requests all existing topics.
+		if all || version < 4 {
 			return req
 		}
 		for _, n := range names {
-			t := kmsg.NewMetadataRequestTopic()
-			name := v.addTestCasePrefix(n)
-			t.Topic = &name
+			t := kmsg.MetadataRequestTopic{Topic: new(v.addTestCasePrefix(n))}
 			if byID && version >= 12 {
 				t.Topic, t.TopicID = nil, v.topicID(n)
 			}
 			req.Topics = append(req.Topics, t)
-		}
-		if version < 4 {
-			// Before version 4, a Metadata request auto-creates the missing topics that it names. To
-			// avoid that, name no topics, which requests all existing topics.
-			req.Topics = nil
 		}
 		return req
 	}, nil)
@@ -200,8 +189,7 @@ func (g *requestGenerator) generateDescribeTopicPartitions() {
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: v.addTestCasePrefix(n)})
 		}
 		if cursor != "" {
-			c := kmsg.DescribeTopicPartitionsRequestCursor{Topic: v.addTestCasePrefix(cursor), Partition: at}
-			req.Cursor = &c
+			req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: v.addTestCasePrefix(cursor), Partition: at}
 		}
 		return req
 	}, nil)

@@ -81,8 +81,7 @@ func (g *requestGenerator) generateInitProducerID(name, transactional string, ti
 	g.appendRequestStep(kmsg.InitProducerID, func(v *brokerState, version int16) kmsg.Request {
 		req := &kmsg.InitProducerIDRequest{TransactionTimeoutMillis: timeout, ProducerID: -1, ProducerEpoch: -1}
 		if transactional != "" {
-			id := v.addTestCasePrefix(transactional)
-			req.TransactionalID = &id
+			req.TransactionalID = new(v.addTestCasePrefix(transactional))
 		}
 		if p, ok := v.producers[name]; ok && owns && version >= 3 {
 			req.ProducerID, req.ProducerEpoch = p.id, p.epoch+off
@@ -96,23 +95,20 @@ func (g *requestGenerator) generateInitProducerID(name, transactional string, ti
 }
 
 func (g *requestGenerator) generateRandomInitProducerID() {
-	if g.oneInNChance(10) {
+	switch {
+	case g.oneInNChance(10):
 		g.generateInitProducerID("x0", "!", 0)
-		return
-	}
-	if g.oneInNChance(10) {
+	case g.oneInNChance(10):
 		g.generateInitProducerID("x0", "x0", pickRandom(g, int32(-1), 1_000_000_000, 1))
-		return
-	}
-	if g.oneInNChance(3) {
+	case g.oneInNChance(3):
 		name := pickRandom(g, idempotentNames...)
 		g.began[name] = true
 		g.generateInitProducerID(name, "", 0)
-		return
+	default:
+		name := pickRandom(g, transactionalNames...)
+		g.began[name] = true
+		g.generateInitProducerID(name, name, 0)
 	}
-	name := pickRandom(g, transactionalNames...)
-	g.began[name] = true
-	g.generateInitProducerID(name, name, 0)
 }
 
 // randomEpochDelta returns a value to add to a producer epoch: usually 0, and occasionally 1 or -1 to
@@ -139,17 +135,14 @@ func (g *requestGenerator) generateAddPartitionsToTxn(name string, places []topi
 		if version < 4 {
 			req.TransactionalID, req.ProducerID, req.ProducerEpoch = v.addTestCasePrefix(name), p.id, p.epoch+off
 			for _, topic := range distinctTopics(places) {
-				t := kmsg.NewAddPartitionsToTxnRequestTopic()
-				t.Topic, t.Partitions = v.addTestCasePrefix(topic), partitionsOfTopic(places, topic)
+				t := kmsg.AddPartitionsToTxnRequestTopic{Topic: v.addTestCasePrefix(topic), Partitions: partitionsOfTopic(places, topic)}
 				req.Topics = append(req.Topics, t)
 			}
 			return req
 		}
-		txn := kmsg.NewAddPartitionsToTxnRequestTransaction()
-		txn.TransactionalID, txn.ProducerID, txn.ProducerEpoch, txn.VerifyOnly = v.addTestCasePrefix(name), p.id, p.epoch+off, verify
+		txn := kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: v.addTestCasePrefix(name), ProducerID: p.id, ProducerEpoch: p.epoch + off, VerifyOnly: verify}
 		for _, topic := range distinctTopics(places) {
-			t := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
-			t.Topic, t.Partitions = v.addTestCasePrefix(topic), partitionsOfTopic(places, topic)
+			t := kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: v.addTestCasePrefix(topic), Partitions: partitionsOfTopic(places, topic)}
 			txn.Topics = append(txn.Topics, t)
 		}
 		req.Transactions = append(req.Transactions, txn)
@@ -164,9 +157,7 @@ func (g *requestGenerator) generateRandomAddOffsetsToTxn() {
 func (g *requestGenerator) generateAddOffsetsToTxn(name, group string, off int16) {
 	g.appendRequestStep(kmsg.AddOffsetsToTxn, func(v *brokerState, _ int16) kmsg.Request {
 		p := v.producerByName(name)
-		req := kmsg.NewPtrAddOffsetsToTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.addTestCasePrefix(name), p.id, p.epoch+off, v.addTestCasePrefix(group)
-		return req
+		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: v.addTestCasePrefix(name), ProducerID: p.id, ProducerEpoch: p.epoch + off, Group: v.addTestCasePrefix(group)}
 	}, nil)
 }
 
@@ -211,9 +202,7 @@ func (g *requestGenerator) generateEndTxn(name string, commit bool, off int16) {
 	version := g.randomAPIVersion(kmsg.EndTxn)
 	build := func(v *brokerState, _ int16) kmsg.Request {
 		p := v.producerByName(name)
-		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = v.addTestCasePrefix(name), p.id, p.epoch+off, commit
-		return req
+		return &kmsg.EndTxnRequest{TransactionalID: v.addTestCasePrefix(name), ProducerID: p.id, ProducerEpoch: p.epoch + off, Commit: commit}
 	}
 	learn := func(v *brokerState, resp kmsg.Response) {
 		if r := resp.(*kmsg.EndTxnResponse); r.ErrorCode == 0 && version >= 5 {

@@ -129,7 +129,7 @@ func (v *brokerState) normaliseValue(x reflect.Value, owner, field string) *mess
 	case reflect.Bool:
 		return &messageTreeNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return v.normaliseNumber(x.Int(), owner, field)
+		return v.normaliseNumber(x.Int(), field)
 	default:
 		return &messageTreeNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
 	}
@@ -139,11 +139,7 @@ func (v *brokerState) normaliseStruct(x reflect.Value) *messageTreeNode {
 	n := &messageTreeNode{zero: true}
 	for i := range x.NumField() {
 		f := x.Type().Field(i)
-		switch f.Name {
-		case "Version", "UnknownTags", "ThrottleMillis":
-			continue
-		}
-		if !f.IsExported() {
+		if !f.IsExported() || slices.Contains([]string{"Version", "UnknownTags", "ThrottleMillis"}, f.Name) {
 			continue
 		}
 		inner := v.normaliseValue(x.Field(i), x.Type().Name(), f.Name)
@@ -267,7 +263,7 @@ func (v *brokerState) normaliseString(s, field string) *messageTreeNode {
 	return &messageTreeNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
 }
 
-func (v *brokerState) normaliseNumber(i int64, _, field string) *messageTreeNode {
+func (v *brokerState) normaliseNumber(i int64, field string) *messageTreeNode {
 	n := &messageTreeNode{text: strconv.FormatInt(i, 10), zero: i == 0}
 	switch {
 	case field == "ErrorCode":
@@ -317,46 +313,22 @@ func errorCodeName(code int16) string {
 
 // String formats the value as human-readable text, omitting fields that are zero.
 func (n *messageTreeNode) String() string {
-	var b strings.Builder
-	n.writeText(&b)
-	return b.String()
-}
-
-func (n *messageTreeNode) writeText(b *strings.Builder) {
+	var parts []string
 	switch {
-	case n.list && n.text == "null":
-		b.WriteString("null")
-	case n.list:
-		b.WriteByte('[')
-		for i, e := range n.inside {
-			if i > 0 {
-				b.WriteByte(' ')
-			}
-			e.writeText(b)
+	case n.list && n.text != "null":
+		for _, e := range n.inside {
+			parts = append(parts, e.String())
 		}
-		b.WriteByte(']')
+		return "[" + strings.Join(parts, " ") + "]"
 	case n.names != nil:
-		n.writeFields(b)
-	default:
-		b.WriteString(n.text)
-	}
-}
-
-func (n *messageTreeNode) writeFields(b *strings.Builder) {
-	b.WriteByte('{')
-	first := true
-	for i, name := range n.names {
-		if n.inside[i].zero {
-			continue
+		for i, name := range n.names {
+			if !n.inside[i].zero {
+				parts = append(parts, name+":"+n.inside[i].String())
+			}
 		}
-		if !first {
-			b.WriteByte(' ')
-		}
-		first = false
-		b.WriteString(name + ":")
-		n.inside[i].writeText(b)
+		return "{" + strings.Join(parts, " ") + "}"
 	}
-	b.WriteByte('}')
+	return n.text
 }
 
 // fieldDifference describes a field that differs between two normalised responses.
@@ -375,34 +347,31 @@ func (p fieldDifference) isErrorMessageWhereKafkaHasNone() bool {
 
 // compareMessageTrees returns the differences between two normalised responses.
 func compareMessageTrees(a, b *messageTreeNode) []fieldDifference {
-	var found []fieldDifference
-	collectDifferences(a, b, "", [2]*messageTreeNode{a, b}, &found)
-	return found
+	return findDifferences(a, b, "", [2]messageTreeNode{*a, *b})
 }
 
-func collectDifferences(a, b *messageTreeNode, path string, near [2]*messageTreeNode, found *[]fieldDifference) {
+func findDifferences(a, b *messageTreeNode, path string, near [2]messageTreeNode) (found []fieldDifference) {
 	switch {
 	case a.list != b.list, len(a.names) != len(b.names), (a.text == "null") != (b.text == "null"), len(a.inside) != len(b.inside):
-		*found = append(*found, fieldDifference{path, a.String(), b.String(), [2]messageTreeNode{*near[0], *near[1]}})
+		return []fieldDifference{{path, a.String(), b.String(), near}}
 	case a.list:
 		for i := range a.inside {
-			collectDifferences(a.inside[i], b.inside[i], path+"[]", near, found)
+			found = append(found, findDifferences(a.inside[i], b.inside[i], path+"[]", near)...)
 		}
 	case a.names != nil:
 		for i := range a.inside {
-			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*messageTreeNode{a, b}, found)
+			found = append(found, findDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]messageTreeNode{*a, *b})...)
 		}
 	case a.text != b.text:
-		*found = append(*found, fieldDifference{path, a.text, b.text, [2]messageTreeNode{*near[0], *near[1]}})
+		return []fieldDifference{{path, a.text, b.text, near}}
 	}
+	return found
 }
 
 // fieldText returns the text of a field, or "" if the node does not have it.
 func (n *messageTreeNode) fieldText(name string) string {
-	for i := range n.names {
-		if n.names[i] == name {
-			return n.inside[i].String()
-		}
+	if i := slices.Index(n.names, name); i >= 0 {
+		return n.inside[i].String()
 	}
 	return ""
 }

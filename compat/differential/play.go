@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,7 +45,7 @@ type requestResult struct {
 	response kmsg.Response
 	took     time.Duration // From sending the request until its response.
 	err      error
-	late     chan requestResult // Set if the response is still pending; delivers it later.
+	late     chan requestResult // Set if the response is still pending; its buffer gets the response later.
 }
 
 // testCaseRun is one running test case: a sequence of requests sent to both brokers.
@@ -60,9 +61,7 @@ type testCaseRun struct {
 type pendingRequest struct {
 	step RequestStep
 	line int
-	sent [2]kmsg.Request
-	late [2]chan requestResult
-	got  [2]*requestResult
+	got  [2]requestResult // Both have the field late.
 }
 
 // TranscriptEntry is one entry in the transcript of a test case: a request and its response as text.
@@ -116,13 +115,12 @@ func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Respo
 func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*ResponseDifference, error) {
 	var got [2]requestResult
 	w.runOnBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s) })
+	w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.formatAPIAndVersion() + got[0].request.String()})
 	if got[0].late != nil && got[1].late != nil {
-		w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.formatAPIAndVersion() + got[0].request.String()})
-		w.waiting = append(w.waiting, pendingRequest{step: s, line: len(w.lines) - 1, sent: [2]kmsg.Request{got[0].sent, got[1].sent}, late: [2]chan requestResult{got[0].late, got[1].late}})
+		w.waiting = append(w.waiting, pendingRequest{s, len(w.lines) - 1, got})
 		return nil, ctx.Err()
 	}
 	w.runOnBothBrokers(func(i int, _ *brokerClient) { got[i] = got[i].awaitPendingResponse(ctx, otherLimit) })
-	w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.formatAPIAndVersion() + got[0].request.String()})
 	d := w.compareResponses(s, got, len(w.lines)-1, !s.Reads)
 	until := time.Now().Add(w.reread)
 	for d != nil && s.Reads && time.Now().Before(until) {
@@ -166,7 +164,7 @@ func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line
 			API: s.API, Version: s.Version, Path: p.path, Here: p.here, There: p.there, near: p.near,
 			sent: got[1].sent, answers: [2]kmsg.Response{got[0].response, got[1].response},
 			HereAnswer: nodes[0].String(), ThereAnswer: nodes[1].String(),
-			Lines: append([]TranscriptEntry(nil), w.lines...), line: line,
+			Lines: slices.Clone(w.lines), line: line,
 		}
 		d.Known = findKnownDifference(d)
 		if d.Known != nil && tell {
@@ -187,46 +185,18 @@ func (w *testCaseRun) compareBlockedJoinSyncResponses(ctx context.Context) (*Res
 		return nil, err
 	}
 	var still []pendingRequest
-	for i, p := range w.waiting {
-		if !p.hasResponse() {
+	for _, p := range w.waiting {
+		if len(p.got[0].late)+len(p.got[1].late) == 0 { // Neither broker has responded.
 			still = append(still, p)
 			continue
 		}
-		var got [2]requestResult
-		w.runOnBothBrokers(func(i int, _ *brokerClient) {
-			got[i] = p.awaitResponse(ctx, i)
-			got[i].sent = p.sent[i]
-		})
-		if d := w.compareResponses(p.step, got, p.line, true); d != nil {
-			w.waiting = append(still, w.waiting[i+1:]...)
+		w.runOnBothBrokers(func(i int, _ *brokerClient) { p.got[i] = p.got[i].awaitPendingResponse(ctx, otherLimit) })
+		if d := w.compareResponses(p.step, p.got, p.line, true); d != nil {
 			return d, nil
 		}
 	}
 	w.waiting = still
 	return nil, ctx.Err()
-}
-
-// hasResponse reports whether one of the brokers has answered.
-func (p *pendingRequest) hasResponse() bool {
-	for i := range p.late {
-		if p.got[i] != nil {
-			return true
-		}
-		select {
-		case a := <-p.late[i]:
-			p.got[i] = &a
-			return true
-		default:
-		}
-	}
-	return false
-}
-
-func (p *pendingRequest) awaitResponse(ctx context.Context, i int) requestResult {
-	if p.got[i] != nil {
-		return *p.got[i]
-	}
-	return requestResult{late: p.late[i]}.awaitPendingResponse(ctx, otherLimit)
 }
 
 // updateStateAndNormaliseResponse updates the tracked broker state from a response, and returns the response normalised
@@ -306,13 +276,11 @@ func (a requestResult) awaitPendingResponse(ctx context.Context, limit time.Dura
 	if a.late == nil {
 		return a
 	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case got := <-a.late:
 		got.request, got.sent = a.request, a.sent
 		return got
-	case <-timer.C:
+	case <-time.After(limit):
 	case <-ctx.Done():
 	}
 	return a
@@ -328,10 +296,8 @@ func (w *testCaseRun) close() {
 
 // sleepContext sleeps for d. It returns ctx.Err() if ctx is done first.
 func sleepContext(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -107,7 +107,7 @@ func (s *brokerClient) allPartitionsAvailable(ctx context.Context, topic string,
 			return false
 		}
 	}
-	s.view.setTopic(strings.TrimPrefix(topic, s.view.prefix), t.TopicID, int32(len(t.Partitions)))
+	s.view.setTopic(strings.TrimPrefix(topic, s.view.prefix), t.TopicID)
 	return true
 }
 
@@ -138,17 +138,10 @@ func (w *testCaseRun) cleanUp(ctx context.Context) {
 			s.leaveGroup(ctx, group, name)
 		}
 		s.abortOpenTransactions(ctx)
-		del := kmsg.NewPtrDeleteGroupsRequest()
-		for _, g := range slices.Concat(groupNames, []string{"!", "g9"}) { // "!" is the empty group ID, which all test cases share.
-			del.Groups = append(del.Groups, s.view.addTestCasePrefix(g))
-		}
-		del.Version = 2
-		s.roundTrip(ctx, del, false)
-		topics := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10000}
-		for name := range s.view.topics {
-			topics.TopicNames = append(topics.TopicNames, s.view.addTestCasePrefix(name))
-		}
-		s.roundTrip(ctx, topics, false)
+		groups := s.view.addTestCasePrefixes(slices.Concat(groupNames, []string{"!", "g9"})) // "!" is the empty group ID, which all test cases share.
+		s.roundTrip(ctx, &kmsg.DeleteGroupsRequest{Version: 2, Groups: groups}, false)
+		topics := s.view.addTestCasePrefixes(slices.Collect(maps.Keys(s.view.topics)))
+		s.roundTrip(ctx, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10000, TopicNames: topics}, false)
 	})
 }
 
@@ -159,9 +152,7 @@ func (s *brokerClient) leaveGroup(ctx context.Context, group, name string) {
 	if m.id == "" {
 		return
 	}
-	classic := kmsg.NewPtrLeaveGroupRequest()
-	lm := kmsg.LeaveGroupRequestMember{MemberID: m.id}
-	classic.Version, classic.Group, classic.Members = 4, s.view.addTestCasePrefix(group), append(classic.Members, lm)
+	classic := &kmsg.LeaveGroupRequest{Version: 4, Group: s.view.addTestCasePrefix(group), Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}}
 	s.roundTrip(ctx, classic, false)
 	next := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	next.Group, next.MemberID, next.MemberEpoch = s.view.addTestCasePrefix(group), m.id, -1
@@ -175,9 +166,8 @@ func (s *brokerClient) abortOpenTransactions(ctx context.Context) {
 		if _, ok := s.view.producers[name]; !ok {
 			continue
 		}
-		id := s.view.addTestCasePrefix(name)
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, &id, 60000
+		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, new(s.view.addTestCasePrefix(name)), 60000
 		s.pollUntil(ctx, func() bool {
 			resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.InitProducerIDResponse)
 			return !ok || resp.ErrorCode != 51

@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,20 +12,14 @@ import (
 // brokerState maps the symbolic names of a test case, such as "p0", to the real values that one
 // broker assigned, such as a producer ID. It is not safe for concurrent use.
 type brokerState struct {
-	prefix    string // Prepended to names to make them unique to this test case.
-	base      int64  // Base of generated timestamps, in ms. It is hours in the past, so they never equal the current time.
-	topics    map[string]topicState
+	prefix    string              // Prepended to names to make them unique to this test case.
+	base      int64               // Base of generated timestamps, in ms. It is hours in the past, so they never equal the current time.
+	topics    map[string][16]byte // The last known id of each topic.
 	producers map[string]producerIDAndEpoch
 	members   map[string]groupMemberState  // By group and member, such as "g0/m1".
 	peeks     bool                         // If true, normaliseBrokerAssignedID does not register new values (see canonicalElementOrder).
 	sessions  map[string]fetchSessionState // Fetch sessions.
 	symbols   map[string]map[string]string
-}
-
-// topicState is the last known state of a topic.
-type topicState struct {
-	id         [16]byte
-	partitions int32
 }
 
 // producerIDAndEpoch is a producer id with its epoch.
@@ -57,7 +52,7 @@ var strangerTopic = [16]byte{0xee, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14
 func newBrokerState(prefix string, base int64) *brokerState {
 	return &brokerState{
 		prefix: prefix, base: base,
-		topics: map[string]topicState{}, producers: map[string]producerIDAndEpoch{},
+		topics: map[string][16]byte{}, producers: map[string]producerIDAndEpoch{},
 		members: map[string]groupMemberState{}, sessions: map[string]fetchSessionState{},
 		symbols: map[string]map[string]string{},
 	}
@@ -91,10 +86,7 @@ func (v *brokerState) topicNameOrID(topic string, byID bool) (name string, id [1
 
 // topicID returns the last known id of a topic.
 func (v *brokerState) topicID(name string) [16]byte {
-	if t, ok := v.topics[name]; ok {
-		return t.id
-	}
-	return strangerTopic
+	return cmp.Or(v.topics[name], strangerTopic)
 }
 
 func (v *brokerState) producerByName(name string) producerIDAndEpoch {
@@ -125,8 +117,8 @@ func (v *brokerState) groupMemberByName(group, name string) groupMemberState {
 
 // setTopic records the ID of a topic. If the topic was recreated, its new ID gets a new
 // symbolic name, such as "t0#2".
-func (v *brokerState) setTopic(name string, id [16]byte, partitions int32) {
-	if v.topics[name].id != id {
+func (v *brokerState) setTopic(name string, id [16]byte) {
+	if v.topics[name] != id {
 		incarnation := 1
 		for _, n := range v.symbols["topic"] {
 			if strings.HasPrefix(n, name+"#") {
@@ -135,7 +127,7 @@ func (v *brokerState) setTopic(name string, id [16]byte, partitions int32) {
 		}
 		v.normalisedIDsOfKind("topic")[string(id[:])] = fmt.Sprintf("%s#%d", name, incarnation)
 	}
-	v.topics[name] = topicState{id, partitions}
+	v.topics[name] = id
 }
 
 func (v *brokerState) normalisedIDsOfKind(class string) map[string]string {

@@ -15,37 +15,33 @@ const warmNames = 64
 // waitForCoordinators waits until the broker's group and transaction coordinators are
 // available. Their internal topics are created only on first use.
 func (s *brokerClient) waitForCoordinators(ctx context.Context) error {
-	for kind := range int8(2) {
-		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.addTestCasePrefix("warm")}
-		groups := &kmsg.DescribeGroupsRequest{Version: 5}
-		txns := kmsg.NewPtrDescribeTransactionsRequest()
-		for i := range warmNames {
-			groups.Groups = append(groups.Groups, s.view.addTestCasePrefix(fmt.Sprint("warm", i)))
-			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.addTestCasePrefix(fmt.Sprint("warm", i)))
-		}
-		requests := []kmsg.Request{find, groups}
-		if kind == 1 {
-			requests[1] = txns
-		}
-		for _, req := range requests {
-			for until := time.Now().Add(time.Minute); ; {
-				a := s.roundTrip(ctx, req, false).awaitPendingResponse(ctx, time.Minute)
-				if a.late != nil {
-					return fmt.Errorf("no response to %s within a minute", kmsg.NameForKey(req.Key()))
-				}
-				if a.err != nil {
-					return a.err
-				}
-				if !passing.MatchString(s.view.normaliseMessage(a.response).String()) {
-					break
-				}
-				if time.Now().After(until) {
-					return fmt.Errorf("the coordinators do not serve: %s", s.view.normaliseMessage(a.response))
-				}
-				if err := sleepContext(ctx, retryEvery); err != nil {
-					return err
-				}
+	var names []string
+	for i := range warmNames {
+		names = append(names, s.view.addTestCasePrefix(fmt.Sprint("warm", i)))
+	}
+	find := func(kind int8) kmsg.Request {
+		return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: kind, CoordinatorKeys: []string{s.view.addTestCasePrefix("warm")}}
+	}
+	for _, req := range []kmsg.Request{
+		find(0), &kmsg.DescribeGroupsRequest{Version: 5, Groups: names},
+		find(1), &kmsg.DescribeTransactionsRequest{TransactionalIDs: names},
+	} {
+		for until := time.Now().Add(time.Minute); ; {
+			a := s.roundTrip(ctx, req, false).awaitPendingResponse(ctx, time.Minute)
+			if a.late != nil {
+				return fmt.Errorf("no response to %s within a minute", kmsg.NameForKey(req.Key()))
+			}
+			if a.err != nil {
+				return a.err
+			}
+			if !passing.MatchString(s.view.normaliseMessage(a.response).String()) {
+				break
+			}
+			if time.Now().After(until) {
+				return fmt.Errorf("the coordinators do not serve: %s", s.view.normaliseMessage(a.response))
+			}
+			if err := sleepContext(ctx, retryEvery); err != nil {
+				return err
 			}
 		}
 	}
