@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -25,12 +27,7 @@ func sendRequest[Q, A any](do func(context.Context, Q) (A, error), request Q, of
 }
 
 func firstNonNilError(errs map[string]error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(slices.Collect(maps.Values(errs))...)
 }
 
 func (c *client) CommittedOffset(group, topic string, partition int) (int64, error) {

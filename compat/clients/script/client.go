@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -144,9 +145,7 @@ func joinGroup(r *TestRun, c Client, group string, topics []string, protocol str
 func (m *groupMember) runPollLoop() {
 	defer close(m.ended)
 	err := m.poll()
-	if closed := m.consumer.Close(); err == nil {
-		err = closed
-	}
+	err = cmp.Or(err, m.consumer.Close())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.err = err

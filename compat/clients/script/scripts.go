@@ -65,13 +65,7 @@ func consecutiveOffsets(from, end int64) []int64 {
 }
 
 func recordsInPartition(partition int, records []Record) []Record {
-	var list []Record
-	for _, r := range records {
-		if r.Partition == partition {
-			list = append(list, r)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(records), func(r Record) bool { return r.Partition != partition })
 }
 
 func parseIntValues(r *TestRun, records []Record) []int64 {
@@ -94,10 +88,7 @@ func tryProduce(r *TestRun, c Client, topic string, records []Record, o Producer
 	p, err := c.NewProducer(o)
 	r.RequireNoError(err)
 	places, err := p.Send(topic, records)
-	if closed := p.Close(); err == nil {
-		err = closed
-	}
-	return places, err
+	return places, cmp.Or(err, p.Close())
 }
 
 // pollRecords polls until it has received at least the wanted number of records.
