@@ -62,13 +62,9 @@ func (cl *Client) PreferConnectedBroker(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	var ids []int32
-	for _, b := range m.Brokers {
-		ids = append(ids, b.NodeID)
-	}
 	ctx, found := context.WithCancel(ctx)
 	defer found()
-	connected, _ := AskBrokers(ids, func(id int32) (bool, error) {
+	connected, _ := AskBrokers(LiveBrokers(m), func(id int32) (bool, error) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
 		resp, err := SendToBroker[*kmsg.ListPartitionReassignmentsResponse](ctx, cl, id, req)
@@ -93,6 +89,14 @@ func (cl *Client) ReadMetadata(ctx context.Context, broker int32, topics []strin
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
 	return SendToBroker[*kmsg.MetadataResponse](ctx, cl, broker, req)
+}
+
+// LiveBrokers returns the ids of the brokers that the metadata lists.
+func LiveBrokers(m *kmsg.MetadataResponse) (ids []int32) {
+	for _, b := range m.Brokers {
+		ids = append(ids, b.NodeID)
+	}
+	return ids
 }
 
 // RegisteredBrokers returns the brokers of the cluster as one broker knows them. From Kafka 4.0 on, this

@@ -20,13 +20,9 @@ func (cl *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs ma
 	if err != nil {
 		return err
 	}
-	var ids []int32
-	for _, b := range first.Brokers {
-		ids = append(ids, b.NodeID)
-	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	views, _ := AskBrokers(ids, func(id int32) (*kmsg.MetadataResponse, error) { return cl.ReadMetadata(ctx, id, []string{topic}) })
+	views, _ := AskBrokers(LiveBrokers(first), func(id int32) (*kmsg.MetadataResponse, error) { return cl.ReadMetadata(ctx, id, []string{topic}) })
 	views[AnyBroker] = first
 	for _, view := range views {
 		for _, t := range view.Topics {

@@ -145,11 +145,7 @@ func (cl *Client) countWorstDeletions(ctx context.Context, topics []string, need
 	}
 	var brokers map[int32]config.LayeredSettings
 	if needsBrokers {
-		var ids []int32
-		for _, b := range m.Brokers {
-			ids = append(ids, b.NodeID)
-		}
-		brokers, _ = AskBrokers(ids, func(id int32) (config.LayeredSettings, error) { return cl.readBrokerLayers(ctx, id) })
+		brokers, _ = AskBrokers(LiveBrokers(m), func(id int32) (config.LayeredSettings, error) { return cl.readBrokerLayers(ctx, id) })
 	}
 	for _, t := range m.Topics {
 		var partitions []TopicPartition

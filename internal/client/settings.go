@@ -52,20 +52,13 @@ func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Re
 	if len(resources) == 0 {
 		return nil, nil
 	}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, r := range resources {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name, ConfigNames: names})
-	}
-	resp, err := SendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
+	all, err := cl.describeConfigs(ctx, broker, resources, names, false)
 	if err != nil {
 		return nil, err
 	}
 	found := map[Resource]map[string]Setting{}
-	for _, described := range resp.Resources {
+	for _, described := range all {
 		r := Resource{described.ResourceType, described.ResourceName}
-		if err := ErrorFromCode(described.ErrorCode, described.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-			return nil, fmt.Errorf("reading the settings of %s: %w", r, err)
-		}
 		found[r] = map[string]Setting{}
 		for _, c := range described.Configs {
 			isOwn := c.Source == kmsg.ConfigSourceDynamicTopicConfig || c.Source == kmsg.ConfigSourceDynamicBrokerConfig ||
@@ -86,19 +79,9 @@ type SettingSource struct {
 
 // ReadSettingSources returns all layers of all settings of some resources, as one broker knows them.
 func (cl *Client) ReadSettingSources(ctx context.Context, broker int32, resources []Resource) (found []SettingSource, _ error) {
-	req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true}
-	for _, r := range resources {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name})
-	}
-	resp, err := SendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
-	if err != nil {
-		return nil, err
-	}
-	for _, described := range resp.Resources {
+	all, err := cl.describeConfigs(ctx, broker, resources, nil, true)
+	for _, described := range all {
 		r := Resource{described.ResourceType, described.ResourceName}
-		if err := ErrorFromCode(described.ErrorCode, described.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-			return nil, fmt.Errorf("reading the settings of %s: %w", r, err)
-		}
 		for _, c := range described.Configs {
 			if len(c.ConfigSynonyms) == 0 {
 				found = append(found, SettingSource{r, c.Name, c.Value, c.Source})
@@ -108,7 +91,24 @@ func (cl *Client) ReadSettingSources(ctx context.Context, broker int32, resource
 			}
 		}
 	}
-	return found, nil
+	return found, err
+}
+
+func (cl *Client) describeConfigs(ctx context.Context, broker int32, resources []Resource, names []string, withSynonyms bool) ([]kmsg.DescribeConfigsResponseResource, error) {
+	req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: withSynonyms}
+	for _, r := range resources {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name, ConfigNames: names})
+	}
+	resp, err := SendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.Resources {
+		if err := ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil, fmt.Errorf("reading the settings of %s: %w", Resource{r.ResourceType, r.ResourceName}, err)
+		}
+	}
+	return resp.Resources, nil
 }
 
 // SettingChanges has new values by resource and name. A nil value deletes the setting.

@@ -65,11 +65,7 @@ func (cl *Client) AskAllTables(ctx context.Context, q tablestate.Request) (all T
 	if err != nil {
 		return all, err
 	}
-	var brokers []int32
-	for _, b := range m.Brokers {
-		brokers = append(brokers, b.NodeID)
-	}
-	return cl.AskTablesOf(ctx, brokers, q)
+	return cl.AskTablesOf(ctx, LiveBrokers(m), q)
 }
 
 // AskTablesOf is AskAllTables for some brokers.

@@ -108,7 +108,7 @@ func (m *mover) readPartitions(ctx context.Context, v *view, next []placement.Mo
 	}
 	metadata, err := m.Client.ReadMetadata(ctx, client.AnyBroker, topics)
 	if err == nil {
-		v.partitions, v.live = partitionsByName(metadata), liveBrokers(metadata)
+		v.partitions, v.live = partitionsByName(metadata), client.LiveBrokers(metadata)
 	}
 	return err
 }

@@ -203,20 +203,13 @@ func partitionsByName(m *kmsg.MetadataResponse) map[client.TopicPartition]kmsg.M
 	return found
 }
 
-func liveBrokers(m *kmsg.MetadataResponse) (ids []int32) {
-	for _, b := range m.Brokers {
-		ids = append(ids, b.NodeID)
-	}
-	return ids
-}
-
 // readBrokers asks each live broker for its disks and settings. A broker that does not answer counts as down.
 func (s *State) readBrokers(ctx context.Context, cl *client.Client, via int32, m *kmsg.MetadataResponse) (map[int32]client.Disks, error) {
 	registered, err := cl.RegisteredBrokers(ctx, via)
 	if err != nil {
 		return nil, err
 	}
-	disks, diskErrors := cl.DescribeDisks(ctx, liveBrokers(m), nil)
+	disks, diskErrors := cl.DescribeDisks(ctx, client.LiveBrokers(m), nil)
 	settings, settingErrors := client.AskBrokers(slices.Collect(maps.Keys(disks)), func(id int32) (map[string]client.Setting, error) {
 		found, err := cl.ReadSettings(ctx, id, []client.Resource{client.BrokerResource(id)}, brokerSettings...)
 		return found[client.BrokerResource(id)], err

@@ -234,18 +234,13 @@ func ReplaceDisk(id int32) Task {
 		case isController && len(s.quorum.voters)%2 == 0: // The last run has ended between the two steps.
 			plan.After = []Step{s.addVoterStep(now)}
 		}
-		if behind := s.countPartitions(func(p placement.Partition) bool {
-			return slices.Contains(p.Replicas, id) && !slices.Contains(p.ISR, id)
-		}); behind > 0 {
+		behind := 0
+		for _, p := range s.Partitions {
+			behind += toInt(slices.Contains(p.Replicas, id) && !slices.Contains(p.ISR, id))
+		}
+		if behind > 0 {
 			plan.notef("broker %d is still copying %s; `moldau cluster status` succeeds when it is done", id, units.Count(behind, "partition"))
 		}
 		return plan, nil
 	}
-}
-
-func (s *State) countPartitions(matches func(placement.Partition) bool) (n int) {
-	for _, p := range s.Partitions {
-		n += toInt(matches(p))
-	}
-	return n
 }

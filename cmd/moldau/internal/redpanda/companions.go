@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/listen"
 )
@@ -83,10 +84,7 @@ func (n *Node) readHealth(ctx context.Context) (h health, _ error) {
 	if err != nil {
 		return h, err
 	}
-	for _, b := range m.Brokers {
-		h.AllNodes = append(h.AllNodes, b.NodeID)
-	}
-	slices.Sort(h.AllNodes)
+	h.AllNodes = slices.Sorted(slices.Values(client.LiveBrokers(m)))
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
 			if p.Leader < 0 {
@@ -103,18 +101,18 @@ func (n *Node) readHealth(ctx context.Context) (h health, _ error) {
 // forward connects each client of l to the address, until ctx is done.
 func forward(ctx context.Context, l net.Listener, address string) {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
-	for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-		go func(client net.Conn) {
-			defer client.Close()
+	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+		go func(conn net.Conn) {
+			defer conn.Close()
 			server, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 			if err != nil {
 				return
 			}
 			go func() {
 				defer server.Close()
-				_, _ = io.Copy(server, client) // An error ends the connection, as the end does.
+				_, _ = io.Copy(server, conn) // An error ends the connection, as the end does.
 			}()
-			_, _ = io.Copy(client, server)
-		}(client)
+			_, _ = io.Copy(conn, server)
+		}(conn)
 	}
 }
