@@ -2,7 +2,6 @@ package placement
 
 import (
 	"cmp"
-	"slices"
 )
 
 // Two brokers count as even if their bytes differ by less than a tenth of the fuller one, or by less than
@@ -12,28 +11,9 @@ const minGapBytes = 256 << 20
 // levelBytes lets the brokers with the most and the fewest bytes exchange replicas. It keeps the counts
 // as even as they are, and reports whether it has changed the plan.
 func (d *draft) levelBytes() (changed bool) {
-	if !d.goal.BalanceBytes {
-		return false
-	}
-	order := slices.Clone(d.targets)
-	swapAny := func() bool {
-		slices.SortStableFunc(order, func(a, b *draftBroker) int { return cmp.Compare(a.bytes, b.bytes) })
-		for _, a := range slices.Backward(order) {
-			for _, b := range order {
-				if a.bytes-b.bytes < max(a.bytes/10, minGapBytes) {
-					break
-				}
-				if d.swap(a, b) {
-					return true
-				}
-			}
-		}
-		return false
-	}
-	for swapAny() {
-		changed = true
-	}
-	return changed
+	byBytes := func(a, b *draftBroker) int { return cmp.Compare(a.bytes, b.bytes) }
+	isUneven := func(a, b *draftBroker) bool { return a.bytes-b.bytes >= max(a.bytes/10, minGapBytes) }
+	return d.goal.BalanceBytes && evenOut(d.targets, byBytes, isUneven, d.swap)
 }
 
 // swap exchanges a large replica of a for a small one of b. It chooses the pair that leaves the smallest gap.

@@ -42,22 +42,30 @@ func (l leveler) run(targets []*draftBroker, partitions []*draftPartition) (chan
 		untried[pair] = nil
 		return false
 	}
+	byCount := func(a, b *draftBroker) int { return cmp.Or(l.count(a)-l.count(b), l.tieBreak(a)-l.tieBreak(b)) }
+	isUneven := func(a, b *draftBroker) bool { return l.count(a)-l.count(b) >= 2 }
+	return evenOut(targets, byCount, isUneven, passOne)
+}
+
+// evenOut moves load from a broker a to a less loaded broker b, again and again, until move succeeds for no
+// uneven pair. It tries the extremes first, and reports whether anything has moved.
+func evenOut(targets []*draftBroker, byLoad func(a, b *draftBroker) int, isUneven, move func(a, b *draftBroker) bool) (changed bool) {
 	order := slices.Clone(targets)
-	passAny := func() bool {
-		slices.SortStableFunc(order, func(a, b *draftBroker) int { return cmp.Or(l.count(a)-l.count(b), l.tieBreak(a)-l.tieBreak(b)) })
+	moveAny := func() bool {
+		slices.SortStableFunc(order, byLoad)
 		for _, a := range slices.Backward(order) {
 			for _, b := range order {
-				if l.count(a)-l.count(b) < 2 {
+				if !isUneven(a, b) {
 					break
 				}
-				if passOne(a, b) {
+				if move(a, b) {
 					return true
 				}
 			}
 		}
 		return false
 	}
-	for passAny() {
+	for moveAny() {
 		changed = true
 	}
 	return changed
