@@ -198,13 +198,8 @@ func aclsDeleteCommand(a *app) *cobra.Command {
 					return err
 				case len(acls) == 0:
 					return &NotFoundError{"no ACL matches; `moldau acls list` shows them all"}
-				case !ok.isGiven():
-					return a.preview(cmd, ok, a.bootstrap, aclChanges("delete", acls)...)
 				}
-				if err := cl.RemoveACLs(ctx, acls); err != nil {
-					return err
-				}
-				return a.printChanges(cmd, true, aclChanges("delete", acls)...)
+				return a.applyOrPreview(cmd, ok, a.bootstrap, func() error { return cl.RemoveACLs(ctx, acls) }, aclChanges("delete", acls)...)
 			})
 		},
 	}

@@ -91,7 +91,7 @@ func readDeclaredFile(path string, stdin io.Reader) (*declared.File, error) {
 }
 
 func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.File, o declared.Options, ok consent) error {
-	ctx, w := cmd.Context(), cmd.OutOrStdout()
+	ctx, w := cmd.Context(), a.textOutput(cmd)
 	settings, err := a.security.clientSettings()
 	if err != nil {
 		return err
@@ -115,9 +115,6 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 	}
 	if err := plan.CountLosses(ctx, cl); err != nil && !ok.isGiven() {
 		return err
-	}
-	if a.format == "json" {
-		w = io.Discard
 	}
 	err = cmp.Or(printDifference(w, plan), plan.Err())
 	switch {

@@ -33,7 +33,7 @@ func (a *app) printChanges(cmd *cobra.Command, applied bool, changes ...change) 
 			c.Kind += " of"
 		}
 		line := strings.TrimSuffix(fmt.Sprintf("%s %s %s: %s", verb, c.Kind, c.Name, c.What), ": ")
-		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n", appendForTerminal(nil, []byte(line))); err != nil {
+		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n", forTerminal(line)); err != nil {
 			return err
 		}
 	}
@@ -42,13 +42,6 @@ func (a *app) printChanges(cmd *cobra.Command, applied bool, changes ...change) 
 
 // recordsKind is the kind of a change that deletes some records of a topic.
 const recordsKind = "records"
-
-func describeLosses(losses []client.Loss) (changes []change) {
-	for _, l := range losses {
-		changes = append(changes, change{"delete", recordsKind, l.Topic, l.String()})
-	}
-	return changes
-}
 
 // consent holds the flags of a command that deletes or resets something.
 type consent struct{ apply, dryRun bool }
@@ -83,6 +76,17 @@ func (a *app) preview(cmd *cobra.Command, f consent, address string, changes ...
 	return f.endPreview(address)
 }
 
+// applyOrPreview calls apply, which makes the changes at an address, and prints them. Without consent, it shows a preview instead.
+func (a *app) applyOrPreview(cmd *cobra.Command, f consent, address string, apply func() error, changes ...change) error {
+	if !f.isGiven() {
+		return a.preview(cmd, f, address, changes...)
+	}
+	if err := apply(); err != nil {
+		return err
+	}
+	return a.printChanges(cmd, true, changes...)
+}
+
 // alterUnlessLossy calls alter, which makes the changes. It shows a preview instead if the user asks for one, or if the
 // settings delete records and the user has not added --apply.
 func (a *app) alterUnlessLossy(ctx context.Context, cmd *cobra.Command, cl *client.Client, f consent, settings client.SettingChanges, changes []change, alter func() error) error {
@@ -91,12 +95,10 @@ func (a *app) alterUnlessLossy(ctx context.Context, cmd *cobra.Command, cl *clie
 		if err != nil {
 			return fmt.Errorf("%w; add --apply to make the change without a preview", err)
 		}
-		if len(losses) > 0 || f.dryRun {
-			return a.preview(cmd, f, a.bootstrap, append(changes, describeLosses(losses)...)...)
+		for _, l := range losses {
+			changes = append(changes, change{"delete", recordsKind, l.Topic, l.String()})
 		}
+		f.apply = len(losses) == 0 // Only a loss needs --apply.
 	}
-	if err := alter(); err != nil {
-		return err
-	}
-	return a.printChanges(cmd, true, changes...)
+	return a.applyOrPreview(cmd, f, a.bootstrap, alter, changes...)
 }

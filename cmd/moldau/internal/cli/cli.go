@@ -58,33 +58,31 @@ type NotFoundError struct{ What string }
 
 func (e *NotFoundError) Error() string { return e.What }
 
+// atRiskError gives an error the code ExitAtRisk.
+type atRiskError struct{ error }
+
 // ExitCode returns the exit code for an error.
 func ExitCode(err error) int {
-	if err == nil {
+	switch {
+	case err == nil:
 		return 0
-	}
-	if _, ok := errors.AsType[*UsageError](err); ok {
+	case hasType[*UsageError](err):
 		return ExitUsage
-	}
-	if _, ok := errors.AsType[*NotFoundError](err); ok {
+	case hasType[*NotFoundError](err), hasType[*operator.NotFoundError](err), hasType[*command.NotFoundError](err):
 		return ExitNotThere
-	}
-	if _, ok := errors.AsType[*operator.NotFoundError](err); ok {
-		return ExitNotThere
-	}
-	if _, ok := errors.AsType[*command.NotFoundError](err); ok {
-		return ExitNotThere
-	}
-	if errors.Is(err, errAtRisk) || errors.Is(err, errDiffers) || errors.Is(err, errFaulty) {
+	case hasType[atRiskError](err), errors.Is(err, errDiffers), errors.Is(err, errFaulty):
 		return ExitAtRisk
-	}
-	if errors.Is(err, errCorrupt) {
+	case errors.Is(err, errCorrupt):
 		return ExitCorrupt
-	}
-	if errors.Is(err, migration.ErrStopped) {
+	case errors.Is(err, migration.ErrStopped):
 		return ExitStopped
 	}
 	return ExitFailed
+}
+
+func hasType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
 }
 
 // app holds the flags that all commands share.
@@ -184,10 +182,8 @@ func (a *app) withClient(f func(context.Context, *cobra.Command, *client.Client,
 
 // addErrorHint adds a troubleshooting hint for the user to err.
 func (a *app) addErrorHint(err error) error {
-	if err == nil {
-		return nil
-	}
 	switch {
+	case err == nil:
 	case client.IsTLSError(err):
 		return fmt.Errorf("%w; check --ca-file, or the ssl settings of --command-config", err)
 	case errors.Is(err, oauthlogin.ErrNoToken):

@@ -32,9 +32,6 @@ func clusterCommand(a *app) *cobra.Command {
 	return c
 }
 
-// errAtRisk is the error of a cluster that works, but would not survive the loss of a node.
-var errAtRisk = errors.New("the cluster would not survive the loss of a node")
-
 func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 	var watch bool
 	var interval time.Duration
@@ -60,7 +57,7 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 				case h.First(client.Problem) != "":
 					return errors.New("the cluster is not healthy: " + h.First(client.Problem))
 				case failOnRisks && h.First(client.Risk) != "":
-					return fmt.Errorf("%w: %s", errAtRisk, h.First(client.Risk))
+					return atRiskError{errors.New("the cluster would not survive the loss of a node: " + h.First(client.Risk))}
 				}
 				return nil
 			})

@@ -77,7 +77,7 @@ type changeReport struct {
 // runTask prints the plan of a task, and applies it if asked to. --timeout limits only single requests, because
 // moves can take hours.
 func (a *app) runTask(cmd *cobra.Command, o *operator.Operator, task operator.Task, apply bool) error {
-	ctx, w := cmd.Context(), cmd.OutOrStdout()
+	ctx, w := cmd.Context(), a.textOutput(cmd)
 	state, err := operator.Observe(ctx, o.Client)
 	if err != nil {
 		return err
@@ -89,9 +89,6 @@ func (a *app) runTask(cmd *cobra.Command, o *operator.Operator, task operator.Ta
 	report := changeReport{Plan: plan, Throttle: o.Throttle}
 	for _, m := range plan.Moves {
 		report.Bytes += m.Bytes * int64(len(m.Added()))
-	}
-	if a.format == "json" {
-		w = io.Discard
 	}
 	if err = cmp.Or(printPlan(w, state, report, apply), plan.Err()); err == nil && apply {
 		bar := newProgressBar(cmd.ErrOrStderr())

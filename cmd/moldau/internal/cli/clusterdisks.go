@@ -25,11 +25,7 @@ func disksCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var brokers []int32
-			for _, b := range cluster.Brokers {
-				brokers = append(brokers, b.NodeID)
-			}
-			t, problems := tabulateDisks(cl.LogDirs(ctx, brokers))
+			t, problems := tabulateDisks(cl.LogDirs(ctx, client.LiveBrokers(cluster)))
 			return errors.Join(a.printTable(cmd, t), problems)
 		}),
 	})

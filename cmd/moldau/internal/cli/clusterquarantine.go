@@ -26,20 +26,18 @@ func quarantineCommand(a *app) *cobra.Command {
 		"keeps them in quarantine for moldau.quarantine.retention.ms. Without a subcommand, this lists the\n" +
 		"quarantined records, which requires DESCRIBE permission on the cluster. The subcommands require ALTER;\n" +
 		"print and copy also require READ on the topic. See\n" + DocsURL + "docs/guide/runbook.md#records-were-truncated"
-	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-			tails, incomplete, err := cl.Tails(ctx, r)
-			switch {
-			case err != nil:
-				return err
-			case len(tails) > 0 || a.format == "json":
-				err = a.printTable(cmd, tabulateTails(tails))
-			case incomplete == nil:
-				fmt.Fprintln(cmd.OutOrStdout(), "no records are in quarantine")
-			}
-			return errors.Join(err, incomplete)
-		})
-	}
+	c.RunE = a.withClient(func(ctx context.Context, cmd *cobra.Command, cl *client.Client, _ []string) error {
+		tails, incomplete, err := cl.Tails(ctx, r)
+		switch {
+		case err != nil:
+			return err
+		case len(tails) > 0 || a.format == "json":
+			err = a.printTable(cmd, tabulateTails(tails))
+		case incomplete == nil:
+			fmt.Fprintln(cmd.OutOrStdout(), "no records are in quarantine")
+		}
+		return errors.Join(err, incomplete)
+	})
 	c.Flags().StringVar(&r.Topic, "topic", "", "list only the records of this `topic`")
 	return c
 }

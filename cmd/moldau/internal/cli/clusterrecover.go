@@ -61,13 +61,9 @@ func (r *recoverRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 	if err != nil {
 		return err
 	}
-	say := func(format string, args ...any) {
-		if r.format != "json" {
-			fmt.Fprintf(cmd.OutOrStdout(), format, args...)
-		}
-	}
+	w := r.textOutput(cmd)
 	if len(offline) == 0 && r.format != "json" {
-		say("all partitions have a leader\n")
+		fmt.Fprintf(w, "all partitions have a leader\n")
 		return nil
 	}
 	elect, problems := r.choose(offline)
@@ -75,7 +71,7 @@ func (r *recoverRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 		return err
 	}
 	if !r.apply {
-		say("\nThis is a preview. A replica that has not reported its log may have more records, so start its broker if you can.\n" +
+		fmt.Fprintf(w, "\nThis is a preview. A replica that has not reported its log may have more records, so start its broker if you can.\n"+
 			"If a replica has lost records, check that its disk is mounted. To elect the replicas marked with *, add --apply.\n")
 		return errors.Join(problems...)
 	}
@@ -90,7 +86,7 @@ func (r *recoverRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 		}
 		elected += len(elect[leader]) - len(refused)
 	}
-	say("\nelected a leader for %d of %s\n", elected, units.Count(len(offline), "partition"))
+	fmt.Fprintf(w, "\nelected a leader for %d of %s\n", elected, units.Count(len(offline), "partition"))
 	if len(offline) == logreport.MaxOffline {
 		problems = append(problems, errors.New("more partitions may have no leader; run the command again"))
 	}

@@ -63,11 +63,7 @@ func (c corruptRange) name() client.TopicPartition {
 }
 
 func (r *salvageRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Client) error {
-	say := func(format string, args ...any) {
-		if r.format != "json" {
-			fmt.Fprintf(cmd.OutOrStdout(), format, args...)
-		}
-	}
+	w := r.textOutput(cmd)
 	brokers, err := brokersOfTopic(ctx, cl, r.topic)
 	if err != nil {
 		return err
@@ -79,9 +75,9 @@ func (r *salvageRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 	corrupt := r.corruptRanges(dirs)
 	offered := slices.DeleteFunc(slices.Clone(corrupt), func(c corruptRange) bool { return c.Salvage == nil })
 	if len(offered) == 0 && r.format != "json" {
-		say("no partition needs a salvage\n")
+		fmt.Fprintf(w, "no partition needs a salvage\n")
 		if len(corrupt) > 0 {
-			say("other replicas are still repairing %s; see: moldau cluster status\n", units.Count(len(corrupt), "corrupt range"))
+			fmt.Fprintf(w, "other replicas are still repairing %s; see: moldau cluster status\n", units.Count(len(corrupt), "corrupt range"))
 		}
 		return nil
 	}
@@ -89,14 +85,14 @@ func (r *salvageRun) run(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 		return err
 	}
 	if !r.apply {
-		say("\nThis is a preview. To give these records up for good, add --apply.\n")
+		fmt.Fprintf(w, "\nThis is a preview. To give these records up for good, add --apply.\n")
 		return nil
 	}
 	begun, problems := r.begin(ctx, cl, offered)
 	if err := r.await(cmd.Context(), cl, begun); err != nil {
 		return errors.Join(problems, err)
 	}
-	say("\nsalvaged %d of %s\n", len(begun), units.Count(len(offered), "corrupt range"))
+	fmt.Fprintf(w, "\nsalvaged %d of %s\n", len(begun), units.Count(len(offered), "corrupt range"))
 	return problems
 }
 

@@ -82,10 +82,8 @@ func brokersOfTopic(ctx context.Context, cl *client.Client, topic string) (broke
 	if err != nil {
 		return nil, err
 	}
-	for _, b := range m.Brokers {
-		if topic == "" {
-			brokers = append(brokers, b.NodeID)
-		}
+	if topic == "" {
+		brokers = client.LiveBrokers(m)
 	}
 	for _, t := range m.Topics {
 		if err := client.ErrorFromCode(t.ErrorCode, nil); err != nil && topic != "" {

@@ -43,11 +43,7 @@ func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
 		if m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err != nil {
 			unreachable = cmp.Or(unreachable, err)
 		} else {
-			var ids []int32
-			for _, b := range m.Brokers {
-				ids = append(ids, b.NodeID)
-			}
-			answers, _ := client.AskBrokers(ids, func(id int32) (any, error) { return cl.ReadMetadata(ctx, id, []string{}) })
+			answers, _ := client.AskBrokers(client.LiveBrokers(m), func(id int32) (any, error) { return cl.ReadMetadata(ctx, id, []string{}) })
 			up = len(answers)
 		}
 		if retry.Sleep(ctx, 200*time.Millisecond) != nil {

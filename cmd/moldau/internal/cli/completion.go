@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
 )
 
 // completionTimeout is how long a shell waits after TAB for a cluster that does not answer.
@@ -57,14 +58,11 @@ func (a *app) addCompletion(c *cobra.Command, address string) {
 
 func (a *app) listNames(cmd *cobra.Command, kind string) (names []string, err error) {
 	if kind == "SUBJECT" {
-		registry, err := a.connectToRegistry(cmd)
-		if err != nil {
-			return nil, err
-		}
-		defer registry.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-		defer cancel()
-		return registry.Subjects(ctx, false)
+		err = a.runWithRegistry(cmd, func(ctx context.Context, registry *schemas.Client) (err error) {
+			names, err = registry.Subjects(ctx, false)
+			return err
+		})
+		return names, err
 	}
 	err = a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 		if kind == "GROUP" {

@@ -154,7 +154,7 @@ func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
 	defer objectstore.CloseIdle(o.Store)
 
 	bar, hasBegun := newProgressBar(cmd.ErrOrStderr()), false
-	o.Warn = func(text string) { bar.printLine("warning: " + string(appendForTerminal(nil, []byte(text)))) }
+	o.Warn = func(text string) { bar.printLine("warning: " + forTerminal(text)) }
 	o.Progress = func(done, total int64) {
 		hasBegun = true
 		bar.show(float64(done+1)/float64(total+1), fmt.Sprintf("%d of %d offsets", done, total))
@@ -201,7 +201,7 @@ func warnOfExport(s *export.State, warn func(string)) {
 
 func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, hasBegun bool) error {
 	const again = "; run the same command again to resume"
-	text := appendForTerminal(nil, []byte(err.Error()))
+	text := forTerminal(err.Error())
 	switch {
 	case cmd.Context().Err() != nil:
 		return errors.New("the export was interrupted" + again)

@@ -50,9 +50,6 @@ func (a *app) withMirrors(cmd *cobra.Command, do func(send func(mirrorstate.Comm
 	})
 }
 
-// forTerminal escapes control characters, because the text may come from an untrusted source cluster.
-func forTerminal(text string) string { return string(appendForTerminal(nil, []byte(text))) }
-
 // newMirrorChange returns a subcommand that sends c, as a preview unless --apply is set. The caller may bind flags to c.
 func (a *app) newMirrorChange(c *mirrorstate.Command, short string) *cobra.Command {
 	var ok consent
@@ -192,19 +189,9 @@ func (a *app) printMirrorFindings(cmd *cobra.Command, p *mirrorstate.Progress) e
 	for _, f := range p.Findings {
 		t.addRow(f.Topic, f.Partition, f.From, max(f.To-1, f.From), forTerminal(f.Text))
 		if !f.Unchecked {
-			outcome = &mirrorRisk{"the mirror differs from its source; save the records that the source lacks; `moldau mirror recopy` then copies a topic again"}
+			outcome = atRiskError{errors.New("the mirror differs from its source; save the records that the source lacks; `moldau mirror recopy` then copies a topic again")}
 		}
 		outcome = cmp.Or(outcome, errors.New("some records could not be compared"))
 	}
-	if len(p.Findings) > 0 || a.format == "json" {
-		return cmp.Or(a.printTable(cmd, t), outcome)
-	}
-	fmt.Fprintf(cmd.OutOrStdout(), "the mirror matches the source in %s; compared %s\n", units.Count(p.Partitions, "partition"), units.FormatBytes(p.Bytes))
-	return nil
+	return a.printVerdict(cmd, t, outcome, fmt.Sprintf("the mirror matches the source in %s; compared %s", units.Count(p.Partitions, "partition"), units.FormatBytes(p.Bytes)))
 }
-
-// mirrorRisk is an error that makes the command exit with ExitAtRisk.
-type mirrorRisk struct{ text string }
-
-func (e *mirrorRisk) Error() string { return e.text }
-func (*mirrorRisk) Unwrap() error   { return errAtRisk }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -28,7 +29,7 @@ func mirrorStatusCommand(a *app) *cobra.Command {
 					return err
 				}
 				if err = a.printMirrorStatus(cmd.OutOrStdout(), reply.Sources, partitions); err == nil && slices.ContainsFunc(reply.Sources, mirrorstate.Source.IsAtRisk) {
-					err = &mirrorRisk{"a mirror needs attention; see " + DocsURL + "docs/guide/runbook.md#a-mirror-has-stopped"}
+					err = atRiskError{errors.New("a mirror needs attention; see " + DocsURL + "docs/guide/runbook.md#a-mirror-has-stopped")}
 				}
 				return err
 			})

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -31,9 +32,17 @@ func (t *table) addRow(cells ...any) {
 // printTable prints the table as text or JSON, as selected by the --format flag.
 func (a *app) printTable(cmd *cobra.Command, t *table) error {
 	if a.format == "json" {
-		return t.writeJSON(cmd.OutOrStdout())
+		return writeJSON(cmd.OutOrStdout(), t.objects())
 	}
 	return t.writeText(cmd.OutOrStdout())
+}
+
+// textOutput returns the writer for the sentences that --format json leaves out.
+func (a *app) textOutput(cmd *cobra.Command) io.Writer {
+	if a.format == "json" {
+		return io.Discard
+	}
+	return cmd.OutOrStdout()
 }
 
 func (t *table) writeText(w io.Writer) error {
@@ -55,17 +64,12 @@ func formatCell(c any) string {
 	case nil:
 		return "-"
 	case string:
-		if v == "" {
-			return "-"
-		}
-		return v
+		return cmp.Or(v, "-")
 	case []int32:
 		return strings.ReplaceAll(fmt.Sprint(v), " ", ",")
 	}
 	return fmt.Sprint(c)
 }
-
-func (t *table) writeJSON(w io.Writer) error { return writeJSON(w, t.objects()) }
 
 // objects returns the rows for JSON.
 func (t *table) objects() []map[string]any {
@@ -84,6 +88,9 @@ func writeJSON(w io.Writer, v any) error {
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
 }
+
+// forTerminal is appendForTerminal for a string.
+func forTerminal(text string) string { return string(appendForTerminal(nil, []byte(text))) }
 
 // appendForTerminal appends untrusted text, and escapes what could control a terminal or reorder its text: control
 // characters other than tab and line feed, and invalid UTF-8.

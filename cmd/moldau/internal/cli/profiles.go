@@ -287,21 +287,18 @@ func profilesDeleteCommand(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir := findProfileDir()
 			path, err := dir.path(args[0])
-			deletion := change{"delete", "profile", args[0], path}
 			switch {
 			case err != nil:
 				return err
 			case !slices.Contains(dir.names(), args[0]):
 				return &NotFoundError{"there is no profile " + args[0]}
-			case !ok.isGiven():
-				return a.preview(cmd, ok, string(dir), deletion)
-			case dir.current() == args[0]:
-				err = os.Remove(dir.currentFile())
 			}
-			if err := cmp.Or(err, os.Remove(path)); err != nil {
-				return err
-			}
-			return a.printChanges(cmd, true, deletion)
+			return a.applyOrPreview(cmd, ok, string(dir), func() (err error) {
+				if dir.current() == args[0] {
+					err = os.Remove(dir.currentFile())
+				}
+				return cmp.Or(err, os.Remove(path))
+			}, change{"delete", "profile", args[0], path})
 		},
 	}
 	ok.registerFlags(c)

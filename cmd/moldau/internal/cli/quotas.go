@@ -125,16 +125,11 @@ func quotasDeleteCommand(a *app) *cobra.Command {
 					return err
 				case len(quotas) == 0:
 					return &NotFoundError{fmt.Sprintf("%v has no such quota; `moldau quotas list` shows them all", entity)}
-				case !ok.isGiven():
-					return a.preview(cmd, ok, a.bootstrap, changes...)
 				}
 				for i := range quotas {
 					quotas[i].Value = 0
 				}
-				if err := cl.ChangeQuotas(ctx, quotas, false); err != nil {
-					return err
-				}
-				return a.printChanges(cmd, true, changes...)
+				return a.applyOrPreview(cmd, ok, a.bootstrap, func() error { return cl.ChangeQuotas(ctx, quotas, false) }, changes...)
 			})
 		},
 	}

@@ -24,11 +24,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/textfile"
 )
 
-// schemasApp is the app of the subcommands of `moldau schemas`, which talk to no broker.
-type schemasApp struct{ app }
-
 func schemasCommand() *cobra.Command {
-	a := &schemasApp{}
+	a := &app{} // These commands talk to no broker.
 	c := newParentCommand("schemas", "Manage the schemas in a schema registry",
 		schemasListCommand(a), schemasShowCommand(a), schemasRegisterCommand(a), schemasCompareCommand(a), schemasLevelCommand(a), schemasDeleteCommand(a), schemasCopyCommand(a))
 	flags := c.PersistentFlags()
@@ -61,8 +58,8 @@ func (a *app) newRegistryClient(o schemas.Options) (*schemas.Client, error) {
 	return cl, nil
 }
 
-// run calls f with a client of the registry, and a context that ends after the timeout.
-func (a *schemasApp) run(cmd *cobra.Command, f func(context.Context, *schemas.Client) error) error {
+// runWithRegistry calls f with a client of the registry, and a context that ends after the timeout.
+func (a *app) runWithRegistry(cmd *cobra.Command, f func(context.Context, *schemas.Client) error) error {
 	cl, err := a.connectToRegistry(cmd)
 	if err != nil {
 		return err
@@ -79,11 +76,11 @@ func (a *schemasApp) run(cmd *cobra.Command, f func(context.Context, *schemas.Cl
 	return nil
 }
 
-func schemasListCommand(a *schemasApp) *cobra.Command {
+func schemasListCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
 		Use: "list [SUBJECT]", Short: "List the subjects with their newest version, or all versions of one subject", Args: requireArgsBetween(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+			return a.runWithRegistry(cmd, func(ctx context.Context, cl *schemas.Client) error {
 				list := listNewestVersions
 				if len(args) == 1 {
 					list = func(ctx context.Context, cl *schemas.Client) ([]schemas.Version, error) {
@@ -166,7 +163,7 @@ func parseSchemaVersion(text string) (int, error) {
 	return n, nil
 }
 
-func schemasShowCommand(a *schemasApp) *cobra.Command {
+func schemasShowCommand(a *app) *cobra.Command {
 	var id string
 	c := a.addFormatFlag(&cobra.Command{
 		Use: "show [SUBJECT [VERSION]]", Short: "Print a schema", Args: requireArgsBetween(0, 2),
@@ -174,7 +171,7 @@ func schemasShowCommand(a *schemasApp) *cobra.Command {
 			"its metadata.",
 		Example: "  moldau schemas show orders-value > order.avsc\n  moldau schemas show --id 17",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+			return a.runWithRegistry(cmd, func(ctx context.Context, cl *schemas.Client) error {
 				v, err := findSchema(ctx, cl, id, args)
 				if err != nil {
 					return err
@@ -273,7 +270,7 @@ func (f *schemaFileFlags) read(cmd *cobra.Command, path string) (v schemas.Versi
 	return v, err
 }
 
-func schemasRegisterCommand(a *schemasApp) *cobra.Command {
+func schemasRegisterCommand(a *app) *cobra.Command {
 	var file schemaFileFlags
 	var normalize bool
 	c := a.addFormatFlag(&cobra.Command{
@@ -285,7 +282,7 @@ func schemasRegisterCommand(a *schemasApp) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+			return a.runWithRegistry(cmd, func(ctx context.Context, cl *schemas.Client) error {
 				stored, err := cl.Register(ctx, args[0], v, normalize)
 				if isRefusedSchema(err) {
 					return file.addTypeHint(v, err)
@@ -303,7 +300,7 @@ func schemasRegisterCommand(a *schemasApp) *cobra.Command {
 	return c
 }
 
-func schemasCompareCommand(a *schemasApp) *cobra.Command {
+func schemasCompareCommand(a *app) *cobra.Command {
 	var file schemaFileFlags
 	var version string
 	c := &cobra.Command{
@@ -319,7 +316,7 @@ func schemasCompareCommand(a *schemasApp) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+			return a.runWithRegistry(cmd, func(ctx context.Context, cl *schemas.Client) error {
 				compatible, reasons, err := cl.Check(ctx, args[0], number, v)
 				if isRefusedSchema(err) {
 					return file.addTypeHint(v, err)

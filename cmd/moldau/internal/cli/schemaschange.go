@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 )
 
-func schemasDeleteCommand(a *schemasApp) *cobra.Command {
+func schemasDeleteCommand(a *app) *cobra.Command {
 	var permanent bool
 	var ok consent
 	c := &cobra.Command{
@@ -22,7 +22,7 @@ func schemasDeleteCommand(a *schemasApp) *cobra.Command {
 		Long: "Delete a subject, or one of its versions. Consumers can still look up the schemas by id. With\n" +
 			"--permanent they cannot, so records that use these schemas become unreadable.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+			return a.runWithRegistry(cmd, func(ctx context.Context, cl *schemas.Client) error {
 				versions, err := findVersionsToDelete(ctx, a, cl, args, permanent)
 				if err != nil {
 					return err
@@ -35,23 +35,19 @@ func schemasDeleteCommand(a *schemasApp) *cobra.Command {
 					}
 					changes = append(changes, change{"delete", "schema", args[0], what})
 				}
-				if !ok.isGiven() {
-					return a.preview(cmd, ok, "the registry "+withoutPasswords(a.registry.url), changes...)
-				}
 				remove := func(permanent bool) error { return cl.DeleteSubject(ctx, args[0], permanent) }
 				if len(args) == 2 {
 					remove = func(permanent bool) error { return cl.DeleteVersion(ctx, args[0], versions[0].Version, permanent) }
 				}
-				if slices.ContainsFunc(versions, func(v schemas.Version) bool { return !v.Deleted }) {
-					err = remove(false) // A registry removes for good only what is soft-deleted.
-				}
-				if err == nil && permanent {
-					err = remove(true)
-				}
-				if err != nil {
+				return a.applyOrPreview(cmd, ok, "the registry "+withoutPasswords(a.registry.url), func() (err error) {
+					if slices.ContainsFunc(versions, func(v schemas.Version) bool { return !v.Deleted }) {
+						err = remove(false) // A registry removes for good only what is soft-deleted.
+					}
+					if err == nil && permanent {
+						err = remove(true)
+					}
 					return err
-				}
-				return a.printChanges(cmd, true, changes...)
+				}, changes...)
 			})
 		},
 	}
@@ -60,7 +56,7 @@ func schemasDeleteCommand(a *schemasApp) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-func findVersionsToDelete(ctx context.Context, a *schemasApp, cl *schemas.Client, args []string, permanent bool) ([]schemas.Version, error) {
+func findVersionsToDelete(ctx context.Context, a *app, cl *schemas.Client, args []string, permanent bool) ([]schemas.Version, error) {
 	number := 0
 	if len(args) == 2 {
 		v, err := findSchema(ctx, cl, "", args)
@@ -81,7 +77,7 @@ func withoutPasswords(urls string) string {
 	return regexp.MustCompile(`//[^/]*@`).ReplaceAllString(urls, "//")
 }
 
-func schemasLevelCommand(a *schemasApp) *cobra.Command {
+func schemasLevelCommand(a *app) *cobra.Command {
 	var level string
 	c := &cobra.Command{
 		Use: "level [SUBJECT]", Short: "Show or set the compatibility level of a subject, or of the registry", Args: requireArgsBetween(0, 1),
@@ -91,7 +87,7 @@ func schemasLevelCommand(a *schemasApp) *cobra.Command {
 			if len(args) == 1 && subject == "" {
 				return usageErrorf("the subject is empty; leave it out for the level of the registry")
 			}
-			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) (err error) {
+			return a.runWithRegistry(cmd, func(ctx context.Context, cl *schemas.Client) (err error) {
 				if subject != "" { // A subject may get its level before its first schema, so this is no error.
 					if _, err := cl.Versions(ctx, subject, true); schemas.StatusOf(err) == http.StatusNotFound {
 						fmt.Fprintf(cmd.ErrOrStderr(), "warning: the subject %s has no schema yet\n", subject)

@@ -23,7 +23,7 @@ import (
 // fromPasswordVariable names the environment variable with the password for --from-user.
 const fromPasswordVariable = "MOLDAU_FROM_PASSWORD"
 
-func schemasCopyCommand(a *schemasApp) *cobra.Command {
+func schemasCopyCommand(a *app) *cobra.Command {
 	var from, fromUser string
 	var dryRun bool
 	c := &cobra.Command{
@@ -45,7 +45,7 @@ func schemasCopyCommand(a *schemasApp) *cobra.Command {
 				return err
 			}
 			defer c.from.Close()
-			return a.run(cmd, func(_ context.Context, to *schemas.Client) error { // The timeout is for each request.
+			return a.runWithRegistry(cmd, func(_ context.Context, to *schemas.Client) error { // The timeout is for each request.
 				c.to = to
 				if err := c.plan(cmd.Context()); err != nil {
 					return err

@@ -152,10 +152,10 @@ func (d *recordDecoding) decode(ctx context.Context, rec *kgo.Record, part serde
 	}
 	where := fmt.Sprintf("the %v at offset %d of partition %d", part, rec.Offset, rec.Partition)
 	if errors.Is(err, serde.ErrRegistry) {
-		return none, fmt.Errorf("decoding %s: %s%s", where, appendForTerminal(nil, []byte(err.Error())), cmp.Or(d.hint(err), "; check --registry"))
+		return none, fmt.Errorf("decoding %s: %s%s", where, forTerminal(err.Error()), cmp.Or(d.hint(err), "; check --registry"))
 	}
 	if d.failures++; d.failures <= maxDecodeWarnings {
-		fmt.Fprintf(d.warnings, "warning: %s is not decoded, because %.500s\n", where, appendForTerminal(nil, []byte(err.Error())))
+		fmt.Fprintf(d.warnings, "warning: %s is not decoded, because %.500s\n", where, forTerminal(err.Error()))
 	}
 	return none, nil
 }

@@ -62,7 +62,7 @@ func (a *app) enableTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 	mode = sample.Mode
 	if sample.Rows > 0 && sample.ErrorRows == sample.Rows {
 		return fmt.Errorf("none of the newest %d records can be decoded: %s; choose --mode text or --mode raw, or set %s=%s with `moldau configs alter` if you want rows with errors",
-			sample.Rows, appendForTerminal(nil, []byte(sample.FirstError)), config.Table, mode)
+			sample.Rows, forTerminal(sample.FirstError), config.Table, mode)
 	}
 	if f.isGiven() {
 		if err := cl.ChangeSettings(ctx, client.SettingChanges{client.TopicResource(topic): {config.Table: &mode}}); err != nil {
@@ -84,24 +84,22 @@ func (a *app) enableTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 func printSample(w io.Writer, s *tablestate.Sample) error {
 	t := newTable("COLUMN", "TYPE")
 	for _, c := range s.Columns {
-		t.addRow(escaped(c.Name), escaped(c.Type))
+		t.addRow(forTerminal(c.Name), forTerminal(c.Type))
 	}
 	err := t.writeText(w)
 	switch {
 	case s.Rows == 0:
 		fmt.Fprintln(w, "\nThe topic has no records yet. Columns are added as records arrive.")
 	case s.ErrorRows > 0:
-		fmt.Fprintf(w, "\n%d of the newest %d records become rows with an error, such as: %s\n", s.ErrorRows, s.Rows, escaped(s.FirstError))
+		fmt.Fprintf(w, "\n%d of the newest %d records become rows with an error, such as: %s\n", s.ErrorRows, s.Rows, forTerminal(s.FirstError))
 	case s.PartialRows == 0:
 		fmt.Fprintf(w, "\nChecked the newest %s and found no decoding errors.\n", units.Count(s.Rows, "record"))
 	}
 	if s.PartialRows > 0 {
-		fmt.Fprintf(w, "\nWARNING: %s\n", escaped(command.DescribePartialRows(fmt.Sprintf("%d of the newest %d records", s.PartialRows, s.Rows), s.Warnings)))
+		fmt.Fprintf(w, "\nWARNING: %s\n", forTerminal(command.DescribePartialRows(fmt.Sprintf("%d of the newest %d records", s.PartialRows, s.Rows), s.Warnings)))
 	}
 	return err
 }
-
-func escaped(text string) string { return string(appendForTerminal(nil, []byte(text))) }
 
 func tableStatusCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
@@ -141,7 +139,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 	if w := cmd.OutOrStdout(); a.format == "json" {
 		err = writeJSON(w, statuses)
 	} else if err = t.writeText(w); len(notes) > 0 {
-		fmt.Fprintf(w, "\n%s\n", escaped(strings.Join(notes, "\n")))
+		fmt.Fprintf(w, "\n%s\n", forTerminal(strings.Join(notes, "\n")))
 	}
 	switch {
 	case err != nil:
@@ -153,11 +151,6 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 	}
 	return nil
 }
-
-// atRiskError gives an error the code ExitAtRisk.
-type atRiskError struct{ error }
-
-func (atRiskError) Is(target error) bool { return target == errAtRisk }
 
 func flushTableCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
@@ -179,7 +172,7 @@ func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 	if err != nil {
 		return tablestate.Table{}, err
 	}
-	return flush.Wait(cmd.Context(), func(reason error) { fmt.Fprintln(cmd.ErrOrStderr(), "waiting:", escaped(reason.Error())) })
+	return flush.Wait(cmd.Context(), func(reason error) { fmt.Fprintln(cmd.ErrOrStderr(), "waiting:", forTerminal(reason.Error())) })
 }
 
 // flushBeforeDeletion flushes the tables of those topics that have one, and checks their files. It fails for a table that is off.
@@ -251,7 +244,7 @@ func resumeTableCommand(a *app) *cobra.Command {
 func checkResumed(ctx context.Context, cl *client.Client, topic string) error {
 	t, err := command.Read(ctx, cl, topic)
 	if err == nil && t.State() == tablestate.Stopped {
-		return atRiskError{fmt.Errorf("the table is still stopped (%s): %s", t.Cause, escaped(t.Trouble))}
+		return atRiskError{fmt.Errorf("the table is still stopped (%s): %s", t.Cause, forTerminal(t.Trouble))}
 	}
 	return nil // The change is made, whether or not the status answers.
 }
@@ -269,14 +262,8 @@ func dropTableCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: escaped(t.DescribeDrop())}
-			if !f.isGiven() {
-				return a.preview(cmd, f, a.bootstrap, done)
-			}
-			if err := t.Drop(ctx, cl); err != nil {
-				return err
-			}
-			return a.printChanges(cmd, true, done)
+			done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: forTerminal(t.DescribeDrop())}
+			return a.applyOrPreview(cmd, f, a.bootstrap, func() error { return t.Drop(ctx, cl) }, done)
 		}),
 	})
 	f.registerFlags(c)

@@ -61,7 +61,7 @@ func printVerification(w io.Writer, topic string, r command.Report) {
 		fmt.Fprintf(w, "The table has gaps of %d offsets; see: moldau tables status %s\n", r.GapOffsets, topic)
 	}
 	for _, p := range append(command.DescribeForgotten(r.Forgotten), r.Problems...) {
-		fmt.Fprintln(w, escaped(p))
+		fmt.Fprintln(w, forTerminal(p))
 	}
 }
 

@@ -71,7 +71,7 @@ func (r *tailReader) forEachRecord(visit func(*kgo.Record) error) error {
 	})
 }
 
-// client.CloneRecord copies the key, the value and the headers of a stored record. What is null stays null.
+// forEachBatch calls visit for each batch of the tail, and onGap where offsets are missing.
 func (r *tailReader) forEachBatch(onGap func(), visit func(batch.Batch) error) (err error) {
 	for got := (quarantinestate.Result{}); !got.IsLast; {
 		if got, err = r.fetch(got.Next); err != nil {

@@ -220,9 +220,7 @@ func sendTestAPIRequest(req *http.Request, out io.Writer) error {
 		return fmt.Errorf("%s has no test API (%s); %s", req.Host, resp.Status, hint)
 	}
 	if result != nil {
-		printer := json.NewEncoder(out)
-		printer.SetIndent("", "  ")
-		err = printer.Encode(result)
+		err = writeJSON(out, result)
 	}
 	switch resp.StatusCode {
 	case http.StatusOK:

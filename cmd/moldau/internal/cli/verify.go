@@ -47,7 +47,7 @@ func verifyCommand() *cobra.Command {
 			t, counts := newTable("SEVERITY", "PATH", "FIRST-OFFSET", "LAST-OFFSET", "FINDING"), map[string]int{}
 			for _, f := range findings {
 				first, last := offsetCells(f.From, f.To)
-				t.addRow(f.Severity, f.Path, first, last, string(appendForTerminal(nil, []byte(f.Text))))
+				t.addRow(f.Severity, f.Path, first, last, forTerminal(f.Text))
 				counts[f.Severity]++
 			}
 			var verdict error
@@ -80,8 +80,8 @@ func (a *app) printVerdict(cmd *cobra.Command, findings *table, verdict error, g
 	if len(findings.rows) > 0 || a.format == "json" {
 		err = a.printTable(cmd, findings)
 	}
-	if verdict == nil && a.format != "json" {
-		fmt.Fprintln(cmd.OutOrStdout(), good)
+	if verdict == nil {
+		fmt.Fprintln(a.textOutput(cmd), good)
 	}
 	return cmp.Or(err, verdict)
 }
