@@ -34,8 +34,7 @@ func runKafkaACLs(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	f := toJavaException(err)
-	fmt.Fprintf(e.Out, "Error while executing ACL command: %s\n%s\n", f.message, f.String())
-	return &exitError{1}
+	return e.exitWithOutput("Error while executing ACL command: %s\n%s", f.message, f.String())
 }
 
 func (t *aclTool) run(ctx context.Context) error {
@@ -76,7 +75,7 @@ func (t *aclTool) fetchMatchingACLs(ctx context.Context, filter aclResourcePatte
 	for _, r := range resp.Resources {
 		entries := aclEntries{}
 		for _, a := range r.ACLs {
-			entries[aclEntry{a.Principal, a.Host, aclOperation(a.Operation), a.PermissionType}] = true
+			entries[aclEntry{a.Principal, a.Host, a.Operation, a.PermissionType}] = true
 		}
 		found[aclResourcePattern{r.ResourceType, r.ResourceName, r.ResourcePatternType}] = entries
 	}
@@ -129,7 +128,7 @@ func (t *aclTool) add(ctx context.Context, acls aclsByResourcePattern) error {
 			added[a] = true
 			req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
 				ResourceType: p.resource, ResourceName: p.name, ResourcePatternType: p.patternType,
-				Principal: a.principal, Host: a.host, Operation: kmsg.ACLOperation(a.operation), PermissionType: a.permission,
+				Principal: a.principal, Host: a.host, Operation: a.operation, PermissionType: a.permission,
 			})
 		}
 		if len(added) == 0 {
@@ -163,7 +162,7 @@ func (t *aclTool) remove(ctx context.Context, acls aclsByResourcePattern) error 
 			change, req.Filters = "delete all ACLs for", append(req.Filters, f)
 		}
 		for a := range acls[p] {
-			f.Principal, f.Host, f.Operation, f.PermissionType = &a.principal, &a.host, kmsg.ACLOperation(a.operation), a.permission
+			f.Principal, f.Host, f.Operation, f.PermissionType = &a.principal, &a.host, a.operation, a.permission
 			req.Filters = append(req.Filters, f)
 		}
 		if !t.o.has("force") {

@@ -35,12 +35,12 @@ func (p aclResourcePattern) String() string {
 // aclEntry is an ACL without its resource.
 type aclEntry struct {
 	principal, host string
-	operation       aclOperation
+	operation       kmsg.ACLOperation
 	permission      kmsg.ACLPermissionType
 }
 
 func (a aclEntry) String() string {
-	return fmt.Sprintf("(principal=%s, host=%s, operation=%v, permissionType=%v)", a.principal, a.host, a.operation, a.permission)
+	return fmt.Sprintf("(principal=%s, host=%s, operation=%v, permissionType=%v)", a.principal, a.host, client.ACLOperationName(a.operation), a.permission)
 }
 
 // aclEntries is a set of ACL entries. Its String method returns one indented line per entry.
@@ -53,13 +53,6 @@ func (entries aclEntries) String() string {
 	}
 	return lines.String()
 }
-
-// aclOperation adds TWO_PHASE_COMMIT (KIP-939) to the operations that kmsg knows.
-type aclOperation kmsg.ACLOperation
-
-func parseACLOperation(name string) aclOperation { return aclOperation(client.ParseACLOperation(name)) }
-
-func (op aclOperation) String() string { return client.ACLOperationName(kmsg.ACLOperation(op)) }
 
 func keysSortedAsStrings[K comparable, V any](m map[K]V) []K {
 	keys := slices.Collect(maps.Keys(m))

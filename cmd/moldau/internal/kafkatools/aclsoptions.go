@@ -115,7 +115,7 @@ func (t *aclTool) aclsFromOptions() (aclsByResourcePattern, error) {
 			return nil, t.e.exitWithUsage(aclOptions, "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
 		}
 		for a := range acls[p] {
-			if valid := client.ACLOperations(p.resource); !slices.Contains(valid, a.operation.String()) {
+			if valid := client.ACLOperations(p.resource); !slices.Contains(valid, client.ACLOperationName(a.operation)) {
 				return nil, t.e.exitWithUsage(aclOptions, "ResourceType %v only supports operations %s", p.resource, formatJavaList(valid))
 			}
 		}
@@ -183,7 +183,7 @@ func (t *aclTool) aclEntriesFromOptions(operations []string) aclEntries {
 		for _, principal := range t.o.trimmedValues(prefix + "-principal") {
 			for _, host := range hosts {
 				for _, op := range operations {
-					entries[aclEntry{principal, host, parseACLOperation(op), permission}] = true
+					entries[aclEntry{principal, host, client.ParseACLOperation(op), permission}] = true
 				}
 			}
 		}

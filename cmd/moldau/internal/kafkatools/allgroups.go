@@ -41,8 +41,7 @@ func runKafkaGroups(ctx context.Context, e *Env, args []string) error {
 		}
 	}
 	if err := listAllGroups(ctx, e, o); err != nil {
-		fmt.Fprintf(e.Out, "Error while executing groups command : %s\n", toJavaException(err).message)
-		return &exitError{code: 1}
+		return e.exitWithOutput("Error while executing groups command : %s", toJavaException(err).message)
 	}
 	return nil
 }

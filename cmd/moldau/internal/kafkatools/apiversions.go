@@ -100,8 +100,7 @@ func (e *Env) reportMetadataRequestFailure(seeds []string) error {
 		nodes[i] = formatBrokerNode(int32(-1-i), seed, nil)
 		e.warnBrokerUnavailable("LegacyAdminClient", apiVersionsClient, -1-i, seed)
 	}
-	fmt.Fprintf(e.Err, "Request METADATA failed on brokers [%s]\n", strings.Join(nodes, ", "))
-	return &exitError{1}
+	return exitWithMessage(e, "Request METADATA failed on brokers [%s]", strings.Join(nodes, ", "))
 }
 
 // formatAPIVersions formats the supported versions of a broker, sorted by API key.

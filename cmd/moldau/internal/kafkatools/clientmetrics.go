@@ -40,8 +40,7 @@ func runKafkaClientMetrics(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	if err := (&configTool{e: e, o: o}).runClientMetricsCommand(ctx); err != nil {
-		fmt.Fprintf(e.Out, "Error while executing client metrics command : %s\n", toJavaException(err).message)
-		return &exitError{code: 1}
+		return e.exitWithOutput("Error while executing client metrics command : %s", toJavaException(err).message)
 	}
 	return nil
 }

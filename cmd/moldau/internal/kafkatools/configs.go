@@ -102,11 +102,9 @@ func runKafkaConfigs(ctx context.Context, e *Env, args []string) error {
 	}
 	fmt.Fprintf(e.Err, "Error while executing config command with args '%s'\n", strings.Join(hideSecretArgs(args), " "))
 	if _, ok := errors.AsType[*brokerError](err); ok {
-		fmt.Fprintln(e.Err, "java.util.concurrent.ExecutionException: "+f.String())
-	} else {
-		fmt.Fprintln(e.Err, f.String())
+		f = toJavaException(wrapInExecutionException(err))
 	}
-	return &exitError{1}
+	return exitWithMessage(e, "%s", f.String())
 }
 
 // hideSecretArgs returns a copy of args in which each argument that sets a secret is hidden.
@@ -136,10 +134,7 @@ func wrapBrokerError(err error) error {
 
 func (t *configTool) run(ctx context.Context, args []string) error {
 	var err error
-	if t.o, err = parseOptions(configOptions, args); err != nil {
-		return err
-	}
-	if err := t.e.handleHelpOrVersion(t.o, args, "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
+	if t.o, err = t.e.parseArgs(configOptions, args, "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
 		return err
 	}
 	if err := t.validateOptions(); err != nil {
@@ -195,12 +190,8 @@ func (t *configTool) validateOptions() error {
 		return err
 	}
 	t.parseEntityOptions()
-	seen := map[string]bool{}
-	for _, kind := range t.types {
-		if seen[kind] {
-			return newIllegalArgumentException("Duplicate entity type(s) specified: " + kind)
-		}
-		seen[kind] = true
+	if twice := findDuplicates(t.types); len(twice) > 0 {
+		return newIllegalArgumentException("Duplicate entity type(s) specified: " + twice[0])
 	}
 	if !o.has("bootstrap-server") {
 		return newIllegalArgumentException("Either --bootstrap-server or --bootstrap-controller must be specified.")
@@ -214,7 +205,7 @@ func (t *configTool) validateOptions() error {
 	switch {
 	case len(t.types) == 0:
 		return newIllegalArgumentException("At least one entity type must be specified")
-	case len(t.types) > 2, len(t.types) == 2 && (!seen["users"] || !seen["clients"]):
+	case len(t.types) > 2, len(t.types) == 2 && (!slices.Contains(t.types, "users") || !slices.Contains(t.types, "clients")):
 		return newIllegalArgumentException("Only 'users' and 'clients' entity types may be specified together")
 	case (o.has("entity-name") || o.has("entity-type") || o.has("entity-default")) && t.hasEntityShorthandOption():
 		return newIllegalArgumentException("--entity-{type,name,default} should not be used in conjunction with specific entity flags")

@@ -125,7 +125,7 @@ func (e *Env) adminConnection(ctx context.Context, servers, file string) (connec
 	}
 	seeds, err := e.parseBootstrapServers(ctx, servers)
 	if err != nil {
-		return connectionConfig{}, newClientCreationException(noAdminClient)
+		return connectionConfig{}, newKafkaException(noAdminClient)
 	}
 	return connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}, nil
 }
@@ -249,15 +249,8 @@ func newConfigException(message string) error {
 	return &javaException{"org.apache.kafka.common.config.ConfigException", message}
 }
 
-// newClientCreationException returns the exception that Kafka's tools print if invalid settings
-// prevent them from creating a client. The parameter client is the message text, such as
-// noAdminClient. The message omits the cause, because Kafka's tools show the cause only in the stack
-// trace.
-func newClientCreationException(client string) error {
-	return &javaException{"org.apache.kafka.common.KafkaException", client}
-}
-
-// Error messages for newClientCreationException.
+// The messages of Kafka's tools if invalid settings prevent them from creating a client. They omit the cause, because
+// those tools show it only in the stack trace.
 const (
 	noAdminClient = "Failed to create new KafkaAdminClient"
 	noProducer    = "Failed to construct kafka producer"

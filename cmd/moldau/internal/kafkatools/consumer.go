@@ -70,8 +70,7 @@ func (c *consoleConsumerTool) reportFailure(err error) error {
 		return err
 	}
 	e.printLogLine("ERROR", c.logger, "Unknown error when running consumer: ")
-	fmt.Fprintln(e.Err, toJavaException(err).String())
-	return &exitError{1}
+	return exitWithMessage(e, "%s", toJavaException(err).String())
 }
 
 func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
@@ -275,7 +274,7 @@ func (c *consoleConsumerTool) clientOptions() ([]kgo.Opt, error) {
 func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	seeds, err := c.e.parseBootstrapServers(ctx, c.o.stringValue("bootstrap-server"))
 	if err != nil {
-		return newClientCreationException(noConsumer)
+		return newKafkaException(noConsumer)
 	}
 	// As Java's retry.backoff.ms. With the default of 5 s, a short --timeout-ms would end before the client has found a new leader.
 	opts = append(opts, kgo.MetadataMinAge(100*time.Millisecond), kgo.WithLogger(&c.gaps))

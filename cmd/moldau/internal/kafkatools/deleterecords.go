@@ -83,28 +83,25 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	if err != nil {
 		return nil, err
 	}
-	invalid := func(message string) error {
-		return &javaException{"org.apache.kafka.server.common.AdminOperationException", message}
-	}
 	var plan offsetJSONFileContent
 	if err := json.Unmarshal(content, &plan); err != nil {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			return nil, invalid(fmt.Sprintf("%s: the field %q cannot be a JSON %s", file, wrong.Field, wrong.Value))
+			return nil, newAdminOperationException("%s: the field %q cannot be a JSON %s", file, wrong.Field, wrong.Value)
 		}
-		return nil, invalid("The input string is not a valid JSON")
+		return nil, newAdminOperationException("The input string is not a valid JSON")
 	}
 	if plan.Version != nil && *plan.Version != 1 {
-		return nil, invalid(fmt.Sprintf("Not supported version field value %d", *plan.Version))
+		return nil, newAdminOperationException("Not supported version field value %d", *plan.Version)
 	}
 	if plan.Partitions == nil {
-		return nil, invalid("Missing partitions field")
+		return nil, newAdminOperationException("Missing partitions field")
 	}
 	offsets := kadm.Offsets{}
 	var twice []string
 	for _, p := range *plan.Partitions {
 		// With a default of 0, a misspelled "partition" would delete the records of partition 0.
 		if p.Topic == nil || p.Partition == nil || p.Offset == nil {
-			return nil, invalid(`Each entry of "partitions" needs "topic", "partition" and "offset"`)
+			return nil, newAdminOperationException(`Each entry of "partitions" needs "topic", "partition" and "offset"`)
 		}
 		if _, ok := offsets.Lookup(*p.Topic, *p.Partition); ok {
 			twice = append(twice, fmt.Sprintf("%s-%d", *p.Topic, *p.Partition))
@@ -113,10 +110,7 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	}
 	if len(twice) > 0 {
 		slices.Sort(twice)
-		return nil, &javaException{
-			"org.apache.kafka.server.common.AdminCommandFailedException",
-			"Offset json file contains duplicate topic partitions: " + strings.Join(slices.Compact(twice), ","),
-		}
+		return nil, newAdminCommandException("Offset json file contains duplicate topic partitions: %s", strings.Join(slices.Compact(twice), ","))
 	}
 	return offsets, nil
 }

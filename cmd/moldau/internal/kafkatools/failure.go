@@ -99,7 +99,3 @@ func toJavaException(err error) *javaException {
 	}
 	return &javaException{"java.lang.RuntimeException", err.Error()}
 }
-
-// formatForLog formats the exception for a log message, without the stack trace. The result ends with
-// a newline, so the rest of the log message starts on the next line.
-func (f *javaException) formatForLog() string { return f.String() + "\n" }

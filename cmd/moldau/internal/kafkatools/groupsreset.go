@@ -116,24 +116,17 @@ func sortedPartitions(m map[client.TopicPartition]int64) []client.TopicPartition
 }
 
 func (t *consumerGroupTool) printNewOffsets(moves []offsetResetPlan) {
-	group, topic := 15, 15
-	for _, m := range moves {
-		for p := range m.to {
-			group, topic = max(group, len(m.group)), max(topic, len(p.Topic))
-		}
+	if len(moves) == 0 {
+		fmt.Fprintln(t.e.Out)
+		return
 	}
-	row := func(g, t2, partition, offset string) {
-		fmt.Fprintf(t.e.Out, "\n%-*s %-*s %-10s %s", group, g, topic, t2, partition, offset)
-	}
-	if len(moves) > 0 {
-		row("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET")
-	}
+	var rows [][]any
 	for _, m := range moves {
 		for _, p := range sortedPartitions(m.to) {
-			row(m.group, p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(m.to[p], 10))
+			rows = append(rows, []any{m.group, p.Topic, p.Partition, m.to[p]})
 		}
 	}
-	fmt.Fprintln(t.e.Out)
+	t.printTable(rows, "GROUP", "TOPIC", "PARTITION", "NEW-OFFSET")
 }
 
 // exportOffsetsAsCSV prints the offsets in the CSV format that the --from-file option reads.
@@ -270,10 +263,7 @@ func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions
 		}
 	}
 	if len(missing) > 0 {
-		return &javaException{
-			errorsPackage + "UnknownTopicOrPartitionException",
-			"The partitions \"" + strings.Join(missing, ",") + "\" do not exist",
-		}
+		return exceptionForErrorCode(kerr.UnknownTopicOrPartition, `The partitions "`+strings.Join(missing, ",")+`" do not exist`)
 	}
 	return nil
 }

@@ -131,6 +131,12 @@ func exitWithMessage(e *Env, format string, args ...any) error {
 	return &exitError{1}
 }
 
+// exitWithOutput is exitWithMessage for the messages that Kafka's tools print to standard output.
+func (e *Env) exitWithOutput(format string, args ...any) error {
+	fmt.Fprintf(e.Out, format+"\n", args...)
+	return &exitError{1}
+}
+
 // exitWithExceptionMessage is exitWithMessage for an error that may be nil or already reported.
 func (e *Env) exitWithExceptionMessage(err error) error {
 	if isReported(err) {

@@ -81,16 +81,14 @@ func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
 	for len(words) > 0 {
 		word := words[0]
 		words = words[1:]
-		var err error
-		switch {
-		case word == "--":
-			return o, o.rejectUnsupportedOptions()
-		case strings.HasPrefix(word, "--"):
-			words, err = o.parseLongOption(word[2:], words)
-		case strings.HasPrefix(word, "-") && word != "-":
-			words, err = o.parseShortOption(word[1:], words)
+		if word == "--" {
+			break
 		}
-		if err != nil {
+		if !looksLikeOption(word) {
+			continue
+		}
+		var err error
+		if words, err = o.parseOption(word, words); err != nil {
 			return nil, err
 		}
 	}
@@ -105,35 +103,23 @@ func (o *parsedOptions) findSpec(name string) (optionSpec, bool) {
 	return o.known[i], true
 }
 
-// parseLongOption parses an option of the form --name and returns the remaining command-line arguments.
-func (o *parsedOptions) parseLongOption(word string, words []string) ([]string, error) {
+// parseOption parses an option of the form --name or -name, and returns the remaining words.
+func (o *parsedOptions) parseOption(word string, words []string) ([]string, error) {
+	word, isLong := strings.CutPrefix(word[1:], "-")
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
 	if !ok {
+		if !isLong { // joptsimple reads an unknown name as a series of single-letter options.
+			name = string([]rune(word)[0])
+		}
 		return nil, newOptionException("UnrecognizedOptionException", "%s is not a recognized option", name)
 	}
-	return o.consumeOptionArgument(opt, value, hasValue, words)
-}
-
-// parseShortOption parses an option of the form -name and returns the remaining arguments. If the name is
-// unknown, the error reports only its first letter. This matches Kafka's option parser
-// (joptsimple), which reads an unknown name as a series of single-letter options.
-func (o *parsedOptions) parseShortOption(word string, words []string) ([]string, error) {
-	name, value, hasValue := strings.Cut(word, "=")
-	opt, ok := o.findSpec(name)
-	if !ok {
-		return nil, newOptionException("UnrecognizedOptionException", "%c is not a recognized option", []rune(word)[0])
-	}
-	return o.consumeOptionArgument(opt, value, hasValue, words)
-}
-
-func (o *parsedOptions) consumeOptionArgument(opt optionSpec, value string, hasValue bool, words []string) ([]string, error) {
 	o.given = append(o.given, opt.name)
 	switch {
 	case opt.arity == flagOnly:
 		return words, nil
 	case hasValue:
-	case opt.arity == optional && (len(words) == 0 || o.looksLikeOption(words[0])):
+	case opt.arity == optional && (len(words) == 0 || looksLikeOption(words[0])):
 		return words, nil
 	case len(words) == 0:
 		return nil, newOptionException("OptionMissingRequiredArgumentException", "Option %s requires an argument", opt.name)
@@ -148,9 +134,7 @@ func (o *parsedOptions) consumeOptionArgument(opt optionSpec, value string, hasV
 	return words, nil
 }
 
-func (o *parsedOptions) looksLikeOption(word string) bool {
-	return strings.HasPrefix(word, "-") && word != "-"
-}
+func looksLikeOption(word string) bool { return strings.HasPrefix(word, "-") && word != "-" }
 
 // rejectUnsupportedOptions returns an error if the command line has an option that Moldau does not support.
 func (o *parsedOptions) rejectUnsupportedOptions() error {
@@ -266,12 +250,16 @@ func printOptionsHelp(w io.Writer, known []optionSpec) {
 	fmt.Fprintf(w, "%-*s  %s\n", width, "Option", "Description")
 	fmt.Fprintf(w, "%-*s  %s\n", width, "------", "-----------")
 	for i, opt := range known {
-		help := opt.help
-		if opt.refused != "" {
-			help = "Not supported: " + opt.refused + "."
-		}
-		fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%-*s  %s", width, left[i], help), " "))
+		fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%-*s  %s", width, left[i], helpText(opt.help, opt.refused)), " "))
 	}
+}
+
+// helpText returns the help for an option or a subcommand, or the reason why Moldau refuses it.
+func helpText(help, refused string) string {
+	if refused != "" {
+		return "Not supported: " + refused + "."
+	}
+	return help
 }
 
 func (k optionArgType) String() string { return [...]string{"String", "Integer", "Long"}[k] }

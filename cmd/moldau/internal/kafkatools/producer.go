@@ -65,7 +65,7 @@ func runKafkaConsoleProducer(ctx context.Context, e *Env, args []string) error {
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return e.exitWithException(newClientCreationException(noProducer))
+		return e.exitWithException(newKafkaException(noProducer))
 	}
 	cl, err := e.newClientAndCheckLogin(ctx, seeds, settings, opts)
 	if err != nil {

@@ -57,7 +57,7 @@ func runKafkaMetadataQuorum(ctx context.Context, e *Env, args []string) error {
 	}
 	switch c.seeds, err = e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server")); {
 	case err != nil:
-		err = newClientCreationException(noAdminClient)
+		err = newKafkaException(noAdminClient)
 	case p.command == "add-controller":
 		err = addController(ctx, e, p, c)
 	case p.command == "remove-controller":

@@ -186,8 +186,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 		cl, err = e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listNodes"})
 	}
 	if err != nil {
-		fmt.Fprintf(e.Err, "Kafka is not ready at %s: %v\n", servers, err)
-		return &exitError{1}
+		return exitWithMessage(e, "Kafka is not ready at %s: %v", servers, err)
 	}
 	defer cl.Close()
 	found := 0
@@ -198,8 +197,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 			}
 		}
 		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
-			fmt.Fprintf(e.Err, "Expected %d brokers but found only %d.\n", brokers, found)
-			return &exitError{1}
+			return exitWithMessage(e, "Expected %d brokers but found only %d.", brokers, found)
 		}
 	}
 }

@@ -82,12 +82,7 @@ func runKafkaReassignPartitions(ctx context.Context, e *Env, args []string) erro
 	if isReported(err) {
 		return err
 	}
-	return t.failf("Error: %s\n%s\n", toJavaException(err).message, toJavaException(err).String())
-}
-
-func (t *reassignTool) failf(format string, args ...any) error {
-	fmt.Fprintf(t.Out, format+"\n", args...)
-	return &exitError{1}
+	return t.exitWithOutput("Error: %s\n%s\n", toJavaException(err).message, toJavaException(err).String())
 }
 
 func (t *reassignTool) parseArgs(args []string) (run func(*reassignTool, context.Context) error, err error) {
@@ -198,7 +193,7 @@ func (t *reassignTool) execute(ctx context.Context) error {
 		return err
 	}
 	if len(running) > 0 && !t.o.has("additional") {
-		return t.failf("Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new " +
+		return t.exitWithOutput("Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new " +
 			"partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.")
 	}
 	before, err := t.readReplicasToChange(ctx, plan)
@@ -268,7 +263,7 @@ func (t *reassignTool) failForPartitions(heading string, asked assignment, refus
 			lines = append(lines, fmt.Sprintf("%s: %s", p, toJavaException(err).message))
 		}
 	}
-	return t.failf("%s", strings.Join(lines, "\n"))
+	return t.exitWithOutput("%s", strings.Join(lines, "\n"))
 }
 
 // setThrottles throttles the moves of a plan, and those that are in progress.

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -93,10 +92,7 @@ func (t *reassignTool) moveToDirs(ctx context.Context, pending []replicaDir) err
 		var waiting []replicaDir
 		var names []string
 		for _, d := range pending {
-			var req kadm.AlterReplicaLogDirsReq
-			req.Add(d.dir, kadm.TopicsSet{d.Topic: {d.Partition: {}}})
-			resp, err := t.cl.AlterBrokerReplicaLogDirs(ctx, d.broker, req)
-			switch err = errors.Join(err, resp[d.Topic][d.Partition].Err); {
+			switch err := t.cl.MoveToDisk(ctx, d.broker, d.TopicPartition, d.dir); {
 			case err == nil:
 				fmt.Fprintf(t.Out, "Successfully started moving log directory to %s for replica %s with broker %d \n", d.dir, d.TopicPartition, d.broker)
 			case errors.Is(err, kerr.ReplicaNotAvailable):
@@ -109,7 +105,7 @@ func (t *reassignTool) moveToDirs(ctx context.Context, pending []replicaDir) err
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return t.failf("Timed out before log directory move%s could be started for: %s", plural(len(names)), strings.Join(names, ","))
+			return t.exitWithOutput("Timed out before log directory move%s could be started for: %s", plural(len(names)), strings.Join(names, ","))
 		}
 		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err

@@ -151,8 +151,7 @@ func formatReassignFile(a assignment, disks map[int32]client.Disks) []byte {
 	for _, p := range a.partitions() {
 		entry := reassignFileEntry{Topic: p.Topic, Partition: &p.Partition, Replicas: a[p]}
 		for _, id := range a[p] {
-			dir := cmp.Or(disks[id].Replicas[p].Dir, anyDir)
-			entry.LogDirs = append(entry.LogDirs, dir)
+			entry.LogDirs = append(entry.LogDirs, cmp.Or(disks[id].Replicas[p].Dir, anyDir))
 		}
 		file.Partitions = append(file.Partitions, entry)
 	}

@@ -2,7 +2,6 @@ package kafkatools
 
 import (
 	"context"
-	"fmt"
 	"strings"
 )
 
@@ -53,8 +52,7 @@ func runKafkaRunClass(ctx context.Context, e *Env, args []string) error {
 		args = args[1:]
 	}
 	if len(args) == 0 {
-		fmt.Fprintln(e.Out, "USAGE: kafka-run-class [-daemon] [-name servicename] [-loggc] classname [opts]")
-		return &exitError{1}
+		return e.exitWithOutput("USAGE: kafka-run-class [-daemon] [-name servicename] [-loggc] classname [opts]")
 	}
 	class := args[0]
 	name, known := toolClasses[class[strings.LastIndex(class, ".")+1:]]

@@ -20,13 +20,12 @@ var serverOptions = []optionSpec{{name: "override", arity: argument, help: "prop
 // server.properties file.
 func runKafkaServerStart(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
-		fmt.Fprintln(e.Out, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
-		return &exitError{1}
+		return e.exitWithOutput("USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
 	}
 	if args[0] == "-daemon" {
 		return startDaemon("kafka-server-start", "kafkaServer.out", args[1:])
 	}
-	if len(args) == 0 || slices.Contains(args, "--help") {
+	if slices.Contains(args, "--help") {
 		return e.exitWithUsage(serverOptions, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
 	}
 	if slices.Contains(args, "--version") {
@@ -119,8 +118,7 @@ func runKafkaServerStop(_ context.Context, e *Env, args []string) error {
 		return exitWithMessage(e, "kafka-server-stop needs /proc, which this system lacks: %v; end the process by its id", err)
 	}
 	if len(servers) == 0 {
-		fmt.Fprintln(e.Out, "No kafka server to stop")
-		return &exitError{1}
+		return e.exitWithOutput("No kafka server to stop")
 	}
 	for _, s := range servers {
 		if nodeID != "" && s.settings["node.id"] != nodeID || nodeID == "" && role != "" && s.settings["process.roles"] != role {

@@ -25,22 +25,20 @@ func excludeOptionSpecs(options []optionSpec, names ...string) []optionSpec {
 // runKafkaShareGroups implements kafka-share-groups. Like Kafka's tool, it exits with code 0 even if a
 // request fails.
 func runKafkaShareGroups(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(excludeOptionSpecs(groupOptions, "by-duration", "shift-by", "type", "validate-regex"), args)
-	t := &shareGroupTool{consumerGroupTool{e: e, o: o}}
-	if err == nil {
-		err = t.validateOptions(args)
-	}
+	known := excludeOptionSpecs(groupOptions, "by-duration", "shift-by", "type", "validate-regex")
+	o, err := e.parseArgs(known, args, "This tool helps to list, describe, delete and manage the offsets of share groups.")
 	if err != nil {
+		return err
+	}
+	t := &shareGroupTool{consumerGroupTool{e: e, o: o}}
+	if err := t.validateOptions(); err != nil {
 		return err
 	}
 	return t.reportFailure("share", t.run(ctx))
 }
 
-func (t *shareGroupTool) validateOptions(args []string) error {
+func (t *shareGroupTool) validateOptions() error {
 	e, o := t.e, t.o
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to list, describe, delete and manage the offsets of share groups."); err != nil {
-		return err
-	}
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
 	}
@@ -123,9 +121,9 @@ func (t *shareGroupTool) list(ctx context.Context) error {
 	return nil
 }
 
-// shareGroupColumnLayout returns the minimum width of the table column with the given title. verbose
+// groupColumnLayout returns the minimum width of the table column with the given title. verbose
 // is true if the column is shown only with --verbose.
-func shareGroupColumnLayout(title string) (width int, verbose bool) {
+func groupColumnLayout(title string) (width int, verbose bool) {
 	switch title {
 	case "PARTITION", "START-OFFSET", "#PARTITIONS":
 		return len(title) + 1, false
@@ -139,10 +137,10 @@ func shareGroupColumnLayout(title string) (width int, verbose bool) {
 
 // formatTable formats rows as a text table with the given column titles. It pads every column except
 // the last with spaces.
-func (t *shareGroupTool) formatTable(rows [][]any, titles ...string) string {
+func (t *consumerGroupTool) formatTable(rows [][]any, titles ...string) string {
 	lines := make([]string, 1+len(rows))
 	for column, title := range titles {
-		width, verbose := shareGroupColumnLayout(title)
+		width, verbose := groupColumnLayout(title)
 		if verbose && !t.o.has("verbose") {
 			continue
 		}
@@ -161,7 +159,7 @@ func (t *shareGroupTool) formatTable(rows [][]any, titles ...string) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-func (t *shareGroupTool) printTable(rows [][]any, titles ...string) {
+func (t *consumerGroupTool) printTable(rows [][]any, titles ...string) {
 	fmt.Fprint(t.e.Out, "\n", t.formatTable(rows, titles...))
 }
 

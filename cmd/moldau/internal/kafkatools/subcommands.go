@@ -59,7 +59,7 @@ func (c *commandSpec) parseArgsInto(e *Env, p *parsedArgs, words []string) error
 			c.printHelp(e.Out)
 			return &exitError{0}
 		}
-		if !strings.HasPrefix(word, "-") || word == "-" {
+		if !looksLikeOption(word) {
 			if len(c.subs) == 0 {
 				return c.exitWithUsageError(e, "unrecognized arguments: '%s'", word)
 			}
@@ -182,8 +182,7 @@ func (it argumentSpec) names() string {
 func (c *commandSpec) exitWithUsageError(e *Env, format string, args ...any) error {
 	c.printUsage(e.Err)
 	tool, _, _ := strings.Cut(c.prog, " ")
-	fmt.Fprintf(e.Err, tool+": error: "+format+"\n", args...)
-	return &exitError{1}
+	return exitWithMessage(e, tool+": error: "+format, args...)
 }
 
 // usageWidth is the column at which Kafka's argument parser (argparse4j) wraps the usage text.
@@ -225,17 +224,9 @@ func (c *commandSpec) printHelp(w io.Writer) {
 	c.printUsage(w)
 	fmt.Fprintf(w, "\n%s\n", c.help)
 	for _, s := range c.subs {
-		help := s.help
-		if s.refused != "" {
-			help = "Not supported: " + s.refused + "."
-		}
-		fmt.Fprintf(w, "  %-22s %s\n", s.name(), help)
+		fmt.Fprintf(w, "  %-22s %s\n", s.name(), helpText(s.help, s.refused))
 	}
 	for _, it := range c.params {
-		help := it.help
-		if it.refused != "" {
-			help = "Not supported: " + it.refused + "."
-		}
-		fmt.Fprintf(w, "  %-28s %s\n", it.names(), help)
+		fmt.Fprintf(w, "  %-28s %s\n", it.names(), helpText(it.help, it.refused))
 	}
 }

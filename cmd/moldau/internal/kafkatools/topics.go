@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -68,7 +69,7 @@ func runKafkaTopics(ctx context.Context, e *Env, args []string) error {
 	if err := t.run(ctx); err != nil {
 		f := toJavaException(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
-		e.printLogLine("ERROR", topicLogger, f.formatForLog())
+		e.printLogLine("ERROR", topicLogger, f.String()+"\n") // The line break stands for the stack trace.
 		return &exitError{1}
 	}
 	return nil
@@ -220,29 +221,22 @@ func parseReplicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplica
 	var out []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	for i, partition := range strings.Split(strings.TrimRight(list, ","), ",") {
 		a := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i)}
-		var twice []string
 		for broker := range strings.SplitSeq(strings.TrimRight(partition, ":"), ":") {
 			id, err := strconv.ParseInt(strings.TrimSpace(broker), 10, 32)
 			if err != nil {
 				return nil, &javaException{"java.lang.NumberFormatException", fmt.Sprintf("For input string: %q", strings.TrimSpace(broker))}
 			}
-			if slices.Contains(a.Replicas, int32(id)) && !slices.Contains(twice, strconv.Itoa(int(id))) {
-				twice = append(twice, strconv.Itoa(int(id)))
-			}
 			a.Replicas = append(a.Replicas, int32(id))
 		}
-		if len(twice) > 0 {
+		if twice := findDuplicates(a.Replicas); len(twice) > 0 {
 			return nil, &javaException{
 				"org.apache.kafka.tools.AdminCommandFailedException",
-				"Partition replica lists may not contain duplicate entries: " + strings.Join(twice, ","),
+				"Partition replica lists may not contain duplicate entries: " + joinIDsWithCommas(twice),
 			}
 		}
 		out = append(out, a)
 		if len(a.Replicas) != len(out[0].Replicas) {
-			return nil, &javaException{
-				"org.apache.kafka.server.common.AdminOperationException",
-				fmt.Sprintf("Partition %d has different replication factor: %s", i, formatJavaList(a.Replicas)),
-			}
+			return nil, newAdminOperationException("Partition %d has different replication factor: %s", i, formatJavaList(a.Replicas))
 		}
 	}
 	return out, nil
@@ -304,13 +298,10 @@ func (t *topicTool) create(ctx context.Context) error {
 		return err
 	}
 	for _, r := range resp.Topics {
-		err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage)
-		if err == nil {
+		if r.ErrorCode == 0 {
 			fmt.Fprintf(t.e.Out, "Created topic %s.\n", r.Topic)
-			continue
-		}
-		if toJavaException(err).class != errorsPackage+"TopicExistsException" || !t.o.has("if-not-exists") {
-			return err
+		} else if r.ErrorCode != kerr.TopicAlreadyExists.Code || !t.o.has("if-not-exists") {
+			return client.ErrorFromCode(r.ErrorCode, r.ErrorMessage)
 		}
 	}
 	return nil

@@ -25,8 +25,7 @@ func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 		return startDaemon("zookeeper-server-start", "zookeeper.out", args[1:])
 	}
 	if len(args) == 0 {
-		fmt.Fprintln(e.Out, "USAGE: zookeeper-server-start [-daemon] zookeeper.properties")
-		return &exitError{1}
+		return e.exitWithOutput("USAGE: zookeeper-server-start [-daemon] zookeeper.properties")
 	}
 	settings, err := loadProperties(args[0])
 	if err != nil {
