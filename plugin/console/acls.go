@@ -51,8 +51,9 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 		permission, operation := lower(a.PermissionType), lower(a.Operation)
 		kind, name, pattern := lower(a.resource.ResourceType), a.resource.ResourceName, lower(a.resource.ResourcePatternType)
 		url := formActionURL("delete-acl", "principal", a.Principal, "permission", permission, "operation", operation, "type", kind, "name", name, "pattern", pattern, "host", a.Host)
+		warning := h.P(ui.TruncatedText(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))
 		table.AddRow(a.Principal, renderStateBadge(permission), operation, kind, ui.MonospaceText(name), pattern, a.Host,
-			v.renderDialogUnlessReadOnly(ui.Bad, "Delete", url, h.P(ui.TruncatedText(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
+			v.renderFormUnlessReadOnly(ui.Form{Tone: ui.Bad, Label: "Delete", URL: url, Fields: g.Group{warning}}))
 	}
 	return ui.Page{
 		Title: "ACLs", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newCreateACLForm()),

@@ -131,7 +131,7 @@ func setTopicConfig(v *userRequest) (string, error) {
 
 func checkAlterResults(results kadm.AlterConfigsResponses, err error) error {
 	for _, r := range results {
-		err = cmp.Or(err, wrapWithBrokerMessage(r.Err, r.ErrMessage))
+		err = cmp.Or(err, client.WithMessage(r.Err, r.ErrMessage))
 	}
 	return blameField(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
 }

@@ -147,7 +147,7 @@ func groupPage(v *userRequest) (ui.Page, error) {
 		Title: gr.displayName(), Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}}, Badges: ui.Badge(ui.Neutral, gr.kind),
 		Actions: g.If(v.mayChange, g.Group{
 			ui.ButtonLink("Reset offsets", setQueryParams(groupsURL+"/reset", "id", gr.id)),
-			ui.Dialog(ui.Bad, "Delete group", formActionURL("delete-group", "id", gr.id), h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))),
+			ui.Form{Tone: ui.Bad, Label: "Delete group", URL: formActionURL("delete-group", "id", gr.id), Fields: g.Group{h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))}}.AsDialog(),
 		}),
 		Content: g.Group{ui.AutoRefreshRegion(
 			ui.StatCardRow(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag(""), renderUncommittedNote(uncommitted)), ui.StatCard("Members", len(described.Members)),

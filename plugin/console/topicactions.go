@@ -56,7 +56,7 @@ func createTopic(v *userRequest) (string, error) {
 		return "", err
 	}
 	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.formValue("topic"))
-	err = blameField(wrapWithBrokerMessage(err, result.ErrMessage), "topic", kerr.TopicAlreadyExists, kerr.InvalidTopicException)
+	err = blameField(client.WithMessage(err, result.ErrMessage), "topic", kerr.TopicAlreadyExists, kerr.InvalidTopicException)
 	err = blameField(err, "partitions", kerr.InvalidPartitions)
 	err = blameField(err, "replicas", kerr.InvalidReplicationFactor)
 	// Redirect to the topic list. The new topic's own page would fail until the partition leaders are
@@ -134,7 +134,7 @@ func deleteTopic(v *userRequest) (string, error) {
 		return "", newHTTPError(http.StatusConflict, "Nothing was deleted, because this topic's table may lack records. The command moldau topics delete flushes it first.")
 	}
 	result, err := v.kafka.DeleteTopic(v.ctx, v.formValue("topic"))
-	return topicsURL, wrapWithBrokerMessage(err, result.ErrMessage)
+	return topicsURL, client.WithMessage(err, result.ErrMessage)
 }
 
 func newClearTopicForm(topic, count string) ui.Form {
@@ -195,6 +195,6 @@ func addPartitions(v *userRequest) (string, error) {
 		return "", err
 	}
 	results, err := v.kafka.UpdatePartitions(v.ctx, max(int(total), 0), name)
-	err = cmp.Or(err, wrapWithBrokerMessage(results[name].Err, results[name].ErrMessage))
+	err = cmp.Or(err, client.WithMessage(results[name].Err, results[name].ErrMessage))
 	return topicURL(name) + "/partitions", blameField(err, "partitions", kerr.InvalidPartitions)
 }

@@ -144,25 +144,20 @@ func (v *userRequest) loadOffsetsAtTimestamp(partitions []client.TopicPartition,
 // loadPartitionSizes returns the size in bytes of each partition's leader replica. The user needs permission
 // to describe the cluster.
 func (v *userRequest) loadPartitionSizes(topics ...topic) int64ByPartition {
-	requests := map[int32]*kmsg.DescribeLogDirsRequest{}
+	byLeader := map[int32][]client.TopicPartition{}
 	for _, t := range topics {
 		for _, p := range t.partitions {
-			if requests[p.Leader] == nil {
-				requests[p.Leader] = kmsg.NewPtrDescribeLogDirsRequest()
+			if t.isOnline(p) {
+				byLeader[p.Leader] = append(byLeader[p.Leader], t.topicPartition(p.Partition))
 			}
-			req := requests[p.Leader]
-			if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != t.name {
-				req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.name})
-			}
-			last := &req.Topics[len(req.Topics)-1]
-			last.Partitions = append(last.Partitions, p.Partition)
 		}
 	}
-	maps.DeleteFunc(requests, func(leader int32, _ *kmsg.DescribeLogDirsRequest) bool {
-		return leader < 0 || v.brokers.isSilent(leader)
-	})
 	sizes := make(int64ByPartition, len(topics))
-	for leader, req := range requests {
+	for leader, partitions := range byLeader {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		for name, numbers := range client.GroupByTopic(partitions) {
+			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: name, Partitions: numbers})
+		}
 		resp, err := req.RequestWith(v.ctx, v.kafka.Raw.Broker(int(leader)))
 		if err != nil {
 			v.warnIfLoadFailed("Sizes", err)

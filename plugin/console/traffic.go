@@ -2,13 +2,14 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	g "maragu.dev/gomponents"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/traffic"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
@@ -24,24 +25,17 @@ type rateSample struct {
 func (v *userRequest) loadThroughput() map[int32][]rateSample {
 	ctx, cancel := context.WithTimeout(v.ctx, v.kafka.Timeout)
 	defer cancel()
-	answers := make([][]rateSample, len(v.brokers.answering))
-	var requests sync.WaitGroup
-	for i, id := range v.brokers.answering {
-		requests.Go(func() {
-			if resp, err := traffic.NewRequest().RequestWith(ctx, v.kafka.Raw.Broker(int(id))); err == nil {
-				if samples, ok := traffic.Samples(resp); ok {
-					answers[i] = computeRates(samples)
-				}
-			}
-		})
-	}
-	requests.Wait()
-	byBroker := map[int32][]rateSample{}
-	for i, rates := range answers {
-		if rates != nil {
-			byBroker[v.brokers.answering[i]] = rates
+	byBroker, _ := client.AskBrokers(v.brokers.answering, func(id int32) ([]rateSample, error) {
+		resp, err := traffic.NewRequest().RequestWith(ctx, v.kafka.Raw.Broker(int(id)))
+		if err != nil {
+			return nil, err
 		}
-	}
+		samples, ok := traffic.Samples(resp)
+		if !ok {
+			return nil, errors.New("the response has no samples")
+		}
+		return computeRates(samples), nil
+	})
 	return byBroker
 }
 

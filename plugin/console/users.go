@@ -31,10 +31,10 @@ func usersPage(v *userRequest) (ui.Page, error) {
 		mechanisms := g.Map(u.CredentialInfos, func(c kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo) g.Node {
 			return ui.Badge(ui.Neutral, kadm.ScramMechanism(c.Mechanism).String())
 		})
+		warning := h.P(ui.TruncatedText("This deletes the user " + u.User + ". Its ACLs, tokens and open connections remain."))
 		table.AddRow(u.User, mechanisms,
 			ui.Link("ACLs", setQueryParams(aclsURL, "search", "User:"+u.User)),
-			v.renderDialogUnlessReadOnly(ui.Bad, "Delete", formActionURL("delete-user", "user", u.User),
-				h.P(ui.TruncatedText("This deletes the user "+u.User+". Its ACLs, tokens and open connections remain."))))
+			v.renderFormUnlessReadOnly(ui.Form{Tone: ui.Bad, Label: "Delete", URL: formActionURL("delete-user", "user", u.User), Fields: g.Group{warning}}))
 	}
 	return ui.Page{
 		Title: "Users", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newUserForm()),

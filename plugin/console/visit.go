@@ -80,11 +80,6 @@ func (v *userRequest) warnIfLoadFailed(part string, err error) {
 	}
 }
 
-// renderDialogUnlessReadOnly returns a ui.Dialog, or nil if the console is read-only.
-func (v *userRequest) renderDialogUnlessReadOnly(tone ui.StatusColor, label, url string, fields ...g.Node) g.Node {
-	return g.If(v.mayChange, ui.Dialog(tone, label, url, fields...))
-}
-
 // addActionColumnUnlessReadOnly adds a column for buttons, unless the console is read-only.
 func (v *userRequest) addActionColumnUnlessReadOnly(columns ...string) []string {
 	if v.mayChange {
@@ -214,14 +209,6 @@ func newHTTPError(status int, format string, args ...any) error {
 func isAuthorizationError(err error) bool {
 	known, ok := errors.AsType[*kerr.Error](err)
 	return ok && strings.HasSuffix(known.Message, "_AUTHORIZATION_FAILED")
-}
-
-// wrapWithBrokerMessage adds the broker's explanation to an error that kadm returns.
-func wrapWithBrokerMessage(err error, message string) error {
-	if known, ok := errors.AsType[*kerr.Error](err); ok {
-		return &client.BrokerError{Err: known, Message: message}
-	}
-	return err
 }
 
 // convertPartialFailureToWarning handles the error of a request to several brokers. If only some of them failed,

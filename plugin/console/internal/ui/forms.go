@@ -113,30 +113,26 @@ func PostForm(url string, content ...g.Node) g.Node {
 // SubmitButton is the main button of a form.
 func SubmitButton(label string) g.Node { return h.Button(h.Class("primary"), g.Text(label)) }
 
-// Dialog renders a button that opens a form in a pop-up, without JavaScript. Pass the color Bad for a
-// destructive action. Each dialog on a page must have a different url, because the dialog's HTML id
-// is derived from it.
-func Dialog(tone StatusColor, label, url string, fields ...g.Node) g.Node {
-	id := fmt.Sprintf("dialog-%x", crc32.ChecksumIEEE([]byte(url)))
-	toggle := g.Group{h.Type("button"), g.Attr("popovertarget", id)}
-	return g.Group{
-		h.Button(toggle, g.If(tone == Bad, h.Class("danger")), g.Text(label)),
-		h.Div(h.ID(id), g.Attr("popover"), h.Role("dialog"), h.Aria("label", label), g.If(tone == Bad, h.Class("destructive")),
-			PostForm(url, h.Class("stacked"), h.H2(g.Text(label)), g.Group(fields), h.Div(h.Class("actions"), h.Button(toggle, g.Text("Cancel")), SubmitButton(label))),
-		),
-	}
-}
-
 // Form is a form that changes something. It is shown as a dialog. If its input is refused, it is shown on a
 // page of its own.
 type Form struct {
-	Tone       StatusColor
+	Tone       StatusColor // Bad for a destructive action.
 	Label, URL string
 	Fields     g.Group
 }
 
-// AsDialog renders the form as Dialog does.
-func (f Form) AsDialog() g.Node { return Dialog(f.Tone, f.Label, f.URL, f.Fields...) }
+// AsDialog renders a button that opens the form in a pop-up, without JavaScript. Each dialog on a page must
+// have a different URL, because the dialog's HTML id is derived from it.
+func (f Form) AsDialog() g.Node {
+	id := fmt.Sprintf("dialog-%x", crc32.ChecksumIEEE([]byte(f.URL)))
+	toggle := g.Group{h.Type("button"), g.Attr("popovertarget", id)}
+	return g.Group{
+		h.Button(toggle, g.If(f.Tone == Bad, h.Class("danger")), g.Text(f.Label)),
+		h.Div(h.ID(id), g.Attr("popover"), h.Role("dialog"), h.Aria("label", f.Label), g.If(f.Tone == Bad, h.Class("destructive")),
+			PostForm(f.URL, h.Class("stacked"), h.H2(g.Text(f.Label)), f.Fields, h.Div(h.Class("actions"), h.Button(toggle, g.Text("Cancel")), SubmitButton(f.Label))),
+		),
+	}
+}
 
 // AsPage returns a page with only the form. Cancel leads to the last of the parents.
 func (f Form) AsPage(parents ...NavLink) Page {
