@@ -68,9 +68,13 @@ func (cl *Client) UnregisterController(ctx context.Context, id int32) error {
 // example because it is down.
 func (cl *Client) AllowVoterChanges(ctx context.Context, validateOnly bool) error {
 	const upgrade = 1
+	return cl.SendFeatureUpdates(ctx, validateOnly, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: "kraft.version", MaxVersionLevel: 1, UpgradeType: upgrade})
+}
+
+// SendFeatureUpdates changes the levels of features. It returns the first error that the controller reports.
+func (cl *Client) SendFeatureUpdates(ctx context.Context, validateOnly bool, updates ...kmsg.UpdateFeaturesRequestFeatureUpdate) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.ValidateOnly = validateOnly
-	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "kraft.version", MaxVersionLevel: 1, UpgradeType: upgrade}}
+	req.ValidateOnly, req.FeatureUpdates = validateOnly, updates
 	resp, err := SendRequest[*kmsg.UpdateFeaturesResponse](ctx, cl, req)
 	if err != nil {
 		return err

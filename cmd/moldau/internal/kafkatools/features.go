@@ -1,7 +1,6 @@
 package kafkatools
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,23 +126,16 @@ func updateFeatures(ctx context.Context, e *Env, cl *client.Client, p *parsedArg
 	} else if p.has("--unsafe") {
 		kind = unsafeDowngrade
 	}
-	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.ValidateOnly = p.has("--dry-run")
+	var updates []kmsg.UpdateFeaturesRequestFeatureUpdate
 	for _, name := range slices.Sorted(maps.Keys(levels)) {
-		req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: levels[name], UpgradeType: kind})
+		updates = append(updates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: levels[name], UpgradeType: kind})
 	}
-	resp, err := client.SendRequest[*kmsg.UpdateFeaturesResponse](ctx, cl, req)
-	if err == nil {
-		err = client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
-		for _, r := range resp.Results { // Only Kafka before 4.0 reports errors here.
-			err = cmp.Or(err, client.ErrorFromCode(r.ErrorCode, r.ErrorMessage))
-		}
-	}
+	err := cl.SendFeatureUpdates(ctx, p.has("--dry-run"), updates...)
 	success, failure := "was", "Could not"
-	if req.ValidateOnly {
+	if p.has("--dry-run") {
 		success, failure = "can be", "Can not"
 	}
-	for _, u := range req.FeatureUpdates {
+	for _, u := range updates {
 		target := fmt.Sprintf(" to %d", u.MaxVersionLevel)
 		if p.command == "disable" {
 			target = ""
