@@ -13,6 +13,9 @@ import (
 // changed nothing, and the caller may begin again.
 var ErrStale = logerr.ErrStale
 
+// CorruptRange is a part of a segment whose bytes are not those that were written.
+type CorruptRange = segment.CorruptRange
+
 // CorruptFileError says why a checkpoint or meta.properties cannot be decoded.
 type CorruptFileError = checkpoint.CorruptFileError
 

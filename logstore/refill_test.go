@@ -17,6 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/verify"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -251,7 +253,7 @@ func TestFilesOfApacheKafkaHaveNoFaults(t *testing.T) {
 	}
 	for dir, bases := range byDir {
 		for i, base := range bases {
-			found, err := InspectSegment(vfs.OS, dir, base, append(bases, -1)[i+1], true, func(batch.Batch, int64) error { return nil })
+			found, err := verify.InspectFiles(vfs.OS, dir, base, append(bases, -1)[i+1], segment.Mark{Offset: base}, true, func(batch.Batch, int64) error { return nil })
 			found.Faults = slices.DeleteFunc(found.Faults, func(err error) bool { return strings.HasSuffix(err.Error(), "the file is missing") })
 			if err != nil || len(found.CorruptRanges)+len(found.Faults) > 0 {
 				t.Errorf("%s, segment %d: %+v, %v", dir, base, found, err)

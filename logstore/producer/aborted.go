@@ -18,16 +18,6 @@ type AbortedTxn struct {
 	LastStable int64 // Last stable offset after the transaction ended.
 }
 
-// CorruptTxnIndexError means that a transaction index is corrupt and must be rebuilt from the batches.
-type CorruptTxnIndexError struct {
-	Entry  int // Zero-based index of the corrupt entry.
-	Reason string
-}
-
-func (e *CorruptTxnIndexError) Error() string {
-	return fmt.Sprintf("damaged transaction index: entry %d: %s", e.Entry, e.Reason)
-}
-
 // ToAbortedTxn returns the index entry of an aborted transaction.
 func (t CompletedTxn) ToAbortedTxn() AbortedTxn {
 	return AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable}
@@ -52,22 +42,21 @@ func ParseAbortedTxn(b []byte) AbortedTxn {
 	}
 }
 
-// DecodeTxnIndex decodes the transaction index of the segment with the given base offset. If the
-// index is corrupt, it returns a *CorruptTxnIndexError.
+// DecodeTxnIndex decodes the transaction index of the segment with the given base offset.
 func DecodeTxnIndex(b []byte, base int64) ([]AbortedTxn, error) {
 	if len(b)%AbortedLen != 0 {
-		return nil, &CorruptTxnIndexError{len(b) / AbortedLen, fmt.Sprintf("%d bytes left over", len(b)%AbortedLen)}
+		return nil, fmt.Errorf("corrupt transaction index: entry %d: %d bytes left over", len(b)/AbortedLen, len(b)%AbortedLen)
 	}
 	entries := make([]AbortedTxn, 0, len(b)/AbortedLen)
 	last := base - 1
 	for i := 0; len(b) > 0; i, b = i+1, b[AbortedLen:] {
 		if v := int16(binary.BigEndian.Uint16(b)); v != 0 {
-			return nil, &CorruptTxnIndexError{i, fmt.Sprintf("version is %d, only 0 is supported", v)}
+			return nil, fmt.Errorf("corrupt transaction index: entry %d: version is %d, only 0 is supported", i, v)
 		}
 		a := ParseAbortedTxn(b)
 		// Entries must be sorted by the offset of their abort marker.
 		if a.Last <= last || a.First > a.Last {
-			return nil, &CorruptTxnIndexError{i, fmt.Sprintf("transaction from %d to %d after marker %d of segment %d", a.First, a.Last, last, base)}
+			return nil, fmt.Errorf("corrupt transaction index: entry %d: transaction from %d to %d after marker %d of segment %d", i, a.First, a.Last, last, base)
 		}
 		last = a.Last
 		entries = append(entries, a)

@@ -368,7 +368,7 @@ func TestErrorsAreForPeople(t *testing.T) {
 		"producer 7 sent a batch outside its transaction, which is open since offset 12": &InvalidTxnStateError{ProducerID: 7, TxnFirst: 12},
 		"transaction marker of producer 7 comes from coordinator epoch 2, replaced by 3": &CoordinatorFencedError{ProducerID: 7, Epoch: 2, Current: 3},
 		"damaged producer snapshot: 3 bytes are too short":                               func() error { _, err := DecodeSnapshot(make([]byte, 3)); return err }(),
-		"damaged transaction index: entry 1: 2 bytes left over":                          func() error { _, err := DecodeTxnIndex(make([]byte, 36), 0); return err }(),
+		"corrupt transaction index: entry 1: 2 bytes left over":                          func() error { _, err := DecodeTxnIndex(make([]byte, 36), 0); return err }(),
 	} {
 		if got := err.Error(); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -35,7 +35,7 @@ func TestFormatPage(t *testing.T) {
 		},
 		"txnindex": func(in []byte, n *formattest.FieldNameValueList) (again []byte) {
 			for ; len(in) > 0; in = in[txnEntryBytes:] {
-				a := parseAbortedTxn(in)
+				a := producer.ParseAbortedTxn(in)
 				n.Add("version", 0)
 				n.Add("producerId", a.ProducerID)
 				n.Add("firstOffset", a.First)

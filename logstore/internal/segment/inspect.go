@@ -142,7 +142,7 @@ func (in Inspector) ReadTxnIndex(s *Segment) (entries []producer.AbortedTxn, fau
 		if raw[0]|raw[1] != 0 {
 			return nil, fmt.Errorf("entry %d has an unknown version", len(entries)), err
 		}
-		entries = append(entries, parseAbortedTxn(raw))
+		entries = append(entries, producer.ParseAbortedTxn(raw))
 	}
 	return entries, nil, err
 }

@@ -1,7 +1,6 @@
 package segment
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,12 +13,6 @@ import (
 
 // txnEntryBytes is the size of a transaction index entry.
 const txnEntryBytes = producer.AbortedLen
-
-// parseAbortedTxn decodes an entry of the transaction index without validating it.
-func parseAbortedTxn(b []byte) producer.AbortedTxn {
-	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[i:])) }
-	return producer.AbortedTxn{ProducerID: at(2), First: at(10), Last: at(18), LastStable: at(26)}
-}
 
 // txnIndex is the transaction index. The file exists only if a transaction was aborted.
 type txnIndex struct {
@@ -84,7 +77,7 @@ func (x *txnIndex) forEachAbortedTxn(i int64, visit func(producer.AbortedTxn) bo
 			return err
 		}
 		for ; len(chunk) > 0; chunk = chunk[txnEntryBytes:] {
-			if !visit(parseAbortedTxn(chunk)) {
+			if !visit(producer.ParseAbortedTxn(chunk)) {
 				return nil
 			}
 			i++
@@ -112,7 +105,7 @@ func (x *txnIndex) searchByMarkerOffset(offset int64) (int64, error) {
 			}
 			return true
 		}
-		return parseAbortedTxn(b[:]).Last >= offset
+		return producer.ParseAbortedTxn(b[:]).Last >= offset
 	})
 	return int64(i), failed
 }

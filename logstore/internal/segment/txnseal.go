@@ -121,7 +121,7 @@ func (s *Segment) ReadSealedTxns(seal TxnSeal) (entries []producer.AbortedTxn, o
 		return nil, false, err
 	}
 	for ; len(raw) > 0; raw = raw[txnEntryBytes:] {
-		entries = append(entries, parseAbortedTxn(raw))
+		entries = append(entries, producer.ParseAbortedTxn(raw))
 	}
 	return entries, true, nil
 }
