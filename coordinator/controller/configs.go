@@ -281,10 +281,9 @@ func (s *Shard) incrementalAlterConfigs(st *handlerContext, req *kmsg.Incrementa
 	}
 	recs, refusals := s.recordsForConfigChanges(changes)
 	for i, r := range req.Resources {
-		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = refusals[i].code(), refusals[i].messageOrNil()
-		resp.Resources = append(resp.Resources, rr)
+		resp.Resources = append(resp.Resources, kmsg.IncrementalAlterConfigsResponseResource{
+			ResourceType: r.ResourceType, ResourceName: r.ResourceName, ErrorCode: refusals[i].code(), ErrorMessage: refusals[i].messageOrNil(),
+		})
 	}
 	if req.ValidateOnly {
 		return nil, resp
@@ -305,10 +304,9 @@ func (s *Shard) alterConfigs(_ *handlerContext, req *kmsg.AlterConfigsRequest) (
 	}
 	recs, refusals := s.recordsForConfigChanges(changes)
 	for i, r := range req.Resources {
-		rr := kmsg.NewAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = refusals[i].code(), refusals[i].messageOrNil()
-		resp.Resources = append(resp.Resources, rr)
+		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource{
+			ResourceType: r.ResourceType, ResourceName: r.ResourceName, ErrorCode: refusals[i].code(), ErrorMessage: refusals[i].messageOrNil(),
+		})
 	}
 	if req.ValidateOnly {
 		return nil, resp

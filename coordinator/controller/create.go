@@ -291,9 +291,7 @@ func (s *Shard) deleteTopics(st *handlerContext, req *kmsg.DeleteTopicsRequest) 
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics := req.Topics
 	for _, name := range req.TopicNames {
-		t := kmsg.NewDeleteTopicsRequestTopic()
-		t.Topic = new(name)
-		topics = append(topics, t)
+		topics = append(topics, kmsg.DeleteTopicsRequestTopic{Topic: new(name)})
 	}
 	if s.cfg.NoTopicDeletion {
 		refusal := apiErrorWithDefaultMessage(kerr.TopicDeletionDisabled)

@@ -159,9 +159,7 @@ func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesReques
 	}
 	if req.Version <= 1 {
 		for _, u := range req.FeatureUpdates {
-			r := kmsg.NewUpdateFeaturesResponseResult()
-			r.Feature = u.Feature
-			resp.Results = append(resp.Results, r)
+			resp.Results = append(resp.Results, kmsg.UpdateFeaturesResponseResult{Feature: u.Feature})
 		}
 	}
 	if req.ValidateOnly {

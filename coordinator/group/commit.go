@@ -59,10 +59,9 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 		ot := kmsg.NewOffsetCommitResponseTopic()
 		ot.Topic, ot.TopicID = rt.Topic, rt.TopicID
 		for _, rp := range rt.Partitions {
-			op := kmsg.NewOffsetCommitResponseTopicPartition()
-			op.Partition = rp.Partition
-			op.ErrorCode = s.commitPartitionOffset(req, rt, rp)
-			ot.Partitions = append(ot.Partitions, op)
+			ot.Partitions = append(ot.Partitions, kmsg.OffsetCommitResponseTopicPartition{
+				Partition: rp.Partition, ErrorCode: s.commitPartitionOffset(req, rt, rp),
+			})
 		}
 		resp.Topics = append(resp.Topics, ot)
 	}
@@ -171,9 +170,7 @@ func offsetCommitErrorResponse(req *kmsg.OffsetCommitRequest, code int16) *kmsg.
 		ot := kmsg.NewOffsetCommitResponseTopic()
 		ot.Topic, ot.TopicID = rt.Topic, rt.TopicID
 		for _, rp := range rt.Partitions {
-			op := kmsg.NewOffsetCommitResponseTopicPartition()
-			op.Partition, op.ErrorCode = rp.Partition, code
-			ot.Partitions = append(ot.Partitions, op)
+			ot.Partitions = append(ot.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: rp.Partition, ErrorCode: code})
 		}
 		resp.Topics = append(resp.Topics, ot)
 	}

@@ -392,10 +392,9 @@ func newElectLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16
 	for _, t := range req.Topics {
 		rt := kmsg.ElectLeadersResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			rp := kmsg.NewElectLeadersResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p, errorCode
-			rp.ErrorMessage = kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
-			rt.Partitions = append(rt.Partitions, rp)
+			rt.Partitions = append(rt.Partitions, kmsg.ElectLeadersResponseTopicPartition{
+				Partition: p, ErrorCode: errorCode, ErrorMessage: kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description),
+			})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}

@@ -98,10 +98,9 @@ func resourceTypeHasConfigs(kind kmsg.ConfigResourceType) bool {
 func newDescribeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *controller.APIError) *kmsg.DescribeConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	for _, r := range req.Resources {
-		rr := kmsg.NewDescribeConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = refusal.Kerr.Code, kmsg.StringPtr(refusal.Message)
-		resp.Resources = append(resp.Resources, rr)
+		resp.Resources = append(resp.Resources, kmsg.DescribeConfigsResponseResource{
+			ResourceType: r.ResourceType, ResourceName: r.ResourceName, ErrorCode: refusal.Kerr.Code, ErrorMessage: kmsg.StringPtr(refusal.Message),
+		})
 	}
 	return resp
 }

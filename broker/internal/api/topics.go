@@ -220,10 +220,9 @@ func newDeleteTopicErrorResult(name *string, id kafkaid.ID, errorCode int16) kms
 func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	refuse := func(topic string, errorCode int16) {
-		rt := kmsg.NewCreatePartitionsResponseTopic()
-		rt.Topic, rt.ErrorCode = topic, errorCode
-		rt.ErrorMessage = kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
-		resp.Topics = append(resp.Topics, rt)
+		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{
+			Topic: topic, ErrorCode: errorCode, ErrorMessage: kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description),
+		})
 	}
 	times := make(map[string]int)
 	for _, t := range req.Topics {

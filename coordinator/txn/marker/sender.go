@@ -383,9 +383,7 @@ func (s *Sender) buildRequest(id uint64, items []queuedMarkers) *kmsg.WriteTxnMa
 		rm.CoordinatorEpoch, rm.TransactionVersion = it.job.Epoch, int8(m.Version)
 		for _, p := range it.partitions { // Partitions of a topic are adjacent.
 			if n := len(rm.Topics); n == 0 || rm.Topics[n-1].Topic != p.topic {
-				rt := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
-				rt.Topic = p.topic
-				rm.Topics = append(rm.Topics, rt)
+				rm.Topics = append(rm.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: p.topic})
 			}
 			rt := &rm.Topics[len(rm.Topics)-1]
 			rt.Partitions = append(rt.Partitions, p.n)

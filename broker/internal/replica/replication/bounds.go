@@ -39,9 +39,7 @@ func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, w
 		if !ok {
 			i = len(req.Topics)
 			topics[p.Topic()] = i
-			t := kmsg.NewListOffsetsRequestTopic()
-			t.Topic = p.Topic()
-			req.Topics = append(req.Topics, t)
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.Topic()})
 		}
 		rp := kmsg.NewListOffsetsRequestTopicPartition()
 		rp.Partition, rp.CurrentLeaderEpoch, rp.Timestamp = p.Index(), bounds[p].CurrentEpoch, which

@@ -384,9 +384,7 @@ func (f *fetcher) buildFetchRequest(maxBytes int32, hurries bool) *kmsg.FetchReq
 		if !ok {
 			i = len(req.Topics)
 			topics[part.TopicID] = i
-			t := kmsg.NewFetchRequestTopic()
-			t.TopicID = part.TopicID
-			req.Topics = append(req.Topics, t)
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{TopicID: part.TopicID})
 		}
 		rp := kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.CurrentLeaderEpoch, rp.FetchOffset = part.Partition, part.CurrentEpoch, part.Offset
@@ -400,9 +398,7 @@ func (f *fetcher) buildFetchRequest(maxBytes int32, hurries bool) *kmsg.FetchReq
 		if !ok {
 			i = len(req.ForgottenTopics)
 			topics[key.TopicID] = i
-			t := kmsg.NewFetchRequestForgottenTopic()
-			t.TopicID = key.TopicID
-			req.ForgottenTopics = append(req.ForgottenTopics, t)
+			req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: key.TopicID})
 		}
 		req.ForgottenTopics[i].Partitions = append(req.ForgottenTopics[i].Partitions, key.Partition)
 	}

@@ -178,9 +178,7 @@ func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPa
 		if !ok {
 			i = len(req.Topics)
 			topics[b.LeaderReplica.ID().TopicID] = i
-			t := kmsg.NewAlterPartitionRequestTopic()
-			t.TopicID = b.LeaderReplica.ID().TopicID
-			req.Topics = append(req.Topics, t)
+			req.Topics = append(req.Topics, kmsg.AlterPartitionRequestTopic{TopicID: b.LeaderReplica.ID().TopicID})
 		}
 		rp := kmsg.NewAlterPartitionRequestTopicPartition()
 		rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = b.Index(), b.LeaderEpoch, b.PartitionEpoch

@@ -56,9 +56,6 @@ func NewMinimalServer(addr, dir string, log *slog.Logger) (*MinimalServer, error
 	return f, nil
 }
 
-// Addr returns the address on which the server listens.
-func (f *MinimalServer) Addr() net.Addr { return f.listener.Addr() }
-
 // Serve accepts connections until ctx ends.
 func (f *MinimalServer) Serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = f.listener.Close() })()

@@ -36,7 +36,7 @@ func startMinimalServer(t *testing.T) (TargetBroker, string) {
 			t.Error(err)
 		}
 	})
-	return TargetBroker{Bootstrap: []string{f.Addr().String()}, Partitions: 3}, dir
+	return TargetBroker{Bootstrap: []string{f.listener.Addr().String()}, Partitions: 3}, dir
 }
 
 // TestDriversAgainstFloor runs the produce, consume and end-to-end benchmarks against the minimal
