@@ -77,7 +77,7 @@ func newOptionException(class, format string, args ...any) error {
 
 // parseOptions parses a command line.
 func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
-	o := &parsedOptions{known: slices.Concat(defaultOptions, known), args: map[string][]string{}}
+	o := &parsedOptions{known: known, args: map[string][]string{}}
 	for len(words) > 0 {
 		word := words[0]
 		words = words[1:]
@@ -96,11 +96,12 @@ func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
 }
 
 func (o *parsedOptions) findSpec(name string) (optionSpec, bool) {
-	i := slices.IndexFunc(o.known, func(opt optionSpec) bool { return opt.name == name || opt.formerly != "" && opt.formerly == name })
+	all := slices.Concat(defaultOptions, o.known)
+	i := slices.IndexFunc(all, func(opt optionSpec) bool { return opt.name == name || opt.formerly != "" && opt.formerly == name })
 	if i < 0 {
 		return optionSpec{}, false
 	}
-	return o.known[i], true
+	return all[i], true
 }
 
 // parseOption parses an option of the form --name or -name, and returns the remaining words.
@@ -284,9 +285,8 @@ func (e *Env) parseArgsOrShowUsage(known []optionSpec, words []string, about str
 
 // handleHelpOrVersion handles --help, --version and an empty command line.
 func (e *Env) handleHelpOrVersion(o *parsedOptions, words []string, message string) error {
-	known := o.known[len(defaultOptions):]
 	if len(words) == 0 || o.has("help") {
-		return e.exitWithUsage(known, "%s", message)
+		return e.exitWithUsage(o.known, "%s", message)
 	}
 	if o.has("version") {
 		fmt.Fprintln(e.Out, kafkaVersion)
@@ -302,7 +302,7 @@ const kafkaVersion = "4.4.0"
 func (e *Env) checkRequiredOptions(o *parsedOptions, names ...string) error {
 	for _, name := range names {
 		if !o.has(name) {
-			return e.exitWithUsage(o.known[len(defaultOptions):], "Missing required argument \"[%s]\"", name)
+			return e.exitWithUsage(o.known, "Missing required argument \"[%s]\"", name)
 		}
 	}
 	return nil
@@ -327,7 +327,7 @@ func (e *Env) checkExclusiveOptions(o *parsedOptions, name string, others ...str
 	}
 	for _, other := range others {
 		if o.has(other) {
-			return e.exitWithUsage(o.known[len(defaultOptions):], "Option \"[%s]\" can't be used with option \"[%s]\"", name, other)
+			return e.exitWithUsage(o.known, "Option \"[%s]\" can't be used with option \"[%s]\"", name, other)
 		}
 	}
 	return nil

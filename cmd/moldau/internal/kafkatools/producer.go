@@ -131,11 +131,11 @@ func (o *parsedOptions) applyDeprecatedAlias(e *Env, r deprecatedOptionAlias) {
 func (e *Env) validateBootstrapServers(o *parsedOptions) error {
 	servers := o.stringValue("bootstrap-server")
 	if strings.TrimSpace(servers) == "" {
-		return e.exitWithUsage(o.known[len(defaultOptions):], "Error while validating the bootstrap address\n")
+		return e.exitWithUsage(o.known, "Error while validating the bootstrap address\n")
 	}
 	for server := range strings.SplitSeq(strings.TrimRight(servers, ","), ",") {
 		if !serverPattern.MatchString(server) {
-			return e.exitWithUsage(o.known[len(defaultOptions):], "Please provide valid host:port like host1:9091,host2:9092\n")
+			return e.exitWithUsage(o.known, "Please provide valid host:port like host1:9091,host2:9092\n")
 		}
 	}
 	return nil
