@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -89,10 +90,10 @@ func (s *Shard) changePermit(st *handlerContext, req stoppermit.Request) ([]meta
 // processOf returns the incarnation id with which a node has registered, or "".
 func (s *Shard) processOf(id int32) string {
 	if b, ok := s.brokers.Get(id); ok {
-		return fmt.Sprintf("%x", b.Incarnation[:])
+		return hex.EncodeToString(b.Incarnation[:])
 	}
 	if c, ok := s.controllers.Get(id); ok {
-		return fmt.Sprintf("%x", c.Incarnation[:])
+		return hex.EncodeToString(c.Incarnation[:])
 	}
 	return ""
 }

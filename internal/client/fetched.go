@@ -130,6 +130,6 @@ func CompactedEnd(got *kmsg.FetchResponseTopicPartition) (end int64) {
 
 // taggedRanges returns the pairs of offsets in a tagged field.
 func taggedRanges(got *kmsg.FetchResponseTopicPartition, number uint32) iter.Seq2[int64, int64] {
-	pairs, _ := tagged.Find(&got.UnknownTags, number)
+	pairs := tagged.Bytes(&got.UnknownTags, number)
 	return tagged.Ranges(pairs)
 }

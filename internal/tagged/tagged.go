@@ -25,6 +25,12 @@ func (f Field[T]) Get(tags *kmsg.Tags) (v T, ok bool) {
 	return v, ok
 }
 
+// Bytes returns the bytes of a field, or nil if the field is missing.
+func Bytes(tags *kmsg.Tags, number uint32) []byte {
+	value, _ := Find(tags, number)
+	return value
+}
+
 // Find returns the bytes of a field. ok is false if the field is missing.
 func Find(tags *kmsg.Tags, number uint32) (value []byte, ok bool) {
 	tags.Each(func(n uint32, v []byte) {

@@ -47,6 +47,7 @@ func (m *Manager) CountOffline() int { return m.countReplicas().offline }
 func (m *Manager) SetUnrefreshed(d *logdir.Dir, n int) {
 	m.opt.caretakers[d].unrefreshed = make([]*Partition, n)
 }
+
 func (m *Manager) TakeReplicasToRefresh(d *logdir.Dir) []*Partition {
 	return m.takeReplicasToRefresh(d)
 }

@@ -35,16 +35,16 @@ func TestListOffset(t *testing.T) {
 		o    reads.ListOffsetOptions
 		want reads.ListOffsetResult
 	}{
-		"latest":                    {reads.Latest, client, reads.ListOffsetResult{3, -1, 0}},
-		"latest of a replica":       {reads.Latest, reads.ListOffsetOptions{CurrentEpoch: -1}, reads.ListOffsetResult{4, -1, 0}},
-		"earliest":                  {reads.Earliest, client, reads.ListOffsetResult{0, -1, 0}},
-		"earliest local":            {reads.EarliestLocal, client, reads.ListOffsetResult{0, -1, 0}},
+		"latest":                    {reads.Latest, client, reads.ListOffsetResult{Offset: 3, TimestampMs: -1, Epoch: 0}},
+		"latest of a replica":       {reads.Latest, reads.ListOffsetOptions{CurrentEpoch: -1}, reads.ListOffsetResult{Offset: 4, TimestampMs: -1, Epoch: 0}},
+		"earliest":                  {reads.Earliest, client, reads.ListOffsetResult{Offset: 0, TimestampMs: -1, Epoch: 0}},
+		"earliest local":            {reads.EarliestLocal, client, reads.ListOffsetResult{Offset: 0, TimestampMs: -1, Epoch: 0}},
 		"tiered":                    {reads.LatestTiered, client, notFound},
 		"pending":                   {reads.EarliestPending, client, notFound},
 		"newest, not committed":     {reads.MaxTimestamp, client, notFound},
-		"newest of a replica":       {reads.MaxTimestamp, reads.ListOffsetOptions{CurrentEpoch: -1}, reads.ListOffsetResult{3, at(40).UnixMilli(), 0}},
-		"first at a time":           {at(10).UnixMilli(), client, reads.ListOffsetResult{0, at(10).UnixMilli(), 0}},
-		"first after a time":        {at(11).UnixMilli(), client, reads.ListOffsetResult{1, at(30).UnixMilli(), 0}},
+		"newest of a replica":       {reads.MaxTimestamp, reads.ListOffsetOptions{CurrentEpoch: -1}, reads.ListOffsetResult{Offset: 3, TimestampMs: at(40).UnixMilli(), Epoch: 0}},
+		"first at a time":           {at(10).UnixMilli(), client, reads.ListOffsetResult{Offset: 0, TimestampMs: at(10).UnixMilli(), Epoch: 0}},
+		"first after a time":        {at(11).UnixMilli(), client, reads.ListOffsetResult{Offset: 1, TimestampMs: at(30).UnixMilli(), Epoch: 0}},
 		"only beyond the watermark": {at(31).UnixMilli(), client, notFound},
 		"none":                      {at(41).UnixMilli(), client, notFound},
 	} {

@@ -49,7 +49,7 @@ func copyFrom(t *testing.T, leader *testBroker) rebuild.FetchCopy {
 		case err != nil:
 			ev.Failure = state.Later
 		default:
-			return rebuild.CopyResponse{ev, takeRecordBytes(t, r), r.Epochs}
+			return rebuild.CopyResponse{Event: ev, Records: takeRecordBytes(t, r), Epochs: r.Epochs}
 		}
 		return rebuild.CopyResponse{Event: ev}
 	}

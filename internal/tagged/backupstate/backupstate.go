@@ -49,7 +49,9 @@ func NewRequest() *kmsg.DescribeClusterRequest {
 }
 
 // IsAsked reports whether a request asks for the state.
-func IsAsked(req *kmsg.DescribeClusterRequest) bool { return len(find(&req.UnknownTags)) > 0 }
+func IsAsked(req *kmsg.DescribeClusterRequest) bool {
+	return len(tagged.Bytes(&req.UnknownTags, tagged.Backup)) > 0
+}
 
 // Put adds the state to a response.
 func Put(resp *kmsg.DescribeClusterResponse, s State) {
@@ -64,7 +66,7 @@ func Put(resp *kmsg.DescribeClusterResponse, s State) {
 
 // Get returns the state in a response. ok is false if the response has no such field, for example if the backup is off.
 func Get(resp *kmsg.DescribeClusterResponse) (s State, ok bool) {
-	v := find(&resp.UnknownTags)
+	v := tagged.Bytes(&resp.UnknownTags, tagged.Backup)
 	if len(v) < 17 {
 		return State{}, false
 	}
@@ -75,9 +77,4 @@ func Get(resp *kmsg.DescribeClusterResponse) (s State, ok bool) {
 func SetStep(tags *kmsg.Tags, step []byte) { tags.Set(tagged.Backup, step) }
 
 // Step returns what SetStep has added, or nil.
-func Step(tags *kmsg.Tags) []byte { return find(tags) }
-
-func find(tags *kmsg.Tags) []byte {
-	value, _ := tagged.Find(tags, tagged.Backup)
-	return value
-}
+func Step(tags *kmsg.Tags) []byte { return tagged.Bytes(tags, tagged.Backup) }

@@ -26,7 +26,9 @@ type State struct {
 func Ask(req *kmsg.DescribeLogDirsRequest) { req.UnknownTags.Set(tagged.DirState, []byte{1}) }
 
 // IsAsked reports whether Ask was called on the request.
-func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
+func IsAsked(req *kmsg.DescribeLogDirsRequest) bool {
+	return tagged.Bytes(&req.UnknownTags, tagged.DirState) != nil
+}
 
 // Put adds a state to a directory of a response.
 func Put(dir *kmsg.DescribeLogDirsResponseDir, s State) {
@@ -41,14 +43,9 @@ func Put(dir *kmsg.DescribeLogDirsResponseDir, s State) {
 
 // Get returns the state of a directory. ok is false if the broker has sent none, as Apache Kafka does.
 func Get(dir *kmsg.DescribeLogDirsResponseDir) (s State, ok bool) {
-	v := find(&dir.UnknownTags)
+	v := tagged.Bytes(&dir.UnknownTags, tagged.DirState)
 	if len(v) < 17 {
 		return State{UntilFull: -1}, false
 	}
 	return State{v[0] == 1, int64(binary.BigEndian.Uint64(v[1:])), time.Duration(binary.BigEndian.Uint64(v[9:])), string(v[17:])}, true
-}
-
-func find(tags *kmsg.Tags) []byte {
-	value, _ := tagged.Find(tags, tagged.DirState)
-	return value
 }

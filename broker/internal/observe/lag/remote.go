@@ -95,7 +95,7 @@ func setLagFromListOffsets(now time.Time, resp *kmsg.ListOffsetsResponse, positi
 }
 
 func findRecordTimestampsTag(tags *kmsg.Tags) []byte {
-	field, _ := tagged.Find(tags, recordTimestampsTag)
+	field := tagged.Bytes(tags, recordTimestampsTag)
 	return field
 }
 

@@ -448,11 +448,11 @@ func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicP
 	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
 		out.Diverging = &state.EpochEndOffset{Epoch: d.Epoch, End: d.EndOffset}
 	}
-	if value, _ := tagged.Find(&rp.UnknownTags, tagged.CompactionHorizon); len(value) >= 24 {
+	if value := tagged.Bytes(&rp.UnknownTags, tagged.CompactionHorizon); len(value) >= 24 {
 		field := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
 		out.Horizon = compact.Horizon{Values: field(0), Deletions: field(1), Removals: field(2)}
 	}
-	if value, _ := tagged.Find(&rp.UnknownTags, tagged.WriteAge); len(value) >= 8 {
+	if value := tagged.Bytes(&rp.UnknownTags, tagged.WriteAge); len(value) >= 8 {
 		out.WriteAge = time.Duration(binary.BigEndian.Uint64(value)) * time.Millisecond
 	}
 	return out
@@ -460,7 +460,7 @@ func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicP
 
 // leaderEpochs returns the entries of tagged.LeaderEpochs. Apache Kafka sends none.
 func leaderEpochs(rp *kmsg.FetchResponseTopicPartition) (epochs []logstore.EpochEntry) {
-	value, _ := tagged.Find(&rp.UnknownTags, tagged.LeaderEpochs)
+	value := tagged.Bytes(&rp.UnknownTags, tagged.LeaderEpochs)
 	for ; len(value) >= 12; value = value[12:] {
 		epochs = append(epochs, logstore.EpochEntry{Epoch: int32(binary.BigEndian.Uint32(value)), Start: int64(binary.BigEndian.Uint64(value[4:]))})
 	}
