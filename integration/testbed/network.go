@@ -44,13 +44,6 @@ func NewVirtualHost(t *testing.T, n int) VirtualHost {
 	return h
 }
 
-// RemoveAddress removes the host's IP address, so the host no longer answers packets that are sent to
-// this address.
-func (h VirtualHost) RemoveAddress(t *testing.T) {
-	t.Helper()
-	runCommand(t, append(h.Exec, "ip", "address", "flush", "dev", "eth0")...)
-}
-
 // DropPackets drops the packets from one host to another until StopDroppingPackets is called. If
 // ports are given, it drops only packets to these ports. The sender gets no error, and TCP delivers
 // the data late if the connection survives. The sender must not be Router.
