@@ -20,7 +20,7 @@ import (
 
 // anonymousMemoryBytes returns the anonymous resident memory (RssAnon) of a process in bytes. This excludes the
 // pages of memory-mapped files.
-func anonymousMemoryBytes(t *testing.T, pid int) int64 {
+func anonymousMemoryBytes(t testing.TB, pid int) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
