@@ -9,18 +9,18 @@ import (
 	"slices"
 )
 
-// Column holds the entries of one leaf. An entry is a value, a null, or an empty list or map. It has Parquet's two
-// levels: the repetition level says in which list it begins a new element, or is 0 for a new row. The definition level
-// says how many of the fields around it are set.
+// Column holds the entries of one Parquet column (a [Leaf]). An entry is a value, a null, or an empty list or map, and has
+// Parquet's two levels. The repetition level is the depth of the list in which the entry begins a new element, or 0 if it
+// begins a new row. The definition level counts the optional and repeated fields on the column's path that are present.
 type Column struct {
 	Levels  []Run // A column that is always null, as most are in a wide table, so takes almost no memory.
 	Entries int   // The sum of the counts of Levels.
-	// Data has the values as Parquet's encoding PLAIN writes them. But a Boolean is a byte, and a Decimal always has
-	// 16 bytes, big-endian.
+	// Data holds the values that are not null, in Parquet's PLAIN encoding. There are two exceptions: a Boolean takes a whole byte,
+	// and a Decimal always takes 16 bytes, big-endian.
 	Data []byte
 }
 
-// Run is a row of entries with the same levels.
+// Run stands for Count consecutive entries of a [Column] that have the same Parquet repetition level and definition level.
 type Run struct {
 	Repetition, Definition uint8
 	Count                  uint16
@@ -28,7 +28,7 @@ type Run struct {
 
 const runBytes = 4
 
-// AddLevels adds count entries. The caller adds their values.
+// AddLevels appends count entries with the given Parquet levels. The caller appends the values of these entries to Data.
 func (c *Column) AddLevels(repetition, definition uint8, count int) {
 	c.Entries += count
 	if n := len(c.Levels); n > 0 {
@@ -42,7 +42,8 @@ func (c *Column) AddLevels(repetition, definition uint8, count int) {
 	}
 }
 
-// room returns Data with room for n more bytes. It grows by half, because append would copy a large column five times over.
+// room returns Data with capacity for n more bytes. It grows Data by at least half, because append grows a large slice in
+// smaller steps, which would copy the column about five times over.
 func (c *Column) room(n int) []byte {
 	if cap(c.Data)-len(c.Data) >= n {
 		return c.Data
@@ -54,7 +55,7 @@ func (c *Column) addBytes(b []byte) {
 	c.Data = append(binary.LittleEndian.AppendUint32(c.room(4+len(b)), uint32(len(b))), b...)
 }
 
-// Width returns the bytes of each value in [Column.Data], or 0 if each value begins with its length.
+// Width returns how many bytes a value of the kind takes in [Column.Data], or 0 if the size varies and each value has a length prefix.
 func Width(kind Kind) int {
 	switch kind {
 	case String, Binary:
@@ -69,7 +70,7 @@ func Width(kind Kind) int {
 	return 8
 }
 
-// cutValue returns the first value of data without its length, and the rest. ok is false if data is too short.
+// cutValue splits the first value off data. If width is 0, the value has a 4-byte length prefix, which is dropped. ok is false if data is too short.
 func cutValue(data []byte, width int) (value, rest []byte, ok bool) {
 	n := uint64(width)
 	if width == 0 {
@@ -94,7 +95,7 @@ func (c *Column) Values(kind Kind) iter.Seq[[]byte] {
 	}
 }
 
-// Batch holds rows column by column. It becomes one row group of a file. The owner only may use it, one call at a time.
+// Batch holds rows column by column. It becomes one row group of a Parquet file. It is not safe for concurrent use.
 type Batch struct {
 	schema  *Schema
 	columns []Column // One for each leaf.
@@ -104,8 +105,8 @@ type Batch struct {
 // NewBatch returns a batch without rows.
 func NewBatch(s *Schema) *Batch { return &Batch{schema: s, columns: make([]Column, len(s.leaves))} }
 
-// BatchOf returns a batch that takes over the columns of a file, one for each leaf. It checks that each has the rows,
-// and the values that its levels promise.
+// BatchOf returns a batch that takes ownership of columns read from a file, one for each of s.Leaves. It fails unless each
+// column has the given number of rows, and exactly as many values as its definition levels announce.
 func BatchOf(s *Schema, rows int, columns []Column) (*Batch, error) {
 	for i, leaf := range s.leaves {
 		c, rowCount, defined, values, bytes := &columns[i], 0, 0, 0, 0
@@ -143,7 +144,7 @@ func (b *Batch) Columns() []Column { return b.columns }
 // Len returns the number of rows.
 func (b *Batch) Len() int { return b.rows }
 
-// Partials returns the number of rows without an error whose columns lack a part of the record.
+// Partials returns the number of rows whose Kafka record was decoded, but has data that the columns cannot hold. Such a row has _kafka.raw set.
 func (b *Batch) Partials() (n int) {
 	const set = 2 // The definition level of a field of _kafka.
 	hasError := make([]bool, 0, b.rows)
@@ -171,8 +172,8 @@ func (b *Batch) Errors() (n int) {
 	return n
 }
 
-// Size returns the bytes of memory that the rows hold. Each entry counts at least as one bit, so a limit on the size
-// also limits the entries. A record of n bytes adds at most 32 MiB and 2n to Used, and 12 bytes for each header.
+// Size returns the bytes of memory that the batch has allocated. Each entry of a column, even a null, counts as at least one bit, so a limit on
+// Size also limits the number of entries. A Kafka record of n bytes raises [Batch.Used] by at most 32 MiB + 2n, plus 12 bytes for each header.
 func (b *Batch) Size() (bytes int) {
 	for i := range b.columns {
 		c := &b.columns[i]
@@ -181,7 +182,7 @@ func (b *Batch) Size() (bytes int) {
 	return bytes
 }
 
-// Used returns the part of Size that is in use.
+// Used is like [Batch.Size], but leaves out the spare capacity of the buffers.
 func (b *Batch) Used() (bytes int) {
 	for i := range b.columns {
 		c := &b.columns[i]
@@ -190,8 +191,8 @@ func (b *Batch) Used() (bytes int) {
 	return bytes
 }
 
-// Clear removes the rows, and keeps their memory for the next ones. That saves a caller with a stream of large row
-// groups much of its time.
+// Clear removes the rows, but keeps the buffers for the next rows. A caller that writes many large row groups saves much time
+// that way, because the buffers need not grow again.
 func (b *Batch) Clear() {
 	for i, c := range b.columns {
 		b.columns[i] = Column{Levels: c.Levels[:0], Data: c.Data[:0]}
@@ -207,7 +208,7 @@ func (b *Batch) Reset() {
 
 func (b *Batch) kafka() []Column { return b.columns[len(b.columns)-kafkaLeaves:] }
 
-// addEmpty adds an entry without a value to each leaf of the field.
+// addEmpty adds an entry without a value (a null, or an empty list or map) to each Parquet column that belongs to the field.
 func (b *Batch) addEmpty(f *Field, repetition, definition uint8) {
 	for i := f.first; i < f.end; i++ {
 		b.columns[i].AddLevels(repetition, definition, 1)
@@ -229,7 +230,7 @@ func (b *Batch) Join(other *Batch) {
 	b.rows += other.rows
 }
 
-// Row is enough of a row to compare a table with its topic.
+// Row summarizes one row of a table, so that a caller can check it against the Kafka record that it came from.
 type Row struct {
 	Partition int32
 	Offset    int64

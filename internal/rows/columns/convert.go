@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// maxCachedBytes bounds each of the schemas, the readers and the plans that a converter remembers. At the limit it
-	// forgets all of that kind.
+	// maxCachedBytes limits each of a converter's three caches: registry schemas, their decoders (schema.Reader), and the mappings
+	// from fields to columns (plan). A cache that exceeds the limit is emptied.
 	maxCachedBytes = 32 << 20
 	maxErrorBytes  = 1000
-	// maxEntries bounds the levels of one value at 16 MiB.
+	// maxEntries limits the column entries (values and nulls) that one record may add, so that their Parquet levels take at most 16 MiB.
 	maxEntries = 4 << 20
-	// lastMillisecond is the end of the year 9999.
+	// lastMillisecond is the end of the year 9999, in Unix milliseconds.
 	lastMillisecond = 253402300799999
 )
 
@@ -47,19 +47,19 @@ type Record struct {
 	Err        error // Why the record could not be read whole, or nil. Its row then has that error, and the value as raw bytes.
 }
 
-// HasTime reports whether the timestamp of the record's row is not null.
+// HasTime reports whether Timestamp lies in the years 1970 to 9999. Otherwise the record's row gets a null timestamp.
 func (r *Record) HasTime() bool { return r.Timestamp >= 0 && r.Timestamp <= lastMillisecond }
 
-// Need says what the caller must do before it appends the same record again.
+// Need tells the caller of [Converter.Append] what to do before it calls Append again with the same record.
 type Need struct {
-	// Wider, if it is not nil, is a schema with the columns for the record. The caller makes it the table's schema,
-	// and calls [Batch.Widen]. If the table has got another schema meanwhile, the caller takes that.
+	// Wider, if not nil, is the table's schema extended to hold the record. The caller makes it the table's schema and calls
+	// [Batch.Widen]. If the table's schema has changed in the meantime, the caller widens the batch to that schema instead.
 	Wider *Schema
-	// Else the caller fetches the schema with this id, and calls [Converter.Learn] or [Converter.Reject].
+	// ID applies if Wider is nil. The caller fetches this schema from the registry, and calls [Converter.Learn] or [Converter.Reject].
 	ID schemaid.ID
 }
 
-// Converter turns the records of one topic into rows. The owner only may use it, one call at a time.
+// Converter turns the records of one topic into rows. It is not safe for concurrent use.
 type Converter struct {
 	losses []Loss // Of the last row.
 
@@ -83,18 +83,18 @@ type knownSchema struct {
 	reader *schema.Reader // Nil until a record needs it.
 }
 
-// NewConverter returns a converter that knows no schema.
+// NewConverter returns a converter that has no registry schemas yet. [Converter.Append] asks for each when a record needs it.
 func NewConverter(mode Mode) *Converter {
 	return &Converter{valueType: mode.valueType(), known: map[schemaid.ID]*knownSchema{}, plans: map[*typed.Type]*plan{}}
 }
 
-// Learn gives the converter the schema that it has asked for.
+// Learn gives the converter the registry schema that [Converter.Append] has asked for in [Need.ID].
 func (c *Converter) Learn(id schemaid.ID, s *schema.Schema) {
 	c.remember(id, &knownSchema{schema: s, bytes: s.Size()})
 }
 
-// Reject makes the records with the id rows with an error. That cannot be undone for a committed row. So call it only
-// if the registry has said that it has no such schema, or if the schema can never be parsed.
+// Reject makes the converter turn each record with this schema id into a row that has reason as its error. A committed row cannot
+// be corrected, so call Reject only if the registry has said that it has no such schema, or if the schema can never be parsed.
 func (c *Converter) Reject(id schemaid.ID, reason string) {
 	c.remember(id, &knownSchema{err: errors.New(reason), bytes: 200 + len(reason)})
 }
@@ -116,7 +116,7 @@ func (c *Converter) forgetReaders() {
 	c.readerBytes, c.planBytes = 0, 0
 }
 
-// ForgetRejected lets the converter ask again for the rejected ids, because somebody may have imported them since.
+// ForgetRejected undoes all calls of [Converter.Reject], because somebody may have imported the missing schemas into the registry since.
 func (c *Converter) ForgetRejected() {
 	maps.DeleteFunc(c.known, func(_ schemaid.ID, s *knownSchema) bool {
 		if s.err != nil {
@@ -129,8 +129,8 @@ func (c *Converter) ForgetRejected() {
 // Size returns an estimate of the converter's memory, in bytes.
 func (c *Converter) Size() int { return c.knownBytes + c.readerBytes + c.planBytes }
 
-// Append adds one row to the batch and returns nil. Or it adds nothing, and returns what it needs first. It keeps no
-// part of the record.
+// Append adds the record to the batch as one row, and returns nil. If it lacks a registry schema or a column for the record, it
+// adds nothing and returns a [Need]. It keeps no reference to the record's memory.
 func (c *Converter) Append(b *Batch, r *Record) *Need {
 	var id []byte
 	v := &c.values
@@ -181,13 +181,12 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 	return nil
 }
 
-// UnknownID returns the id that Append would ask for, if there is one.
+// UnknownID reports whether [Converter.Append] would ask for a registry schema for this record, and returns the id of that schema.
 func (c *Converter) UnknownID(r *Record) (_ schemaid.ID, isNeeded bool) {
 	data, err := findSchemaID(r)
 	return data.ID, c.valueType == nil && r.Value != nil && err == nil && c.known[data.ID] == nil
 }
 
-// read decodes a value into c.values.
 func (c *Converter) read(s *knownSchema, data schemaid.Data) (*typed.Type, error) {
 	if c.readerBytes > maxCachedBytes {
 		c.forgetReaders()
@@ -216,7 +215,8 @@ func findSchemaID(r *Record) (schemaid.Data, error) {
 	return data, err
 }
 
-// findPlan returns the plan for a type, or else the schema that it needs. Both are nil if that would be too wide.
+// findPlan returns the mapping from the fields of t to the columns of s. If s cannot hold t, it returns a wider schema that
+// can. Both results are nil if that schema would have too many columns or bytes.
 func (c *Converter) findPlan(s *Schema, t *typed.Type) (_ *plan, wider *Schema) {
 	if c.planned != s || c.planBytes > maxCachedBytes {
 		clear(c.plans)
@@ -240,7 +240,7 @@ func (c *Converter) findPlan(s *Schema, t *typed.Type) (_ *plan, wider *Schema) 
 	return nil, nil
 }
 
-// addWhole adds the bytes of a value to the plan's only column.
+// addWhole stores a record's value undecoded in one column, as ModeRaw and ModeText do. The other value columns get a null.
 func (p *plan) addWhole(b *Batch, value []byte) {
 	b.columns[p.parts[0].column.first].addOptional(0, 1, value)
 	for _, f := range p.absent {
@@ -248,7 +248,7 @@ func (p *plan) addWhole(b *Batch, value []byte) {
 	}
 }
 
-// addTop adds the values of a record of size bytes. After an error it has added nothing.
+// addTop adds a record's decoded value v to the batch. size is the length of the encoded value. After an error the batch is unchanged.
 func (p *plan) addTop(b *Batch, v *typed.Values, t *typed.Type, size int) error {
 	first := 0
 	if isRecord(t) {
@@ -257,7 +257,7 @@ func (p *plan) addTop(b *Batch, v *typed.Values, t *typed.Type, size int) error 
 			return nil
 		}
 	}
-	// A null in a list takes a byte or less in a record, and an entry in each of up to 2,000 columns.
+	// Limit the column entries, because a null list element takes at most a byte in the record, but an entry in each of up to 2,000 columns.
 	if limit := min(1<<20+16*size, maxEntries); len(v.Items)*len(b.columns) > limit {
 		if entries, _ := p.countEntries(v, first); entries > limit {
 			return errTooLarge
@@ -273,7 +273,7 @@ func addNoValue(b *Batch) {
 	}
 }
 
-// addOptional adds a String or a Binary with the definition level, or a null for nil.
+// addOptional appends a String or Binary value at the given definition level. A nil value becomes a null, one level lower.
 func (c *Column) addOptional(repetition, definition uint8, value []byte) {
 	if value == nil {
 		c.AddLevels(repetition, definition-1, 1)

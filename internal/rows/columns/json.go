@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
-// jsonType is a type as Iceberg's specification writes it, in its appendix C. A type without parts is only a string.
+// jsonType is a type in the JSON form of Iceberg's specification (appendix C). A primitive type is written as a JSON string, not as an object.
 type jsonType struct {
 	Type     string      `json:"type"`
 	SchemaID *int32      `json:"schema-id,omitempty"`
@@ -35,7 +35,7 @@ type jsonField struct {
 	IsJSON   bool      `json:"moldau-json,omitempty"`    // Of the innermost field, because a type without parts has no keys.
 }
 
-// jsonObject is a jsonType without its methods.
+// jsonObject is a jsonType without its methods, so that MarshalJSON and UnmarshalJSON do not call themselves forever.
 type jsonObject jsonType
 
 // MarshalJSON implements json.Marshaler.
@@ -79,7 +79,7 @@ func toJSON(f *Field) *jsonType {
 	return t
 }
 
-// UnmarshalJSON reads the result of MarshalJSON. It refuses a schema that this package cannot have made.
+// UnmarshalJSON parses the output of MarshalJSON. It rejects a schema that this package could not have written.
 func (s *Schema) UnmarshalJSON(text []byte) error {
 	read, err := parseSchema(text)
 	if err != nil {
@@ -112,7 +112,7 @@ func parseSchema(text []byte) (*Schema, error) {
 	return s, nil
 }
 
-// isTooDeep guards the parser, which reads a type's text once for each type around it.
+// isTooDeep reports whether the JSON is nested deeper than any valid schema. Parsing that would be slow, because each level is scanned again.
 func isTooDeep(text []byte) bool {
 	const maxDepth = 4 * (typed.MaxDepth + 2)
 	depth, inString := 0, false
@@ -131,7 +131,7 @@ func isTooDeep(text []byte) bool {
 	return depth > maxDepth
 }
 
-// maxFieldID is far above the ids of a schema with the most columns at the greatest depth.
+// maxFieldID limits the Iceberg field ids of a stored schema. Even the widest and deepest valid schema needs far fewer ids.
 const maxFieldID = 1 << 20
 
 func fromJSON(t *jsonType, id int32, name string, ids map[int32]bool, depth int) (*Field, error) {

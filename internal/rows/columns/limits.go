@@ -6,7 +6,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// RecordLimits bound the memory for one record. A record beyond them is a row with an error.
+// RecordLimits limit the memory for reading one Kafka record. A record that exceeds them becomes a row with an error in _kafka.error.
 type RecordLimits struct {
 	Bytes   int64 // Of a record in a compressed batch.
 	Headers int   // Their memory is 50 times their bytes.
@@ -20,7 +20,7 @@ func (l RecordLimits) Records(b batch.Batch) *batch.RecordIterator {
 	return it
 }
 
-// Read sets all of r but its partition and offset. r is valid until the iterator moves.
+// Read copies the iterator's current record to r, except for Partition and Offset. The bytes in r are valid until the iterator advances.
 func (l RecordLimits) Read(it *batch.RecordIterator, r *Record) {
 	in := it.Record()
 	r.Timestamp, r.Key, r.Value, r.Headers, r.Err = it.Timestamp(), in.Key, in.Value, r.Headers[:0], nil

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
-// A Loss counts the rows in which a column lacks a part of the record for one reason. Such a row has no error, and has
-// the record's bytes in _kafka.raw.
+// A Loss counts the rows in which one column could not hold the data of the Kafka record, for one reason such as a date out of
+// range. Such a row has no error, and keeps the record's undecoded value in _kafka.raw.
 type Loss struct {
 	Column string           `json:"column,omitzero"` // A path such as address.zip, or "" for the row as a whole.
 	Reason typed.LossReason `json:"reason"`
@@ -31,14 +31,14 @@ func (l Loss) hasCauseOf(other Loss) bool {
 	return l.Column == other.Column && l.Reason == other.Reason
 }
 
-// Losses sums up what the columns of some rows lack. The zero value is empty.
+// Losses counts, for a set of rows, the data of their Kafka records that the columns could not hold. The zero value is empty.
 type Losses struct {
 	Rows int64 `json:"rows,omitzero"` // The rows that lack anything.
-	// Causes has the first maxCauses pairs of a column and a reason that were seen.
+	// Causes has one entry for each pair of a column and a reason. Only the first maxCauses pairs are kept.
 	Causes []Loss `json:"causes,omitempty"`
 }
 
-// maxCauses bounds the size of a table's head.
+// maxCauses limits Losses.Causes, because each commit of a table stores that list and must stay small.
 const maxCauses = 20
 
 // Add adds the losses of other rows. It changes Causes in place.
@@ -61,7 +61,7 @@ func (l Losses) Describe() (sentences []string) {
 	return sentences
 }
 
-// Losses returns what the last row of Append lacks. The result is valid until the next call of Append.
+// Losses returns what the columns could not hold of the record last passed to Append. The result is valid until the next call of Append.
 func (c *Converter) Losses() Losses {
 	return Losses{Rows: int64(min(len(c.losses), 1)), Causes: c.losses}
 }
@@ -79,8 +79,8 @@ func (c *Converter) noteLosses(p *plan, t *typed.Type) {
 	}
 }
 
-// pathTo returns the path of the field that contains an item, or "". The plan's fields begin at the item i. The path ends
-// at a list or a map.
+// pathTo returns the path, such as address.zip, of the column that holds v.Items[item], or "" if no column does. The value of
+// the plan's first field is v.Items[i]. The path does not descend into a list or a map.
 func (p *plan) pathTo(v *typed.Values, i, item int) string {
 	for k := 0; k < len(p.parts) && i <= item; k, i = k+1, v.Next(i) {
 		switch part := &p.parts[k]; {

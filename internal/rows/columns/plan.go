@@ -8,14 +8,14 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
-// plan says where the values of one type go in one schema. It is a tree of the type's shape.
+// plan maps the fields of one decoded type to the columns of one table schema. It is a tree with a node for each nested field of the type.
 type plan struct {
 	column *Field
 	parts  []plan
 	absent []*Field // The fields of a struct for which the type has no value.
 }
 
-// planFields plans the fields of a struct. ok is false if the schema must be wider for them.
+// planFields maps the fields of a struct to existing columns. ok is false if the table's schema must change first to hold the fields.
 func planFields(columns []*Field, fields []typed.Field) (p plan, ok bool) {
 	isUsed := map[*Field]bool{}
 	for i, m := range match(columns, fields) {
@@ -51,7 +51,7 @@ func planValue(c *Field, t *typed.Type) (p plan, ok bool) {
 	return p, ok
 }
 
-// add adds the item i, with its parts, to the batch. repetition is the level of the first entry of each leaf.
+// add appends v.Items[i] and the values nested in it to the batch. The first entry that it adds to each column gets the given repetition level.
 func (p *plan) add(b *Batch, v *typed.Values, i int, repetition uint8) {
 	item, f := v.Items[i], p.column
 	switch {
@@ -86,7 +86,7 @@ func (p *plan) add(b *Batch, v *typed.Values, i int, repetition uint8) {
 	}
 }
 
-// addFields adds a value for each of the plan's parts, from the item i on. It returns the index that follows them.
+// addFields appends one value for each of p.parts, starting at v.Items[i], and a null for each of p.absent. It returns the next index in v.Items.
 func (p *plan) addFields(b *Batch, v *typed.Values, i int, repetition uint8) int {
 	for k := range p.parts {
 		p.parts[k].add(b, v, i, repetition)
@@ -98,7 +98,7 @@ func (p *plan) addFields(b *Batch, v *typed.Values, i int, repetition uint8) int
 	return i
 }
 
-// countEntries returns how many entries addFields would add, and the same index.
+// countEntries is a dry run of addFields. It returns the number of column entries that addFields would add, and the next index in v.Items.
 func (p *plan) countEntries(v *typed.Values, i int) (entries, next int) {
 	for k := range p.parts {
 		part, repeats := &p.parts[k], int64(0)

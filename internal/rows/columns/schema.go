@@ -1,16 +1,16 @@
-// Package columns turns the records of a topic into the rows of a table. It is pure.
+// Package columns turns the records of a topic into the rows of a table. It does no I/O.
 //
-// A [Converter] adds each record to a [Batch], which holds rows column by column, as Parquet does. The columns are
-// those of a [Schema], which is the union of all schemas that the table has seen. These rules hold:
+// A [Converter] adds each record to a [Batch], which holds rows column by column, as Parquet does. The table's [Schema] defines
+// the columns. It is the union of the registry schemas of all records that the table has seen. These rules hold:
 //
-//   - A record is exactly one row. If it cannot be decoded, the row has the reason and the record's bytes.
-//   - If the columns lack something that the record has, the row has the record's bytes too.
-//   - A schema only grows. A column keeps its id and its name, and its type changes only as Iceberg allows. So every
-//     old row is a row of every later schema ([Batch.Widen]).
-//   - The fields of a schema go to the same columns in every later schema of the table.
-//   - The result depends only on the record, its schema and the table's schema. So all brokers agree on it.
+//   - Each record becomes exactly one row. If its value cannot be decoded, the row has the reason and the undecoded value.
+//   - If the columns cannot hold some data of the record, the row keeps the undecoded value too.
+//   - The table's schema only grows. A column keeps its id and its name, and its type changes only as Iceberg allows. So every
+//     old row fits every later schema ([Batch.Widen]).
+//   - The fields of a registry schema go to the same columns in every later schema of the table.
+//   - A row depends only on the record, its registry schema and the table's schema. So all brokers make the same row.
 //
-// Start reading at [Converter.Append]. union.go matches fields with columns, and plan.go turns values into levels.
+// Start reading at [Converter.Append]. union.go chooses the column for each field of a record, and plan.go writes the values into the columns.
 package columns
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
-// Mode says how the values of a topic are read. It is the topic's setting moldau.table.
+// Mode says how the values of a topic's records become columns. It is the topic's setting moldau.table.
 type Mode string
 
 // The modes.
@@ -39,7 +39,7 @@ func ParseMode(text string) (Mode, error) {
 	return "", fmt.Errorf("%.40q is not schema, raw or text", text)
 }
 
-// Kind is one of Iceberg's types, without its parts.
+// Kind is an Iceberg type without its parameters, such as decimal without a precision or list without an element type.
 type Kind = typed.Kind
 
 // The kinds.
@@ -60,7 +60,7 @@ const (
 	Map         = typed.Map
 )
 
-// Field is a column, or a part of one. All fields are optional, except for the keys of maps.
+// Field is a column of a table, or a field nested in a column. All fields are optional, except for the keys of maps.
 type Field struct {
 	ID               int32 // Iceberg's field id.
 	Name             string
@@ -70,13 +70,13 @@ type Field struct {
 	Fields           []*Field // Those of a Struct; "element" of a List; "key" and "value" of a Map.
 	Sources          []string // The keys and aliases of the fields of schemas whose values go here, the newest last.
 
-	// The field's leaves are those from first to end.
+	// The Parquet columns of this field are Schema.leaves[first:end].
 	first, end int
-	// A value that is not null has this definition level. It lies in as many lists and maps as repetition says.
+	// definition is the Parquet definition level of a value that is not null. repetition is the number of lists and maps around the field.
 	definition, repetition uint8
 }
 
-// TypeName returns the type for people, such as list<string>. For a type without parts it is Iceberg's name.
+// TypeName returns the field's type in readable form, such as list<string>. For a primitive type it returns Iceberg's name.
 func (f *Field) TypeName() string {
 	if f.Kind == Decimal {
 		return fmt.Sprintf("decimal(%d, %d)", f.Precision, f.Scale)
@@ -95,7 +95,7 @@ func (f *Field) TypeName() string {
 	return f.Kind.String() + "<" + strings.Join(parts, ", ") + ">"
 }
 
-// innermost returns the field itself, or the values of its lists and maps.
+// innermost follows list elements and map values down to the first field that is neither a list nor a map. That may be f itself.
 func (f *Field) innermost() *Field {
 	for f.Kind == List || f.Kind == Map {
 		f = f.Fields[len(f.Fields)-1]
@@ -103,7 +103,7 @@ func (f *Field) innermost() *Field {
 	return f
 }
 
-// Leaf is a field without parts. Parquet calls it a column.
+// Leaf is a field of a primitive type, with no fields nested in it. Parquet calls it a column.
 type Leaf struct {
 	*Field
 
@@ -111,7 +111,7 @@ type Leaf struct {
 	MaxRepetition, MaxDefinition uint8
 }
 
-// Schema lists the columns of a table. It is immutable, and any goroutine may use it. Only this package makes one.
+// Schema lists the columns of a table. It is immutable and safe for concurrent use. Only this package can build a valid Schema.
 type Schema struct {
 	ID     int32    // Iceberg's schema-id. It is 0 at first, and each wider schema has the next one.
 	Fields []*Field // The last one is _kafka.
@@ -120,7 +120,7 @@ type Schema struct {
 	lastID int32
 }
 
-// The field ids of some parts of the column _kafka. They are the same in all tables.
+// The Iceberg field ids of some fields of _kafka, the struct column with each record's metadata. They are the same in all tables.
 const (
 	PartitionID int32 = 2
 	OffsetID    int32 = 3
@@ -129,7 +129,7 @@ const (
 	RawID       int32 = 12
 )
 
-// The leaves of _kafka, which are the last ones of a schema.
+// The positions of the Parquet columns within the struct _kafka. These columns come last in every schema, and kafkaLeaves is their count.
 const (
 	partitionLeaf = iota
 	offsetLeaf
@@ -166,7 +166,7 @@ func NewSchema(mode Mode) *Schema {
 	return s
 }
 
-// valueType returns the type of all values, or nil if their schemas have it.
+// valueType returns the type that all record values have in this mode. It returns nil for ModeSchema, in which the registry gives the type.
 func (m Mode) valueType() *typed.Type {
 	switch m {
 	case ModeRaw:
@@ -177,7 +177,7 @@ func (m Mode) valueType() *typed.Type {
 	return nil
 }
 
-// newSchema numbers the leaves and levels of the fields, which it takes over.
+// newSchema takes ownership of the fields, and sets their Parquet column indexes and their definition and repetition levels.
 func newSchema(id int32, fields []*Field) *Schema {
 	s := &Schema{ID: id, Fields: fields}
 	for _, f := range fields {
@@ -208,8 +208,7 @@ func (s *Schema) place(f *Field, path []string, definition, repetition uint8) {
 // LastColumnID returns the highest field id, which is Iceberg's last-column-id.
 func (s *Schema) LastColumnID() int32 { return s.lastID }
 
-// Leaves returns the fields without parts, in the order of the schema. The caller must not change them.
+// Leaves returns the primitive fields, which are the Parquet columns, in the order of the schema. The caller must not change them.
 func (s *Schema) Leaves() []Leaf { return s.leaves }
 
-// valueFields returns the fields without _kafka.
 func (s *Schema) valueFields() []*Field { return s.Fields[:len(s.Fields)-1] }

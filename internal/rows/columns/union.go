@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
-// These limits bound the schema in metadata.json, whatever the schemas of the records are.
+// These limits keep the table's schema in Iceberg's metadata.json small, however large the registry schemas of the records are.
 const (
 	maxNameRunes   = 128
 	maxSourceBytes = 200
@@ -20,15 +20,15 @@ const (
 	maxSchemaBytes = 1 << 20 // Each commit writes the schema four times.
 )
 
-// reservedNames cannot be the names of top columns. Spark refuses a table that uses a name of Iceberg's hidden columns,
-// and PyIceberg and pyarrow cannot scan a file that uses one of Arrow's.
+// reservedNames cannot be the names of top-level columns. Spark rejects a table that uses the name of one of Iceberg's metadata
+// columns, and PyIceberg and pyarrow cannot scan a file that uses the name of one of Arrow's.
 var reservedNames = [...]string{
 	"_kafka", "_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number",
 	"_change_type", "_change_ordinal", "_commit_snapshot_id",
 	"__filename", "__batch_index", "__fragment_index", "__last_in_fragment",
 }
 
-// topFields returns the fields of a value that are the top columns.
+// topFields returns the fields that become top-level columns: the fields of t if it is a struct and no union, or else one field named "value".
 func topFields(t *typed.Type) []typed.Field {
 	if isRecord(t) {
 		return t.Fields
@@ -38,7 +38,7 @@ func topFields(t *typed.Type) []typed.Field {
 
 func isRecord(t *typed.Type) bool { return t.Kind == Struct && !t.IsUnion }
 
-// unite returns the next schema, which has columns for all values of the type.
+// unite returns the next version of the table's schema s, with columns added or widened so that it holds all values of the type t.
 func unite(s *Schema, t *typed.Type) *Schema {
 	u := uniter{s.lastID}
 	fields := u.uniteFields(cloneFields(s.valueFields()), topFields(t), reservedNames[:])
@@ -47,10 +47,10 @@ func unite(s *Schema, t *typed.Type) *Schema {
 
 func (s *Schema) isTooWide() bool { return len(s.leaves)-kafkaLeaves > typed.MaxColumns }
 
-// isTooLong is true if a few nested types with long names have made too much text.
+// isTooLong reports whether the schema's JSON would exceed maxSchemaBytes. A few nested types with long names are enough for that.
 func (s *Schema) isTooLong() bool { return textBytes(s.Fields) > maxSchemaBytes }
 
-// textBytes is about the length of the fields in metadata.json.
+// textBytes estimates the bytes that the fields take in Iceberg's metadata.json. It stops counting beyond maxSchemaBytes.
 func textBytes(fields []*Field) (n int) {
 	const otherBytes = 70
 	for _, f := range fields {
@@ -71,7 +71,7 @@ func cloneFields(fields []*Field) (clones []*Field) {
 	return clones
 }
 
-// uniter changes a copy of a schema's fields.
+// uniter adds and widens columns in a copy of a schema's fields. lastID is the highest Iceberg field id in use.
 type uniter struct{ lastID int32 }
 
 func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []string) []*Field {
@@ -95,7 +95,7 @@ func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []
 	return columns
 }
 
-// newField returns a field of the type's kind. A struct has no fields until widen adds them.
+// newField returns a column for the type, with a new field id. A struct column has no fields until widen adds them.
 func (u *uniter) newField(name string, t *typed.Type) *Field {
 	u.lastID++
 	f := &Field{ID: u.lastID, Name: name, Kind: t.Kind, Precision: t.Precision, Scale: t.Scale, IsJSON: t.IsJSON}
@@ -108,7 +108,7 @@ func (u *uniter) newField(name string, t *typed.Type) *Field {
 	return f
 }
 
-// widen lets the column hold the values of a type that fits it.
+// widen adds struct fields to the column c or promotes its type, so that c holds the values of t. fits(c, t) must be true.
 func (u *uniter) widen(c *Field, t *typed.Type) {
 	switch {
 	case c.Kind == Struct:
@@ -140,18 +140,18 @@ func fits(c *Field, t *typed.Type) bool {
 	return c.Kind == t.Kind && c.Scale == t.Scale && c.IsJSON == t.IsJSON
 }
 
-// fieldMatch is the column of a field, and the sources that the column must learn for it.
+// fieldMatch is the column chosen for a field of a record, and the names to add before and after that column's [Field.Sources].
 type fieldMatch struct {
 	column        *Field // Nil if the field needs a new one.
 	before, after []string
 }
 
-// match returns the column of each field. No two fields get the same column.
+// match chooses a table column for each field of a record's struct. No two fields get the same column.
 //
-// The fields of a type keep their columns, however the schema grows. For that, a field whose key is known goes only by
-// its key, and an old column learns only sources that no column of its type knows. The sources of a column are its names
-// from the oldest to the newest. If two fields have two of them, the newer name keeps the column, because the older one
-// was used again for something else.
+// A column's Sources are the keys and aliases of the fields that it has held, oldest first. A field must keep its column
+// however the table's schema grows. So a field whose key is in the Sources of a column of a fitting type is matched by that key
+// alone, and an existing column gains only names that no column of that type has. If the keys of two fields are in the Sources
+// of one column, the newer key gets the column, because the older name was reused for something else.
 func match(columns []*Field, fields []typed.Field) []fieldMatch {
 	byKey, bySource := map[string]int{}, map[string][]*Field{}
 	for i, f := range fields {
@@ -188,7 +188,7 @@ func match(columns []*Field, fields []typed.Field) []fieldMatch {
 			try(i, alias, func(*Field) bool { return true })
 		}
 	}
-	// Numbers mean nothing between two Protobuf messages, or between Protobuf and Avro. So the name counts there.
+	// Match the remaining Protobuf fields by name, because field numbers mean nothing between two messages, or between Protobuf and Avro.
 	for _, onlyFirstName := range []bool{true, false} { // A renamed column has several names, but readers see the first.
 		for i, f := range fields {
 			isInScope := func(source string) bool {
@@ -212,7 +212,7 @@ func match(columns []*Field, fields []typed.Field) []fieldMatch {
 	return matches
 }
 
-// formerNames returns the sources besides its key by which other schemas may know the field.
+// formerNames returns the names other than f.Key under which other schemas may have the field: its aliases and, in Protobuf, its name.
 func formerNames(f typed.Field) (sources []string) {
 	names := f.Aliases[:min(len(f.Aliases), maxSources/4)]
 	if f.Scope != "" {
@@ -226,7 +226,7 @@ func formerNames(f typed.Field) (sources []string) {
 	return sources
 }
 
-// shortenSource returns a text of bounded length that JSON can hold.
+// shortenSource returns a field's key or alias as stored in Field.Sources. A long name or invalid UTF-8 becomes a prefix plus a hash.
 func shortenSource(source string) string {
 	const suffixBytes = 33
 	looksShortened := len(source) >= suffixBytes && source[len(source)-suffixBytes] == '~' // Two fields must never get one key.
@@ -236,7 +236,7 @@ func shortenSource(source string) string {
 	return fmt.Sprintf("%s~%.16x", strings.ToValidUTF8(source[:min(len(source), maxSourceBytes/2)], ""), sha256.Sum256([]byte(source)))
 }
 
-// chooseName returns a free name of letters, digits and _, and takes it. For Iceberg, a dot would mean a nested field.
+// chooseName returns an unused column name and adds it to taken. It allows only letters, digits and _, because Iceberg reads a dot as nesting.
 func chooseName(wanted string, taken map[string]bool) string {
 	var runes []rune
 	for _, r := range wanted {
@@ -258,5 +258,5 @@ func chooseName(wanted string, taken map[string]bool) string {
 	return name
 }
 
-// foldCase returns the same text for names that SQL cannot tell apart.
+// foldCase returns the same text for names that differ only in case, because SQL cannot tell such column names apart.
 func foldCase(name string) string { return strings.ToLower(strings.ToUpper(name)) }

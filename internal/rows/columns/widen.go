@@ -9,10 +9,11 @@ import (
 	"slices"
 )
 
-// These bound the levels that Widen makes, for one row and for several. A new field in a list needs an entry for each element.
+// These limit the memory for the nulls that Widen puts into new columns: the first for a batch of one row, the second for a
+// larger batch. Even one row can need much, because a new field in a list needs a null for each element of the list.
 const maxWidenedRowBytes, maxWidenedBytes = 256 << 20, 16 << 20
 
-// ErrTooLarge says that the rows would take too much memory in the wider schema. Write them out in their own.
+// ErrTooLarge means that the rows would take too much memory in the wider schema. The caller should write them with their old schema.
 var ErrTooLarge = errors.New("the rows would take too much memory with the new columns")
 
 // Widen gives the batch a later schema of its table. The rows stay as they are, with nulls in the new columns.
@@ -34,7 +35,7 @@ func (b *Batch) Widen(s *Schema) error {
 	return nil
 }
 
-// Widened is Widen in as many parts as the memory needs. It takes over the batch. An error is the last thing that it returns.
+// Widened is like [Batch.Widen], but yields the rows as several batches if one would take too much memory. It consumes b and stops at an error.
 func (b *Batch) Widened(s *Schema) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		for stack := []*Batch{b}; len(stack) > 0; {
@@ -54,7 +55,7 @@ func (b *Batch) Widened(s *Schema) iter.Seq2[*Batch, error] {
 	}
 }
 
-// split returns the first rows and the others. They take over the memory of the values.
+// split returns a batch with the first rows of b, and a batch with the remaining rows. Both use the memory of b's values, so b must be dropped.
 func (b *Batch) split(rows int) (first, rest *Batch) {
 	first, rest = NewBatch(b.schema), NewBatch(b.schema)
 	first.rows, rest.rows = rows, b.rows-rows
@@ -84,7 +85,7 @@ type widener struct {
 	freeBytes    int
 }
 
-// widenFields fills the columns of the parts of one field. nulls returns the entries of a part that is always null.
+// widenFields converts the columns of sibling fields from the old schema to the new one. nulls returns the entries for a newly added sibling.
 func (w *widener) widenFields(old, fields []*Field, nulls func() Column) error {
 	left := map[int32]*Field{}
 	for _, f := range old {
@@ -122,7 +123,7 @@ func (w *widener) widen(from, to *Field) error {
 	}
 	c := w.old[from.first]
 	if to.Kind >= Struct {
-		// Any leaf in a struct shows where the struct is, and whether it is null.
+		// A new field of this struct is null wherever the struct occurs. The levels of any old column in the struct, here c, show those places.
 		return w.widenFields(from.Fields, to.Fields, func() (nulls Column) {
 			for _, run := range c.Levels {
 				if run.Repetition <= from.repetition {

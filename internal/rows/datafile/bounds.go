@@ -10,11 +10,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
-// boundLength is the most characters of a string, or bytes of a binary, in a bound. It is Iceberg's default.
+// boundLength limits a column's min and max statistics to this many characters (strings) or bytes (binaries). It is Iceberg's default.
 const boundLength = 16
 
-// bounds has the lowest and the highest value of a column, as [columns.Column.Values] gives them. A wrong bound
-// makes a reader skip rows in silence. So if readers disagree on an order, there is no bound.
+// bounds tracks the lowest and highest value of a column, in the form of [columns.Column.Values]. Query engines such as DuckDB skip files by
+// these statistics, so a wrong one silently hides rows. If engines sort a value differently, as they do NaN, the column gets no statistics.
 type bounds struct {
 	lowest, highest []byte // Nil if there is no value. They may be cut, but they are longer than a bound.
 	nans            int64
@@ -78,7 +78,7 @@ func (b *bounds) include(kind columns.Kind, other bounds) {
 	}
 }
 
-// limits returns short bounds in the form of the values.
+// limits returns the min and max statistics, encoded like the column's values, with long strings and binaries shortened. Nil means no bound.
 func (b bounds) limits(kind columns.Kind) (lower, upper []byte) {
 	switch {
 	case b.lowest == nil, b.nans > 0: // For DuckDB and Spark NaN is the highest number, but a bound must not be NaN.
@@ -109,7 +109,7 @@ func cutString(s []byte) []byte {
 	return s[:end]
 }
 
-// raiseString returns a short string that is not below s, or nil if there is none.
+// raiseString returns an upper bound for s: a string of at most boundLength characters that does not sort before s, or nil if none exists.
 func raiseString(s []byte) []byte {
 	cut := cutString(s)
 	if len(cut) == len(s) {
@@ -117,7 +117,7 @@ func raiseString(s []byte) []byte {
 	}
 	for len(cut) > 0 {
 		r, size := utf8.DecodeLastRune(cut)
-		// Java has compared strings by UTF-16, in which the character after U+FFFF is a lower one.
+		// Never increment U+FFFF, because Java code that compares strings as UTF-16 sorts the next character, U+10000, before it.
 		if cut = cut[:len(cut)-size]; utf8.ValidRune(r+1) && r != 0xffff {
 			return utf8.AppendRune(bytes.Clone(cut), r+1)
 		}
@@ -137,7 +137,7 @@ func raiseBytes(b []byte) []byte {
 	return nil
 }
 
-// forParquet returns both bounds or none, because some readers take one as the sign of both.
+// forParquet returns the min and max for the Parquet footer, either both or neither, because some query engines assume both if they find one.
 func (b bounds) forParquet(f *columns.Field) (lower, upper []byte) {
 	if lower, upper = b.limits(f.Kind); upper == nil {
 		return nil, nil

@@ -43,7 +43,7 @@ func (w *Writer) encodeFooter() ([]byte, error) {
 	return thrift.Marshal(new(thrift.CompactProtocol), &meta)
 }
 
-// physicalType follows the appendix A of Iceberg's specification.
+// physicalType returns the Parquet type that stores the field, as appendix A of Iceberg's specification prescribes.
 func physicalType(f *columns.Field) format.Type {
 	switch width := storedWidth(f); {
 	case f.Kind == columns.Boolean:
@@ -62,10 +62,10 @@ func physicalType(f *columns.Field) format.Type {
 	return format.Int64
 }
 
-// The most digits of a decimal that is stored as an integer of 32 and of 64 bits.
+// Parquet stores a decimal of up to maxIntDigits digits as an INT32, and one of up to maxLongDigits as an INT64.
 const maxIntDigits, maxLongDigits = 9, 18
 
-// storedWidth returns the bytes of a value in a file, or 0 if they vary.
+// storedWidth returns how many bytes a value of the field takes in a Parquet file, or 0 if the size varies.
 func storedWidth(f *columns.Field) int {
 	switch {
 	case f.Kind != columns.Decimal:
@@ -78,8 +78,8 @@ func storedWidth(f *columns.Field) int {
 	return int(math.Ceil((float64(f.Precision)*math.Log2(10) + 1) / 8))
 }
 
-// appendElements appends a field and its parts. Each has its annotation in the new and in the old form, because Spark
-// needs the old one.
+// appendElements appends the Parquet schema elements of a field and of the fields nested in it. An annotated element gets both
+// a LogicalType and the deprecated ConvertedType, because Spark needs the ConvertedType.
 func appendElements(dst []format.SchemaElement, f *columns.Field, repetition format.FieldRepetitionType) []format.SchemaElement {
 	e := format.SchemaElement{Name: f.Name, FieldID: f.ID, RepetitionType: thrift.New(repetition)}
 	annotate := func(logical format.LogicalTypeValue, converted deprecated.ConvertedType) {

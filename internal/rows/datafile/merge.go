@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
-// Merge writes the rows of the files, in their order, as one file with the schema s. It joins row groups up to
-// groupBytes of memory, and holds one more group besides.
+// Merge writes the rows of the files, in order, as one Parquet file with the schema s. It combines consecutive row groups as
+// long as they take at most groupBytes of memory together. In addition it holds the row group that it is reading.
 func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info, error) {
 	w := NewWriter(out, s)
 	for err := range w.Copy(files, groupBytes) {
@@ -20,7 +20,7 @@ func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info
 	return w.Close()
 }
 
-// Copy is Merge in steps, and leaves the writer open. It returns nil after each row group, and an error as the last thing.
+// Copy works like [Merge], but in steps, and leaves the writer open. It yields nil after each row group that it reads, and stops at an error.
 func (w *Writer) Copy(files []File, groupBytes int) iter.Seq[error] {
 	return func(yield func(error) bool) {
 		joined, footerLimit := columns.NewBatch(w.schema), maxFooterBytes
@@ -49,7 +49,7 @@ func (w *Writer) Copy(files []File, groupBytes int) iter.Seq[error] {
 	}
 }
 
-// An InputError says that Merge could not read the file with this index.
+// An InputError means that [Merge] or [Writer.Copy] failed on the input file files[Index].
 type InputError struct {
 	Index int
 	Err   error

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// pageHeader has the fields of format.PageHeader that this package uses. That type always writes statistics, in which
-// a page would claim to have no nulls.
+// pageHeader has the fields of parquet-go's format.PageHeader that this package uses. format.PageHeader itself always writes
+// page statistics, and their zero value would claim that the page has no nulls.
 type pageHeader struct {
 	Type       format.PageType `thrift:"1,required"`
 	PlainBytes int32           `thrift:"2,required"`
@@ -31,7 +31,7 @@ type dataHeader struct {
 
 const zstdLevel = 1
 
-// appendPage appends the compressed levels and values of a column, and returns their size without compression.
+// appendPage appends the body of a Parquet data page: the column's levels and values, compressed. plainBytes is their uncompressed size.
 func appendPage(dst []byte, leaf columns.Leaf, c *columns.Column) (_ []byte, plainBytes int, _ error) {
 	var levels []byte
 	if leaf.MaxRepetition > 0 {
@@ -52,8 +52,8 @@ func appendPage(dst []byte, leaf columns.Leaf, c *columns.Column) (_ []byte, pla
 	return out.Bytes(), len(levels) + len(values), err
 }
 
-// appendLevels appends one of the two levels of the runs in Parquet's encoding RLE, after their length. That
-// encoding has runs of one level, and between them groups of eight levels whose bits are packed.
+// appendLevels appends the repetition or the definition levels, as levelOf chooses, in Parquet's RLE encoding with a 4-byte
+// length prefix. That encoding mixes runs of one repeated level with bit-packed groups of eight levels.
 func appendLevels(dst []byte, runs []columns.Run, maxLevel uint8, levelOf func(columns.Run) uint8) []byte {
 	const maxPackedGroups = 63 // Then their header is one byte.
 	start, width := len(dst), bits.Len8(maxLevel)
@@ -90,7 +90,7 @@ func appendLevels(dst []byte, runs []columns.Run, maxLevel uint8, levelOf func(c
 	return dst
 }
 
-// storeValues returns the values of [columns.Column.Data] as a file has them.
+// storeValues converts [columns.Column.Data] to Parquet's PLAIN encoding. It packs Booleans into bits, and narrows decimals to storedWidth.
 func storeValues(f *columns.Field, data []byte) []byte {
 	switch f.Kind {
 	case columns.Boolean:
@@ -116,7 +116,7 @@ func storeValues(f *columns.Field, data []byte) []byte {
 
 var errBadPage = errors.New("its levels or values are corrupt")
 
-// parsePage reverses appendPage for a page without its compression. It spends the memory that it takes beyond the page.
+// parsePage decodes a page that appendPage wrote and the caller has decompressed. It charges what it allocates to the budget memory.
 func parsePage(page []byte, leaf columns.Leaf, entries int, memory *budget) (c columns.Column, _ error) {
 	repetitions, definitions := levelReader{left: entries}, levelReader{}
 	ok := true
@@ -176,7 +176,7 @@ func loadDecimal(dst, stored []byte, isLittleEndian bool) {
 	}
 }
 
-// levelReader reads the result of appendLevels as runs. It allocates nothing, whatever their lengths claim.
+// levelReader decodes the Parquet levels that appendLevels wrote, one run at a time. It never allocates, so a corrupt run length costs no memory.
 type levelReader struct {
 	in    []byte
 	width int
@@ -197,7 +197,7 @@ func cutLevels(page []byte, maxLevel uint8) (r levelReader, rest []byte, ok bool
 	return levelReader{in: page[4:end], width: bits.Len8(maxLevel)}, page[end:], true
 }
 
-// fill reads on until left is above 0. It reports false if the input is corrupt or ends.
+// fill decodes the next run of levels into r.level and r.left, if the current run is used up. It returns false if the input is corrupt or ends.
 func (r *levelReader) fill() bool {
 	for r.left == 0 {
 		switch {

@@ -16,13 +16,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// The bucket is not trusted. These limits bound the memory that a file can make a reader take.
+// These limits cap the memory that [Read] allocates for one file, because files come from a bucket that others may have changed.
 const (
 	maxFooterBytes = 64 << 20
 	maxGroupBytes  = 512 << 20 // Room for one record of 100 MiB, as its values and as its bytes.
 )
 
-// ErrCorrupt is wrapped by the error for a file whose bytes [Writer] cannot have written. To read it again is of no use.
+// ErrCorrupt means that a file has bytes that [Writer] cannot have written, so a retry will not help. Test for it with errors.Is.
 var ErrCorrupt = errors.New("the file is corrupt, or another program has written it")
 
 func corruptionError(err error) error { return fmt.Errorf("%w: %w", ErrCorrupt, err) }
@@ -45,7 +45,7 @@ func (f File) read(offset, length int64) ([]byte, error) {
 	return b, nil
 }
 
-// footer has the fields of format.FileMetaData that a reader needs.
+// footer has the fields of a Parquet footer (format.FileMetaData) that [Read] needs.
 type footer struct {
 	Rows   int64                         `thrift:"3,required"`
 	Groups thrift.Slice[groupEntry]      `thrift:"4,required"`
@@ -92,7 +92,7 @@ func (f File) readFooter() (meta footer, s *columns.Schema, _ error) {
 	return meta, s, nil
 }
 
-// decodeThrift decodes the structure at the beginning of b, and returns its length.
+// decodeThrift decodes the Thrift struct at the start of b, and returns the number of bytes that it took.
 func decodeThrift(b []byte, into any) (int, error) {
 	var protocol thrift.CompactProtocol
 	if err := checkThrift(protocol.NewReaderFromBytes(b), thrift.STRUCT, 0); err != nil {
@@ -103,8 +103,8 @@ func decodeThrift(b []byte, into any) (int, error) {
 	return r.BytesRead(), err
 }
 
-// checkThrift skips a value. The library's decoder believes the length of a list, and follows any depth. A few bytes
-// would so end the process.
+// checkThrift walks over a Thrift value, and fails if a list is too long or the nesting too deep. parquet-go's decoder checks
+// neither, so a few corrupt bytes could make it exhaust the memory or the stack, which ends the process.
 func checkThrift(r thrift.Reader, typ thrift.Type, depth int) (err error) {
 	const maxDepth, maxElements = 10, 1 << 17 // The longest list is a schema with the most columns at the greatest depth.
 	switch {
@@ -137,7 +137,7 @@ func checkThrift(r thrift.Reader, typ thrift.Type, depth int) (err error) {
 	return err
 }
 
-// budget is the memory that a row group may still take, in bytes.
+// budget is the number of bytes that the decoding of one row group may still allocate.
 type budget int
 
 func (b *budget) spend(bytes int) error {
@@ -189,8 +189,8 @@ func cutChunk(b []byte, leaf columns.Leaf, memory *budget) (c columns.Column, re
 	return c, b[h.Bytes:], err
 }
 
-// Read returns the row groups of a file in their order, widened to s. That is the file's schema or a later one of its
-// table. A group that grows much comes in parts. An error is the last thing that it returns. It reads the file twice for the footer, and once for each group.
+// Read yields the row groups of a file in order, converted to s, which must be the file's schema or a later schema of the same table. A group
+// that needs much more memory in s comes as several batches. Read stops at an error. It calls ReadAt twice for the footer and once per group.
 func Read(f File, s *columns.Schema) iter.Seq2[*columns.Batch, error] {
 	return func(yield func(*columns.Batch, error) bool) {
 		meta, own, err := f.readFooter()

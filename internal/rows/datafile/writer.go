@@ -1,11 +1,10 @@
 // Package datafile writes the rows of a table as Parquet files, reads its own files again, and merges them.
 //
-// A [columns.Batch] is one row group, and each of its columns is one page: levels in the encoding RLE, values in the
-// encoding PLAIN, and zstd over both. So a [Writer] holds no rows, and the caller alone decides how much memory rows
-// take. The structures of the format and their encoding come from parquet-go. Its writer and reader are not used; see
-// docs/internals/adr/0035-rows.md. The tests read all files with that reader.
+// A [columns.Batch] becomes one row group, and each of its columns one page: RLE-encoded levels and PLAIN-encoded values, compressed with zstd.
+// So a [Writer] buffers no rows, and the caller alone decides how much memory rows take. Only the Thrift structures and their encoding come from
+// parquet-go; docs/internals/adr/0035-rows.md says why its writer and reader are not used. The tests read all files with parquet-go's reader.
 //
-// Start reading at [Writer.Write]. page.go has a page in both directions, and bounds.go what lets readers skip a file.
+// Start reading at [Writer.Write]. page.go encodes and decodes pages. bounds.go computes the min and max by which query engines skip files.
 package datafile
 
 import (
@@ -24,35 +23,35 @@ import (
 
 const (
 	magic = "PAR1"
-	// schemaKey names the table's schema in the footer, as in the files of Iceberg's own writer.
+	// schemaKey is the key of the table's schema in the Parquet footer's metadata. Iceberg's own writer uses the same key.
 	schemaKey = "iceberg.schema"
-	// maxGroups is the most row groups that Parquet can number.
+	// maxGroups limits the row groups of a file, because Parquet numbers them with an int16.
 	maxGroups = math.MaxInt16
-	// fullFooterBytes is where a file should end. Its footer takes several times as much memory while it is encoded.
+	// fullFooterBytes is the footer size at which the caller should begin a new file. Encoding a footer takes several times its size in memory.
 	fullFooterBytes = 4 << 20
-	// chunkFooterBytes is more than the numbers of a chunk take in the footer.
+	// chunkFooterBytes is an upper bound of the footer bytes for one column chunk, without its path and its min and max values.
 	chunkFooterBytes = 80
 )
 
 var errFullFooter = fmt.Errorf("the footer has no space for its row groups: %w", columns.ErrTooLarge)
 
-// Info describes a file for a manifest.
+// Info describes a written file, with the statistics that its entry in an Iceberg manifest needs.
 type Info struct {
 	Rows, ErrorRows, PartialRows, Bytes int64
 	SplitOffsets                        []int64  // Where the row groups begin.
 	Columns                             []Column // The leaves that lie in no list and no map.
 }
 
-// Column describes a leaf of a file.
+// Column has the statistics of one Parquet column of a file.
 type Column struct {
 	ID                         int32
 	Bytes, Values, Nulls, NaNs int64 // Values includes the nulls.
 	IsFloat                    bool  // Only then does NaNs have a meaning.
-	// Lower and Upper bound all values, in Iceberg's form for single values. Nil means that there is no bound.
+	// Lower and Upper bound all values of the column, in Iceberg's single-value serialization. Nil means that there is no bound.
 	Lower, Upper []byte
 }
 
-// Writer writes one file. It holds some 100 bytes for each column of each row group. The owner only may use it.
+// Writer writes one Parquet file. It keeps about 100 bytes for each column of each row group. It is not safe for concurrent use.
 type Writer struct {
 	out    io.Writer
 	schema *columns.Schema
@@ -61,7 +60,7 @@ type Writer struct {
 	info   Info
 	groups []group
 	totals []total // For each leaf.
-	// footerBytes is at least what the groups take in the footer. Each repeats the paths of all columns.
+	// footerBytes is an upper bound of the footer bytes for the row groups so far. The footer repeats all column paths for each row group.
 	footerBytes int
 }
 
@@ -70,7 +69,7 @@ type group struct {
 	chunks []chunk
 }
 
-// chunk is a column of a row group.
+// chunk has what the footer says about a column chunk, which is one column of one row group.
 type chunk struct {
 	offset, bytes, plainBytes, entries, nulls int64
 	lower, upper                              []byte
@@ -95,7 +94,8 @@ func (w *Writer) Size() int64 { return w.info.Bytes }
 // Groups returns the number of row groups. A file can have 32,767.
 func (w *Writer) Groups() int { return len(w.groups) }
 
-// HasFullFooter reports whether the next rows should go into another file. Rows that shrink to nearly nothing never fill one.
+// HasFullFooter reports whether the Parquet footer has grown so large that the caller should begin a new file. A limit on
+// [Writer.Size] is not enough, because rows that compress to nearly nothing never reach it, while each row group adds to the footer.
 func (w *Writer) HasFullFooter() bool { return w.footerBytes >= fullFooterBytes }
 
 func (w *Writer) write(b []byte) {
@@ -108,8 +108,8 @@ func (w *Writer) write(b []byte) {
 	}
 }
 
-// Write writes the rows as one row group, and leaves the batch as it is. The batch must have the file's schema. After
-// an error the file is void, and all calls return that error.
+// Write writes the rows as one row group, and does not change the batch. The batch must have the file's schema. After an error
+// the file is unusable, and later calls of Write and Close return that error.
 func (w *Writer) Write(b *columns.Batch) error {
 	switch s := b.Schema(); {
 	case w.err != nil || b.Len() == 0:
@@ -135,7 +135,7 @@ func (w *Writer) Write(b *columns.Batch) error {
 	return w.err
 }
 
-// writeChunk writes a column and describes it in ch and t. It returns the buffer page for the next call.
+// writeChunk writes one column of a row group. It stores its statistics in ch, and adds them to the file's totals t. It returns page for reuse.
 func (w *Writer) writeChunk(page []byte, leaf columns.Leaf, c *columns.Column, ch *chunk, t *total) []byte {
 	page, plainBytes, err := appendPage(page, leaf, c)
 	if err == nil && max(c.Entries, plainBytes, len(page)) > math.MaxInt32 {

@@ -1,5 +1,5 @@
-// Package scratch guards the temporary files of tables and exports. What is read from one may replace the only other copy of
-// its rows, and nothing syncs it, so a failed write of the kernel shows only as wrong bytes.
+// Package scratch adds checksums to the temporary files of tables and exports. Rows read from such a file may replace their only other
+// copy. The files are never synced, so if the kernel fails to write one back, the only sign is that a later read returns wrong bytes.
 package scratch
 
 import (
@@ -9,20 +9,20 @@ import (
 	"os"
 )
 
-// blockBytes is what one checksum covers. A read takes whole blocks.
+// blockBytes is the size of the block that one checksum covers. ReadAt reads and verifies whole blocks.
 const blockBytes = 16 << 10
 
 // ErrChanged means that the disk has returned other bytes than were written.
 var ErrChanged = errors.New("a temporary file does not have the bytes that were written; check its disk")
 
-// Disk is an empty temporary file.
+// Disk is the storage of a [File]: a temporary file that is empty at first.
 type Disk interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
 }
 
-// CreateTemp returns a Disk in the system's temporary directory. The prefix begins its name.
+// CreateTemp returns a Disk in the system's temporary directory. The file's name begins with prefix.
 func CreateTemp(prefix string) (Disk, error) {
 	f, err := os.CreateTemp("", prefix)
 	if err != nil {
@@ -38,7 +38,7 @@ type removedOnClose struct{ *os.File }
 
 func (f removedOnClose) Close() error { return errors.Join(f.File.Close(), os.Remove(f.Name())) }
 
-// File appends to a Disk, and keeps checksums in memory. Reads may run concurrently, but not beside a write.
+// File appends to a [Disk], and keeps checksums in memory. Reads may run concurrently with each other, but not with a write.
 type File struct {
 	disk Disk
 	size int64
