@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/scratch"
 )
 
-// checksumField is the last field of a stored state, and covers all bytes before it. One wrong digit in an offset would
-// lose or duplicate rows.
+// checksumField begins the last JSON field of a stored [State], a CRC of all bytes before it. The CRC is needed because one
+// wrong digit in a stored offset would make a resumed export lose or duplicate rows.
 const checksumField = `,"crc32":`
 
 func endOfState(before []byte) []byte {
@@ -34,15 +34,15 @@ func decodeState(text []byte) (s *State, ok bool) {
 	return s, json.Unmarshal(text, s) == nil && s.isValid()
 }
 
-// checksumOf returns the CRC of a file, and writes the file to the copies. It reads large pieces, because each read may
-// be a request to a bucket.
+// checksumOf returns the CRC of a file, and also writes the file's bytes to each of copies. It reads up to 4 MiB at a time,
+// because each read may be a request to a bucket.
 func checksumOf(file io.ReaderAt, size int64, copies ...io.Writer) (uint32, error) {
 	sum := crc32.NewIEEE()
 	_, err := io.CopyBuffer(io.MultiWriter(append(copies, sum)...), io.NewSectionReader(file, 0, size), make([]byte, min(max(size, 1), 4<<20)))
 	return sum.Sum32(), err
 }
 
-// checkFiles verifies the checksums of the files from earlier runs. The caller must have checked their sizes.
+// checkFiles verifies the checksums of the Parquet files that earlier runs of this export uploaded. The caller must have checked their sizes.
 func (e *exporter) checkFiles(ctx context.Context) error {
 	if len(e.state.Files) > 1 {
 		e.Warn(fmt.Sprintf("reading the %d files that are there, to compare their checksums", len(e.state.Files)))
@@ -57,7 +57,7 @@ func (e *exporter) checkFiles(ctx context.Context) error {
 	return nil
 }
 
-// download returns a copy of a file if that still has its checksum. The caller must close it.
+// download copies an uploaded Parquet file to a temporary file, which the caller must close. It fails if the checksum has changed.
 func (e *exporter) download(ctx context.Context, f File) (*scratch.File, error) {
 	file, err := newTempFile()
 	if err != nil {

@@ -23,12 +23,12 @@ type chunk struct {
 	newlyCompacted *position.CompactedRange // The range that begins in this chunk, or nil.
 	gap            error                    // ErrGap, ErrLost or ErrUnsent, if the records in [from, gapEnd) are missing.
 	gapEnd         int64
-	// isUnproven means that the log begins at from, in a new epoch. The leader cannot confirm the earlier rows then.
+	// isUnproven means that the log starts at from, with a new leader epoch. The leader then cannot confirm the records exported before from.
 	isUnproven bool
 }
 
-// trim sets next, and drops the batches beyond it. The chunk ends at end, or before a lost range, because only the
-// start of a chunk can be a gap.
+// trim sets c.next to the offset at which the chunk ends, and drops the later batches. The chunk ends at end at the latest. It
+// also ends before offsets that the leader has lost to corruption, because a chunk can report missing records only at its start.
 func (c *chunk) trim(end int64) {
 	for i, b := range c.Batches {
 		lost := c.SkipLost(c.next)
@@ -43,7 +43,7 @@ func (c *chunk) trim(end int64) {
 	}
 }
 
-// stateAt returns [Partition.Epoch], [Partition.Open] and [Partition.Batch] for an offset in (from, next].
+// stateAt returns the values that [Partition.Epoch], [Partition.Open] and [Partition.Batch] have when Next is an offset in (c.from, c.next].
 func (c *chunk) stateAt(offset int64) (epoch int32, _ position.Open, last position.BatchID) {
 	if len(c.Batches) == 0 {
 		return -1, c.open.Skip(offset), last
@@ -51,7 +51,7 @@ func (c *chunk) stateAt(offset int64) (epoch int32, _ position.Open, last positi
 	return c.EpochBefore(offset), c.Advance(c.open, c.from, offset, c.leaderEpoch), position.BatchBefore(offset, c.Batches)
 }
 
-// compactedAt returns [Partition.Compacted] for an offset in (from, next].
+// compactedAt returns the value that [Partition.Compacted] has when Next is an offset in (c.from, c.next].
 func (c *chunk) compactedAt(offset int64) position.CompactedRange {
 	t := c.compacted
 	if c.newlyCompacted != nil && c.newlyCompacted.First < offset {
@@ -63,18 +63,18 @@ func (c *chunk) compactedAt(offset int64) position.CompactedRange {
 	return t
 }
 
-// splitsWrongOffsets reports whether an offset lies within a batch of the chunk that has wrong offsets; see
-// client.FetchedBatch.HasWrongOffsets.
+// splitsWrongOffsets reports whether an offset lies inside a batch whose records carry wrong offsets, which the client corrects.
+// An export cannot resume there, because compaction can change the corrected offsets; see client.FetchedBatch.HasWrongOffsets.
 func (c *chunk) splitsWrongOffsets(offset int64) bool {
 	return offset > c.from && slices.ContainsFunc(c.Batches, func(b client.FetchedBatch) bool {
 		return b.BaseOffset() < offset && offset < b.NextOffset() && b.HasWrongOffsets()
 	})
 }
 
-// recordLimits keep a row group small enough to be read back, which a change of the schema requires.
+// recordLimits keep each row group small enough for datafile.Read. After a change of the schema, the export reads its files back to rewrite them.
 var recordLimits = columns.RecordLimits{Bytes: 100 << 20, Headers: 1_000_000}
 
-// records returns the chunk's committed records. Each is valid until the next. After a failure, the last element is an error.
+// records yields the chunk's committed records. Each record is valid until the next is yielded. An error ends the sequence.
 func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
 		for _, b := range c.Batches {

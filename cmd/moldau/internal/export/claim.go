@@ -11,20 +11,18 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// Runs of one export exclude each other without conditional writes, and any of them may freeze at any point. Each run
-// has a note: an object that holds its state.
+// This file makes sure that only the latest run (process) of an export commits, although buckets have no conditional writes and
+// a run may freeze at any point. Each run has a note: an object at the destination that holds the run's [State].
 //
-// A run first stores an empty note whose key sorts after all notes that it has seen. Only then does it read the state.
-// To commit, a run replaces its own note, and then checks that no later note exists. If none does, every later run will
-// see this commit. Only then may the run delete a file that its state does not list. So no valid note lists a deleted
-// file.
+// A run first stores an empty note whose key sorts after all notes that it has seen. Only then does it read the state from the earlier
+// notes. To commit, a run overwrites its own note, and then checks that no later note exists. If none does, every later run will see this
+// commit. Only then may the run delete a Parquet file that its state does not list. So no run resumes from a note that lists a deleted file.
 //
-// The store may still carry out a failed upload at any later time, which would replace a newer state with an older one.
-// So a run never reuses the key of a failed upload. Its next key sorts after that key, and before the keys of later
-// runs.
+// The store may still complete a failed upload of a note at any later time, which would replace a newer state with an older
+// one. So a run never reuses the key of a failed upload. Its next key sorts after that key, and before the keys of later runs.
 //
-// One race remains: an upload may arrive after another run has written _SUCCESS. The uploading run then deletes the
-// file. If it dies first, the next run does.
+// One race remains: a Parquet file may arrive after another run has written _SUCCESS. The run that uploaded the file then
+// deletes it. If that run dies first, the next run deletes the file.
 
 var errTakenOver = errors.New("another run has taken this export over")
 
@@ -32,7 +30,7 @@ const numberDigits = 9
 
 func isNoteName(key string) bool { return noteNumber(key) > 0 }
 
-// noteNumber returns the number of a note's run, or 0 for another key.
+// noteNumber returns the run number in the key of a note, the object in which a run stores its state. It returns 0 for any other key.
 func noteNumber(key string) int {
 	rest, ok := strings.CutPrefix(key, notePrefix)
 	digits, _, _ := strings.Cut(rest, "-")
@@ -44,7 +42,7 @@ func noteNumber(key string) int {
 
 func randomName() string { return strings.ToLower(rand.Text()[:10]) }
 
-// listNotes returns the keys of the notes, with the latest run last.
+// listNotes returns the keys of the objects in which the runs of the export store their state, with the latest run last.
 func (p *place) listNotes(ctx context.Context) (keys []string, _ error) {
 	objects, err := p.list(ctx, notePrefix)
 	for _, o := range objects {
@@ -55,7 +53,7 @@ func (p *place) listNotes(ctx context.Context) (keys []string, _ error) {
 	return keys, err
 }
 
-// claim stores an empty note, so that earlier runs stop.
+// claim takes the export over. It stores an empty state object (note) with the next run number. Earlier runs stop when they see it.
 func (p *place) claim(ctx context.Context) error {
 	notes, err := p.listNotes(ctx)
 	if err != nil {
@@ -69,7 +67,7 @@ func (p *place) claim(ctx context.Context) error {
 	return p.putNote(ctx, nil)
 }
 
-// noteKey returns the key of this run's note after a number of failed uploads.
+// noteKey returns the key of this run's state object. Each failed upload leads to a new key, because the store may still complete it later.
 func (p *place) noteKey(failures int) string {
 	return fmt.Sprintf("%s-%0*d.json", p.run, numberDigits, failures)
 }
@@ -92,7 +90,7 @@ func (p *place) checkClaim(ctx context.Context) error {
 	return err
 }
 
-// withdraw deletes this run's notes. The run must not have committed.
+// withdraw undoes claim by deleting this run's state objects (notes). The run must not have committed any rows.
 func (p *place) withdraw(ctx context.Context) error {
 	for failures := range p.failedNotes + 1 {
 		if err := p.delete(ctx, p.noteKey(failures)); err != nil {
@@ -102,7 +100,7 @@ func (p *place) withdraw(ctx context.Context) error {
 	return nil
 }
 
-// release empties a place that has no files yet.
+// release deletes this run's state objects (notes), unless another run has taken over. The export must have no Parquet files yet.
 func (p *place) release(ctx context.Context) error {
 	if err := p.checkClaim(ctx); err != nil {
 		return err
@@ -110,8 +108,8 @@ func (p *place) release(ctx context.Context) error {
 	return p.withdraw(ctx)
 }
 
-// checkUpload calls checkClaim after an upload. If another run has taken over, it deletes the uploaded file, which no
-// stored state lists. uploaded may be empty.
+// checkUpload returns errTakenOver if a later run has taken the export over. It then deletes the Parquet file named uploaded,
+// because no stored state lists that file. uploaded is "" if the caller has uploaded nothing.
 func (p *place) checkUpload(ctx context.Context, uploaded string) error {
 	err := p.checkClaim(ctx)
 	if errors.Is(err, errTakenOver) && uploaded != "" { // The other run may be finished, and would not delete it.
@@ -120,7 +118,7 @@ func (p *place) checkUpload(ctx context.Context, uploaded string) error {
 	return err
 }
 
-// commit stores the state. uploaded is as for checkUpload.
+// commit stores the state, or fails if a later run has taken over. uploaded names the Parquet file added since the last commit, or is "".
 func (p *place) commit(ctx context.Context, s *State, uploaded string) error {
 	if err := p.checkUpload(ctx, uploaded); err != nil {
 		return err
@@ -132,6 +130,6 @@ func (p *place) commit(ctx context.Context, s *State, uploaded string) error {
 	if err := p.putNote(ctx, text); err != nil {
 		return err
 	}
-	// Keep the file even if this check fails. A run that began since the first check sees it, and lists or deletes it.
+	// Keep the uploaded file even if a later run has taken over by now. That run sees the file, and either lists it in its state or deletes it.
 	return p.checkClaim(ctx)
 }

@@ -1,13 +1,13 @@
 // Package export writes the records of a topic as Parquet files, for `moldau export`.
 //
-// An export first fixes a range of offsets for each partition. It then reads all partitions with read_committed, and
-// uploads one file after the other to its place: a directory, or a folder in a bucket. After each file it replaces its
-// note, an object that lists the files and each partition's next offset. That is its only commit.
+// An export first chooses a range of offsets for each partition. It then reads all partitions with read_committed, and uploads
+// one file after the other to its destination (place in the code): a directory, or a folder in a bucket. After each file it
+// commits by overwriting its note, a JSON object that lists the files and each partition's next offset.
 //
-// The listed files contain each committed record from a partition's start to its next offset exactly once, except for
-// the listed gaps. Package checkedread makes sure that those records come from one history of the log. Each file has a
-// new random name, and a file that no note lists is deleted. _SUCCESS is written last, when the place holds exactly the
-// listed files. Each run writes only its own note, and stops if it finds a later one (claim.go).
+// The listed files contain each committed record from a partition's start offset to its next offset exactly once, except for the
+// missing offsets that [State.Gaps] lists. Package checkedread notices if the log has replaced records that were read. Each file
+// has a new random name, and a file that no note lists is deleted. _SUCCESS is written last, when the destination holds exactly
+// the listed files. Each run of the command writes only its own note, and stops if it finds the note of a later run (claim.go).
 //
 // So a run may die at any moment, and the next run continues. Start reading at [Run].
 package export
@@ -33,15 +33,15 @@ import (
 )
 
 const (
-	// maxGroupBytes is the memory of a row group. It holds some 60,000 rows of 200 bytes.
+	// maxGroupBytes is the memory that rows may take before they are written as a Parquet row group. That is about 60,000 rows of 200 bytes.
 	maxGroupBytes = 16 << 20
 	// maxGroups limits the row groups in a file, so that the footer stays small even if the rows compress extremely well.
 	maxGroups = 100
-	// probeRows is the number of values after which an export gives up, if it could decode none.
+	// An export gives up if it cannot decode any of the first probeRows record values.
 	probeRows = 100
 )
 
-// The errors that the command explains with its flags.
+// The command `moldau export` recognizes these errors and explains them, mostly by naming a flag that helps.
 var (
 	ErrNoTopic   = errors.New("the topic does not exist")
 	ErrGap       = errors.New("records were deleted before the export could read them")
@@ -62,14 +62,14 @@ type Moment struct {
 type Options struct {
 	Topic       string
 	From, Until Moment
-	// After is the place of a complete export, or nil. This export then begins at its ends, and From must be zero.
+	// After is the destination of a finished export, or nil. If set, this export begins at that export's end offsets, and From must be zero.
 	After objectstore.Store
 	Mode  columns.Mode
-	// SchemaContext is the context of the ids in the registry, or empty; see serde.FetchSchema.
+	// SchemaContext is the schema registry context in which the records' schema ids are looked up, or empty; see serde.FetchSchema.
 	SchemaContext string
-	// KeepUndecoded goes on although none of the first values can be decoded. Otherwise that is [ErrUndecoded].
+	// KeepUndecoded lets the export continue even if it can decode none of the first record values. Otherwise Run returns [ErrUndecoded].
 	KeepUndecoded bool
-	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap], [ErrLost] or [ErrUnsent].
+	// AllowGaps lets the export skip missing records and list them in [State.Gaps]. Otherwise Run returns [ErrGap], [ErrLost] or [ErrUnsent].
 	AllowGaps bool
 	// AllowDenied writes error rows for records whose schema the user may not read. Otherwise they cause [ErrDenied].
 	AllowDenied bool
@@ -79,13 +79,13 @@ type Options struct {
 	Registry *schemas.Client
 	Store    objectstore.Store
 
-	// Run calls these from its own goroutine. A warning may quote a record or the registry.
+	// Run calls Warn and Progress on the goroutine that called Run. A warning may contain text from a record or from the schema registry.
 	Warn     func(text string)
 	Progress func(done, total int64) // Both count offsets.
 }
 
-// Run exports the topic, or goes on with the same export, and returns the content of _SUCCESS. If ctx ends or the
-// cluster fails, it first saves the rows that it has read.
+// Run exports the topic, or resumes the unfinished export at the destination, and returns the state that it has written to
+// _SUCCESS. If ctx ends or the cluster fails, Run saves the rows that it has read before it returns the error.
 func Run(ctx context.Context, o Options) (*State, error) {
 	e := &exporter{Options: o, place: &place{store: o.Store, patience: o.Cluster.Timeout}, converter: columns.NewConverter(o.Mode), warned: map[string]bool{}}
 	if err := e.begin(ctx); err != nil || !e.state.Finished.IsZero() {
@@ -96,7 +96,7 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	defer e.warnOfLateUploads()
 	e.batch, e.isProbing = columns.NewBatch(e.state.Schema), !o.KeepUndecoded && len(e.state.Files) == 0
 
-	// An interrupt must not end an upload at once, or its rows would have to be read again.
+	// Let uploads continue for one client timeout after ctx ends, so that the next run need not read their rows again.
 	saveCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
@@ -111,7 +111,7 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	if err == nil && stopped == nil {
 		err = e.checkProbe(ctx, 1)
 	}
-	// Commit nothing while probing, so that the next run probes the same values.
+	// Commit nothing if values were read and none could be decoded, so that the next run reads them again and can fail with ErrUndecoded.
 	if err == nil && (!e.isProbing || e.values == 0) && e.mayStore() {
 		err = e.commitFile(saveCtx, stopped == nil && len(e.state.Files) == 0)
 	}
@@ -124,22 +124,22 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	return e.state, e.finish(ctx)
 }
 
-// exporter is one run. After an error of the store or of the temporary file, it must commit nothing more.
+// exporter is one call of [Run]. After an error of the object store or of the temporary file, it must commit nothing more.
 type exporter struct {
 	Options
 
 	place *place
-	// state runs ahead of the stored state by the rows in file and batch.
+	// state is ahead of the state stored at the destination, because its offsets include the rows that are still in file and batch.
 	state     *State
 	reading   *chunk // The chunk whose records are being added, or nil.
 	converter *columns.Converter
 	batch     *columns.Batch
 	file      *scratch.File // Nil until the batch is first written.
 	writer    *datafile.Writer
-	// hasUnlistedFiles means that a file was uploaded at an offset where the state could not be stored; see mayStore.
+	// hasUnlistedFiles means that a commit was postponed (see mayStore), so the stored state may not list all uploaded Parquet files.
 	hasUnlistedFiles bool
 
-	// readSince is the earliest time at which a key that has a row may have got a tombstone that the export lacks.
+	// readSince is the earliest time at which a tombstone may have been written for an exported key without being exported itself.
 	readSince time.Time
 	warned    map[string]bool
 
@@ -148,7 +148,7 @@ type exporter struct {
 	firstError string
 }
 
-// begin claims the place, and then starts a new export or resumes the stored one.
+// begin takes the destination over from any earlier run, and then starts a new export or resumes the one that is stored there.
 func (e *exporter) begin(ctx context.Context) error {
 	wanted, err := describe(ctx, e.Options)
 	if err != nil {
@@ -158,7 +158,8 @@ func (e *exporter) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Read the place before the claim, so that a rejected run changes nothing. It must be read again after the claim.
+	// Read the stored state before claim writes to the destination, so that a rejected run changes nothing. The state is read again
+	// after claim, because an earlier run may commit until then.
 	err = e.open(ctx, wanted)
 	hasRanges := e.state == nil
 	switch {
@@ -207,7 +208,7 @@ func (e *exporter) begin(ctx context.Context) error {
 	return nil
 }
 
-// open loads the place's state, which is nil if the place is empty. It fails if the place holds another export.
+// open loads e.state from the destination, or sets it to nil if that is empty. It fails if the stored export is not the wanted one.
 func (e *exporter) open(ctx context.Context, wanted *State) (err error) {
 	if e.state, err = e.place.open(ctx); e.state != nil && e.state.differsFrom(wanted) != "" {
 		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
@@ -223,7 +224,6 @@ func (e *exporter) open(ctx context.Context, wanted *State) (err error) {
 
 func (e *exporter) isFinished() bool { return e.state != nil && !e.state.Finished.IsZero() }
 
-// checkFinished checks the files of a complete export.
 func (e *exporter) checkFinished(ctx context.Context) error {
 	e.Warn("this export was finished at " + e.state.Finished.Format(time.RFC3339) + ", and nothing is added to it; for newer records, use --after and an empty place")
 	left, err := e.place.findLeftovers(ctx, e.state)
@@ -239,7 +239,8 @@ func (e *exporter) checkFinished(ctx context.Context) error {
 	return e.checkFiles(ctx)
 }
 
-// readPrevious returns the export that --after names, or nil. It copies that export's id, context and schema to wanted.
+// readPrevious returns the state of the export that --after names, or nil without that flag. It copies that export's id to
+// wanted.After. It also copies the registry context unless wanted has one, and the table schema if both exports have the same mode.
 func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, error) {
 	if e.After == nil {
 		return nil, nil
@@ -267,7 +268,8 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 	return previous, nil
 }
 
-// copyRecords turns the records into rows. stopped is an error that ended the reading early, but leaves the rows valid.
+// copyRecords reads the records and turns them into rows. stopped is an error that ended the reading early, after which the
+// caller may still commit the rows so far. The second result is an error after which the caller must commit nothing.
 func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
 	e.Progress(e.state.progress())
 	for c, err := range fetch(ctx, e.Cluster, e.state) {
@@ -308,7 +310,7 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 	return nil, nil
 }
 
-// notePosition updates the evidence for a fork that the state keeps with the current partition's next offset.
+// notePosition updates the fields of the current [Partition] by which a later run notices that the log has replaced exported records.
 func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
@@ -317,7 +319,7 @@ func (e *exporter) notePosition() {
 	}
 }
 
-// mayStore reports whether a later run could resume from the state. It could not within a batch that has wrong offsets.
+// mayStore reports whether a later run could resume from the current offsets. It could not inside a batch whose records carry wrong offsets.
 func (e *exporter) mayStore() bool {
 	return e.reading == nil || !e.reading.splitsWrongOffsets(e.state.Partitions[e.reading.partition].Next)
 }
@@ -346,8 +348,8 @@ func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stop
 	return nil, nil
 }
 
-// checkProbe fails and releases the place if at least that many values were read, and none could be decoded. The user
-// has most likely chosen the wrong mode or registry.
+// checkProbe fails with [ErrUndecoded] if the export has read at least the given number of record values and could decode none.
+// The user has most likely chosen the wrong mode or registry, so checkProbe also deletes this run's state from the destination.
 func (e *exporter) checkProbe(ctx context.Context, values int) error {
 	if !e.isProbing || e.values < values {
 		return nil
@@ -398,7 +400,7 @@ func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
 	return nil
 }
 
-// widen changes the schema. A file has only one, so a file that has row groups ends here.
+// widen switches the export to the wider schema. A Parquet file has only one schema, so widen commits the current file if that has row groups.
 func (e *exporter) widen(ctx context.Context, wider *columns.Schema) error {
 	if e.writer != nil || e.batch.Widen(wider) != nil {
 		if err := e.commitFile(ctx, false); err != nil {
@@ -443,7 +445,7 @@ func (e *exporter) closeFile() {
 	e.file, e.writer = nil, nil
 }
 
-// commitFile uploads all rows that were read, and stores the state. Without rows there is a file only if evenEmpty is set.
+// commitFile uploads the pending rows as one Parquet file, and stores the state. If there are no rows, it uploads a file only if evenEmpty is set.
 func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
 	e.notePosition()
 	if e.writer == nil && e.batch.Len() == 0 && !evenEmpty {
@@ -467,7 +469,7 @@ func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
 	return e.store(ctx, f.Name)
 }
 
-// store commits the state now, or at the end of the chunk. uploaded is as for place.commit.
+// store commits the state, or leaves that to copyRecords if a run could not resume here. uploaded names the newly uploaded file, or is "".
 func (e *exporter) store(ctx context.Context, uploaded string) error {
 	if e.hasUnlistedFiles = !e.mayStore(); e.hasUnlistedFiles {
 		return e.place.checkUpload(ctx, uploaded)
@@ -475,7 +477,7 @@ func (e *exporter) store(ctx context.Context, uploaded string) error {
 	return e.place.commit(ctx, e.state, uploaded)
 }
 
-// finish gives all files the newest schema, because most readers take the columns of a folder from one of its files.
+// finish rewrites older files with the newest schema and writes _SUCCESS. Most query engines take a folder's columns from just one of its files.
 func (e *exporter) finish(ctx context.Context) error {
 	isOld := func(f File) bool { return f.SchemaID != e.state.Schema.ID }
 	if slices.ContainsFunc(e.state.Files, isOld) {

@@ -27,14 +27,13 @@ import (
 const (
 	fetchBytes     = 8 << 20
 	partitionBytes = 2 << 20
-	// peekBytes is for the first fetch of a search, which mostly ends at the first batch.
+	// peekBytes limits the first fetch of a search for one record or batch. It is small because the first batch usually has the answer.
 	peekBytes = 128 << 10
 	fetchWait = 500 * time.Millisecond
 )
 
-// fetch returns the chunks of all partitions, from their next offsets to their ends. After a failure, the last element
-// is an error. It reads one chunk ahead. All partitions advance together, because retention deletes the oldest records
-// of each.
+// fetch yields the records of all partitions in chunks, from [Partition.Next] to [Partition.End], and reads one chunk ahead. An error ends
+// the sequence. The partitions take turns, because retention could delete the oldest records of a partition that had to wait for all others.
 func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, error] {
 	return func(yield func(chunk, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -77,7 +76,7 @@ type fetcher struct {
 	cl             *client.Client
 	topic, topicID string
 	isUncommitted  bool // Chunks also have the records of open and aborted transactions.
-	// use gets each chunk before the cursor moves. It may lower the cursor's end.
+	// use receives each fetched chunk before the partition's cursor advances. It may lower cursor.end to stop reading that partition.
 	use func(*cursor, chunk) error
 
 	id      kafkaid.ID
@@ -114,7 +113,7 @@ func (c *cursor) position() position.End {
 	return position.End{Offset: c.next, Epoch: c.epoch, Open: c.open, Compacted: []position.CompactedRange{c.compacted}}
 }
 
-// finalError is an error after which another try is of no use.
+// finalError wraps an error that a retry cannot fix.
 type finalError struct{ error }
 
 func (e finalError) Unwrap() error { return e.error }
@@ -151,7 +150,7 @@ func (f *fetcher) run(ctx context.Context) error {
 	}
 }
 
-// fetchRound asks each leader once, or once for each partition if oneByOne is set.
+// fetchRound sends one Fetch request to each leader for all its unfinished partitions, or one request for each partition if oneByOne is set.
 func (f *fetcher) fetchRound(ctx context.Context, findLeaders, oneByOne bool) (trouble error) {
 	if findLeaders {
 		if err := f.findLeaders(ctx); err != nil {
@@ -177,7 +176,7 @@ func (f *fetcher) fetchRound(ctx context.Context, findLeaders, oneByOne bool) (t
 	return trouble
 }
 
-// findTopic returns the id of the cluster and the topic's metadata, which is never from a cache.
+// findTopic asks a broker for the cluster id and the topic's metadata. It never uses the client's cache.
 func findTopic(ctx context.Context, cl *client.Client, broker int32, name string) (cluster string, _ *kmsg.MetadataResponseTopic, _ error) {
 	resp, err := cl.ReadMetadata(ctx, broker, []string{name})
 	switch {
@@ -238,7 +237,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 		return err
 	}
 	for i, c := range cursors {
-		// A part may be empty because other partitions have filled the response, or because of a quota.
+		// An empty result says nothing about the log if other partitions may have filled the response, or if a quota has throttled it.
 		err := f.take(ctx, c, all.Parts[i], len(cursors) == 1 && !all.IsThrottled)
 		if errors.Is(err, checkedread.ErrCorrupt) || errors.Is(err, kerr.TopicAuthorizationFailed) {
 			err = finalError{err}
@@ -255,7 +254,7 @@ func (f *fetcher) partitionOf(c *cursor) checkedread.Partition {
 	return checkedread.Partition{Topic: f.topic, TopicID: f.id, Partition: c.partition, Broker: c.leader, Epoch: c.leaderEpoch}
 }
 
-// checkResponse fails if the broker may have served a new topic of the same name, or has other last batches after a reconnect.
+// checkResponse fails if the records may come from a recreated topic of the same name, or from a log that has replaced the last batch read.
 func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all checkedread.Results) error {
 	var served []*cursor
 	for i, c := range cursors {
@@ -266,7 +265,7 @@ func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all chec
 	if !all.IsByName || len(served) == 0 {
 		return f.checkAfterConnect(ctx, served)
 	}
-	// The broker has ignored the topic id. A new topic of that name would have the same epoch and connection, so check for one.
+	// This Fetch version names the topic without its id. Neither the leader epoch nor a reconnect would reveal a recreated topic, so check for one.
 	if f.id == (kafkaid.ID{}) {
 		return f.checkLastBatches(ctx, served)
 	}
@@ -289,8 +288,8 @@ func (f *fetcher) askLogStart(ctx context.Context, c *cursor) (int64, error) {
 	return found[partition].At, cmp.Or(err, found[partition].Err)
 }
 
-// take turns one partition's response into a chunk, and moves the cursor. isComplete means that the leader had no reason
-// to hold records back.
+// take turns one partition's fetch result into a chunk, passes it to f.use, and advances the cursor. isComplete means that
+// neither a quota nor another partition in the request can have made the leader leave records out.
 func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isComplete bool) error {
 	out := chunk{Response: p.Response, partition: c.partition, leaderEpoch: c.leaderEpoch, from: c.next, next: c.next, open: c.open, compacted: c.compacted}
 	readable := p.Stable
@@ -323,7 +322,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isC
 	case readable < c.end:
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
-		// Compaction may have removed the last records. No response proves that, so it becomes a gap that the user must allow.
+		// Compaction may have removed the last records, but no response proves that. So report ErrUnsent if none arrive within the timeout.
 		if c.emptySince = cmp.Or(c.emptySince, time.Now()); time.Since(c.emptySince) <= f.cl.Timeout {
 			f.movedAt = time.Now()
 		} else {

@@ -11,15 +11,15 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// This file applies the checks of package checkedread to the export's cursors, and explains a fork to the user. It also
-// compares the last batch after each reconnect, because a disk that is restored from a snapshot repeats a leader epoch.
+// This file uses package checkedread to notice a fork, which means that a log has lost or replaced exported records, and explains it to the
+// user. It also reads the last exported batch again after each reconnect, because a broker restored from a disk snapshot reuses a leader epoch.
 
-// anchorRanges reads the epoch and the batch before the start of each new range. Without them, a later run could not
-// notice that the log was truncated below the start and has grown again.
+// anchorRanges stores the leader epoch and the identity of the batch just before each partition's start offset, unless they are
+// known. Without them, a later run could not notice that the log was truncated below the start offset and has grown again.
 //
-// If a range begins at a time, compaction may have removed records of that time before its start. So the offsets before
-// the start count as a compacted range. If isCompacted is false, perhaps because the settings are hidden, they count
-// only if the last of them was removed.
+// If the export begins at a time (--from), compaction may have removed records of that time that lay before the start offset.
+// So all earlier offsets go into [Partition.Compacted]. If isCompacted is false, perhaps only because the user may not read the
+// topic's settings, that happens only if the batch just before the start offset shows signs of compaction.
 func (s *State) anchorRanges(ctx context.Context, cl *client.Client, beginsAtTime, isCompacted bool) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
@@ -46,7 +46,7 @@ func newCursorBefore(partition int32, offset int64) *cursor {
 	return &cursor{partition: partition, next: offset - 1, end: offset, epoch: -1, maxBytes: peekBytes}
 }
 
-// checkLastBatches fails if a partition has another batch before a cursor than the export has read there.
+// checkLastBatches fetches the batch just before each cursor again, and fails if it is not the batch that the export read there.
 func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error {
 	back, asked := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}, map[int32]*cursor{}
 	for _, c := range cursors {
@@ -64,8 +64,8 @@ func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error
 	return back.run(ctx)
 }
 
-// checkAfterConnect calls checkLastBatches if the client has opened a connection since the last check. Only a broker
-// that has restarted can have another history in the same epoch.
+// checkAfterConnect calls checkLastBatches if the client has opened a connection since the last check. A broker can replace
+// records without a new leader epoch only across a restart, and a restart forces a new connection.
 func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) error {
 	connects := f.cl.Connects() // Read it first, because the broker may restart again during the check.
 	unsure := slices.DeleteFunc(slices.Clone(cursors), func(c *cursor) bool { return c.connects == connects })
@@ -78,8 +78,8 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 	return nil
 }
 
-// checkEnd fails if the log ends below the batch that a cursor checks. It asks a confirmed leader, because a replaced
-// leader may only lag.
+// checkEnd fails if the log now ends before the exported batch that checkLastBatches fetches with the cursor c. Other cursors
+// pass. It makes sure that the broker it asks is still the leader, because a former leader may just lag behind.
 func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	if c.reader == nil {
 		return nil
@@ -91,7 +91,7 @@ func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	return err
 }
 
-// explainLowerStart returns the error for a log that has offsets again which it had deleted. They may hold other records now.
+// explainLowerStart returns the error for a log whose start offset has gone down. The offsets that came back may hold other records now.
 func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
 	switch start, err := f.cl.ConfirmedOffset(ctx, f.nameOf(c), client.Earliest, c.leaderEpoch); {
 	case err != nil:
@@ -104,7 +104,8 @@ func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
 	}
 }
 
-// errForked ends an export permanently, because retention would soon hide the fork from a later run.
+// errForked is wrapped by the errors about a log that has lost or replaced exported records. Such an error ends the export for
+// good, because retention would soon delete the evidence, and a later run would then resume without noticing the loss.
 var errForked = errors.New("export again to an empty place, without --after")
 
 func explainFork(offset int64) error {
@@ -112,8 +113,8 @@ func explainFork(offset int64) error {
 		"election or a power failure; the rows that were exported may differ from its records, so %w", offset, errForked)}
 }
 
-// check fails if a chunk belongs to another history than the rows before it. It also finds the chunk's compacted range.
-// If the chunk is not ready, the caller must fetch it again.
+// check fails if the log that sent the chunk has lost or replaced records that were exported before. If compaction has removed
+// offsets of the chunk, check sets got.newlyCompacted. If isReady is false without an error, the caller must fetch the chunk again.
 func (f *fetcher) check(ctx context.Context, c *cursor, got *chunk) (isReady bool, _ error) {
 	first := got.FindCompacted(got.from, got.next)
 	if c.skipsCompacted {
@@ -122,11 +123,11 @@ func (f *fetcher) check(ctx context.Context, c *cursor, got *chunk) (isReady boo
 	isTracked := c.tracksCompacted && !got.IsUnchecked
 	hasRange := isTracked && first < got.next && !errors.Is(got.gap, ErrGap)
 	if !c.namesEpoch && (hasRange || isTracked && c.compacted != position.CompactedRange{}) {
-		// A range pairs the high watermark with the leader's epoch. An outdated epoch would later look like a loss.
+		// Fetch again with the leader epoch in the request. A CompactedRange stores that epoch, and a stale one would later look like data loss.
 		c.namesEpoch, c.hasMoved = true, true
 		return false, nil
 	}
-	// The export knows nothing about the elections of its cluster, so it assumes that each may have been unclean.
+	// The export cannot see how the cluster elected its leaders, so it assumes that any election may have been unclean.
 	r := checkedread.Reader{Log: checkedread.Through(f.cl), Partition: f.partitionOf(c), IsUnclean: true}
 	if !f.isUncommitted {
 		switch fork, err := r.Check(ctx, c.position(), &got.Response); {

@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/scratch"
 )
 
-// Hive, Spark and pyarrow skip files whose names begin with _.
+// These names begin with _ because Hive, Spark and pyarrow skip such files when they read a folder.
 const (
 	notePrefix = "_export-"
 	successKey = "_SUCCESS"
@@ -27,7 +27,7 @@ func isPartName(key string) bool {
 	return strings.HasPrefix(key, "part-") && strings.HasSuffix(key, ".parquet") && !strings.Contains(key, "/")
 }
 
-// place is the directory or the folder of a bucket that holds one export.
+// place is the destination of one export: a directory, or a folder in a bucket.
 type place struct {
 	store       objectstore.Store
 	patience    time.Duration
@@ -59,7 +59,7 @@ func (p *place) delete(ctx context.Context, key string) error {
 	return p.try(ctx, func() error { return p.store.Delete(ctx, key) })
 }
 
-// read returns the state under the key, or nil if there is none. A note that is only a claim has none.
+// read returns the state stored under the key. It returns nil if the object is missing, or is the empty one that a run stores when it starts.
 func (p *place) read(ctx context.Context, key string) (*State, error) {
 	var text []byte
 	err := p.try(ctx, func() (err error) {
@@ -81,7 +81,7 @@ func (p *place) read(ctx context.Context, key string) (*State, error) {
 	return s, nil
 }
 
-// open returns the export that the place holds, or nil if it is empty. The last note that has a state counts.
+// open returns the state of the export at the destination, or nil if there is none. It prefers _SUCCESS, and then the latest run's commit.
 func (p *place) open(ctx context.Context) (*State, error) {
 	if err := p.checkUnlisted(ctx); err != nil {
 		return nil, err
@@ -106,8 +106,8 @@ func (p *place) open(ctx context.Context) (*State, error) {
 	return nil, err
 }
 
-// checkUnlisted fails if a directory has a file that List omits, because its name is not a valid key. A query for
-// *.parquet would still read it.
+// checkUnlisted fails if the destination is a directory with a file that Store.List omits because its name is not a valid
+// object key. A query for *.parquet would still read that file.
 func (p *place) checkUnlisted(ctx context.Context) error {
 	store, ok := p.store.(interface {
 		FindUnlisted(context.Context) (string, error)
@@ -130,7 +130,7 @@ func errForeignFile(key string) error {
 	return fmt.Errorf("the place holds %q, which is no part of this export; choose an empty place, or remove that file", key)
 }
 
-// upload stores a file under a new name. It counts only after a commit.
+// upload stores a Parquet file under a new random name. The file becomes part of the export only when a committed state lists it.
 func (p *place) upload(ctx context.Context, s *State, number int, body io.ReaderAt, info datafile.Info, schema *columns.Schema) (File, error) {
 	sum, err := checksumOf(body, info.Bytes)
 	if err != nil {
@@ -149,8 +149,8 @@ func (p *place) upload(ctx context.Context, s *State, number int, body io.Reader
 	})
 }
 
-// findLeftovers returns the files of this export that the state does not list, and the notes before the last one. It
-// fails if a listed file is missing, or if the place holds anything else.
+// findLeftovers returns this export's Parquet files that s does not list, and all state objects (notes) except the latest. It
+// fails if a listed file is missing or has another size, or if the destination holds an object that is not from this export.
 func (p *place) findLeftovers(ctx context.Context, s *State) (left []string, _ error) {
 	objects, err := p.list(ctx, "")
 	if err != nil {
@@ -184,10 +184,10 @@ func (p *place) findLeftovers(ctx context.Context, s *State) (left []string, _ e
 	return left, nil
 }
 
-// tidy deletes what other runs have left behind. The state must be committed.
+// tidy deletes the unlisted Parquet files and the old state objects that earlier runs have left behind. The caller must have committed s.
 func (p *place) tidy(ctx context.Context, s *State) error {
 	left, err := p.findLeftovers(ctx, s)
-	// Check the claim after the listing, so that the listing cannot have a later run's file.
+	// Check for a later run only after the listing. If there is none, no file in the listing can belong to a later run, so deleting is safe.
 	if err = cmp.Or(p.checkClaim(ctx), err); err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (p *place) tidy(ctx context.Context, s *State) error {
 	return nil
 }
 
-// finish writes _SUCCESS. The note stays, because it stops an earlier run that is still alive.
+// finish writes _SUCCESS. It keeps this run's state object (note), because an earlier run that is still alive stops when it sees that object.
 func (p *place) finish(ctx context.Context, s *State) error {
 	if err := p.tidy(ctx, s); err != nil {
 		return err
@@ -228,7 +228,6 @@ type readerAt func(b []byte, offset int64) (int, error)
 // ReadAt implements io.ReaderAt.
 func (f readerAt) ReadAt(b []byte, offset int64) (int, error) { return f(b, offset) }
 
-// newTempFile returns a file that holds rows until they are uploaded.
 func newTempFile() (*scratch.File, error) {
 	disk, err := scratch.CreateTemp("moldau-export-")
 	if err != nil {

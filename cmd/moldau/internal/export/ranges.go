@@ -15,13 +15,13 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 )
 
-// findRanges fixes the offsets of the export. previous is the export at whose ends it begins, or nil.
+// findRanges chooses the start and end offset of each partition. previous is the export that this one continues (--after), or nil.
 //
-// A time stands for the first offset whose record has that time or a later one. Two exports that meet at a time have each
-// record once if both find the same record. findRanges warns where that is not sure.
+// A time in --from or --until stands for the first offset whose record has that timestamp or a later one. If one export ends and another
+// begins at the same time, they have each record once only if both find the same offset. findRanges warns if that is not certain.
 func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *State, warn func(string)) error {
 	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now()) // If Until is in the future, records of the range may still arrive.
-	// Read the ends first. If the search for a time then finds no offset, all records below the end are older.
+	// Read the high watermarks first. If the search for a time then finds no offset, all records below the high watermark are older than that time.
 	highs, stables, err := s.findEnds(ctx, cl)
 	if err != nil {
 		return err
@@ -122,8 +122,8 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	return nil
 }
 
-// findEnds returns the high watermark and the last stable offset of each partition. It confirms the leaders, because an
-// isolated one reports old values.
+// findEnds returns the high watermark and the last stable offset of each partition. It makes sure that each broker it asks is
+// still the leader, because a former leader that is cut off from the cluster reports old values.
 func (s *State) findEnds(ctx context.Context, cl *client.Client) (highs, stables []int64, _ error) {
 	highOf, stableOf, err := cl.ConfirmedEnds(ctx, s.Topic)
 	if err != nil {
@@ -138,7 +138,7 @@ func (s *State) findEnds(ctx context.Context, cl *client.Client) (highs, stables
 	return highs, stables, nil
 }
 
-// explainBounds returns an error with errForked if a log with the offsets [first, high) cannot continue the export of --after.
+// explainBounds returns an error with errForked if the log's offsets [first, high) show that it has lost records since the export of --after.
 func (p Partition) explainBounds(first, high int64) error {
 	switch {
 	case p.FollowsGap && first < p.Start:
@@ -151,7 +151,8 @@ func (p Partition) explainBounds(first, high int64) error {
 	return nil
 }
 
-// confirmBounds asks again after explainBounds has failed, because a replaced leader has old bounds. It never returns nil.
+// confirmBounds is called after explainBounds has failed. It repeats that check with offsets from a broker that is verified to be the
+// leader, because a former leader reports old offsets. It always returns an error, which is permanent only if the check fails again.
 func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partition) error {
 	at := client.TopicPartition{Topic: s.Topic, Partition: p.Partition}
 	known := max(p.Epoch, p.Compacted.Epoch)
@@ -163,7 +164,7 @@ func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partitio
 	return cmp.Or(p.explainBounds(first, high), fmt.Errorf("a replaced leader has responded for partition %d; try again", p.Partition))
 }
 
-// findLacksSince returns [State.LacksSince]. It does not use Until, because one record with a wrong timestamp can end a range early.
+// findLacksSince computes [State.LacksSince]. It does not use Until, because one record with a wrong timestamp can end a partition's range early.
 func (s *State) findLacksSince(previous *State) time.Time {
 	switch {
 	case !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.LogEnd > 0 }):
@@ -195,7 +196,6 @@ func topicSetting(ctx context.Context, cl *client.Client, topic, key string) str
 	return ""
 }
 
-// listOffsets returns the answer of ListOffsets for each partition.
 func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp int64) (offsets []int64, _ error) {
 	partitions := make([]client.TopicPartition, len(s.Partitions))
 	for i := range partitions {
@@ -218,7 +218,7 @@ func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp in
 	})
 }
 
-// awaitLeaders asks again while a partition has no leader, up to the client's timeout.
+// awaitLeaders calls ask again while it fails because a partition has no ready leader, up to the client's timeout.
 func awaitLeaders(ctx context.Context, cl *client.Client, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -228,19 +228,19 @@ func awaitLeaders(ctx context.Context, cl *client.Client, ask func(context.Conte
 	return retry.Policy{Pause: retry.Every(time.Second / 2), IsFinal: isFinal}.Do(ctx, func() error { return ask(ctx) })
 }
 
-// boundary is the first offset of a partition whose record is not older than a time.
+// boundary is the result of a search by time in one partition: the first offset whose record has that timestamp or a later one.
 type boundary struct {
 	offset int64
 	time   time.Time // The timestamp of that record, or zero.
-	// searchedFrom is the offset that ListOffsets returned. It may be that of a marker.
+	// searchedFrom is the offset that ListOffsets returned for the time. It may be the offset of a transaction marker, not of a record.
 	searchedFrom int64
 }
 
-// findTime returns the boundary in each partition, which is its entry of highs if there is no such record. It returns nil
-// for no moment. isStart says that the time begins the range.
+// findTime returns, for each partition, the first offset whose record is not older than m, or the high watermark from highs if
+// there is no such record. It returns nil if m is zero. isStart is true if m is the start of the export (--from).
 //
-// ListOffsets only says where to begin the search, because it also finds the markers of transactions, which have the
-// broker's time. Records of open and aborted transactions count, so the boundary does not depend on how these end.
+// ListOffsets only tells where to start reading, because it also finds transaction markers, which carry the broker's time. The
+// search includes the records of open and aborted transactions, so that its result does not depend on whether a transaction commits.
 func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, firsts, highs []int64, isStart bool) ([]boundary, error) {
 	if m.Time.IsZero() {
 		return nil, nil
@@ -288,9 +288,8 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	return found, nil
 }
 
-// widenSearches replaces a failed search by time with the log start, if the search may have given up too early. Apache
-// Kafka searches only the first segment that has had a matching record, and finds nothing if DeleteRecords has removed
-// that record.
+// widenSearches sets a candidate to the log start offset if ListOffsets found nothing for the timestamp, although a matching record may exist.
+// Apache Kafka searches only the first segment that ever had a matching record, and finds nothing if DeleteRecords has removed that record.
 func (s *State) widenSearches(ctx context.Context, cl *client.Client, timestamp int64, candidates, firsts []int64) error {
 	var unsure []client.TopicPartition
 	for i, candidate := range candidates {

@@ -16,7 +16,7 @@ import (
 
 const stateVersion = 1
 
-// State is the content of a run's note and of _SUCCESS. Scripts read it, so its JSON names must not change.
+// State is the progress of an export, as each commit and the final _SUCCESS file store it. Scripts read it, so its JSON names must not change.
 type State struct {
 	Version  int          `json:"version"`
 	ID       string       `json:"id"`              // Random. It is a part of the name of each file.
@@ -35,16 +35,16 @@ type State struct {
 	ErrorRows     int64 `json:"error_rows"`
 	PartialRows   int64 `json:"partial_rows"`     // Rows without an error whose columns lack a part of the record.
 	RowsOutOfTime int64 `json:"rows_out_of_time"` // Rows whose timestamps lie before From.
-	// Rows whose timestamps are not before Until, although the search put them into the range.
+	// RowsPastUntil counts the exported rows whose timestamps are at or after Until, although their offsets lie before the end offset.
 	RowsPastUntil int64 `json:"rows_past_until,omitempty"`
-	// LacksSince is zero if the ranges reach the ends of the logs. Otherwise the records beyond the ranges were written
-	// after this time, or this is when the first export of the series began.
+	// LacksSince is zero if each partition's end offset is its high watermark. Otherwise the records beyond the end offsets were written
+	// after this time. If no such time is known, it is when the first export of the series (exports chained with --after) began.
 	LacksSince time.Time `json:"lacks_since,omitzero"`
 	// IsCompacted means that the export has passed offsets whose records compaction had removed.
 	IsCompacted bool `json:"thinned,omitempty"`
-	// HasUsedContext says that a row may depend on Context.
+	// HasUsedContext means that the export has looked up a schema in the registry context Context, so a resumed run must use the same context.
 	HasUsedContext bool `json:"context_used,omitempty"`
-	// Fork is why the export can never go on, or empty.
+	// Fork is empty, or the error message that ended the export for good because the log has lost or replaced exported records.
 	Fork       string `json:"fork,omitempty"`
 	FirstError string `json:"first_error,omitempty"`
 
@@ -54,25 +54,25 @@ type State struct {
 	Schema     *columns.Schema `json:"schema"`
 }
 
-// Partition is the range of a partition. The offsets from Start to Next are done. End is not included.
+// Partition is the export's progress in one partition. The export covers the offsets [Start, End), and has finished [Start, Next).
 type Partition struct {
 	Partition int32 `json:"partition"`
 	Start     int64 `json:"start"`
 	Next      int64 `json:"next"`
 	End       int64 `json:"end"`
-	// Epoch is the leader epoch of the batch that has the offset before Next, or -1.
+	// Epoch is the leader epoch of the batch that holds the offset Next-1, or -1 if that is unknown.
 	Epoch int32 `json:"leader_epoch"`
-	// Batch is that batch, unless compaction has removed its records.
+	// Batch identifies the batch that holds the offset Next-1. It is zero if compaction has removed that batch's records.
 	Batch position.BatchID `json:"last_batch,omitzero"`
-	// Open has the outcomes of the transactions whose markers lie at or after Next. It is checked only if Epoch is known.
+	// Open has the outcomes of the transactions whose markers lie at or after Next. A later fetch verifies them only if Epoch is not -1.
 	Open position.Open `json:"open_transactions,omitzero"`
-	// Compacted is set while the export lacks records that compaction has replaced with records at or after Next.
+	// Compacted is set if compaction has removed records below Next, and the newer records with their keys may lie at or after Next.
 	Compacted position.CompactedRange `json:"thinned,omitzero"`
-	// FollowsGap says that the log began at Next or later, and that no batch was read since.
+	// FollowsGap means that the log start offset was at or above Next when it was last seen, and that the export has read no batch since.
 	FollowsGap bool `json:"follows_gap,omitempty"`
 	// IsOpenEnded means that the partition had no record at or after Until. So a later export may find another offset for that time.
 	IsOpenEnded bool `json:"open_ended,omitempty"`
-	// LogEnd is the high watermark at the start of the export, or 0 if End reaches it.
+	// LogEnd is the high watermark when the export began, if that was above End. Otherwise it is 0.
 	LogEnd int64 `json:"log_end,omitempty"`
 }
 
@@ -98,7 +98,7 @@ type File struct {
 	CRC32    uint32 `json:"crc32"`     // IEEE, of all bytes.
 }
 
-// isValid checks a stored state as far as a run relies on it.
+// isValid reports whether a state read from the destination has the version, offsets, schema and file names that a run relies on.
 func (s *State) isValid() bool {
 	for i, p := range s.Partitions {
 		if int(p.Partition) != i || p.Start < 0 || p.Next < p.Start || p.End < p.Next {
@@ -148,7 +148,7 @@ func (s *State) differsFrom(wanted *State) string {
 	return ""
 }
 
-// describe returns the state of a new export, whose partitions have no ranges yet.
+// describe returns the state of a new export. It does not choose the partitions' offsets; findRanges does.
 func describe(ctx context.Context, o Options) (*State, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Cluster.Timeout)
 	defer cancel()

@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file has the warnings of a run. Most come at its end, and are about what has happened since the ranges were fixed.
+// This file has the warnings of an export. Most come at its end, and report changes to the topic since the export chose its offsets.
 
-// warnOfUnknownHistory says, once for each reason, that a leader cannot confirm the rows before a chunk.
+// warnOfUnknownHistory warns if the leader cannot confirm that its log still has the records exported before c. Each warning appears once.
 func (e *exporter) warnOfUnknownHistory(c *chunk) {
 	warn := func(format string, args ...any) {
 		if text := fmt.Sprintf(format, args...); !e.warned[text] {
@@ -35,8 +35,8 @@ func (e *exporter) warnOfUnknownHistory(c *chunk) {
 	}
 }
 
-// warnOfLateUploads warns of failed uploads that the store may still carry out, if the run has not finished. The next
-// run does not know these files, and may write their rows again.
+// warnOfLateUploads warns, if the export is unfinished, that the store may still complete uploads of Parquet files that had
+// failed. The next run does not know these files and may export their records again, which would duplicate rows.
 func (e *exporter) warnOfLateUploads() {
 	if names := slices.Compact(e.place.repeated); len(names) > 0 && !e.isFinished() {
 		e.Warn("an upload of " + strings.Join(names, ", ") + " has failed, but the store may still carry it out; " +
@@ -44,7 +44,7 @@ func (e *exporter) warnOfLateUploads() {
 	}
 }
 
-// warnOfReplacedRecords warns if compaction may have removed a record of the range because a newer one lies beyond it.
+// warnOfReplacedRecords warns if compaction may have removed a record from the export because a newer one with its key lies past the end offset.
 func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
 	if !e.state.IsCompacted && !isCompacted(ctx, e.Cluster, e.state.Topic) {
 		return
@@ -55,7 +55,7 @@ func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
 	}
 }
 
-// warnOfRemovedTombstones warns if compaction has had time to remove a tombstone for a key that has a row.
+// warnOfRemovedTombstones warns if compaction may have removed a tombstone before the export read it. A deleted key would then seem to exist.
 func (e *exporter) warnOfRemovedTombstones(ctx context.Context) {
 	if !e.state.IsCompacted {
 		return
@@ -70,8 +70,8 @@ func (e *exporter) warnOfRemovedTombstones(ctx context.Context) {
 	}
 }
 
-// warnOfMovedEnds warns if Until now leads to other offsets than at the start. An export with that time as From would
-// begin at the new offsets.
+// warnOfMovedEnds warns if a search for the time of --until now finds other end offsets than when the export began. A later
+// export with that time as --from would begin at the new offsets, and so repeat or miss records.
 func (e *exporter) warnOfMovedEnds(ctx context.Context) {
 	s := e.state
 	if s.Until.Time.IsZero() {
@@ -91,8 +91,8 @@ func (e *exporter) warnOfMovedEnds(ctx context.Context) {
 	}
 }
 
-// warnOfForeignIDs warns that a mirrored topic has the schema ids of its source. It cannot fail instead, because nothing
-// shows to which cluster a registry belongs.
+// warnOfForeignIDs warns that the records of a mirrored topic carry the schema ids of the source cluster, so they need that
+// cluster's registry. It only warns, because the export cannot tell to which cluster its registry belongs.
 func (e *exporter) warnOfForeignIDs(ctx context.Context) {
 	if e.Mode != columns.ModeSchema {
 		return
