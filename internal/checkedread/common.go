@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// FindCommon returns the position at which a caller can go on after a fork. Below it, the caller's rows are exactly
-// the committed records of the log.
+// FindCommon returns the position from which the caller can read again after a fork, in which the log has lost or replaced
+// records that the caller had read up to from. Below the result, the caller's rows are exactly the committed records of the log.
 func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (position.End, error) {
 	common, err := r.findStable(ctx, from, fork)
 	if err != nil {
@@ -18,7 +18,7 @@ func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (
 	return r.recallOutcomes(ctx, from, common.BeforeRevived())
 }
 
-// findShared returns the newest earlier position whose epoch the leader confirms, and the leader's response for it.
+// findShared steps back from end until the leader accepts the position's leader epoch. It returns that position and the fetch response there.
 func (r Reader) findShared(ctx context.Context, end position.End, fork *Fork) (_ position.End, resp Response, err error) {
 	for resp.Fork = fork; err == nil && resp.Fork != nil; {
 		before := end.Before(resp.Fork.Epoch, resp.Fork.End)
@@ -31,11 +31,11 @@ func (r Reader) findShared(ctx context.Context, end position.End, fork *Fork) (_
 	return end, resp, err
 }
 
-// findStable returns the last stable offset as it was at the fork. The fork itself is too high, because a transaction
-// that was open there may have the other outcome now.
+// findStable returns the position of the last stable offset at the point where the log diverged from what was read. The point of divergence
+// itself is too high, because a transaction that was open there may have been read as committed and be aborted now, or the reverse.
 func (r Reader) findStable(ctx context.Context, from position.End, fork *Fork) (position.End, error) {
 	shared, resp, err := r.findShared(ctx, from, fork)
-	// An earlier fork may have gone unnoticed because retention made a gap there. A log that begins before the gap shows it.
+	// The log may also have diverged earlier, at offsets that the caller skipped as deleted. If this leader still has them, check the epoch there.
 	for i := len(shared.Runs) - 1; i > 0 && err == nil; i-- {
 		if gap := shared.Runs[i]; gap.Epoch < 0 && resp.Start < gap.Start {
 			var earlier Response
@@ -50,7 +50,7 @@ func (r Reader) findStable(ctx context.Context, from position.End, fork *Fork) (
 	case err != nil:
 		return shared, err
 	case shared.Epoch >= 0 && resp.Start >= shared.Offset && !isOnlyOutcome:
-		// A leader confirms any epoch up to its log start, so this confirmation proves nothing.
+		// A leader accepts any epoch for an offset at or below its log start, so nothing proves that any record is unchanged.
 		return shared.Rewind(0), nil
 	case shared.Epoch < 0: // The fork may lie before the first offset that was read.
 		return shared.Rewind(0), nil
@@ -60,7 +60,8 @@ func (r Reader) findStable(ctx context.Context, from position.End, fork *Fork) (
 		return shared, errors.New("the topic has lost records that the table has, and its high watermark is too low to tell which; the partition needs min.insync.replicas")
 	}
 	end := min(shared.Offset, resp.Stable)
-	// The oldest open transaction may have begun below the log start, and the spans do not reach across a gap.
+	// Rewind to the beginning if the oldest open transaction may have begun below the log start, and the caller once skipped deleted
+	// offsets. TxnSpan and AbortedSpan do not count skipped offsets, so they cannot tell how far back that transaction began.
 	if end == 0 || resp.Stable <= resp.Start && resp.Stable < resp.HighWatermark && shared.GapEnd() > 0 {
 		return shared.Rewind(0), nil
 	}
@@ -68,8 +69,8 @@ func (r Reader) findStable(ctx context.Context, from position.End, fork *Fork) (
 	return shared.Rewind(end), err
 }
 
-// findOldestOpen returns the first offset of the oldest transaction that may have been open at end, or else end. The
-// spans of from bound the transactions of the old history, and the leader lists the aborted ones of the new history.
+// findOldestOpen returns the first offset of the oldest transaction that may have been open at end, or else end. It scans back from end as far
+// as the longest known transaction: from.TxnSpan and from.AbortedSpan for the log as it was read, and the leader's aborted list for today's log.
 func (r Reader) findOldestOpen(ctx context.Context, from position.End, end int64, isOnlyOutcome bool) (int64, error) {
 	resp, err := r.FetchAt(ctx, end-1, OneBatch)
 	if err == nil && len(resp.Batches) == 0 {
@@ -114,8 +115,8 @@ func (r Reader) findOldestOpen(ctx context.Context, from position.End, end int64
 	return min(end, removed), err
 }
 
-// findRemoved returns the first offset in [from, end) whose batch compaction has removed or emptied, or else end. That
-// batch may have belonged to a transaction that was read as committed, and was aborted after the fork.
+// findRemoved returns the first offset in [from, end) whose batch compaction has removed or emptied, or else end. Such a batch
+// may have belonged to a transaction that the caller read as committed, and that was aborted after the log diverged.
 func (r Reader) findRemoved(ctx context.Context, from, end int64) (next int64, _ error) {
 	next = from
 	start, err := r.Scan(ctx, from, end, func(b client.FetchedBatch, first int64) error {
@@ -128,8 +129,8 @@ func (r Reader) findRemoved(ctx context.Context, from, end int64) (next int64, _
 	return min(max(next, start), end), err
 }
 
-// recallOutcomes restores the open transactions at a common position, which Rewind has dropped. Without them, a second
-// loss would go unnoticed.
+// recallOutcomes fills in common.Open, the outcomes of the transactions that are open at that position, because Rewind has
+// cleared it. Without them, the caller would not notice if the log lost their markers later.
 func (r Reader) recallOutcomes(ctx context.Context, from, common position.End) (position.End, error) {
 	if common.Epoch < 0 {
 		return common, nil

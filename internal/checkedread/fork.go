@@ -10,11 +10,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file decides whether a log still continues a stored position. The leader compares only epochs, which is not
-// enough in both directions. findFork finds the forks that the leader misses. The fetchOver functions drop the forks
-// that the leader reports although no record differs.
+// This file detects forks: cases in which a log has lost or replaced records that were read. The leader's own check compares
+// only leader epochs, so it misses some forks and reports some false ones. findFork finds the missed forks.
+// fetchOverEmptyEpochs and fetchOverCopy dismiss the false ones, in which no record differs.
 
-// findFork takes a response in which the leader has confirmed the position's epoch.
+// findFork returns a divergence between the log and what was read up to from, or nil. It is for a resp that passed the leader's epoch check.
 func (r Reader) findFork(ctx context.Context, from position.End, resp *Response, maxBytes int32) (*Fork, error) {
 	if from.FollowsGap && resp.Start < from.Offset { // The log has offsets again that it had deleted, maybe with other records.
 		return &Fork{Epoch: -1, End: from.Offset - 1}, nil
@@ -25,8 +25,8 @@ func (r Reader) findFork(ctx context.Context, from position.End, resp *Response,
 	case isOther: // Old messages have no epochs, so nothing tells up to where they agree.
 		return &Fork{Epoch: -1}, nil
 	}
-	// This check also runs if the log start has passed the position, because the position after that gap may no longer
-	// have the compacted range.
+	// Check from.Compacted even if retention has deleted the log beyond from.Offset. The caller then jumps to the log start, and
+	// its new position may no longer allow this check.
 	revived, err := r.findRevived(ctx, from, resp)
 	first := revived
 	if err == nil && from.Epoch >= 0 && len(resp.Batches) > 0 {
@@ -38,8 +38,8 @@ func (r Reader) findFork(ctx context.Context, from position.End, resp *Response,
 	return &Fork{Epoch: -1, End: min(first, revived), IsRevival: revived < from.Offset && revived <= first}, nil
 }
 
-// hasOtherFormat reports whether the batch before a position has a leader epoch now and had none when it was read, or
-// the reverse. Messages of the formats 0 and 1 have no epoch, so the leader notices neither case.
+// hasOtherFormat reports whether the batch before end.Offset has a leader epoch now and had none when it was read, or the reverse.
+// Either means that the batch was replaced. The leader notices neither, because the message formats v0 and v1 have no leader epoch.
 func (r Reader) hasOtherFormat(ctx context.Context, end position.End, resp *Response, maxBytes int32) (bool, error) {
 	hadNone := end.Epoch < 0 && end.OldEnd == end.Offset
 	switch {
@@ -61,9 +61,9 @@ func (r Reader) hasOtherFormat(ctx context.Context, end position.End, resp *Resp
 	return b.BaseOffset() < end.Offset && !b.IsFiller() && b.LeaderEpoch() < 0 != hadNone, err
 }
 
-// HasOtherBatch reports whether the response for the offset before a position shows another batch than the one that
-// was read there. The leader misses that if an epoch was used twice, as after a disk was restored from a snapshot.
-// readsOn says that the caller will fetch from the position, so that the leader can locate a fork more exactly.
+// HasOtherBatch reports whether r, a response for the offset end.Offset-1, has another batch there than read, the batch seen earlier. The
+// leader's epoch check misses that if an epoch was used twice, as after a disk was restored from a snapshot. If readsOn is set, the caller
+// will fetch from end next, so a newer epoch is not reported here: the leader's check of that fetch locates the divergence more exactly.
 func (r *Response) HasOtherBatch(end position.End, read position.BatchID, readsOn bool) bool {
 	found, epoch := position.BatchBefore(end.Offset, r.Batches), r.EpochBefore(end.Offset)
 	switch {
@@ -79,8 +79,8 @@ func (r *Response) HasOtherBatch(end position.End, read position.BatchID, readsO
 	return !readsOn && r.Batches[0].BaseOffset() < end.Offset // Otherwise compaction has removed the batch since.
 }
 
-// findRevived returns the start of the first compacted range whose replacing records the log may have lost, or else
-// the position's offset.
+// findRevived returns the first offset whose record compaction had removed but may be current again, because the log may have
+// lost the newer record with the same key. It checks the ranges in end.Compacted, and returns end.Offset if none is affected.
 func (r Reader) findRevived(ctx context.Context, end position.End, resp *Response) (int64, error) {
 	for _, t := range end.Compacted {
 		if r.IsMirror || resp.IsUnchecked || !t.NeedsCheck(end.Offset, r.Epoch) {
@@ -98,11 +98,10 @@ func (r Reader) findRevived(ctx context.Context, end position.End, resp *Respons
 	return end.Offset, nil
 }
 
-// findOtherOutcome returns the first offset of the oldest transaction whose outcome has changed since it was read, or
-// else the position's offset. resp must have a batch.
+// findOtherOutcome returns the first offset of the oldest transaction that was read as committed and is aborted now, or the
+// reverse. If there is none, it returns end.Offset. resp must have a batch.
 //
-// It adds to resp.Aborted the aborted transactions that the leader has forgotten, so that the next position still
-// has them.
+// It adds to resp.Aborted the aborted transactions that the leader no longer lists, so that the caller's next position still has them.
 func (r Reader) findOtherOutcome(ctx context.Context, end position.End, resp *Response) (first int64, _ error) {
 	first, err := r.findUnlistedAbort(ctx, end, resp)
 	if err != nil {
@@ -136,8 +135,8 @@ func (r Reader) findOtherOutcome(ctx context.Context, end position.End, resp *Re
 		if t.First >= max(missing.start, missing.lostEnd) {
 			break
 		}
-		// The transaction's records are gone, and a replica that began after them does not list it. Only its marker
-		// shows the outcome.
+		// The transaction's records are deleted or lost, and a replica whose log began after them does not list the abort. So only the
+		// transaction's marker shows whether it is still aborted.
 		isCommitted, isLost := position.Follow(t, end.Offset, resp.Batches)
 		if isCommitted {
 			first = min(first, t.First)
@@ -149,18 +148,19 @@ func (r Reader) findOtherOutcome(ctx context.Context, end position.End, resp *Re
 	return first, err
 }
 
-// findUnlistedAbort looks ahead for the markers of the transactions that were read as committed. A leader does not
-// list an abort if compaction has removed its records, or if the replica began after them.
+// findUnlistedAbort returns the first offset of the oldest transaction that was read as committed but has an abort marker now, or end.Offset.
+// It scans for the markers, because a leader does not list an abort whose records were compacted away or lie before the start of its replica.
 func (r Reader) findUnlistedAbort(ctx context.Context, end position.End, resp *Response) (first int64, _ error) {
 	first, seen, search := end.Offset, end.Open.Seen, end.Open.NewSearch()
 	if len(search) == 0 || resp.IsUnchecked || r.Epoch >= 0 && resp.newestEpoch(r.Epoch) <= seen.Epoch {
 		return first, nil
 	}
-	// If the log has lost nothing, an abort marker belongs to a later transaction, and compaction has removed our commit.
+	// Scan only if the log may have lost offsets. If it has lost none, the transactions are still committed. An abort marker would then
+	// belong to a later transaction of the producer, and would only mislead the search if compaction had removed the commit marker before it.
 	if epoch, epochEnd, err := r.Log.EpochEnd(ctx, r.Partition, seen.Epoch); err != nil || seen.IsKept(epoch, epochEnd) {
 		return first, err
 	}
-	// The marker may lie beyond the last stable offset, if another transaction is open.
+	// Read uncommitted, because the marker may lie beyond the last stable offset if another transaction is open.
 	_, err := r.scan(ctx, Request{Offset: end.Offset, IsUncommitted: true}, resp.HighWatermark, func(b client.FetchedBatch, _ int64) error {
 		if offset, isAborted := search.Step(b); isAborted {
 			first = min(first, offset)
@@ -173,18 +173,18 @@ func (r Reader) findUnlistedAbort(ctx context.Context, end position.End, resp *R
 	return first, err
 }
 
-// mayBeOverruled reports whether a replica that lacks the records of an epoch may have been elected since.
+// mayBeOverruled reports whether an unclean election after the given leader epoch may have chosen a replica that lacks that epoch's records.
 func (r Reader) mayBeOverruled(epoch int32) bool {
 	since := r.UncleanEpoch - max(epoch, 0)
-	// A restore counts as unclean, but it gives all replicas the same history, and restores the tables with them.
+	// Ignore a restore from a backup, which jumps by RestoreEpochGap and is marked unclean. It resets all replicas and the tables to the same state.
 	return r.IsUnclean || 0 < since && since < metadata.RestoreEpochGap
 }
 
-// fetchOverEmptyEpochs fetches by epoch, but accepts a leader that lacks an epoch only because compaction has removed
-// all its batches. That happens if a replica has rebuilt its epochs from the batches, as after a restore.
+// fetchOverEmptyEpochs is like FetchByEpoch, but ignores a divergence that the leader reports only because compaction has removed all batches
+// of from.Epoch. A replica forgets such a leader epoch if it rebuilds its epoch cache from the batches, as after a restore from a backup.
 //
-// After an unclean election, a replica with another history looks the same once it has compacted its own records.
-// So the fork stands if such an election is possible.
+// After an unclean election, a replica that really has other records looks the same once it has compacted them. So the
+// divergence is still reported if such an election may have happened.
 func (r Reader) fetchOverEmptyEpochs(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
 	resp, err := r.FetchByEpoch(ctx, from, maxBytes)
 	if err != nil || resp.Fork == nil || resp.Fork.End < from.Offset || r.mayBeOverruled(from.Epoch) {
@@ -206,8 +206,8 @@ func (r Reader) fetchOverEmptyEpochs(ctx context.Context, from position.End, max
 	return next, nil // If next has no batch, the position does not move, and the next fetch repeats this check.
 }
 
-// fetchOverCopy returns forked, unless a mirror has lost records and has copied them again. The copies have a new
-// epoch, but the same offsets and bytes. So it compares the checksums of all batches that the epochs do not confirm.
+// fetchOverCopy handles the response forked, in which the leader rejects from.Epoch. A mirror that lost records and copied them again has the
+// same batches in a new epoch. So if the checksums match from.Sums, fetchOverCopy fetches with the new epoch. Otherwise it returns forked.
 func (r Reader) fetchOverCopy(ctx context.Context, from position.End, forked Response, maxBytes int32) (Response, error) {
 	last, err := r.FetchAt(ctx, from.Offset-1, OneBatch)
 	switch {

@@ -27,16 +27,16 @@ const (
 	firstIDVersion = 13
 )
 
-// ErrCorrupt means that the leader has sent a batch that is not as it was written.
+// ErrCorrupt means that the leader has sent a batch that is malformed, or has a wrong checksum or impossible offsets.
 var ErrCorrupt = errors.New("the leader's copy is corrupt")
 
-// ErrOmitted means that a response lacks the partition. Apache Kafka sends such a response to a throttled client.
+// ErrOmitted means that a response lacks the requested partition. Apache Kafka sends such a response to a throttled client.
 var ErrOmitted = errors.New("the broker has responded for other partitions")
 
-// Kafka is a [Log] that sends Kafka requests to a broker. The function may change the version of a request.
+// Kafka implements [Log] with a function that sends one request to a broker. That function may change the request's version.
 type Kafka func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
 
-// Through returns the log that a client reaches. Each request has the client's timeout.
+// Through returns a [Log] that sends its requests through the client. Each request has the client's timeout.
 func Through(cl *client.Client) Kafka {
 	return func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
 		ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
@@ -79,7 +79,7 @@ func (send Kafka) fetchOne(ctx context.Context, p Partition, q Request, wait tim
 	return all.Parts[0].Response, all.Parts[0].Err
 }
 
-// Part is one partition of [Kafka.FetchAll].
+// Part is the request for one partition in a call of [Kafka.FetchAll].
 type Part struct {
 	Partition Partition
 	Request
@@ -98,8 +98,8 @@ type Results struct {
 	IsThrottled bool     // A quota may be the reason for an empty part.
 }
 
-// FetchAll sends one Fetch request. All parts must have the same topic, broker and isolation level. Pass each response
-// to [Reader.Check].
+// FetchAll sends one Fetch request for several partitions, which must have the same topic, broker and isolation level. Only the
+// leader checks the epochs, so the caller should pass each partition's response to [Reader.Check].
 func (send Kafka) FetchAll(ctx context.Context, parts []Part, maxBytes int32, wait time.Duration) (Results, error) {
 	req, first := kmsg.NewPtrFetchRequest(), parts[0].Partition
 	req.Version, req.SessionEpoch, req.MinBytes, req.MaxBytes, req.MaxWaitMillis = firstIDVersion, -1, 1, maxBytes, int32(wait.Milliseconds())
@@ -174,13 +174,14 @@ func decode(p *kmsg.FetchResponseTopicPartition, q Request) (Response, error) {
 	return resp, nil
 }
 
-// splitVerified returns the batches from an offset on, up to the first one whose checksum is wrong. It fails if that
-// leaves none. The checksum does not cover the base offset, so it also compares each batch with its neighbors.
+// splitVerified returns the batches from an offset on, and stops before the first with a wrong checksum. If that is the very first, it fails.
+// A batch's checksum does not cover its base offset, so splitVerified also checks that the offsets of neighboring batches fit together.
 func splitVerified(p *kmsg.FetchResponseTopicPartition, from int64) ([]client.FetchedBatch, error) {
 	batches, err := client.SplitFetched(p, math.MinInt64)
 	var next int64
 	for i, b := range batches {
-		// Apache Kafka may send a high watermark from before its read, so only a jump beyond it counts.
+		// Reject a batch that overlaps the previous one, or that both skips offsets and ends beyond the high watermark. A batch beyond
+		// the high watermark can be valid, because Apache Kafka may send a high watermark from before it read the batches.
 		if jumps := i > 0 && b.BaseOffset() > next || i == 0 && b.BaseOffset() > from; b.BaseOffset() < next || jumps && b.NextOffset() > p.HighWatermark {
 			return nil, fmt.Errorf("a batch has the offsets %d to %d, behind one that ends at %d, with the high watermark %d", b.BaseOffset(), b.LastOffset(), next-1, p.HighWatermark)
 		}

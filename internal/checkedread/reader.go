@@ -1,16 +1,16 @@
-// Package checkedread reads a partition as a read_committed consumer does, and notices when the log no longer has the
-// history that was read before. Tables and `moldau export` use it, because both keep rows that they cannot take back.
+// Package checkedread reads a partition as a read_committed consumer does, and notices if the log has lost or replaced records
+// that were read before. Tables and `moldau export` use it, because both turn records into rows that they cannot take back.
 //
 // The caller stores a [position.End] with its rows. Each later fetch from that position is checked, and reports a [Fork] if
 //
 //   - the leader does not confirm the leader epoch of the last batch that was read (KIP-595);
-//   - the log has offsets again that it had deleted;
-//   - a transaction that was open at the position has ended with the other outcome;
-//   - the log has lost a record that had replaced one in a compacted range, so the older record may be current again.
+//   - the log start offset has gone back down, so offsets that the caller skipped as deleted exist again;
+//   - a transaction that was open at the position was read as committed and is aborted now, or the reverse;
+//   - the log has lost a record for which compaction had removed an older one with the same key, so that one may be current again.
 //
-// A broker does not report these losses, so the package infers them. fork.go has all of that inference, and common.go
-// searches for the offset up to which the two histories agree. kafka.go builds the requests and decodes the responses.
-// Package position has the stored state and its pure rules.
+// Apart from the first case, a broker does not report these losses, so the package infers them in fork.go. common.go searches
+// for the offset up to which the log still agrees with what was read. kafka.go builds the requests and decodes the responses.
+// Package position has the state that the caller stores, and the rules that update it.
 //
 // The package starts no goroutine and retries no error. The caller finds the leaders and decides what to read next.
 // Start reading at [Reader.Fetch].
@@ -28,10 +28,10 @@ import (
 
 // Values of maxBytes with a special meaning.
 const (
-	// Peek returns the first batch only if the leader has it at hand. The leader does not wait for tiered storage,
-	// and does not verify the batch.
+	// Peek, as maxBytes, fetches only the first batch, and only if the leader can send it at once. The leader does not wait for
+	// tiered storage, and does not verify the batch.
 	Peek = 1
-	// OneBatch returns only the first batch, but is otherwise a normal fetch.
+	// OneBatch, as maxBytes, fetches only the first batch. Unlike with Peek, the leader may wait for tiered storage, and verifies the batch.
 	OneBatch = 2
 )
 
@@ -54,16 +54,16 @@ type Leader struct {
 	UncleanEpoch      int32 // The newest epoch whose leader may have lacked committed records, or 0.
 }
 
-// Partition is the destination of a request.
+// Partition addresses a request: it names a topic, one of its partitions, and that partition's leader.
 type Partition struct {
 	Topic   string
 	TopicID kafkaid.ID
 	Leader
 }
 
-// Log sends requests to the leader of a partition. [Kafka] is the real one, and the simulation of tables has another.
+// Log sends requests to the leader of a partition. [Kafka] implements it for real brokers, and the simulation tests of tables have a fake.
 type Log interface {
-	// Fetch returns the leader's response. Only the leader's own check of the epoch has been applied to it.
+	// Fetch returns the leader's response. The only check for lost records is the leader's own, of [Request.LastEpoch].
 	Fetch(context.Context, Partition, Request) (Response, error)
 	// EpochEnd returns the leader's newest epoch that is not above the given one, and the end offset of that epoch
 	// (KIP-279). Both are -1 if the leader cannot tell.
@@ -78,19 +78,19 @@ type Request struct {
 	IsUncommitted bool  // Read up to the high watermark, and not only up to the last stable offset.
 }
 
-// Reader reads one partition from one leader. All its requests name the leader's epoch, so all responses describe the
-// same history. Any goroutine may call it.
+// Reader reads one partition from one leader. All its requests carry the leader epoch, so they fail after a change of the
+// leader and never mix the logs of two leaders. It is safe for concurrent use.
 type Reader struct {
 	Log Log
 	Partition
 
-	// IsMirror means that the log copies lost records again from its source.
+	// IsMirror means that the partition is a copy of one in another cluster. If it loses records, it copies them again at the same offsets.
 	IsMirror bool
-	// IsUnclean means that a replica with an older history may have been elected at any time.
+	// IsUnclean means that any leader election may have been unclean, so the leader may lack committed records.
 	IsUnclean bool
 }
 
-// Fetch returns the batches from a position on. If the log no longer continues that position, only Fork is set.
+// Fetch returns the batches from a position on. If the log has lost or replaced records read before that position, only [Response.Fork] is set.
 func (r Reader) Fetch(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
 	resp, err := r.fetchOverEmptyEpochs(ctx, from, maxBytes)
 	if err == nil && resp.Fork != nil && len(from.Sums) > 0 {
@@ -108,30 +108,30 @@ func (r Reader) Fetch(ctx context.Context, from position.End, maxBytes int32) (R
 	return resp, nil
 }
 
-// Check is for a caller that fetches with [Kafka.FetchAll]. It returns the fork that the leader's own check has missed,
-// or nil. It may add to resp.Aborted, and may set resp.LacksEpochEnd.
+// Check looks for lost or replaced records that the leader's epoch check misses, and returns nil if it finds none. It is for a
+// caller that got resp from [Kafka.FetchAll] instead of [Reader.Fetch]. It may add to resp.Aborted, and may set resp.LacksEpochEnd.
 func (r Reader) Check(ctx context.Context, from position.End, resp *Response) (*Fork, error) {
 	return r.findFork(ctx, from, resp, OneBatch)
 }
 
-// FetchAt returns the batches from an offset on, without any check of the history.
+// FetchAt returns the batches from an offset on. It does not check whether the log still has the records that were read before.
 func (r Reader) FetchAt(ctx context.Context, offset int64, maxBytes int32) (Response, error) {
 	return r.FetchByEpoch(ctx, position.End{Offset: offset, Epoch: -1}, maxBytes)
 }
 
-// FetchByEpoch returns the batches from a position on. Only the leader checks the history, by the position's epoch.
+// FetchByEpoch returns the batches from a position on. The only check for lost records is the leader's own, of from.Epoch (KIP-595).
 func (r Reader) FetchByEpoch(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
 	return r.Log.Fetch(ctx, r.Partition, Request{Offset: from.Offset, LastEpoch: from.Epoch, MaxBytes: maxBytes})
 }
 
-// NewCompactedRange returns the range that begins at an offset of a response. After an error, the caller must not read
-// past that offset.
+// NewCompactedRange records that compaction has removed records of resp from the offset first on. After an error, the caller
+// must not read past first, because it could not notice later if the log lost the newer records with the same keys.
 func (r Reader) NewCompactedRange(ctx context.Context, first int64, resp *Response) (position.CompactedRange, error) {
 	seen := position.Seen{Epoch: r.Epoch, HighWatermark: resp.HighWatermark}
 	return position.NewCompactedRange(first, seen, func(epoch int32) (int32, int64, error) { return r.Log.EpochEnd(ctx, r.Partition, epoch) })
 }
 
-// ScanError is an error of the log during a scan.
+// ScanError means that [Reader.Scan] could not fetch the batch at Offset.
 type ScanError struct {
 	Offset int64
 	Err    error
@@ -140,12 +140,12 @@ type ScanError struct {
 func (e *ScanError) Error() string { return fmt.Sprintf("at offset %d: %v", e.Offset, e.Err) }
 func (e *ScanError) Unwrap() error { return e.Err }
 
-// A Visitor gets each batch of a scan, including markers and aborted batches. The batch's records below first lie before
-// the scan, or were deleted.
+// A Visitor receives each batch of [Reader.Scan], including transaction markers and aborted batches. It should ignore the
+// batch's records below the offset first, because they lie before the start of the scan or below the log start offset.
 type Visitor func(b client.FetchedBatch, first int64) error
 
-// Scan visits the batches that have offsets in [from, end), and returns the log start offset. An error is that of
-// visit, or a [ScanError].
+// Scan calls visit for each batch that has offsets in [from, end), and returns the log start offset. If visit fails, Scan
+// returns that error. If a fetch fails, it returns a [ScanError].
 func (r Reader) Scan(ctx context.Context, from, end int64, visit Visitor) (start int64, _ error) {
 	got, err := r.scan(ctx, Request{Offset: from}, end, visit)
 	return got.start, err

@@ -20,40 +20,41 @@ type Response struct {
 	CompactedEnd int64
 	// Batches have valid checksums and rising offsets. The first one may begin below the requested offset.
 	Batches []client.FetchedBatch
-	// Lost lists the offsets before and between the batches that the leader has lost to corruption.
+	// Lost lists the offset ranges, before and between the batches, whose records the leader has lost to corruption.
 	Lost []Range
-	// Aborted lists the aborted transactions that are open anywhere in the batches, and maybe later ones.
+	// Aborted lists the aborted transactions whose offsets overlap the batches. It may also list some that begin after the batches.
 	Aborted []position.Txn
-	// AbortedSpan is the distance from the start of the oldest transaction in Aborted to the end of the batches, or 0.
+	// AbortedSpan is the number of offsets from the start of the oldest transaction in Aborted to the end of the batches, or 0.
 	AbortedSpan int64
-	// Fork is set if the log does not continue the requested position.
+	// Fork is set if the log has lost or replaced records that the caller read before the requested offset.
 	Fork *Fork
 
 	// IsUnchecked means that the leader is older than Kafka 2.7, and cannot check epochs.
 	IsUnchecked bool
-	// LacksEpochEnd means that the leader cannot tell whether it has kept the records that replace a compacted range.
+	// LacksEpochEnd means that the leader knows no end offset for the epoch of a [position.CompactedRange], so that range could not be checked.
 	LacksEpochEnd bool
 }
 
 // Range is the offsets from Start up to End, which is not included.
 type Range struct{ Start, End int64 }
 
-// Fork says that a log has another history than the one that was read.
+// Fork means that a log has diverged from what was read from it: it has lost or replaced records, as after an unclean election.
 type Fork struct {
-	// Epoch is the log's newest epoch that is not above the requested one, and End is the end of that epoch. If Epoch
-	// is -1, the histories differ from End on, or earlier.
+	// Epoch is the log's newest leader epoch that is not above the requested one, and End is the end offset of that epoch. If Epoch
+	// is -1, the log differs from what was read at the offset End, or already before it.
 	Epoch int32
 	End   int64
-	// IsRevival means that the rows are correct, but records that compaction had removed from End on may be current again.
+	// IsRevival means that the records that were read are unchanged, but the log may have lost later records. The older records with the
+	// same keys, which compaction had removed from the offset End on, may then be current again, and the caller has never read them.
 	IsRevival bool
 }
 
-// HoldsBack reports whether the response has no batch, although the log has committed the requested offset.
+// HoldsBack reports whether the response has no batch although offset lies in the committed log, as while the leader loads tiered data.
 func (r *Response) HoldsBack(offset int64) bool {
 	return len(r.Batches) == 0 && r.Start <= offset && offset < r.Stable
 }
 
-// SkipLost returns the end of the lost range that begins at an offset, or that offset if no such range exists.
+// SkipLost returns the end of the range in r.Lost that begins at offset. If there is no such range, it returns offset.
 func (r *Response) SkipLost(offset int64) int64 {
 	for _, lost := range r.Lost {
 		if lost.Start == offset {
@@ -63,17 +64,17 @@ func (r *Response) SkipLost(offset int64) int64 {
 	return offset
 }
 
-// FindCompacted returns a lower bound of the first offset in [from, to) that compaction has removed, or else to.
+// FindCompacted returns the first offset in [from, to) whose record compaction may have removed, or to if compaction has removed none.
 func (r *Response) FindCompacted(from, to int64) int64 {
 	return position.FindCompacted(from, to, r.Batches, r.SkipLost)
 }
 
-// Advance returns the transactions that are open at the offset to. open has those at the requested offset, from.
+// Advance returns the transactions that are open at the offset to. open must be the transactions at from, the offset for which r was fetched.
 func (r *Response) Advance(open position.Open, from, to int64, leaderEpoch int32) position.Open {
 	return position.Advance(open, from, to, r.Batches, r.Aborted, position.Seen{Epoch: r.newestEpoch(leaderEpoch), HighWatermark: r.HighWatermark})
 }
 
-// newestEpoch corrects a leader epoch that comes from outdated metadata.
+// newestEpoch returns leaderEpoch, or the epoch of the last batch if that is higher, because leaderEpoch may come from outdated metadata.
 func (r *Response) newestEpoch(leaderEpoch int32) int32 {
 	if n := len(r.Batches); n > 0 {
 		return max(leaderEpoch, r.Batches[n-1].LeaderEpoch())
@@ -81,7 +82,7 @@ func (r *Response) newestEpoch(leaderEpoch int32) int32 {
 	return leaderEpoch
 }
 
-// EpochBefore returns the leader epoch of the first batch that reaches an offset, or -1.
+// EpochBefore returns the leader epoch of the batch that holds offset-1, or of the next batch if that one is gone. Without either it returns -1.
 func (r *Response) EpochBefore(offset int64) int32 {
 	if i := slices.IndexFunc(r.Batches, func(b client.FetchedBatch) bool { return b.NextOffset() >= offset }); i >= 0 {
 		return r.Batches[i].LeaderEpoch()

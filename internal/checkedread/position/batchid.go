@@ -1,6 +1,6 @@
 package position
 
-// Header is a Batch with the fields that identify it.
+// Header is a [Batch] that also gives the header fields by which one record batch differs from another at the same offsets.
 type Header interface {
 	Batch
 	LeaderEpoch() int32
@@ -19,14 +19,14 @@ type BatchID struct {
 	Sequence int32 `json:"sequence"`
 	// Compaction may lower MaxTimestamp, but never raises it.
 	MaxTimestamp int64 `json:"max_timestamp"`
-	// CRC is 0 if compaction has changed the batch.
+	// CRC is the batch's checksum, or 0 if compaction has changed the batch.
 	CRC uint32 `json:"crc,omitempty"`
-	// IsOld means that the batch has no leader epoch, like messages of the formats 0 and 1. The other fields are zero
-	// then, because compaction changes the bounds of such messages.
+	// IsOld means that the batch has no leader epoch, as in the message formats v0 and v1. The other fields are then zero, because
+	// compaction changes the first and last offset of such a batch.
 	IsOld bool `json:"old,omitempty"`
 }
 
-// BatchBefore identifies the batch that has the record before an offset.
+// BatchBefore returns the identity of the batch that holds offset-1. It returns zero if that batch is missing or has no records.
 func BatchBefore[B Header](offset int64, batches []B) (found BatchID) {
 	for _, b := range batches {
 		switch {
@@ -43,7 +43,7 @@ func BatchBefore[B Header](offset int64, batches []B) (found BatchID) {
 	return found
 }
 
-// Contradicts reports whether two batches cannot be the same one, however far each was compacted.
+// Contradicts reports whether b and other certainly identify different batches. It ignores differences that compaction can cause.
 func (b BatchID) Contradicts(other BatchID) bool {
 	switch {
 	case b == BatchID{} || other == BatchID{}:

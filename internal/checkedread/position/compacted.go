@@ -2,9 +2,9 @@ package position
 
 import "errors"
 
-// CompactedRange records that a reader has passed offsets whose records compaction had removed. The newer records with
-// the same keys lie below HighWatermark. If the log loses one of those, a replica that has not compacted yet makes the
-// older record current again, and the reader lacks it. The zero value is no range.
+// CompactedRange records that a reader has passed offsets whose records compaction had removed. The newer records with the same
+// keys lie below HighWatermark. If a replica that lacks such a newer record and has not compacted yet becomes the leader, the
+// older record is current again, and the reader has never seen it. The zero value means that no such offsets were passed.
 type CompactedRange struct {
 	First         int64 `json:"first"` // A lower bound of the removed offsets.
 	HighWatermark int64 `json:"high_watermark"`
@@ -12,15 +12,15 @@ type CompactedRange struct {
 	Epoch int32 `json:"leader_epoch"`
 }
 
-// EpochEnd asks a leader for its newest epoch that is not above the given one, and for the end of that (KIP-279).
+// EpochEnd asks a leader for its newest leader epoch that is not above the given one, and for the end offset of that epoch (KIP-279).
 type EpochEnd func(epoch int32) (found int32, end int64, _ error)
 
 var errLowWatermark = errors.New("compaction has removed records, and the high watermark of the new leader is too low to tell for which; " +
 	"the partition needs min.insync.replicas")
 
-// NewCompactedRange returns the range that begins at an offset. It steps back from the leader's epoch to the epoch that
-// wrote the offset before the high watermark, because other replicas never learn of an epoch without records. After an
-// error, the reader must not read past the offset.
+// NewCompactedRange returns the range whose removed records begin at the offset first. Its Epoch is the leader epoch that wrote
+// the offset before the high watermark. That may be older than seen.Epoch, which is of no use if it has no records, because
+// other replicas never learn of such an epoch. After an error, the reader must not read past first.
 func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, error) {
 	t := CompactedRange{first, seen.HighWatermark, seen.Epoch}
 	for t.Epoch > 0 {
@@ -36,9 +36,8 @@ func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, er
 	return t, nil
 }
 
-// FindCompacted returns a lower bound of the first offset in [from, to) that has no record in the batches, or else to.
-// lostBefore skips offsets that are missing for another reason: it returns the end of a lost range that begins at next,
-// or else next.
+// FindCompacted returns the first offset in [from, to) whose record compaction may have removed from the batches, or to if there is none.
+// Offsets that were lost to corruption do not count. lostBefore returns the end of such a lost range if one begins at next, or else next.
 func FindCompacted[B Batch](from, to int64, batches []B, lostBefore func(next int64) int64) int64 {
 	for _, b := range batches {
 		from = lostBefore(from)
@@ -61,8 +60,8 @@ func (t CompactedRange) Join(later CompactedRange) CompactedRange {
 	return t
 }
 
-// NeedsCheck reports whether a leader must confirm Epoch, because the epoch at the reader's offset does not cover it.
-// leaderEpoch is -1 if it is unknown.
+// NeedsCheck reports whether a reader at offset must ask the leader if it still has all offsets below t.HighWatermark. That is needless if
+// the reader has passed them, as its own epoch check then covers them, or if t.Epoch is still the leader's. leaderEpoch is -1 if unknown.
 func (t CompactedRange) NeedsCheck(offset int64, leaderEpoch int32) bool {
 	return offset < t.HighWatermark && t.Epoch >= 0 && (leaderEpoch < 0 || leaderEpoch > t.Epoch)
 }

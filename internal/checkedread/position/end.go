@@ -5,61 +5,60 @@ import (
 	"slices"
 )
 
-// End is a reader's position in a partition, with the evidence that can later show a fork. A table stores it as JSON.
-// Its methods return changed copies.
+// End is a reader's position in a partition: the next offset, and what the reader needs to notice later that the log has lost
+// or replaced records that it has read (a fork). A table stores it as JSON. Its methods return changed copies.
 type End struct {
 	Offset int64 `json:"offset"` // The next offset to read.
 	// Epoch is the leader epoch of the last batch that was read, or -1.
 	Epoch int32 `json:"epoch"`
-	// Runs has the epochs of all offsets that were read, oldest first. Like a replica's epoch cache (KIP-279), it
-	// locates a fork that lies several epochs back.
+	// Runs has the leader epochs of all offsets that were read, oldest first. Like a replica's epoch cache (KIP-279), it helps to
+	// find the offset at which the log diverged, even if that lies several epochs back.
 	Runs []Run `json:"runs,omitempty"`
-	// ReadEpoch is the newest leader epoch in which the partition was read. An older leader may lack some of the rows.
+	// ReadEpoch is the epoch of the newest leader from which the partition was read. An older leader may lack some of the records read.
 	ReadEpoch int32 `json:"read_epoch,omitzero"`
-	// AbortedSpan is an upper bound of the offsets that one aborted transaction has spanned.
+	// AbortedSpan is an upper bound of the length, in offsets, of any aborted transaction that the reader has seen.
 	AbortedSpan int64 `json:"aborted_span,omitzero"`
-	// TxnSpan is the same bound for any transaction with records.
+	// TxnSpan is an upper bound of the length, in offsets, of any transaction whose records the reader has seen, committed or aborted.
 	TxnSpan int64 `json:"txn_span,omitzero"`
-	// Open has the outcomes of the transactions whose markers lie beyond Offset. Epoch cannot show the loss of those markers.
+	// Open has the outcomes of the transactions whose markers lie at or after Offset. A check of Epoch cannot show the loss of those markers.
 	Open Open `json:"open,omitzero"`
-	// Compacted lists the ranges that compaction had emptied before they were read. The newest range is kept separate
-	// from the older ones, so that a fork seldom rewinds to the very first.
+	// Compacted lists the ranges in which compaction had removed records before the reader got there. The newest range is not
+	// merged with the older ones, so that a loss at the end of the log seldom makes the reader rewind to the oldest range.
 	Compacted []CompactedRange `json:"thinned,omitempty"`
-	// Baseline separates the records that compaction removed before the table was turned on from those that it removed later.
+	// Baseline tells records that compaction removed before the topic's table was turned on from those removed later, which the table misses.
 	Baseline Baseline `json:"baseline,omitzero"`
-	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
+	// FollowsGap means that the log start offset was at or above Offset when it was last seen, and that the reader has read no batch since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
-	// OldEnd is the end of the newest batch without a leader epoch that was read, or 0. Messages of the formats 0 and 1
-	// have no epoch.
+	// OldEnd is the offset after the newest batch that was read and had no leader epoch (message formats v0 and v1), or 0.
 	OldEnd int64 `json:"old_end,omitzero"`
-	// Denied is set if this position is only a lower bound of a fork, because the log could not be read. It is the
-	// position that the leader rejected, from which a later search starts again.
+	// Denied is set if the log has diverged but could not be read to find where, so this position is only a safe lower bound.
+	// Denied is the position that the leader rejected. A later search for the point of divergence starts from it.
 	Denied *End `json:"denied,omitzero"`
-	// Sums has running checksums of the batches, if the log is a mirror. The last one is at Offset, and older ones are
-	// increasingly far apart.
+	// Sums has running checksums of the batches read, if the partition is a mirror. They show whether batches that the mirror has
+	// lost and copied again are the same. The last sum is at Offset, and older sums are increasingly far apart.
 	Sums []Sum `json:"sums,omitempty"`
 }
 
-// A Baseline describes a partition at the time when its table was turned on. With the zero value, each offset that
-// compaction has emptied is a gap.
+// A Baseline describes a partition at the time when its topic's table was turned on. Records that compaction had removed by
+// then do not count as missing from the table. With the zero value, all removed records count as missing.
 type Baseline struct {
 	CompactedEnd int64 `json:"compacted_end,omitzero"` // The leader had compacted its log up to this offset.
 	End          int64 `json:"end,omitzero"`           // The high watermark.
-	// SourceEnd is the high watermark at the source of a compacted mirror, read as soon as possible after the table was
-	// turned on. All later offsets are newer than the table. It is valid only if HasSourceEnd is set.
+	// SourceEnd is, for a mirror of a compacted topic, the source partition's high watermark as read soon after the table was
+	// turned on. So all records from that offset on were written while the table existed. It is valid only if HasSourceEnd is set.
 	SourceEnd    int64 `json:"source_end,omitzero"`
 	HasSourceEnd bool  `json:"has_source_end,omitzero"`
 }
 
-// HasUndatedCompaction reports whether compaction may have emptied offsets that a mirror had yet to copy when its table was
-// turned on. Nothing shows whether the source removed those records before or after that, so they do not count as a gap.
+// HasUndatedCompaction reports whether compaction may have removed records that a mirror had not yet copied when its table was turned
+// on. The source may have removed them before or after the table was turned on, so they do not count as missing from the table.
 func (e End) HasUndatedCompaction() bool {
 	b := e.Baseline
 	isBelow := func(t CompactedRange) bool { return t.First < b.SourceEnd }
 	return b.End < b.SourceEnd && slices.ContainsFunc(e.Compacted, isBelow)
 }
 
-// A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.
+// A Run gives the leader epoch of the offsets from Start up to the next Run. Epoch is -1 if they were skipped, or their epoch is not known.
 type Run struct {
 	Epoch int32 `json:"e"`
 	Start int64 `json:"s"`
@@ -71,16 +70,16 @@ type Sum struct {
 	Value  uint64 `json:"v"`
 }
 
-// Add returns the sum after a batch, or after the part of it below end. The result is the same whether a batch is added
-// at once or in parts.
+// Add returns the checksum s extended by the offsets of the batch that lie in [s.Offset, end). The result is the same whether a
+// batch is added at once or in parts.
 func (s Sum) Add(b Header, end int64) Sum {
 	base, end := b.BaseOffset(), min(b.NextOffset(), end)
 	weight := (uint64(base)<<32 | uint64(b.CRC())) * 0x9e3779b97f4a7c15 // Mix the bits, so that two changes do not cancel out.
 	return Sum{end, s.Value + (weight^weight>>29|1)*uint64(max(end-max(base, s.Offset), 0))}
 }
 
-// WithSums returns e with its sums, after the batches were read from an earlier position. It keeps about two sums for
-// each factor of eight in the distance from e.
+// WithSums returns e with Sums set to from.Sums plus a new checksum at e.Offset. batches are the batches read between from and
+// e. To keep the list short, it drops old sums, so that about two remain for each factor of eight in the distance from e.Offset.
 func WithSums[B Header](e, from End, batches []B) End {
 	if len(from.Sums) == 0 {
 		from.Sums = []Sum{{Offset: from.Offset}}
@@ -98,10 +97,10 @@ func WithSums[B Header](e, from End, batches []B) End {
 	return e
 }
 
-// Is reports whether two ends are the same.
+// Is reports whether two positions are equal in all fields.
 func (e End) Is(other End) bool { return reflect.DeepEqual(e, other) }
 
-// Advance returns the end at a higher offset. The batches between have the epoch, which may be -1.
+// Advance returns the position after reading up to offset. epoch is the leader epoch of the batches read, or -1 if they have none.
 func (e End) Advance(offset int64, epoch int32) End {
 	if epoch < 0 && offset > e.Offset {
 		e.OldEnd = offset
@@ -117,14 +116,14 @@ func (e End) moveTo(offset int64, epoch int32) End {
 	return e
 }
 
-// Skip returns the end at the start of a log that has deleted the offsets between.
+// Skip returns the position after a jump to the log start offset start, for a log that has deleted the records from e.Offset up to there.
 func (e End) Skip(start int64) End {
 	e = e.moveTo(start, -1)
 	e.Open, e.FollowsGap = e.Open.Skip(start), true // Keep Compacted, because another replica may still have those offsets.
 	return e
 }
 
-// GapEnd returns the end of the newest run without an epoch, or 0.
+// GapEnd returns the offset after the newest range in e.Runs without a leader epoch, such as deleted offsets that the reader skipped, or 0.
 func (e End) GapEnd() int64 {
 	end := e.Offset
 	for _, r := range slices.Backward(e.Runs) {
@@ -136,8 +135,8 @@ func (e End) GapEnd() int64 {
 	return 0
 }
 
-// Rewind returns the newest position at or below an offset that has a known epoch, so that a leader can confirm it. If
-// none exists, the result is at or below the first offset that was read. The result has no outcomes of transactions.
+// Rewind returns the newest position at or below offset whose leader epoch is known, so that a leader can check it. If none
+// exists, the result is at or below the first offset that was read. Rewind drops the transaction outcomes in Open.
 func (e End) Rewind(offset int64) End {
 	e = e.rewindRuns(offset)
 	var compacted []CompactedRange
@@ -163,9 +162,8 @@ func (e End) rewindRuns(offset int64) End {
 	return e
 }
 
-// Before returns the newest position that a forked log may share with e. lastEpoch is the log's newest epoch up to
-// e.Epoch, or -1 if that is unknown, and lastEnd is its end. The log may reject the result too, so the caller must ask
-// again.
+// Before returns the newest position up to which a log that has rejected e.Epoch may still agree with what was read. lastEpoch and lastEnd are
+// the leader's diverging epoch (-1 if unknown) and its end offset. The leader may reject the result too, so the caller must check it again.
 func (e End) Before(lastEpoch int32, lastEnd int64) End {
 	if i := slices.IndexFunc(e.Runs, func(r Run) bool { return r.Epoch > lastEpoch }); i >= 0 && lastEpoch >= 0 {
 		lastEnd = min(lastEnd, e.Runs[i].Start)
@@ -184,8 +182,8 @@ func (e End) WithCompacted(t CompactedRange) End {
 	return e
 }
 
-// BeforeRevived rewinds the position of a fork to the first compacted range whose replacing records lie beyond it,
-// because those may be lost.
+// BeforeRevived takes e as the point where the log diverged, and rewinds it to the first compacted range whose HighWatermark is above
+// e.Offset. The log may have lost the newer records for that range's keys, so the records that compaction had removed may be current again.
 func (e End) BeforeRevived() End {
 	if i := slices.IndexFunc(e.Compacted, func(t CompactedRange) bool { return e.Offset < t.HighWatermark }); i >= 0 {
 		return e.Rewind(e.Compacted[i].First)

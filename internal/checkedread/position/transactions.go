@@ -1,15 +1,15 @@
-// Package position has the state that a checked reader stores with its offset, and the pure rules for it. [End] is the
-// whole state, and this file has the part for transactions.
+// Package position has the state that a user of package checkedread stores with its offset, and the rules that update it. It
+// does no I/O. [End] is the whole state, and this file has the part for transactions.
 //
 // A read_committed reader can stop between a record and the marker of its transaction. A power failure or an unclean
 // election may then lose only the marker, and the transaction may get the other outcome. The leader epochs of the
 // records do not show that. But each Fetch response lists the aborted transactions that are open at its offset. So the
 // reader stores that list, and compares it with the next response.
 //
-// A leader may have forgotten an abort by then. So the reader also stores the committed transactions that are open at
-// its offset, and looks for their markers if the log has lost offsets beyond it.
+// A leader may no longer list an abort by then, as after compaction. So the reader also stores the committed transactions that
+// are open at its offset, and looks for their markers if the log may have lost offsets beyond the reader's.
 //
-// Compaction depends on later offsets in a similar way; see [CompactedRange].
+// Records that compaction has removed also depend on later offsets, namely on the newer records with their keys; see [CompactedRange].
 package position
 
 import (
@@ -23,10 +23,11 @@ type Txn struct {
 	First    int64 `json:"first"` // The offset of its first record in the partition.
 }
 
-// Open has the outcomes of the transactions that are open at a reader's offset: those that began at Since or later were
-// committed, unless they are in Aborted. Its methods return changed copies.
+// Open has the outcomes of the transactions that began before a reader's offset and have their markers at or after it. Of
+// these, one that began at Since or later was committed, unless it is in Aborted. The methods of Open return changed copies.
 type Open struct {
-	// Since moves past compacted offsets, because the replicas forget the aborts there at different times.
+	// Since is the offset from which Aborted lists every aborted transaction. It moves past offsets that compaction has removed,
+	// because each replica forgets the aborted transactions there at a different time.
 	Since   int64 `json:"since,omitzero"`
 	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
 	// KnowsEarlier means that Aborted also lists the transactions that began before Since, if they have records at or after Since.
@@ -43,9 +44,8 @@ type Seen struct {
 	HighWatermark int64 `json:"high_watermark"`
 }
 
-// IsKept reports whether a later leader certainly has all offsets below s.HighWatermark. The arguments are that leader's
-// result of [EpochEnd] for s.Epoch. An older epoch proves nothing even if it reaches far enough, because its records may
-// be different ones.
+// IsKept reports whether a later leader certainly still has all offsets below s.HighWatermark. epoch and end are that leader's answer to
+// [EpochEnd] for s.Epoch. An older epoch in the answer proves nothing even if end is high enough, because its records may be different ones.
 func (s Seen) IsKept(epoch int32, end int64) bool {
 	return epoch == s.Epoch && end >= s.HighWatermark
 }
@@ -53,7 +53,7 @@ func (s Seen) IsKept(epoch int32, end int64) bool {
 // Begin returns the state of a reader that starts at an offset and has read nothing.
 func Begin(offset int64) Open { return Open{Since: offset, KnowsEarlier: offset > 0} }
 
-// Skip is like Begin, for a reader that jumps over a gap. It keeps the committed transactions, whose markers may lie after the gap.
+// Skip is like [Begin], for a reader that jumps over deleted offsets. It keeps o.Committed, because their markers may lie after the jump.
 func (o Open) Skip(offset int64) Open {
 	next := Begin(offset)
 	next.Committed, next.Seen = o.Committed, o.Seen
@@ -71,8 +71,8 @@ type Batch interface {
 	IsCommitMarker() bool
 }
 
-// Advance returns the transactions that are open at the offset to, given o at the offset from. batches, listed and seen
-// come from the response for from, and the batches must reach to.
+// Advance returns the transactions that are open at the offset to, given those (o) at the offset from. batches, listed (the
+// aborted transactions) and seen come from the Fetch response for from. The batches must cover the offsets up to the offset to.
 func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Seen) Open {
 	if to <= from {
 		return o
@@ -113,7 +113,7 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 		}
 	}
 	for producer, first := range open {
-		// No transaction is open at the high watermark, even if compaction has removed its marker.
+		// Keep no transaction once the reader is at the high watermark. None is open there, even if compaction has removed its marker.
 		if to < seen.HighWatermark && seen.Epoch >= 0 {
 			o.Committed, o.Seen = append(o.Committed, Txn{producer, first}), seen
 		}
@@ -123,9 +123,9 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 	return o
 }
 
-// Span returns the most offsets that one transaction spans, up to the end of the batches. o is the state where the
-// batches begin. A transaction that began below gapEnd counts only if its producer has another batch, because its marker
-// may have been in the gap.
+// Span returns the length, in offsets, of the longest transaction up to the end of the batches. o has the transactions that are
+// open where the batches begin. gapEnd is the end of the last offsets that the reader skipped. A transaction that began below
+// gapEnd counts only if its producer appears in the batches, because its marker may have been among the skipped offsets.
 func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
 	open, beforeGap := map[int64]int64{}, map[int64]int64{} // The first offsets, by producer.
 	for _, t := range o.Committed {
@@ -157,8 +157,8 @@ func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
 
 func byFirst(a, b Txn) int { return cmp.Compare(a.First, b.First) }
 
-// Keep forgets all but the newest n aborted transactions, and the outcomes of all that began before those. It also keeps
-// only n of Committed.
+// Keep limits the size of o to the newest n aborted and the newest n committed transactions. It raises Since past the aborted
+// transactions that it drops, so that they do not count as committed.
 func (o Open) Keep(n int) Open {
 	if extra := len(o.Aborted) - n; extra > 0 {
 		o.Since, o.Aborted, o.KnowsEarlier = max(o.Since, o.Aborted[extra-1].First+1), o.Aborted[extra:], false
@@ -167,11 +167,11 @@ func (o Open) Keep(n int) Open {
 	return o
 }
 
-// Compare compares o with the aborted transactions that a response lists for the reader's offset. The response must have
-// a batch, because its list is empty otherwise.
+// Compare compares the stored outcomes with listed, the aborted transactions of a Fetch response for the reader's offset. The
+// response must have a batch, because a response without batches lists no transactions.
 //
-// aborted has the transactions that were read as committed, and are aborted now. unlisted has those that were read as
-// aborted, and are no longer listed. Their records show whether they are committed now, or were removed by compaction.
+// aborted has the transactions that were read as committed and are aborted now. unlisted has those that were read as aborted and are
+// no longer listed. The caller must read their records to tell whether they are committed now, or whether compaction has removed them.
 func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 	was, is := map[int64]bool{}, map[int64]bool{}
 	for _, t := range o.Aborted {
@@ -198,8 +198,8 @@ func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 	return aborted, unlisted
 }
 
-// Unverified returns the listed aborts that are new to the reader, but that Compare omits because they began before
-// Since. Such a transaction has changed its outcome if it has an aborted record between from and the reader's offset.
+// Unverified returns the transactions in listed (a response's aborts) that o lacks and cannot judge, because they began before o.Since. The
+// caller must read the offsets [from, offset). If such a transaction has an aborted record there, it was read as committed and has changed.
 func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int64) {
 	all, _ := Open{Aborted: o.Aborted}.Compare(offset, listed)
 	from = offset
@@ -211,7 +211,7 @@ func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int
 	return unverified, from
 }
 
-// Owner returns the transaction to which a batch's records belong. All given transactions must still be open after the batch.
+// Owner returns the transaction in open to which the batch's records belong. All transactions in open must still be open after the batch.
 func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 	i := slices.IndexFunc(open, func(t Txn) bool { return t.Producer == b.ProducerID() && t.First < b.NextOffset() })
 	if i < 0 || b.IsControl() || b.RecordCount() == 0 {
@@ -220,8 +220,8 @@ func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 	return open[i], true
 }
 
-// Follow looks in the batches for the marker of a transaction that is open at their start, from. isLost means that
-// compaction may have removed the marker, so the producer's next marker could belong to another transaction.
+// Follow looks for the marker of t in batches that start at the offset from, at which t is open. Both results are false if t is aborted or
+// still open. isLost means that compaction may have removed the marker, so the producer's next marker could belong to another transaction.
 func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) {
 	for _, b := range batches {
 		switch {
@@ -235,10 +235,10 @@ func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) 
 	return false, false
 }
 
-// A Search looks for the markers of transactions that were committed. It has their first offsets, by producer.
+// A Search looks for the markers of transactions that were read as committed. It maps each producer id to its transaction's first offset.
 type Search map[int64]int64
 
-// NewSearch returns a search for the markers of o.Committed. Use it if the leader may have lost offsets below Seen.
+// NewSearch returns a search for the markers of o.Committed. Use it if the log may have lost offsets below o.Seen.HighWatermark.
 func (o Open) NewSearch() Search {
 	s := Search{}
 	for _, t := range o.Committed {
@@ -247,8 +247,8 @@ func (o Open) NewSearch() Search {
 	return s
 }
 
-// Step must get each batch from the reader's offset on, until s is empty. If the batch aborts one of the transactions,
-// it returns that transaction's first offset.
+// Step examines the next batch. The caller passes each batch from the reader's offset on, until s is empty. A marker removes
+// its transaction from s. If it is an abort marker, Step returns that transaction's first offset and true.
 func (s Search) Step(b Batch) (first int64, isAborted bool) {
 	first, isOpen := s[b.ProducerID()]
 	if !isOpen || !b.IsControl() {
