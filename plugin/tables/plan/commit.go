@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
 )
 
-// These errors reject a change permanently. The caller must not delete the change's files, because an earlier attempt
-// whose response was lost may have committed them.
+// These errors mean that a change of a table is rejected, and that a retry would fail too. The caller must not delete the
+// change's files, because an earlier attempt whose response was lost may have committed them.
 var (
 	ErrTaken    = errors.New("another commit has taken these offsets or files")
 	ErrTooLate  = errors.New("upkeep has given this file up, because it came too late")
@@ -21,14 +21,14 @@ var (
 	ErrDropped  = errors.New("the table was dropped")
 )
 
-// Table is a head with the content of its metadata.json, and of the manifest list of its current snapshot.
+// Table is a table's Head, together with its decoded metadata.json and the manifest list of its current snapshot.
 type Table struct {
 	*Head
 	Content   *iceberg.Metadata
 	Manifests []iceberg.Manifest
 }
 
-// A Commit is the result of a change. The caller stores the objects, and then replaces the head.
+// A Commit is a planned change of a table. To apply it, the caller uploads Objects, and then replaces the stored Head with the new one.
 type Commit struct {
 	Table
 	Objects []Object // The last is the metadata.json.
@@ -43,7 +43,7 @@ type Moment struct {
 	Settings   string // See Head.Settings. Only Append needs it.
 }
 
-// Create returns a table without rows. ends has the first position of some partitions, and the others begin at offset 0.
+// Create plans a table without rows. ends says where the table begins to read each partition; the default is offset 0.
 func Create(id Identity, generation int32, ends map[int32]position.End, schema iceberg.Schema, lastColumnID int32, m Moment) *Commit {
 	t := Table{
 		Head:    &Head{Format: format, Identity: id, Generation: generation, Ends: map[int32]position.End{}, MarkedAt: m.Now},
@@ -53,7 +53,7 @@ func Create(id Identity, generation int32, ends map[int32]position.End, schema i
 	return t.begin(m).finish()
 }
 
-// draft is a commit that is being made.
+// draft is a Commit under construction. Table.begin creates it, and finish completes it.
 type draft struct {
 	Commit
 	Moment
@@ -87,7 +87,7 @@ func (d *draft) finish() *Commit {
 	return &d.Commit
 }
 
-// Widen makes a schema the current one. It must be a descendant of the current one, with the next id.
+// Widen makes schema the table's current schema, which it must extend. It returns ErrTaken unless schema has the next schema id.
 func (t *Table) Widen(schema iceberg.Schema, lastColumnID int32, m Moment) (*Commit, error) {
 	if schema.ID != t.Content.Schema().ID+1 {
 		return nil, ErrTaken
@@ -97,18 +97,18 @@ func (t *Table) Widen(schema iceberg.Schema, lastColumnID int32, m Moment) (*Com
 	return d.finish(), nil
 }
 
-// A Range is what a broker has read of a partition.
+// A Range is the part of a partition that a broker has read for one commit.
 type Range struct {
-	// From is the end that the table had. It is nil if the table had none.
+	// From is how far the table had read the partition before. It is nil if Head.Ends had no entry for the partition.
 	From *position.End
 	To   position.End
-	// Gaps lie between From and To. Only their Start, End and Compacted are used.
+	// Gaps are the offsets between From and To whose records were already gone. Only the fields Start, End and Compacted are used.
 	Gaps []Gap
 	// Losses counts the rows whose columns lack a part of their record.
 	Losses columns.Losses
 }
 
-// CheckAppend returns the error that Append would return. It needs only the head.
+// CheckAppend returns the error that Table.Append would return, without the need to load the table's metadata files.
 func (h *Head) CheckAppend(ranges map[int32]Range, files []iceberg.DataFile) error {
 	if h.Diverged != nil {
 		return ErrDiverged
@@ -130,8 +130,8 @@ func (h *Head) checkFloor(files []iceberg.DataFile) error {
 	return nil
 }
 
-// Append adds the files with all committed records of the ranges, and moves the ends in the same step. There may be
-// no files, because a range may have only markers and aborted records.
+// Append adds the files, which hold all committed records of the ranges. The same commit moves each partition's position in
+// Head.Ends to the end of its range. files may be empty, because a range may have only transaction markers and aborted records.
 func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode columns.Mode, m Moment) (*Commit, error) {
 	if err := t.CheckAppend(ranges, files); err != nil {
 		return nil, err
@@ -195,7 +195,7 @@ func (d *draft) addManifest(kind string, s *iceberg.Snapshot, entries []iceberg.
 	d.Manifests = append(d.Manifests, iceberg.Summarize(d.URL(o.Key), int64(len(o.Data)), s, entries))
 }
 
-// addSnapshot counts the entries that are added or deleted, and makes the snapshot the current one.
+// addSnapshot makes s the current snapshot. It updates the table's totals with the files that entries lists as added or deleted.
 func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []iceberg.Entry) {
 	var by [3]Totals
 	for _, e := range entries {
@@ -226,17 +226,17 @@ func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []ice
 	d.Content.Snapshots = append(d.Content.Snapshots, *s)
 }
 
-// A Fork says that a partition's leader has rejected the table's end From. The table and the log agree only up to Common.
+// A Fork says that a partition's log has diverged from the table: the leader rejected a fetch at From, and the two agree only up to Common.
 type Fork struct {
 	Partition, LeaderEpoch int32
 	From, Common           position.End
 }
 
-// Diverge stops a table, or adds forks to a stopped table. It returns ErrTaken if no fork is both valid and new.
+// Diverge records in Head.Diverged where logs have diverged, which stops the table. It returns ErrTaken if all forks are outdated or known.
 func (h *Head) Diverge(forks []Fork) (*Head, error) {
 	news := map[int32]position.End{}
 	for _, f := range forks {
-		// Ignore the fork of a replaced leader, which lacks the records that its successor has committed.
+		// Ignore an outdated fork. A replaced leader may report one only because it lacks the records that its successor has committed.
 		if shared, ok := h.Shared(f.Partition); !ok || !shared.Is(f.From) || f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch) {
 			continue
 		}
@@ -256,9 +256,9 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 	return n, nil
 }
 
-// DivergeBeyond stops a table that has read partitions which its topic no longer has, as after a loss of metadata. If
-// such a partition were added again, it would reuse offsets and leader epochs, and no fetch could show the fork. It
-// returns ErrTaken if no partition is missing.
+// DivergeBeyond stops a table that has read partitions which its topic no longer has, as after a loss of cluster metadata.
+// If such a partition were added again, it would reuse offsets and leader epochs, so no fetch could show that it has other
+// records. The error is ErrTaken if no partition is missing.
 func (h *Head) DivergeBeyond(partitions int) (*Head, error) {
 	forks, isNew := map[int32]position.End{}, false
 	maps.Copy(forks, h.Diverged)
@@ -275,13 +275,13 @@ func (h *Head) DivergeBeyond(partitions int) (*Head, error) {
 	return n, nil
 }
 
-// HasUnplacedFork reports whether Resume would read a partition from its start, because its fork is not found yet.
+// HasUnplacedFork reports whether a log has diverged from the table at an offset not found yet. Resume would read that log from its start.
 func (h *Head) HasUnplacedFork() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(h.Diverged)), func(at position.End) bool { return at.Denied != nil })
 }
 
-// Resume lets a diverged table go on from the offsets up to which it agrees with its topic. It keeps all rows. No other
-// change lowers an end.
+// Resume restarts a table that has stopped because its topic lost records. It keeps all rows, and reads on from the
+// offsets up to which table and topic agree. No other change lowers an offset in Head.Ends.
 func (t *Table) Resume(m Moment) (*Commit, error) {
 	if t.Diverged == nil {
 		return nil, ErrTaken
@@ -291,7 +291,7 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
 		end := t.Diverged[p]
 		end.Denied = nil
-		// The table had read these offsets, so their compaction is no gap.
+		// The table has read up to its old end once. So if compaction removes records below that offset, do not report them as missed.
 		end.Baseline = position.Baseline{CompactedEnd: d.Ends[p].Offset, End: d.Ends[p].Offset}
 		d.Ends[p] = end
 	}
@@ -299,13 +299,13 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// versionGap separates the vN.metadata.json files of a restored cluster from those that the old cluster wrote after the
-// restore point. Readers probe for vN+1 until none exists. Java limits N to 31 bits.
+// versionGap is added to the N of vN.metadata.json after a restore, to skip the versions that the old cluster wrote after the backup.
+// Query engines try N+1 until a file is missing, so they must not reach those versions. Iceberg's Java library limits N to 31 bits.
 const versionGap = 1_000_000
 
-// Adopt is a restored cluster's first change of a table. The floors of older generations stop rising, so no sweep
-// deletes the files that the old cluster wrote after the restore point. All marks are dropped, which delays the next
-// sweep, so that the restore can still be undone.
+// Adopt takes a table over for a cluster that was restored from a backup, and must be its first change. Head.Floors of the
+// old cluster stops rising, so the files that it wrote after the backup are never deleted as unused. Adopt also clears
+// Head.Marks, which delays all deletions of unused files, so that the restore can still be undone.
 func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	if generation <= t.Generation {
 		return nil, ErrTaken
@@ -316,15 +316,15 @@ func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// Cede records that a cluster with another backup store has claimed the table.
+// Cede sets Head.Backup, to record that another cluster, which has a different backup store, has taken the table over.
 func (h *Head) Cede(backup string) *Head {
 	n := h.next()
 	n.Backup = backup
 	return n
 }
 
-// Overtake raises a table's version above one that the store already has. If the journal has lost commits, readers that
-// probe for vN+1 would otherwise end at a lost version.
+// Overtake raises the table's version above the given one, which the object store has from a commit that the cluster has
+// lost. Query engines that look for the highest vN.metadata.json would otherwise read the lost commit.
 func (t *Table) Overtake(version int64, m Moment) (*Commit, error) {
 	if t.Version >= version {
 		return nil, ErrTaken
@@ -334,7 +334,7 @@ func (t *Table) Overtake(version int64, m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// Drop hides a table from its readers.
+// Drop returns a head that marks the table as dropped, so that the catalog no longer lists it. The files are deleted later.
 func (h *Head) Drop(now, metadataOffset int64) *Head {
 	n := h.next()
 	n.Dropped = &Drop{At: now, MetadataOffset: metadataOffset}

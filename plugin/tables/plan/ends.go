@@ -7,11 +7,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 )
 
-// Missed returns the gap that a table has because a partition lacks the offsets [from, to). Its Compacted is 0 if those
-// records were gone before the table began. compactedEnd is the offset up to which the leader has compacted its log by now.
+// Missed returns the part of the removed offsets [from, to) that counts as a gap in the table. Records that compaction removed before the
+// table was turned on (see b) do not count; if none counts, g.Compacted is 0. The leader has now compacted its log up to compactedEnd.
 func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g Gap) {
-	// A replica can lack records that its own cleaner has never seen, because it has copied a compacted log. They are a
-	// gap too if they were written after the baseline. For a mirror, only the source's end can show that.
+	// Records can also be missing above compactedEnd, if this replica has copied a compacted log. They count as a gap if they were
+	// written after the table was turned on, that is from firstNew on. A mirror knows that offset only from its source's end offset.
 	firstNew := max(b.End, b.SourceEnd)
 	if isMirror && !b.HasSourceEnd {
 		firstNew = math.MaxInt64
@@ -24,12 +24,12 @@ func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g
 	return g
 }
 
-// These limit the size of a head: maxRuns for each partition, and the other two for all partitions together. An entry
-// takes about 30 bytes.
+// These limit the lists in each position.End, to keep a Head small. A run is a range of offsets with one leader epoch.
+// maxRuns holds for each partition, and the other two for all partitions together. An entry of a list takes about 30 bytes.
 const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 
-// shrink reduces an end to its share of a head with that many partitions. It joins the oldest runs, so a fork within
-// them rewinds to their start.
+// shrink shortens the lists in e to one partition's share of the limits for a whole Head. It joins the oldest leader
+// epochs into one range. If the log later diverges inside that range, the table must go back to the start of the range.
 func shrink(e position.End, partitions int) position.End {
 	e.Open = e.Open.Keep(max(maxAbortedOfHead/partitions, 1))
 	if extra := len(e.Runs) - min(max(maxRunsOfHead/partitions, 2), maxRuns); extra > 0 {

@@ -15,40 +15,40 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
-// format must rise if an older release would corrupt a table by rewriting a head.
+// format is the version of a Head's JSON. Raise it if an older release would corrupt a table by reading and rewriting the new JSON.
 const format = 1
 
-// Head is the immutable state of a table. It is enough to decide that no work is due, so an idle table makes no request
-// to the store. All times are Unix milliseconds.
+// Head is the state of a table after one change. It is immutable, and is stored as one record in the topic __moldau_tables (the
+// journal). It shows whether work is due, so an idle table needs no request to the object store. All times are Unix milliseconds.
 type Head struct {
 	Format int `json:"format"`
 	Identity
 
-	// Serial rises with each change. Version rises with each metadata.json, and is the N of vN.metadata.json.
+	// Serial rises with each change of the head. Version rises only with each new Iceberg metadata.json, and is the N of vN.metadata.json.
 	Serial   int64 `json:"serial"`
 	Version  int64 `json:"version"`
 	Metadata Ref   `json:"metadata"`
-	// Generation is the generation of the cluster that wrote the head; each restore raises it. FirstVersion is the
-	// table's first version in that generation, or 0.
+	// Generation is that of the cluster that wrote the head. A restore from a backup gives a cluster a higher generation.
+	// FirstVersion is the first Version that this generation wrote, or 0 if this generation created the table.
 	Generation   int32 `json:"generation,omitzero"`
 	FirstVersion int64 `json:"first_version,omitzero"`
-	// Backup identifies that cluster's backup store, through which a restore would fence it.
+	// Backup is the id of the writing cluster's backup store, or "". A restore uses that store to tell the old cluster to stop.
 	Backup    string `json:"backup,omitzero"`
 	UpdatedAt int64  `json:"updated_at"` // When the metadata.json was written.
 
-	// Settings has the mode and the schema context of the last append.
+	// Settings has the topic's moldau.table and moldau.table.schema.context at the last append, with a space between them.
 	Settings string `json:"settings,omitzero"`
-	// Ends has the position of each partition. A missing partition begins at offset 0.
+	// Ends says, by partition, how far the table has read the topic. For a partition without an entry, reading begins at offset 0.
 	Ends   map[int32]position.End `json:"ends"`
 	Modes  []columns.Mode         `json:"modes,omitempty"` // All modes that have produced rows.
 	Totals Totals                 `json:"totals"`
 	Losses columns.Losses         `json:"losses,omitzero"` // Counts all rows ever appended whose columns lack a part of their record.
 	Gaps   []Gap                  `json:"gaps,omitempty"`  // The forks and the newest other gaps; see maxGaps.
-	// Diverged lists the partitions that have lost records which are already rows. Each value is the position up to
-	// which the table and the log agree, including the outcomes of transactions. It is nil unless the table has stopped.
+	// Diverged is nil unless the table has stopped because partitions have lost records that are already rows. For each such
+	// partition, it has the position up to which the table and the log agree, also on which transactions were committed.
 	Diverged map[int32]position.End `json:"shared_ends,omitempty"`
 	Dropped  *Drop                  `json:"dropped,omitempty"`
-	// Forgotten lists the folders of earlier tables of this topic that the journal did not know when this table was created.
+	// Forgotten lists folders in the object store with earlier tables of this topic, which the cluster no longer knew when it created this one.
 	Forgotten []string `json:"forgotten,omitempty"`
 
 	Unmerged     int   `json:"unmerged,omitzero"`      // The number of appended manifests since the last merge.
@@ -59,7 +59,7 @@ type Head struct {
 	MarkedAt     int64 `json:"marked_at"`              // The time of the last mark, or of the creation.
 	MarkedSerial int64 `json:"marked_serial,omitzero"` // Equals Serial if only marks and sweeps have happened since the last mark.
 
-	// Floors has, for each generation, the lowest serial that a newly committed file's name may have. See Mark.
+	// Floors has, by cluster generation, the lowest Serial that the name of a new file may contain. A commit rejects older files; see Mark.
 	Floors map[int32]int64 `json:"floors,omitempty"`
 	Marks  []Mark          `json:"marks,omitempty"` // The oldest first.
 }
@@ -70,7 +70,7 @@ type Identity struct {
 	Name    string `json:"name"`
 	Topic   string `json:"topic"`
 	TopicID string `json:"topic_id"`
-	// Place is the URL of the store, without parameters and without a slash at its end.
+	// Place is the URL of the object store, without parameters and without a slash at its end.
 	Place string `json:"place"`
 }
 
@@ -80,7 +80,7 @@ type Ref struct {
 	Bytes int64  `json:"bytes"`
 }
 
-// Totals counts what the current snapshot has, and what the table has lost.
+// Totals counts the content of the table's current Iceberg snapshot, the offsets that the table has missed, and the rows that have expired.
 type Totals struct {
 	Rows        int64 `json:"rows"`
 	ErrorRows   int64 `json:"error_rows,omitzero"`
@@ -88,12 +88,12 @@ type Totals struct {
 	Bytes       int64 `json:"bytes"`
 	GapOffsets  int64 `json:"gap_offsets,omitzero"`
 	ExpiredRows int64 `json:"expired_rows,omitzero"`
-	// ExpiredUpTo is the time of the newest row that the table's retention has removed.
+	// ExpiredUpTo is the timestamp, in Unix milliseconds, of the newest row that the table's retention has removed.
 	ExpiredUpTo int64 `json:"expired_up_to,omitzero"`
 }
 
-// maxGaps limits the size of a head. It leaves room for a fork in each partition, as after a power failure.
-// Totals.GapOffsets still counts the dropped gaps.
+// maxGaps limits the length of Head.Gaps. The limit grows with the partitions, because a power failure can add an entry
+// for each of them. Totals.GapOffsets still counts the missed offsets of the entries that were removed.
 func (h *Head) maxGaps() int { return 100 + len(h.Ends) }
 
 // A Gap is a range of offsets in which the table and the topic differ.
@@ -102,18 +102,18 @@ type Gap struct {
 	Start     int64 `json:"start"`
 	End       int64 `json:"end"`
 	At        int64 `json:"at"`
-	// IsFork means that the table has rows that the topic has lost, so an offset may have two rows. Otherwise the
-	// topic has deleted or lost the records before the table read them.
+	// IsFork means that the topic has lost records after they became rows. It reuses their offsets, so an offset may have two
+	// rows. If IsFork is false, the topic has deleted or lost the records before the table read them.
 	IsFork bool `json:"is_fork,omitzero"`
-	// Compacted, if it is not 0, is how many of the offsets compaction has emptied before the table read them. The table has
-	// the records of the others.
+	// Compacted, if it is not 0, counts the records in the range that log compaction removed before the table read them. The
+	// table has read the rest of the range.
 	Compacted int64 `json:"compacted,omitzero"`
 }
 
 // Offsets returns how many offsets of the gap have no row.
 func (g Gap) Offsets() int64 { return cmp.Or(g.Compacted, g.End-g.Start) }
 
-// Join returns a later gap of the same partition and kind, extended back to the start of g. g may be the zero value.
+// Join returns one gap from the start of g to the end of later. Both must be of the same partition and kind. If g is empty, it returns later.
 func (g Gap) Join(later Gap) Gap {
 	if g.End > g.Start {
 		later.Start, later.Compacted = g.Start, g.Compacted+later.Compacted
@@ -121,26 +121,26 @@ func (g Gap) Join(later Gap) Gap {
 	return later
 }
 
-// Drop says that a table is gone for its readers, and that its files are to be deleted.
+// Drop records that a user has dropped a table. Queries no longer find the table, and the brokers delete its files later.
 type Drop struct {
 	At int64 `json:"at"`
-	// MetadataOffset is an offset of the cluster's metadata at which the table was off. A broker with older metadata
-	// must not create the table again.
+	// MetadataOffset is an offset in the cluster's metadata log at which the topic's table was turned off. A broker with older
+	// metadata still sees the table as turned on, and must not create it again.
 	MetadataOffset int64 `json:"metadata_offset"`
-	// StoreAt is a reading of the store's clock after the drop, or 0. Only a cluster with a backup sets it.
+	// StoreAt is a time after the drop, by the object store's clock, or 0. Only a cluster with a backup sets it, to delay the deletion.
 	StoreAt int64 `json:"store_at,omitzero"`
-	// Generation is the generation of the cluster that set StoreAt.
+	// Generation is that of the cluster that set StoreAt. A restore from a backup gives a cluster a higher generation.
 	Generation int32 `json:"generation,omitzero"`
-	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
+	// EmptiedAt is when the table's files were deleted, or 0. A second deletion follows later, for uploads that were still running.
 	EmptiedAt int64 `json:"emptied_at,omitzero"`
-	// IsDisowned means that the files are kept, because they may belong to another cluster or to a newer head that was lost.
+	// IsDisowned means that the files are not deleted, because they may belong to another cluster, or to commits that this one has lost.
 	IsDisowned bool `json:"is_disowned,omitzero"`
 }
 
-// Heads are all tables of a cluster by their ids, also the dropped ones whose files are not gone yet.
+// Heads has the state of each table of a cluster, by table id. It includes dropped tables until their files are deleted.
 type Heads map[string]*Head
 
-// Named returns the table with a name, or nil. Dropped tables have no name.
+// Named returns the table with the given name, or nil. It ignores dropped tables.
 func (hs Heads) Named(name string) *Head {
 	for _, h := range hs {
 		if h.Name == name && h.Dropped == nil {
@@ -150,7 +150,7 @@ func (hs Heads) Named(name string) *Head {
 	return nil
 }
 
-// CheckCreate returns ErrTaken if the name is in use, and ErrDropped if the table was dropped after the caller's metadata offset.
+// CheckCreate returns ErrTaken if a table has id.Name. It returns ErrDropped if the caller's cluster metadata predates a drop of the topic's table.
 func (hs Heads) CheckCreate(id Identity, metadataOffset int64) error {
 	if hs.Named(id.Name) != nil {
 		return ErrTaken
@@ -168,8 +168,8 @@ func NameOf(topic string) string {
 	return strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToLower(topic))
 }
 
-// Folder returns the folder of all files in the store. It has a part of the id, so that a table of the same name never
-// meets the files of an earlier one, or those of another cluster.
+// Folder returns the table's folder in the object store. The name includes a part of the table's id, so that the table
+// shares no folder with an earlier table of the same name, or with a table of another cluster.
 func (id Identity) Folder() string { return id.FolderPrefix() + id.ID[:8] }
 
 // FolderPrefix returns the prefix that the folders of all tables with this name share.
@@ -177,13 +177,13 @@ func (id Identity) FolderPrefix() string {
 	return id.Name[:min(len(id.Name), 200)] + "-" // File systems allow 255 bytes.
 }
 
-// Location returns the URL of the folder.
+// Location returns the URL of the table's folder in the object store.
 func (id Identity) Location() string { return id.Place + "/" + id.Folder() }
 
-// URL returns the URL of a key.
+// URL returns the full URL of the file with the given key in the object store.
 func (id Identity) URL(key string) string { return id.Place + "/" + key }
 
-// Key returns the key of a file's URL.
+// Key returns a file's key in the object store, given the file's full URL.
 func (id Identity) Key(url string) string { return strings.TrimPrefix(url, id.Place+"/") }
 
 // Is reports whether two heads are the same state of a table. Either may be nil.
@@ -191,8 +191,8 @@ func (h *Head) Is(other *Head) bool {
 	return h == other || h != nil && other != nil && h.Serial == other.Serial && h.Generation == other.Generation && h.Metadata == other.Metadata
 }
 
-// Shared returns the position up to which the table is known to match a partition. If a fork has only a lower bound, it
-// returns the position that the leader rejected, so that the next poll searches for the fork again.
+// Shared returns the position up to which the table is known to match a partition's log. If the two have diverged at an offset that is
+// not found yet, it returns the position that the leader rejected. A fetch from there is rejected again, which restarts the search.
 func (h *Head) Shared(partition int32) (end position.End, ok bool) {
 	if end, ok = h.Diverged[partition]; !ok {
 		end, ok = h.Ends[partition]
@@ -202,7 +202,7 @@ func (h *Head) Shared(partition int32) (end position.End, ok bool) {
 	return end, ok
 }
 
-// next returns a copy that may be changed.
+// next returns a copy of the head with the next serial number. The caller may change the copy.
 func (h *Head) next() *Head {
 	n := *h
 	n.Serial++
@@ -211,7 +211,7 @@ func (h *Head) next() *Head {
 	return &n
 }
 
-// Encode returns the value of the record in the journal.
+// Encode returns the head as JSON, which is the value of the table's record in the topic __moldau_tables.
 func (h *Head) Encode() []byte { return mustEncode(h) }
 
 func mustEncode(v any) []byte {
@@ -238,8 +238,8 @@ func DecodeHead(text []byte) (*Head, error) {
 
 var folderPattern = regexp.MustCompile(`^\w+-[0-9a-f]{8}$`)
 
-// EndsProperty has the ends as JSON, such as {"0":120,"1":98}. It is a property of the table, and a note in each
-// snapshot's manifest list. GapsProperty has Head.Gaps.
+// These are names of Iceberg table properties. EndsProperty has the next offset to read in each partition, such as
+// {"0":120,"1":98}, and is also in the header of each manifest list. GapsProperty has Head.Gaps as JSON.
 const (
 	EndsProperty    = "moldau.ends"
 	GapsProperty    = "moldau.gaps"

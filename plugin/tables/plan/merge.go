@@ -11,16 +11,16 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
 )
 
-// maxRewrittenManifests bounds the memory of a merge after upkeep has failed for long.
+// maxRewrittenManifests limits the manifests that one merge holds in memory. Very many pile up if merges fail for a long time.
 const maxRewrittenManifests = 256
 
-// An Excerpt holds some manifests of a table, with their live entries. A merge or the retention replaces those manifests.
+// An Excerpt holds the manifests that Table.Merge or Table.Retain will replace, and their entries except those of deleted files.
 type Excerpt struct {
 	Manifests []string // URLs.
 	Entries   []iceberg.Entry
 }
 
-// Add adds a manifest.
+// Add adds the manifest at url to the excerpt, with its entries except those of deleted files.
 func (x *Excerpt) Add(url string, entries []iceberg.Entry) {
 	x.Manifests = append(x.Manifests, url)
 	for _, e := range entries {
@@ -30,17 +30,17 @@ func (x *Excerpt) Add(url string, entries []iceberg.Entry) {
 	}
 }
 
-// IsSealed reports whether a manifest has only files that are never merged.
+// IsSealed reports whether a manifest is full and lists only large data files, so that merges can skip it.
 func IsSealed(m iceberg.Manifest) bool { return strings.HasSuffix(m.Path, kindSealed) }
 
-// OpenManifests returns the manifests for the Excerpt of a merge.
+// OpenManifests returns the manifests that the next merge reads and replaces: those that may list small files, up to a limit.
 func (t *Table) OpenManifests() []iceberg.Manifest {
 	open := slices.DeleteFunc(slices.Clone(t.Manifests), IsSealed)
 	return open[:min(len(open), maxRewrittenManifests)]
 }
 
-// window returns the longest time between the commits of the rows in one merged file. Retention removes whole files, so
-// a file that kept getting new rows would keep its old rows forever.
+// window returns the length of the periods within which files are merged: only files first committed in the same period
+// are joined. Retention removes whole files, so a file that kept getting new rows would keep its old rows forever.
 func (p Policy) window() int64 {
 	if p.Retention < 0 {
 		return 1 << 62
@@ -48,8 +48,8 @@ func (p Policy) window() int64 {
 	return max(p.Retention/4, 1)
 }
 
-// ChooseMerge returns the files of the next merge, the oldest first, and the origin of the result. It returns no
-// files if no merge is due. It leaves out those for which isCorrupt is true.
+// ChooseMerge returns the data files to merge next, the oldest first, and the Origin for the name of the merged file. It
+// returns no files if no merge is due. It skips the files for which isCorrupt is true.
 func ChooseMerge(entries []iceberg.Entry, isCorrupt func(url string) bool, now int64, p Policy, r Rules) (files []iceberg.DataFile, result Origin) {
 	type small struct {
 		Origin
@@ -63,7 +63,7 @@ func ChooseMerge(entries []iceberg.Entry, isCorrupt func(url string) bool, now i
 			all = append(all, small{o, o.Born / p.window(), e.File})
 		}
 	}
-	// A past window gets no more files, so merge its files regardless of their levels.
+	// Group the files by how often they were merged. A past time window gets no more files, so all its files form one group, -1.
 	group := func(s small) int {
 		if s.window < now/p.window() {
 			return -1
@@ -90,8 +90,8 @@ func ChooseMerge(entries []iceberg.Entry, isCorrupt func(url string) bool, now i
 	return nil, Origin{}
 }
 
-// Merge replaces the manifests of an excerpt with fewer manifests. It also replaces the files in inputs with those in
-// merged, which must have the same rows. Both lists may be empty. isCorrupt is as for ChooseMerge.
+// Merge replaces the manifests in x with fewer manifests. It also replaces the data files in inputs with those in merged,
+// which must have the same rows. Both lists may be empty. Files for which isCorrupt is true do not make another merge due.
 func (t *Table) Merge(x Excerpt, inputs, merged []iceberg.DataFile, isCorrupt func(string) bool, p Policy, m Moment) (*Commit, error) {
 	if err := t.checkFloor(merged); err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (t *Table) Merge(x Excerpt, inputs, merged []iceberg.DataFile, isCorrupt fu
 	return d.finish(), nil
 }
 
-// IsExpired reports whether the retention removes a file.
+// IsExpired reports whether even the newest row of a file is older than the table's retention.
 func (p Policy) IsExpired(f iceberg.DataFile, now int64) bool {
 	return p.Retention >= 0 && newestRow(f) < now-p.Retention
 }
@@ -130,10 +130,10 @@ type Retention struct {
 	isPartial bool
 }
 
-// BeginRetention returns a Retention that has seen no manifest.
+// BeginRetention starts a search for the table's expired files. Pass the manifests to Retention.See, and the result to Table.Retain.
 func (h *Head) BeginRetention() *Retention { return &Retention{serial: h.Serial} }
 
-// See adds the expired files of a manifest. Call it for each manifest of the table, until it returns false.
+// See adds a manifest to r if it lists an expired file. Call it for each manifest of the table, until it returns false.
 func (r *Retention) See(url string, entries []iceberg.Entry, now int64, p Policy, rules Rules) (wantsMore bool) {
 	hasExpired := false
 	for _, e := range entries {
@@ -152,7 +152,7 @@ func (r *Retention) See(url string, entries []iceberg.Entry, now int64, p Policy
 	return !r.isPartial
 }
 
-// Retain removes the files that have expired. now must be the time that was passed to See.
+// Retain removes the expired files that r has collected from the table. now must be the time that was passed to Retention.See.
 func (t *Table) Retain(r *Retention, now int64, p Policy, m Moment) (*Commit, error) {
 	d := t.begin(m)
 	if len(r.Manifests) > 0 {
@@ -176,7 +176,7 @@ func (t *Table) Retain(r *Retention, now int64, p Policy, m Moment) (*Commit, er
 	return d.finish(), nil
 }
 
-// rewrite replaces the manifests of an excerpt, and returns the entries of the new ones.
+// rewrite replaces the manifests in x with new ones, which also list the added files and mark the removed ones. It returns their entries.
 func (d *draft) rewrite(operation string, x Excerpt, isRemoved func(iceberg.DataFile) bool, added []iceberg.DataFile) ([]iceberg.Entry, error) {
 	before := len(d.Manifests)
 	d.Manifests = slices.DeleteFunc(d.Manifests, func(m iceberg.Manifest) bool { return slices.Contains(x.Manifests, m.Path) })
@@ -231,7 +231,7 @@ func errorRows(f iceberg.DataFile) int64 {
 	return c.Values - c.Nulls
 }
 
-// newestRow returns the time of a file's newest row, which is at least 1. Rows without a time count from their commit.
+// newestRow returns the Unix milliseconds of a file's newest row, at least 1. A row without a timestamp gets the time of its commit.
 func newestRow(f iceberg.DataFile) (millis int64) {
 	c := columnOf(f, columns.TimestampID)
 	if len(c.Upper) == 8 {

@@ -15,9 +15,9 @@ import (
 //	metadata/STAMP-HASH.KIND
 //	metadata/vN.metadata.json, metadata/version-hint.text    copies for readers without a catalog; we never read them
 //
-// The journal names the metadata.json, which names the other files. So the hashes prove each byte that we read back.
+// A table's Head names its metadata.json, which leads to the other files. HASH is a hash of the content, so a broker can verify each file it reads.
 
-// The suffixes of the files in the folder metadata.
+// These suffixes end the names of the files in a table's metadata folder.
 const (
 	kindMetadata = ".metadata.json"
 	kindList     = ".list.avro"
@@ -26,21 +26,21 @@ const (
 	kindSealed   = ".sealed.avro" // A full manifest of large files. Only retention changes it.
 )
 
-// hashBytes is how many bytes of the SHA-256 a name contains.
+// hashBytes is how many bytes of the SHA-256 of a file's content appear in the file's name.
 const hashBytes = 16
 
-// A Stamp says which head the writer of a file knew. It is the start of the file's name.
+// A Stamp begins a file's name. It identifies the newest state of the table (Head) that the broker knew when it wrote the file.
 type Stamp struct {
 	Generation int32
 	Serial     int64
 }
 
-// Stamp returns the stamp for files that are to be committed on this head, or on a later one.
+// Stamp returns the start of the names of new files. A commit may add these files to this state of the table, or to a later one.
 func (h *Head) Stamp() Stamp { return Stamp{h.Generation, h.Serial} }
 
 func (s Stamp) String() string { return fmt.Sprintf("%04d-%012d", s.Generation, s.Serial) }
 
-// StampOf returns the stamp of a key or a URL. ok is false for a name that this package has not made.
+// StampOf parses the Stamp at the start of a file's name, given the file's key or URL. ok is false if the name has another form.
 func StampOf(key string) (s Stamp, ok bool) {
 	parts := strings.Split(path.Base(key), "-")
 	if len(parts) != 3 && len(parts) != 6 || len(hashOf(key)) != 2*hashBytes {
@@ -56,7 +56,7 @@ func hashOf(key string) string {
 	return hash
 }
 
-// HasHash reports whether a key or a URL is the name of the content with this SHA-256.
+// HasHash reports whether the hash in a file's name matches sum, the SHA-256 of the file's content. key may also be a URL.
 func HasHash(key string, sum [sha256.Size]byte) bool {
 	return hashOf(key) == hex.EncodeToString(sum[:hashBytes])
 }
@@ -93,21 +93,21 @@ func (h *Head) newObject(kind string, data []byte) Object {
 	return Object{fmt.Sprintf("%s/metadata/%v-%x%s", h.Folder(), h.Stamp(), sum[:hashBytes], kind), data}
 }
 
-// Copies returns the files for readers without a catalog, in the order in which they must be stored.
+// Copies returns vN.metadata.json and version-hint.text, which query engines read if they use no catalog. Store them in this order.
 func (h *Head) Copies(metadata []byte) []Object {
 	return []Object{{h.CopyKey(h.Version), metadata}, {h.HintKey(), strconv.AppendInt(nil, h.Version, 10)}}
 }
 
-// CopyKey returns the key of a vN.metadata.json.
+// CopyKey returns the key of vN.metadata.json, with version as N. That file is a copy of the metadata for query engines without a catalog.
 func (h *Head) CopyKey(version int64) string {
 	return h.CopyPrefix() + strconv.FormatInt(version, 10) + kindMetadata
 }
 
-// CopyPrefix begins the key of each vN.metadata.json.
+// CopyPrefix returns the prefix that the keys of all the table's vN.metadata.json files share.
 func (h *Head) CopyPrefix() string { return h.Folder() + "/metadata/v" }
 
-// NewestCopy returns the highest N among keys of vN.metadata.json files, or 0. It ignores the far higher versions of a
-// restored cluster.
+// NewestCopy returns the highest N among the table's vN.metadata.json files in keys, or 0. It ignores an N far above
+// h.Version, because such a file comes from a cluster that was restored from this one's backup; see versionGap.
 func (h *Head) NewestCopy(keys []string) (newest int64) {
 	for _, key := range keys {
 		if version, ok := versionOfCopy(key); ok && h.Owns(key) && version < h.Version+versionGap/2 {
@@ -117,11 +117,11 @@ func (h *Head) NewestCopy(keys []string) (newest int64) {
 	return newest
 }
 
-// HintKey returns the key of the file that has the newest version.
+// HintKey returns the key of version-hint.text, which tells query engines without a catalog the N of the newest vN.metadata.json.
 func (h *Head) HintKey() string { return h.Folder() + "/metadata/version-hint.text" }
 
-// NamesakeWithHint reports whether a key is the HintKey of any table with this name. The returned head is only good for
-// building keys in that folder.
+// NamesakeWithHint reports whether key is the version-hint.text of some table with the name id.Name. If so, it returns an
+// incomplete Head of that table, which is only good for building the keys of other files in its folder.
 func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
 	folder, _, _ := strings.Cut(key, "/")
 	if !folderPattern.MatchString(folder) {
@@ -131,7 +131,7 @@ func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
 	return h, h.HintKey() == key
 }
 
-// OwnerKey returns the key of the owner file. It holds the Head.Backup of the cluster to which an operator has given the table.
+// OwnerKey returns the key of the file that says which cluster has taken the table over at an operator's request. It has that cluster's Head.Backup.
 func (h *Head) OwnerKey() string { return h.Folder() + "/metadata/moldau-owner.text" }
 
 func versionOfCopy(key string) (version int64, ok bool) {

@@ -6,17 +6,17 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
 )
 
-// maxOldSchemaBytes bounds the metadata.json of a table whose producers invent a schema for each record.
+// maxOldSchemaBytes limits the schemas that metadata.json keeps for old snapshots, in case producers use a new schema for each record.
 const maxOldSchemaBytes = 512 << 10
 
-// Expire removes the old snapshots of an idle table. Every other commit does that, too.
+// Expire returns a commit that only removes old snapshots. Idle tables need it; in a busy table, every commit removes them.
 func (t *Table) Expire(m Moment) *Commit { return t.begin(m).finish() }
 
-// maxSkewMillis is how far the time of a table may be ahead of a broker's clock before that broker sets it back.
+// maxSkewMillis is how far the timestamps in a table's metadata may be ahead of a broker's clock before the broker lowers them.
 const maxSkewMillis = 1000
 
-// setTimesBack lowers timestamps that a fast clock has written. DuckDB reads the newest snapshot that is not in the
-// future, so it would miss all later rows until that time.
+// setTimesBack moves snapshot timestamps before now, after a broker with a fast clock has written them. DuckDB ignores
+// snapshots with a future timestamp, so its queries would miss the new rows until that time.
 func setTimesBack(m *iceberg.Metadata, now int64) {
 	m.LastUpdatedMillis = now - 1
 	for i := range slices.Backward(m.Snapshots) {
@@ -25,7 +25,7 @@ func setTimesBack(m *iceberg.Metadata, now int64) {
 	}
 }
 
-// expireSnapshots removes the snapshots that the rules do not keep, and the schemas that only they have used.
+// expireSnapshots removes the snapshots that the rules do not keep, and the old schemas that no remaining snapshot uses.
 func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 	schemaBytes := map[int32]int{}
 	for _, s := range m.Schemas {
@@ -43,7 +43,7 @@ func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 		if !used[s.SchemaID] {
 			usedBytes += schemaBytes[s.SchemaID]
 		}
-		// Limit the number too, because a wrong clock can make all snapshots look recent.
+		// Also limit the number of snapshots, because a wrong clock can make all of them look recent.
 		if !isCurrent && (usedBytes > maxOldSchemaBytes || len(kept) > r.RecentSnapshots+int(r.History/r.Step)) {
 			break
 		}

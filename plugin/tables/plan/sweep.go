@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A Mark is the state of a table at the moment when its floor was raised. A commit adds no file below the floor. So a
-// file below the floor that this state does not name can never be in a later state, and a sweep may delete it however
-// late it runs.
+// A Mark is a saved state of a table, from which a later sweep learns which files it may delete. Making a mark raises
+// Head.Floors, so that commits reject all files that were written before it. If the saved state does not name such a file,
+// no later state can name it either. So the sweep may delete the file, however late it runs.
 type Mark struct {
 	At       int64 `json:"at"`
 	StoreAt  int64 `json:"store_at"` // The same moment, by the store's clock.
@@ -16,8 +16,8 @@ type Mark struct {
 	Metadata Ref   `json:"metadata"`
 }
 
-// Mark raises the floor above all files that jobs have begun so far, and records the current state. The caller must read
-// storeNow after it has read the head.
+// Mark saves the table's state for a later deletion of unused files, and makes commits reject all files that were written
+// for earlier heads. storeNow is the time by the object store's clock, which the caller must read after it has read h.
 func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 	n := h.next()
 	if n.Floors == nil {
@@ -31,19 +31,19 @@ func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 	return n
 }
 
-// Hold returns how long a mark waits for its sweep. After that time, no query and no restore needs an earlier state.
+// Hold returns how long unused files are kept after a Mark or a drop. After that time, no query and no restore from the backup needs them.
 func (p Policy) Hold(r Rules) int64 { return r.Grace + p.BackupReach }
 
-// RestorePoint is the time of a backup's restore point, by the brokers' clock and by the backup store's clock. A time of
-// 0 means none.
+// RestorePoint is the time of a state that the backup can restore, in Unix milliseconds. At is by the brokers' clock, and
+// StoreAt by the backup store's clock. 0 means that there is no such time.
 type RestorePoint struct{ At, StoreAt int64 }
 
-// follows reports whether the restore point is later than a moment, by both clocks and with a margin.
+// follows reports whether the restore point is at least r.Grace later than an event, both by the brokers' clock (at) and the store's (storeAt).
 func (c RestorePoint) follows(at, storeAt int64, r Rules) bool {
 	return (c.At == 0 || at+r.Grace <= c.At) && (c.StoreAt == 0 || storeAt+r.Grace <= c.StoreAt)
 }
 
-// RipeMark returns the newest mark that has waited long enough.
+// RipeMark returns the newest Mark that is so old that no query and no restore needs the files that were unused at its time.
 func (h *Head) RipeMark(now int64, p Policy, r Rules) (ripe Mark, ok bool) {
 	for _, m := range h.Marks {
 		if now < m.At+p.Hold(r) {
@@ -56,7 +56,7 @@ func (h *Head) RipeMark(now int64, p Policy, r Rules) (ripe Mark, ok bool) {
 	return ripe, ok
 }
 
-// Owns reports whether a key is in the table's folder, and has a name that this package makes. The store may list any key.
+// Owns reports whether key is in the table's folder and has a name that this package makes. A listing of the store may have any other key.
 func (h *Head) Owns(key string) bool {
 	_, isCopy := versionOfCopy(key)
 	_, hasStamp := StampOf(key)
@@ -64,8 +64,8 @@ func (h *Head) Owns(key string) bool {
 	return key == h.HintKey() || key == h.OwnerKey() || (isCopy || hasStamp) && key == path.Clean(key) && (folder == h.Folder()+"/data" || folder == h.Folder()+"/metadata")
 }
 
-// IsGarbage reports whether a sweep by one of the head's marks deletes an object of the table's folder. named has the
-// keys of the mark's metadata.json, and of all files that any of its snapshots name.
+// IsGarbage reports whether a file may be deleted, because it is older than the saved state m and m does not use it. named
+// has the keys that m uses: its metadata.json, and all files of its snapshots.
 func (h *Head) IsGarbage(key string, m Mark, named map[string]bool) bool {
 	if !h.Owns(key) || named[key] {
 		return false
@@ -80,7 +80,7 @@ func (h *Head) IsGarbage(key string, m Mark, named map[string]bool) bool {
 	return ok && s.Serial < h.Floors[s.Generation]
 }
 
-// Swept forgets a mark, and those before it.
+// Swept returns the head without done and all older marks. Call it after the files that were unused at that mark are deleted.
 func (h *Head) Swept(done Mark) *Head {
 	n := h.next()
 	n.Marks = slices.DeleteFunc(n.Marks, func(m Mark) bool { return m.Serial <= done.Serial })
@@ -90,7 +90,7 @@ func (h *Head) Swept(done Mark) *Head {
 	return n
 }
 
-// chore returns what is due for a dropped table. Its files stay for as long as a restore could bring the table back.
+// chore returns the next step in deleting a dropped table. The files stay as long as a restore from the backup could bring the table back.
 func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 	switch {
 	case d.EmptiedAt != 0 && now < d.EmptiedAt+r.Grace:
@@ -105,8 +105,8 @@ func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 	return EmptyChore
 }
 
-// TimeDrop records the store's time for a dropped table. The wait restarts in a restored cluster, because another
-// generation may have used the table until now, and its restore points need the files.
+// TimeDrop records the object store's time for a dropped table, whose files are deleted after a wait. In a restored cluster
+// the wait begins again, because another cluster may have used the table until now, and its backups need the files.
 func (h *Head) TimeDrop(now, storeNow int64, generation int32) *Head {
 	n := h.next()
 	n.Dropped = new(*h.Dropped)
@@ -117,7 +117,7 @@ func (h *Head) TimeDrop(now, storeNow int64, generation int32) *Head {
 	return n
 }
 
-// Emptied notes that the folder of a dropped table was emptied. It returns nil the second time, which removes the head.
+// Emptied records that a dropped table's files were deleted. After the second deletion it returns nil, and the caller removes the head.
 func (h *Head) Emptied(now int64) *Head {
 	if h.Dropped.EmptiedAt != 0 {
 		return nil

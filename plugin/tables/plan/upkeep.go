@@ -2,15 +2,15 @@ package plan
 
 import "time"
 
-// Rules are the thresholds of upkeep. The simulation uses small ones. Times are in milliseconds.
+// Rules are the thresholds for merging and deleting a table's files. Simulation tests use small values. Times are in milliseconds.
 type Rules struct {
-	// FileBytes is the size at which a file is closed. A file of half this size is never merged.
+	// FileBytes is the size at which a Parquet file is closed. A file of at least half this size is never merged.
 	FileBytes int64
-	// FanIn has for each level how many small files make a merge. The last number also holds for higher levels.
+	// FanIn[n] is how many small files start a merge, among files whose rows were merged n times. The last entry also holds for higher n.
 	FanIn []int
-	// Appends is how many appended manifests make a merge due.
+	// Appends is how many manifests the appends may add before a merge of the manifests is due. Each append of rows adds one.
 	Appends int
-	// SealedFiles is how many large files fill a manifest.
+	// SealedFiles is how many large data files fill a manifest. Merges do not rewrite a full manifest.
 	SealedFiles int
 
 	// Upkeep keeps up to RecentSnapshots snapshots that are younger than Recent, and one snapshot per Step of those
@@ -18,12 +18,12 @@ type Rules struct {
 	RecentSnapshots       int
 	Recent, Step, History int64
 
-	// Grace is how long a file stays after the last snapshot that names it. So a query may run for that long.
+	// Grace is how long a file is kept after the last snapshot that names it has expired. So a query may run for that long.
 	Grace int64
 }
 
-// DefaultRules returns the production values. They keep at most 141 small files and 130 snapshots, and rewrite a row at
-// most three times in 98,000 commits.
+// DefaultRules returns the values for production. With them a table keeps at most 141 small files and 130 snapshots, and
+// merges rewrite a row at most three times in 98,000 commits.
 func DefaultRules() Rules {
 	const minute = int64(time.Minute / time.Millisecond)
 	return Rules{
@@ -32,26 +32,26 @@ func DefaultRules() Rules {
 	}
 }
 
-// Policy is what the settings say about a table's upkeep. Times are milliseconds.
+// Policy has the settings and the facts about the cluster that decide when a table's files are merged or deleted. Times are milliseconds.
 type Policy struct {
 	Generation int32
-	// HasBackup is true if a commit would set Head.Backup.
+	// HasBackup means that the cluster has a backup store, whose id the next commit would record in Head.Backup.
 	HasBackup bool
-	// Retention is moldau.table.retention.ms. It is negative for none.
+	// Retention is moldau.table.retention.ms. If it is negative, rows never expire.
 	Retention int64
-	// BackupReach is how far back a restore can go; 0 without a backup.
+	// BackupReach is how far into the past a restore from the backup can go. It is 0 without a backup.
 	BackupReach int64
-	// OldestRestorePoint also delays deletions. BackupReach alone is not enough, because it goes stale during a long job
-	// and depends on this broker's clock.
+	// OldestRestorePoint is the oldest state that the backup can restore, and files that this state needs must stay.
+	// BackupReach alone cannot ensure that, because it goes stale during a long job and depends on this broker's clock.
 	OldestRestorePoint RestorePoint
 	// KeepsFiles means that no file may be deleted for now.
 	KeepsFiles bool
 }
 
-// A Chore is one step of upkeep.
+// A Chore is one step of a table's maintenance, such as merging small files or deleting unused ones.
 type Chore int
 
-// Each comment names the functions that do the chore.
+// The comment beside each chore names the functions that do it.
 const (
 	NoChore       Chore = iota
 	AdoptChore          // Table.Adopt.
@@ -64,7 +64,7 @@ const (
 	EmptyChore          // Head.Emptied.
 )
 
-// Due returns the next chores of a table, the most urgent first. The caller does the first that it can.
+// Due returns the maintenance steps that the table needs now, the most urgent first. The caller does the first one that it can.
 func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 	if h.Dropped != nil {
 		if c := h.Dropped.chore(now, p, r); c != NoChore && !p.KeepsFiles {
@@ -80,11 +80,11 @@ func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 			chores = append(chores, c)
 		}
 	}
-	// Record the backup store even in an idle table, or a restored cluster would refuse the table.
+	// Record the id of the backup store even in an idle table. A cluster restored from that backup refuses a table without the id.
 	add(AdoptChore, p.HasBackup && h.Backup == "")
 	_, isRipe := h.RipeMark(now, p, r)
 	add(SweepChore, isRipe && !p.KeepsFiles)
-	// The interval grows with the backup's reach, so that a head has few marks.
+	// A mark stays in the head for as long as a restore can go back. So mark less often if that time is long, to keep the head small.
 	add(MarkChore, h.MarkedSerial != h.Serial && now >= h.MarkedAt+max(r.Grace, p.BackupReach/8))
 	add(RetainChore, p.Retention >= 0 && h.Totals.Files > 0 && h.FirstToGo < now-p.Retention && now >= h.RetainedAt+min(r.Grace, p.window()))
 	add(MergeChore, h.MergeIsDue || h.Unmerged >= r.Appends)
