@@ -12,12 +12,12 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file decides which cluster owns a table after a restore.
+// This file decides which cluster owns a table after a restore from a backup: the original cluster or the restored one.
 
 // CheckAdoption returns an error if another cluster may still use a table, because each would delete the other's files.
 //
-// A restore fences the old cluster only through the backup store that they share. So it is unsafe to take over a table
-// from a generation with another backup store, or to keep one after this cluster has changed its backup store.
+// A restored cluster can stop the original one only through a backup store that both use. So a restored cluster must not take over
+// a table that was written with another backup store, and a cluster must not keep using a table after its backup store has changed.
 func (k *Keeper) CheckAdoption(h *plan.Head) error {
 	if h.Backup == claimedElsewhere {
 		return blamef(CauseCopy, "the table was resumed with another moldau.remote.url, so another cluster may use it; "+
@@ -42,8 +42,8 @@ func (k *Keeper) takeOver(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
 	return t.Adopt(k.Generation, m)
 }
 
-// claim takes a table over at an operator's request. No backup store fences the other clusters in this case, so it
-// writes an owner file into the table's folder, which they check before each job.
+// claim takes a table over at an operator's request. Other clusters that use the table share no backup store with this one, so
+// claim stops them through a file in the table's folder. That file names the owner, and each cluster reads it before each job.
 func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
 	if _, err := k.load(ctx, h); err != nil { // If the owner has deleted this version, the claim fails and the owner keeps the table.
 		return err
@@ -60,16 +60,16 @@ func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
 	return err
 }
 
-// ownerText returns the content of the owner file. It has a checksum, so that one corrupt response cannot stop a table for good.
+// ownerText returns the content of the file that names a table's owner. Its checksum keeps a corrupt read from looking like another owner.
 func ownerText(backup string) string {
 	return fmt.Sprintf("%s %08x\n", backup, crc32.ChecksumIEEE([]byte(backup)))
 }
 
-// claimedElsewhere is the value of Head.Backup after a cluster with another backup store has claimed the table.
+// claimedElsewhere is the value of plan.Head.Backup after another cluster, with a different backup store, has taken the table over.
 const claimedElsewhere = "other"
 
-// checkUnclaimed reads the owner file, and must precede each job that changes a table's files. It records another
-// cluster's claim in the head, so that CheckAdoption fails from then on.
+// checkUnclaimed returns an error if another cluster may own the table. Call it before each job that changes the table's files. If the
+// owner file in the table's folder names another cluster, it records that in the table's state, so that CheckAdoption fails from then on.
 func (k *Keeper) checkUnclaimed(ctx context.Context, h *plan.Head) error {
 	if err := k.CheckAdoption(h); err != nil {
 		return err

@@ -23,35 +23,35 @@ import (
 
 const (
 	fetchBytes = 1 << 20
-	// maxTurn is how long one job may keep a processor while other tables wait.
+	// maxTurn is how long one job may convert or merge rows before it lets the job of another table use the CPU.
 	maxTurn = 10 * time.Second
 	// rowsPerClockCheck is how many rows a job converts before it reads the clock again. The slowest rows take 70 ms each.
 	rowsPerClockCheck = 16
-	// maxEmptyFetches is how often a job waits for records that come from tiered storage.
+	// maxEmptyFetches is how many empty fetch responses in a row a job accepts while it waits for records from tiered storage.
 	maxEmptyFetches = 4
-	// maxGroups limits the row groups in a file, so that the footer stays small even if the rows compress extremely well.
+	// maxGroups limits the row groups in a Parquet file, so that its footer stays small even if the rows compress extremely well.
 	maxGroups = 512
 )
 
 // Lag describes how far a table is behind some partitions.
 type Lag struct {
 	Offsets int64 // Up to the high watermarks, as for a consumer group.
-	// Oldest is the time of the first batch that the table lacks. It is zero if that is unknown.
+	// Oldest is the timestamp of the oldest record batch that the table has not read. It is zero if that is unknown.
 	Oldest time.Time
-	// IsUndated means that the next batch of a lagging partition was not at hand, so Oldest may be too recent.
+	// IsUndated means that a fetch did not return a partition's next batch, as with tiered storage. Then Oldest may be too recent.
 	IsUndated bool
-	// Ageless has the table's ends in the partitions whose lag has no timestamp. Such a partition cannot be read, or its
-	// next batch has no timestamp or is in an open transaction.
+	// Ageless has the table's next offset in each partition for which the age of the unread records is unknown. Such a
+	// partition cannot be read, or its next batch has no timestamp or is in an open transaction.
 	Ageless []tablestate.End
 	// HasWork is false if Append would do nothing.
 	HasWork bool
-	// Forked lists the partitions with a fork that the head does not record yet. Pass them to Diverge.
+	// Forked lists the partitions whose logs have diverged from the table, unless that is recorded already. Pass them to Keeper.Diverge.
 	Forked []checkedread.Leader
-	// Confirmed has the table's ends in those partitions whose logs have answered, and have not forked.
+	// Confirmed has the table's next offset in each partition whose leader has confirmed that its log matches the table up to there.
 	Confirmed []tablestate.End
 }
 
-// Poll compares a head, which may be old or nil, with the log. It needs neither the store nor the journal.
+// Poll finds how far the table h lags behind the partitions in s.Leaders. h may be outdated or nil. Poll reads only those partitions.
 func (k *Keeper) Poll(ctx context.Context, s *Source, h *plan.Head) (lag Lag, err error) {
 	for _, l := range s.Leaders {
 		c := newCursor(h, l)
@@ -59,7 +59,7 @@ func (k *Keeper) Poll(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 		if fetchErr == nil && f.Fork != nil {
 			lag.Forked = append(lag.Forked, l)
 		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) && max(f.Stable, f.Start) >= c.To.Offset {
-			// An end above the last stable offset is not confirmed, because a marker may be lost.
+			// The table's offset counts as confirmed only up to the last stable offset. Beyond it, the log may have lost a transaction marker.
 			lag.Confirmed = append(lag.Confirmed, tablestate.End{Partition: l.Partition, Offset: c.To.Offset, LeaderEpoch: l.Epoch})
 		}
 		if fetchErr == nil && f.Start > c.To.Offset {
@@ -80,7 +80,7 @@ func (k *Keeper) Poll(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 	return lag, err
 }
 
-// A cursor is how far a job has read a partition. The job has a row for each committed record from From up to To.
+// A cursor is how far an append job has read one partition. The job has made a row for each committed record from From up to To.
 type cursor struct {
 	checkedread.Leader
 	plan.Range
@@ -119,10 +119,10 @@ func explainRead(partition int32, offset int64, err error) error {
 
 func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(position.End)).Offset }
 
-// hasDiverged reports whether the fork is at the table's committed end, and not at an offset that only this job has reached.
+// hasDiverged reports whether the leader has rejected the position that the table has committed, rather than one that only this job reached.
 func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !c.hasMoved() }
 
-// advance moves the cursor to an offset within a batch of the given epoch, or to the end of that batch.
+// advance moves the cursor to an offset within a record batch, or to the end of that batch. epoch is the batch's leader epoch.
 func (c *cursor) advance(offset int64, epoch int32) {
 	c.To = c.To.Advance(offset, epoch)
 }
@@ -131,17 +131,17 @@ func (c *cursor) advance(offset int64, epoch int32) {
 type Appended struct {
 	Rows, ErrorRows, Bytes int64
 	Gaps                   []plan.Gap
-	// HasMore means that the job has left records that were committed before it began. Call Append again.
+	// HasMore means that the table may still lack records that the topic had when the job began. Call Append again.
 	HasMore bool
-	// Refusal is why the commit was rejected, or nil. Usually another job came first, which is harmless unless it repeats.
+	// Refusal is why the commit was rejected, or nil. Usually another job has committed first, which is harmless unless it repeats.
 	Refusal error
 }
 
-// Append moves the records that the table lacks into it, as many as fit into one file. It creates the table if there
-// is none. If a partition or a schema fails, it commits the rest and returns the error.
+// Append adds the topic's unread records to its table, as many as fit into one Parquet file. It creates the table if there
+// is none. If it cannot read a partition or fetch a schema, it commits the rows that it has, and returns the error.
 func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
 	result, err := k.appendUpTo(ctx, s, k.Rules.FileBytes)
-	// If the disk is too full for a whole file, try smaller files. A lagging table could otherwise never catch up.
+	// If the local disk is too full for a temporary file of the full size, try smaller ones. A lagging table could otherwise never catch up.
 	for first, part := err, int64(8); errors.Is(err, errSpool) && part <= 64; part *= 8 {
 		if result, err = k.appendUpTo(ctx, s, k.Rules.FileBytes/part); err == nil && result.HasMore {
 			return result, first // Return the first error, so that the status reports the disk.
@@ -168,7 +168,7 @@ func (k *Keeper) appendUpTo(ctx context.Context, s *Source, maxBytes int64) (App
 	return a.result, err
 }
 
-// appending is one attempt of Append.
+// appending is the state of one attempt of Append.
 type appending struct {
 	*Keeper
 	source   *Source
@@ -184,14 +184,14 @@ type appending struct {
 	writer  *datafile.Writer // Nil until the file has a row group.
 	files   []spooled
 	schema  *columns.Schema // The schema of the last file, which extends those of the earlier files.
-	// hasPassedOld means that the turn was restarted after the job skipped records that the table has. That happens only
-	// once, or each failing partition would get a new turn.
+	// hasPassedOld means that began was reset, because the job spent time skipping records that the table already has. It is
+	// reset only once, or each failing partition would extend the job's time limit again.
 	hasPassedOld bool
 	// emptyFetches counts the consecutive fetches without a batch, across all partitions.
 	emptyFetches int
-	// stalled is the first error that stopped a cursor. The rows before it are still committed.
+	// stalled is the first error that stopped the reading of a partition. The rows that were read before it are still committed.
 	stalled error
-	// sound lists the partitions to read again, if invalid rows of other partitions made the job discard its files.
+	// sound lists the partitions to read again in a new attempt, after a problem in another partition made the job discard its files.
 	sound []checkedread.Leader
 }
 
@@ -204,7 +204,7 @@ func (a *appending) run(ctx context.Context) error {
 	if h.Diverged != nil {
 		return plan.ErrDiverged
 	}
-	// If the store is down, the job ends here, before it has cost any work.
+	// Read the schema from the object store first. If the store is down, the job then ends before it has converted any record.
 	s, err := a.Columns(ctx, h)
 	if err != nil {
 		return err
@@ -245,8 +245,8 @@ func (a *appending) work(ctx context.Context, do func() error) error {
 	return a.source.Queue(ctx, func() error { return a.Work(ctx, do) })
 }
 
-// awaitRecords waits for tiered storage before the job takes a processor, which other tables need. It ends the cursors
-// that get no records. It returns as soon as one wait succeeds, because tiered storage evidently works.
+// awaitRecords waits for records from tiered storage before the job takes a CPU slot, which other tables need. The job skips the
+// partitions whose records do not arrive. The first successful wait ends all waiting, because it shows that tiered storage works.
 func (a *appending) awaitRecords(ctx context.Context) {
 	isEmpty := func(c *cursor, maxBytes int32) bool {
 		f, err := a.reader(a.source, c.Leader).FetchByEpoch(ctx, c.To, maxBytes)
@@ -266,14 +266,14 @@ func (a *appending) awaitRecords(ctx context.Context) {
 	}
 }
 
-// checkNewEnds fails if a cursor's end must not be committed. In particular, the leader may reject an end that came from
-// its own batches, if the epoch in a batch header is corrupt. The table would then stop as diverged, and each resume
-// would add the same rows again.
+// checkNewEnds returns an error if the position that the job has reached in a partition must not be committed. For
+// example, the leader rejects that position if the last batch has a corrupt leader epoch. After a commit, the table would
+// stop as diverged, and each `moldau tables resume` would add the same rows again.
 func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	var sound []checkedread.Leader
 	for _, c := range a.cursors {
 		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch { // A leader never denies its own epoch.
-			// Ignore an error, so that it does not block the rows that were read.
+			// If this extra check fails, ignore the error, so that the rows that were read can still be committed.
 			if f, err := a.reader(a.source, c.Leader).Fetch(ctx, c.To, checkedread.Peek); err == nil {
 				c.fork = f.Fork
 			}
@@ -291,7 +291,7 @@ func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	return problem
 }
 
-// read reads the partitions in turn, so that a file has rows of about the same time.
+// read converts records to rows. It takes one fetch from each partition in turn, so that a file has rows of about the same time.
 func (a *appending) read(ctx context.Context) error {
 	a.began = a.Now()
 	for isOpen := true; isOpen; {
@@ -345,7 +345,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case f.Fork != nil:
 		c.fork, c.isDone = f.Fork, true
 		return nil
-	// Check after the fetch, because its records may have been written after a change of the settings.
+	// End the job if the topic's settings have changed. Check after the fetch, because the fetched records may be newer than the change.
 	case a.source.Newest != nil && !a.source.makesSameRows(a.source.Newest()):
 		return errTurnIsOver
 	case f.Start > c.To.Offset:
@@ -408,8 +408,8 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	return nil
 }
 
-// readBatch adds the rows of a batch. It may stop within the batch, unless the batch has wrong offsets; see
-// client.FetchedBatch.HasWrongOffsets.
+// readBatch converts the records of a batch to rows. It may stop in the middle of the batch, unless the records have wrong
+// offsets (see client.FetchedBatch.HasWrongOffsets), because the next job could not continue there.
 func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Response, b client.FetchedBatch) error {
 	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
 	if isIndivisible {
@@ -424,7 +424,7 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Res
 		return a.checkTurn()
 	}
 	err := eachRecord(b, c.Partition, from, func(r *columns.Record) error {
-		// Restart the turn, because skipping the start of a large batch may have used it up.
+		// Restart the job's time limit, because skipping the records of a large batch that are already rows may have used it up.
 		if !a.hasRows && !a.hasPassedOld && b.BaseOffset() < c.To.Offset {
 			a.began, a.hasPassedOld = a.Now(), true
 		}
@@ -438,7 +438,7 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Res
 		if a.rows.batch.Used() >= min(a.GroupBytes, int(a.maxBytes)) {
 			return cmp.Or(ctx.Err(), a.writeGroup(), checkTurn())
 		}
-		// Check the turn within a batch, because it may have a million records that need the registry or decode slowly.
+		// Check the job's limits even inside a batch, because it may have a million records that need the registry or decode slowly.
 		if a.rows.hasWaited || a.rows.batch.Len()%rowsPerClockCheck == 0 {
 			return cmp.Or(ctx.Err(), checkTurn())
 		}
@@ -484,7 +484,7 @@ func (a *appending) closeFile() error {
 	return a.endWriter()
 }
 
-// widen commits a schema before any row uses it, so that all brokers give a column the same id.
+// widen commits a table schema with more columns before any row uses it, so that all brokers give a new column the same id.
 func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 	var current *iceberg.Metadata
 	_, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
@@ -516,8 +516,8 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 	return a.rows.batch.Widen(wider)
 }
 
-// checkDescent returns plan.ErrTaken unless the table's schema equals or extends the schema of some files. That can fail
-// if the journal has lost a schema, because the next schema then reuses its column ids.
+// checkDescent returns plan.ErrTaken unless the table's schema equals or extends ofFiles, the schema of the files to
+// commit. If the cluster has lost the commit of ofFiles, a later schema may use the same column ids for other columns.
 func checkDescent(t *plan.Table, ofFiles *columns.Schema) error {
 	current, err := columnsOf(t.Content)
 	if err == nil && columns.NewBatch(ofFiles).Widen(current) != nil {

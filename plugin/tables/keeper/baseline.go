@@ -14,11 +14,11 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file records the gaps that compaction leaves in a table. A baseline excludes what was compacted before the table began.
+// This file records which records compaction removed before a table read them. Removals from before the table was turned on do not count.
 
 const (
 	sourceEndTimeout = 30 * time.Second
-	// maxSourceEndAge covers a few fetches of a mirror. If the source's end is older, records beyond it may predate the table.
+	// maxSourceEndAge is how old a mirror's view of its source's end offset may be. An older view could make old records look new.
 	maxSourceEndAge = 2 * time.Second
 )
 
@@ -49,7 +49,7 @@ func (log KafkaLog) Baseline(ctx context.Context, s *Source, l checkedread.Leade
 	return b, nil
 }
 
-// sourceEnd returns the current high watermark at the source of a mirror partition, if the leader here knows it.
+// sourceEnd returns the high watermark of the remote partition that l mirrors. ok is false unless l's leader has seen it recently.
 func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Leader) (end int64, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, sourceEndTimeout)
 	defer cancel()
@@ -69,8 +69,8 @@ func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Lead
 	return 0, false
 }
 
-// learnSourceEnd completes the baseline of a mirror that was not copying when its table was turned on. After a failure, the
-// next append tries again.
+// learnSourceEnd adds the source's end offset to c.To.Baseline for a compacted mirror. That offset is missing if the
+// mirror was not copying when its table was turned on. After a failure, the next append tries again.
 func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	if a.source.CompactingSource == "" || c.To.Baseline.HasSourceEnd {
 		return
@@ -80,8 +80,8 @@ func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	}
 }
 
-// noteCompacted records a gap if compaction has removed the records from the cursor up to next. It joins all such gaps
-// of one job, because they may alternate with rows and be very many.
+// noteCompacted adds to c.Gaps the offsets from the cursor up to next, if compaction has removed their records. It extends
+// the previous gap of that kind if it can, because removed and remaining records may alternate very often.
 func (c *cursor) noteCompacted(f *checkedread.Response, next int64, isMirror bool) {
 	if next <= c.To.Offset {
 		return

@@ -20,19 +20,19 @@ import (
 )
 
 const (
-	// storeTries lets a job survive a brief failure of the store. After a longer outage, a new job starts over.
+	// storeTries lets a job survive a brief failure of the object store. After a longer outage the job fails, and a new one starts over.
 	storeTries = 3
 	storePause = 100 * time.Millisecond
-	// maxConflicts ends a job that never wins. Each conflict means that another broker has committed.
+	// maxConflicts is how often a job tries a commit that fails because another broker has changed the table first.
 	maxConflicts = 50
 )
 
 var errConflict = errors.New("other brokers change the table all the time")
 
-// ErrNotPublished means that a commit has succeeded, but readers without a catalog do not see it yet. Call Publish to fix that.
+// ErrNotPublished means that a commit has succeeded, but query engines that use no catalog do not see it yet. Call Publish to fix that.
 var ErrNotPublished = errors.New("version-hint.text is not up to date")
 
-// retry calls the store, up to storeTries times.
+// retry runs a call to the object store up to storeTries times, until it succeeds or fails permanently.
 func (k *Keeper) retry(ctx context.Context, call func() error) error {
 	for tries := 1; ; tries++ {
 		err := call()
@@ -48,7 +48,7 @@ func (k *Keeper) moment() plan.Moment {
 	return plan.Moment{Now: k.now(), SnapshotID: int64(k.Random()>>1) | 1, Rules: k.Rules, Backup: k.Backup}
 }
 
-// head returns the present head of a table, if this broker may change it.
+// head returns the current state of a table. It fails if the table is dropped, or is not in this broker's object store.
 func (k *Keeper) head(ctx context.Context, id string) (*plan.Head, error) {
 	h, err := k.headInAnyPlace(ctx, id)
 	if err != nil {
@@ -57,7 +57,7 @@ func (k *Keeper) head(ctx context.Context, id string) (*plan.Head, error) {
 	return h, k.CheckPlace(h)
 }
 
-// headInAnyPlace is like head, but accepts a table in another store. Use it for work that touches no file.
+// headInAnyPlace returns the current state of a table, even if its files are in another object store. Use it for work that touches no file.
 func (k *Keeper) headInAnyPlace(ctx context.Context, id string) (*plan.Head, error) {
 	heads, err := k.Journal.Read(ctx)
 	switch h := heads[id]; {
@@ -70,7 +70,7 @@ func (k *Keeper) headInAnyPlace(ctx context.Context, id string) (*plan.Head, err
 	}
 }
 
-// CheckPlace returns an error unless a table is in this broker's store.
+// CheckPlace returns an error unless the table's files are in the object store that this broker's moldau.tables.url names.
 func (k *Keeper) CheckPlace(h *plan.Head) error {
 	if h.Place != k.Place {
 		return blamef(CauseStore, "the table is in %s, but moldau.tables.url of this broker names %s; a table cannot move, so set the URL back", h.Place, k.Place)
@@ -78,7 +78,7 @@ func (k *Keeper) CheckPlace(h *plan.Head) error {
 	return nil
 }
 
-// replace stores a head if the journal still has the old one. Otherwise the error is errConflict.
+// replace stores next as the table's state if the stored state is still old. Otherwise it returns errConflict.
 func (k *Keeper) replace(ctx context.Context, old, next *plan.Head) error {
 	return Blame(CauseJournal, k.Journal.Write(ctx, old.ID, next, func(heads plan.Heads) error {
 		if !old.Is(heads[old.ID]) {
@@ -88,7 +88,7 @@ func (k *Keeper) replace(ctx context.Context, old, next *plan.Head) error {
 	}))
 }
 
-// untilNoConflict calls try with the present head, and again whenever another broker has come first.
+// untilNoConflict calls try with the table's current state, and repeats that if another broker has changed the table in the meantime.
 func (k *Keeper) untilNoConflict(ctx context.Context, id string, try func(*plan.Head) error) error {
 	for conflicts := 1; ; conflicts++ {
 		began := k.Now()
@@ -99,7 +99,7 @@ func (k *Keeper) untilNoConflict(ctx context.Context, id string, try func(*plan.
 		if !errors.Is(err, errConflict) || conflicts == maxConflicts {
 			return err
 		}
-		// Wait for a random time, so that the losing brokers do not collide again.
+		// Wait for a random time, so that the brokers whose commits have failed do not collide again.
 		longest := min(max(k.Now().Sub(began), time.Millisecond)*time.Duration(conflicts), 5*time.Second)
 		if err := k.Sleep(ctx, time.Duration(k.Random()%uint64(longest))); err != nil {
 			return err
@@ -107,7 +107,7 @@ func (k *Keeper) untilNoConflict(ctx context.Context, id string, try func(*plan.
 	}
 }
 
-// changeHead makes a change that needs no file.
+// changeHead commits a change that affects only the table's state in the journal, and writes no file to the object store.
 func (k *Keeper) changeHead(ctx context.Context, id string, change func(*plan.Head) (*plan.Head, error)) error {
 	return k.untilNoConflict(ctx, id, func(h *plan.Head) error {
 		next, err := change(h)
@@ -118,8 +118,8 @@ func (k *Keeper) changeHead(ctx context.Context, id string, change func(*plan.He
 	})
 }
 
-// commit applies a change to a table. It stores all files first, and the head last. A non-nil result means that the
-// change is committed. After an error the outcome is unknown, so the caller must not delete the files.
+// commit applies a change to a table. It uploads the new metadata files, and then stores the table's new state. A non-nil result means
+// that the change is committed, even with an error. With a nil result the outcome is unknown, so the caller must not delete the files.
 func (k *Keeper) commit(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
 	return k.commitAsOwner(ctx, id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
 		if t.Head.Backup == claimedElsewhere { // Another cluster has claimed the table since this job began.
@@ -129,7 +129,7 @@ func (k *Keeper) commit(ctx context.Context, id string, change func(*plan.Table,
 	})
 }
 
-// commitAsOwner is like commit, but ignores another cluster's claim.
+// commitAsOwner is like commit, but also commits if another cluster has taken the table over.
 func (k *Keeper) commitAsOwner(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
 	var c *plan.Commit
 	err := k.untilNoConflict(ctx, id, func(h *plan.Head) error {
@@ -170,7 +170,7 @@ func (k *Keeper) putCopies(ctx context.Context, copies []plan.Object) error {
 	return k.put(ctx, copies)
 }
 
-// Publish stores version-hint.text and vN.metadata.json again, for readers without a catalog.
+// Publish stores version-hint.text and vN.metadata.json again, so that query engines without a catalog see the latest commit.
 func (k *Keeper) Publish(ctx context.Context, id string) error {
 	h, err := k.head(ctx, id)
 	if err == nil {
@@ -185,18 +185,18 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 	return err
 }
 
-// IsPublished reports whether version-hint.text is known to name this head's version.
+// IsPublished reports whether version-hint.text in the object store names h.Version. It returns false if it cannot read the file.
 func (k *Keeper) IsPublished(ctx context.Context, h *plan.Head) bool {
 	hint, _ := objectstore.GetAll(ctx, k.Store, h.HintKey()) // Publish reports a store that is down.
 	version, err := strconv.ParseInt(string(hint), 10, 64)
 	return err == nil && version == h.Version
 }
 
-// ErrNewerVersion means that the journal has gone back to a head whose files a later version has already deleted.
+// ErrNewerVersion means that the cluster has lost a table's latest commits, and that files of the state it still knows are already deleted.
 var ErrNewerVersion = errors.New("has a newer version than this cluster knows")
 
-// OvertakeCopies commits a version above all vN.metadata.json files in the store, if the journal has lost their commits.
-// Usually it finds nothing to do.
+// OvertakeCopies raises the table's version above that of every vN.metadata.json in the object store. The store has a
+// higher version only if the cluster has lost commits, so usually there is nothing to do.
 func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 	last, err := k.newestVersion(ctx, h)
 	if err != nil || last == h.Version {
@@ -214,7 +214,7 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 	return err
 }
 
-// newestVersion returns the head's version, or the highest N of a later vN.metadata.json in the store.
+// newestVersion returns the highest N of the table's vN.metadata.json files in the object store, but at least h.Version.
 func (k *Keeper) newestVersion(ctx context.Context, h *plan.Head) (int64, error) {
 	last := h.Version
 	if h.Generation != k.Generation { // The table will be adopted next, which raises its version far enough.
@@ -227,7 +227,7 @@ func (k *Keeper) newestVersion(ctx context.Context, h *plan.Head) (int64, error)
 	return last, err
 }
 
-// publish stores the files for readers without a catalog. metadata is the head's metadata.json, or nil to load it.
+// publish stores vN.metadata.json and version-hint.text for query engines without a catalog. If metadata is nil, it loads h's metadata.json.
 func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (err error) {
 	for range storeTries {
 		if metadata == nil {
@@ -239,7 +239,7 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrNotPublished, err)
 		}
-		// A later commit may have stored its hint first, and we may just have overwritten it. Then publish the later one.
+		// We may just have overwritten the version-hint.text of a later commit. So if there is a later commit, publish that one again.
 		newest, err := k.head(ctx, h.ID)
 		if err != nil && !isRefusal(err) {
 			return fmt.Errorf("%w: %w", ErrNotPublished, err)
@@ -252,7 +252,7 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 	return nil // The table is busy, so the next commit will publish soon.
 }
 
-// CheckOwner returns an error if the table that has the topic's name belongs to another topic. h may be nil.
+// CheckOwner returns an error if the table h belongs to another topic than s. Two topics can map to one table name. h may be nil.
 func CheckOwner(h *plan.Head, s *Source) error {
 	switch {
 	case h == nil || h.TopicID == s.TopicID.String():
@@ -260,12 +260,12 @@ func CheckOwner(h *plan.Head, s *Source) error {
 	case h.Topic == s.Topic:
 		return blamef(CauseName, "the table %s belongs to an earlier topic of this name; a user with ALTER on the cluster can copy what is needed of it, and run: moldau tables drop %s", h.Name, h.Topic)
 	}
-	// Leave the other topic out, because the reader may have no right on it.
+	// Do not name the other topic, because the user who sees this error may have no permission on it.
 	return blamef(CauseName, "the name %s is taken by the table of another topic", h.Name)
 }
 
-// confirm returns an error unless the topic's settings, as the controller has them now, pass a check. The check gets nil
-// if the table is off.
+// confirm gets the topic's current settings from the controller, and returns an error unless isSame accepts them. isSame
+// gets nil if the topic's table is turned off.
 func (k *Keeper) confirm(ctx context.Context, topic string, isSame func(*Source) bool) error {
 	switch s, err := k.Confirm(ctx, topic); {
 	case err != nil:
@@ -276,7 +276,7 @@ func (k *Keeper) confirm(ctx context.Context, topic string, isSame func(*Source)
 	return nil
 }
 
-// open returns the head of a topic's table, which it creates or adopts if necessary.
+// open returns the state of a topic's table. It creates a missing table, and takes a table over after a restore from a backup.
 func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 	heads, err := k.Journal.Read(ctx)
 	if err != nil {
@@ -331,8 +331,8 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 		return check(heads)
 	})
 	if isLost {
-		// Another broker has created the table, so our head can never be stored. No sweep will visit our folder, so
-		// delete its file now.
+		// Another broker has created the table first, under another id and in another folder. No cleanup will ever visit our
+		// folder, so delete the metadata file that we have uploaded.
 		_ = k.Store.Delete(ctx, c.Metadata.Key) // At worst 2 kB stay.
 	}
 	if err != nil {
@@ -344,14 +344,13 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	return c.Head, nil
 }
 
-// startTimeout is how long FindStarts waits for a leader. Records that retention deletes meanwhile do not count as a gap.
+// startTimeout is how long FindStarts waits for a leader. Records that retention deletes during the wait are not reported as missed.
 const startTimeout = 10 * time.Second
 
-// FindStarts returns the first ends of a table that is turned on now. Records that a partition deletes or compacts after
-// this call count as a gap if the table has not read them. For a partition that is missing from the result, all records
-// that it has ever removed count.
+// FindStarts returns where a table that is turned on now begins to read each partition. If retention or compaction removes an unread record after this
+// call, the table reports it as missed (plan.Gap). For a partition that is not in the result, the table reports all records that were ever removed.
 //
-// answered lists the partitions that need not be asked again.
+// answered lists the partitions whose leaders have answered, so the caller need not ask for them again.
 func (k *Keeper) FindStarts(ctx context.Context, s *Source) (_ map[int32]position.End, answered []int32) {
 	ends, isSilent := map[int32]position.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
@@ -371,7 +370,7 @@ func (k *Keeper) FindStarts(ctx context.Context, s *Source) (_ map[int32]positio
 	return ends, answered
 }
 
-// findStart may return a partial result together with an error.
+// findStart returns where a new table begins to read one partition. With an error, the result may have the offset but lack Baseline.
 func (k *Keeper) findStart(ctx context.Context, s *Source, l checkedread.Leader) (position.End, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -395,8 +394,8 @@ func toIceberg(s *columns.Schema) iceberg.Schema {
 	return iceberg.Schema{ID: s.ID, JSON: text}
 }
 
-// Resume takes over a table that CheckAdoption rejects, or else resumes one that has diverged; see plan.Table.Resume.
-// With OnlyTakeOver it does only the former, so that a repeated request has no further effect.
+// Resume takes a table over if it has stopped because another cluster may use it. Otherwise it restarts a table that has diverged
+// from its topic; see plan.Table.Resume. q.OnlyTakeOver forbids the restart, so that a repeated request has no further effect.
 func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
 	h, err := k.head(ctx, q.TableID)
 	switch {
@@ -419,8 +418,8 @@ func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
 	return err
 }
 
-// Drop hides a table from its readers, and lets upkeep delete its files. It needs no store. The table must be turned off
-// in the cluster's metadata at metadataOffset.
+// Drop marks a table as dropped, and Upkeep deletes its files later. So Drop works even if the object store is down.
+// metadataOffset must be an offset in the cluster's metadata log at which the topic's table is turned off.
 func (k *Keeper) Drop(ctx context.Context, q tablestate.Request, metadataOffset int64) error {
 	for {
 		heads, err := k.Journal.Read(ctx)

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// Diverge stops a table at the forks that Poll has found. It needs no store, and also adds forks to a stopped table,
-// because retention soon deletes their evidence. It returns nil if it finds no fork.
+// Diverge stops a table, and records where the logs of the partitions in forked have diverged from it. Retention soon deletes the
+// evidence, so Diverge works even if the object store is down or the table has already stopped. It returns nil if no log has diverged.
 func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []checkedread.Leader) error {
 	h, err := k.headInAnyPlace(ctx, id)
 	var cursors []*cursor
@@ -35,8 +35,8 @@ func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []che
 	return err
 }
 
-// DivergeBeyond stops a table whose topic has lost partitions; see plan.Head.DivergeBeyond. count must ask the
-// controller, because this broker may not know a new partition yet.
+// DivergeBeyond stops a table whose topic has lost partitions; see plan.Head.DivergeBeyond. count returns the number of
+// partitions. It must ask the controller, because this broker may not know a new partition yet.
 func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int, error)) error {
 	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
 		partitions, err := count() // Count after the head was read, so that the count is not older.
@@ -51,13 +51,13 @@ func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int
 	return err
 }
 
-// ExplainDivergence returns the error of a table that has diverged.
+// ExplainDivergence returns the error for a table that has stopped because its topic has lost records that are already rows.
 func ExplainDivergence(topic string) error {
 	return blamef(CauseDiverged, "%w, after an unclean election, a power failure or corruption; see: moldau tables resume %s", plan.ErrDiverged, topic)
 }
 
-// storeForks finds where the cursors have forked, and stores that in the head. It returns plan.ErrDiverged if it has
-// stored a fork. At least one cursor must have diverged.
+// storeForks finds the offsets at which the cursors' partitions have diverged from the table, and records them in the
+// table's state. If that succeeds, it returns plan.ErrDiverged. hasDiverged must be true for at least one cursor.
 func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors []*cursor) (trouble error) {
 	var forks []plan.Fork
 	for _, c := range cursors {

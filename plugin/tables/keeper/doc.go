@@ -1,11 +1,11 @@
-// Package keeper does the work of tables, one job in each call. It appends records to a table (append.go), merges and
-// deletes its files (upkeep.go, sweep.go), and compares it with its topic (verify.go). Package plan decides each
-// change, package checkedread reads the topic, and this package does the remaining I/O (commit.go).
+// Package keeper does the I/O for Iceberg tables, one job in each call. It appends records to a table (append.go), merges
+// and deletes the table's files (upkeep.go, sweep.go), and compares the table with its topic (verify.go). Package plan
+// decides each change, package checkedread reads the topic, and commit.go stores the change.
 //
-// It has no goroutine and no timer, and takes the time, randomness and all I/O from its caller. So the simulation in
-// broker/internal/tests/tablestest runs the same code, and can stop a broker between any two calls.
+// The package has no goroutine and no timer, and gets the clock, randomness and all I/O functions from its caller. So the
+// simulation in broker/internal/tests/tablestest runs the same code, and can stop a broker between any two calls.
 //
-// A job keeps nothing for the next one. The log is the buffer: rows that were not committed are read again.
+// A job keeps nothing for the next one. If its rows are not committed, the next job reads their records from the topic again.
 //
 // # An example
 //

@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// spoolMemoryBytes is the size up to which a spool stays in memory, so that quiet topics need no disk.
+	// spoolMemoryBytes is how much data a spool keeps in memory before it moves to a temporary file, so that quiet topics need no disk.
 	spoolMemoryBytes = 128 << 10
 	downloadBytes    = 1 << 20
-	// maxStatistics is how many of a value's columns have statistics in manifests. It is Iceberg's own default.
+	// maxStatistics is how many columns get statistics in a manifest, as Iceberg does by default. Some Kafka columns always get them.
 	maxStatistics = 100
 )
 
 // File is a temporary file.
 type File = scratch.Disk
 
-// A spool holds several files in sequence, in memory or in one temporary file.
+// A spool buffers Parquet files before an upload or after a download. It keeps them one after another, in memory or in one temporary file.
 type spool struct {
 	newFile func() (File, error)
 	memory  []byte
@@ -38,7 +38,7 @@ type spool struct {
 	hash  hash.Hash
 }
 
-// spooled is a whole file in a spool.
+// spooled is one complete Parquet file in a spool, the local buffer for uploads and downloads.
 type spooled struct {
 	datafile.File
 	sum  [sha256.Size]byte
@@ -97,7 +97,7 @@ func (s *spool) close() {
 	}
 }
 
-// upload stores a Parquet file. Its name begins with the head's plan.Stamp.
+// upload writes a Parquet file to the object store, under a name that begins with h.Stamp(). It returns the file's data for a manifest.
 func (k *Keeper) upload(ctx context.Context, h *plan.Head, f spooled, o plan.Origin) (iceberg.DataFile, error) {
 	key := h.DataKey(o, f.sum)
 	out := iceberg.DataFile{Path: h.URL(key), Rows: f.info.Rows, Bytes: f.Size, SplitOffsets: f.info.SplitOffsets}
@@ -109,7 +109,7 @@ func (k *Keeper) upload(ctx context.Context, h *plan.Head, f spooled, o plan.Ori
 	return out, k.retry(ctx, func() error { return k.Store.Put(ctx, key, f, f.Size) })
 }
 
-// download copies a data file into a spool. Nothing parses it before its hash is checked.
+// download copies a data file from the object store into a local buffer. It checks the hash in the file's name before anything parses the file.
 func (k *Keeper) download(ctx context.Context, h *plan.Head, f iceberg.DataFile, to *spool) (got spooled, err error) {
 	key := h.Key(f.Path)
 	for at := int64(0); at < f.Bytes; at += downloadBytes {
@@ -134,13 +134,13 @@ func (k *Keeper) download(ctx context.Context, h *plan.Head, f iceberg.DataFile,
 
 var errChanged = fmt.Errorf("it does not have the bytes that were stored: %w", objectstore.ErrCorrupt)
 
-// isCorruption reports whether the store has responded, but the file is missing or has other content.
+// isCorruption reports whether an error means that the object store works, but a file is missing or has the wrong content.
 func isCorruption(err error) bool {
 	return errors.Is(err, objectstore.ErrCorrupt) || errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) ||
 		errors.Is(err, datafile.ErrCorrupt)
 }
 
-// get returns a file of the folder metadata, after it has checked the hash. size may be objectstore.ToEnd.
+// get reads a metadata file from the object store, and checks it against the hash in its name. size may be objectstore.ToEnd.
 func (k *Keeper) get(ctx context.Context, key string, size int64) (data []byte, err error) {
 	err = k.retry(ctx, func() (err error) {
 		if data, err = k.Store.Get(ctx, key, 0, size); err == nil && !plan.HasHash(key, sha256.Sum256(data)) {
@@ -154,7 +154,7 @@ func (k *Keeper) get(ctx context.Context, key string, size int64) (data []byte, 
 	return data, nil
 }
 
-// MetadataText returns the metadata.json of a head.
+// MetadataText reads the Iceberg metadata.json that h names from the object store.
 func (k *Keeper) MetadataText(ctx context.Context, h *plan.Head) ([]byte, error) {
 	return k.get(ctx, h.Metadata.Key, h.Metadata.Bytes)
 }
@@ -201,7 +201,7 @@ func (k *Keeper) load(ctx context.Context, h *plan.Head) (t *plan.Table, err err
 	return t, err
 }
 
-// Columns returns the schema of a head.
+// Columns reads the table's schema from the metadata.json that h names.
 func (k *Keeper) Columns(ctx context.Context, h *plan.Head) (*columns.Schema, error) {
 	m, err := k.readMetadata(ctx, h.Metadata)
 	if err != nil {

@@ -11,14 +11,14 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// If the journal loses the only record of a table, the topic gets a new table. That one lacks the rows whose records
-// retention has deleted, and only the old folder in the store shows it. The store is not trusted, so the new head only
-// names the old folder for the operator, and does not take it over.
+// If the topic __moldau_tables loses the state of a table, the table's topic gets a new table. The new table lacks the
+// rows whose records retention has deleted, and only the old folder in the object store still has them. The brokers do not
+// trust files that they cannot verify, so they only report the old folder to the operator, and do not reuse it.
 
-// maxForgotten bounds the size of a head.
+// maxForgotten limits the folders in plan.Head.Forgotten, to keep the stored state of a table small.
 const maxForgotten = 8
 
-// findForgotten returns the value of plan.Head.Forgotten for a new table.
+// findForgotten returns the folders in the object store that hold earlier tables of the same topic, except for the tables in heads.
 func (k *Keeper) findForgotten(ctx context.Context, id plan.Identity, heads plan.Heads) (folders []string, _ error) {
 	var objects []objectstore.Object
 	err := k.retry(ctx, func() (err error) {
@@ -46,7 +46,7 @@ func (k *Keeper) findForgotten(ctx context.Context, id plan.Identity, heads plan
 	return folders, nil
 }
 
-// readTopicID returns the topic id in a table's published metadata. It returns "" if the files are missing or corrupt.
+// readTopicID returns the topic id in the metadata that a table's version-hint.text names. It returns "" if a file is missing or corrupt.
 func (k *Keeper) readTopicID(ctx context.Context, h *plan.Head) (string, error) {
 	var text []byte
 	err := k.retry(ctx, func() (err error) {

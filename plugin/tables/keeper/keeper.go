@@ -19,31 +19,31 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// Keeper runs one broker's jobs for all tables. Any goroutine may call it. No field changes after the first call.
+// Keeper runs one broker's jobs, such as appends and merges, for all tables. It is safe for concurrent use. Set its fields before the first call.
 type Keeper struct {
 	Store objectstore.Store
-	// Place is the URL of the store; see plan.Identity.
+	// Place is the URL of Store, in the form of plan.Identity.Place.
 	Place      string
 	Generation int32
 	Backup     string // See plan.Head.Backup.
 	Journal    Journal
 	Log        Log
-	// FetchSchema returns a schema, or an error that wraps serde.ErrNoSchema if there is none for certain.
+	// FetchSchema gets a schema from the registry. Its error wraps serde.ErrNoSchema only if the schema certainly does not exist.
 	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
-	// MayDelete returns an error unless it is certain that no later generation and no copy of the cluster uses the tables.
+	// MayDelete returns nil only if it is certain that no restored or copied version of this cluster uses the tables' files.
 	MayDelete func(context.Context) error
-	// MayPublish returns an error if a later generation may use the tables. All generations share version-hint.text.
+	// MayPublish returns an error if a cluster restored from this one may use the tables, because both would write version-hint.text.
 	MayPublish func() error
-	// Confirm returns a topic with the settings that the controller has now, or nil if its table is off. Jobs need it
-	// because a broker that is isolated from the controller can still write to the journal.
+	// Confirm returns a topic with the settings that the controller has now, or nil if its table is turned off. A broker that
+	// is isolated from the controller has old settings, but can still commit to a table.
 	Confirm func(ctx context.Context, topic string) (*Source, error)
 
 	Rules plan.Rules
-	// GroupBytes is the memory for the rows of one row group.
+	// GroupBytes is how many bytes of rows a job collects in memory before it writes them as one Parquet row group.
 	GroupBytes int
-	// Work waits until the caller may use a processor and the memory for rows, and calls the function then.
+	// Work calls the function as soon as a slot is free. The slots limit the CPU and the memory that jobs use for rows.
 	Work func(context.Context, func() error) error
-	// AtOnce calls do for 0 to n-1, at the same time if it can, and returns one of the errors.
+	// AtOnce calls do for each i from 0 to n-1, concurrently if it can. If calls fail, it returns one of their errors.
 	AtOnce func(n int, do func(i int) error) error
 	// NewFile returns an empty temporary file, which is deleted when it is closed.
 	NewFile func() (File, error)
@@ -52,7 +52,7 @@ type Keeper struct {
 	Sleep  func(context.Context, time.Duration) error
 	Random func() uint64
 
-	// leftOut has the URLs of data files that a merge could not read. The values have the type leftOut.
+	// leftOut has the data files that merges skip, because an earlier merge could not read them. It maps a URL to the type leftOut.
 	leftOut sync.Map
 }
 
@@ -64,23 +64,23 @@ type leftOut struct {
 // A Use identifies the record that needs a schema.
 type Use struct {
 	Topic, Context string
-	// Stable is the partition's last stable offset before the call. It is 0 unless the row will be committed to a table.
+	// Stable is the partition's last stable offset from before the schema was requested. It is 0 in Preview and Verify.
 	TopicID        kafkaid.ID
 	Partition      int32
 	LeaderEpoch    int32
 	Offset, Stable int64
 }
 
-// Journal has the heads of all tables.
+// Journal stores the current state (plan.Head) of each table. In a broker, it is the topic __moldau_tables.
 type Journal interface {
-	// Read returns the heads. They are usually the newest, but correctness does not depend on that.
+	// Read returns the state of each table. The result is usually current, and callers must stay correct if it is not.
 	Read(context.Context) (plan.Heads, error)
-	// Write stores a head, or removes it if next is nil. The write succeeds only if check accepts the heads immediately
-	// before it. After any error, even one from check, an earlier attempt may have stored the head.
+	// Write stores next as the state of the table id, or removes the table if next is nil. It does so only if check accepts the
+	// states directly before the write. After any error, even one from check, an internal earlier attempt may have stored next.
 	Write(ctx context.Context, id string, next *plan.Head, check func(plan.Heads) error) error
 }
 
-// Source is a topic that has a table, as a broker sees it.
+// Source describes the topic from which a table gets its rows, according to one broker's cluster metadata.
 type Source struct {
 	Topic   string
 	TopicID kafkaid.ID
@@ -88,34 +88,34 @@ type Source struct {
 	Context string // The value of moldau.table.schema.context.
 	// Retention is moldau.table.retention.ms, or -1.
 	Retention int64
-	// IsMirror means that the log copies lost records again from its source.
+	// IsMirror means that the topic is a mirror of another cluster's topic. If a mirror loses records, it copies them again.
 	IsMirror bool
-	// CompactingSource is the name of the mirror's source if the topic is a compacted mirror, and otherwise empty.
+	// CompactingSource names the cluster that the topic is mirrored from, if the topic is both a mirror and compacted. Otherwise it is empty.
 	CompactingSource string
 	// IsCold means that the next records of some partitions may have to come from tiered storage.
 	IsCold bool
-	// Queue, if not nil, is a second limit that the job passes before Keeper.Work.
+	// Queue, if not nil, waits for a slot and then calls the function. The job holds this slot while it waits for Keeper.Work and runs.
 	Queue func(context.Context, func() error) error
 	// Newest, if not nil, returns the topic as this broker sees it now, or nil if its table is off. The settings may
 	// change while a job waits.
 	Newest func() *Source
-	// Leaders has the partitions to read, and Others those that other brokers lead.
+	// Leaders has the partitions to read, each with its leader. Others has the partitions that other brokers lead and read.
 	Leaders, Others []checkedread.Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
 	IsUnclean bool
-	// Starts is the result of FindStarts when the table was turned on, or nil. Only a new table needs it.
+	// Starts says where a new table begins to read each partition. It comes from FindStarts, and may be nil. An existing table ignores it.
 	Starts map[int32]position.End
 	// MetadataOffset is the offset of the cluster metadata from which this Source was built.
 	MetadataOffset int64
 }
 
-// SourceSettings returns the keys that Source.Configure reads.
+// SourceSettings returns the names of the topic settings that Source.Configure reads.
 func SourceSettings() []string {
 	return []string{config.TableContext, config.UncleanLeaderElection, config.Mirror, config.CleanupPolicy}
 }
 
-// Configure reads the settings that affect how the log is checked. Append and Verify must both use it, or they could
-// disagree about a fork.
+// Configure copies the topic settings that affect how records are read and checked. The callers of Append and Verify must
+// both use it, or the two could disagree on whether the log has diverged from the table.
 func (s *Source) Configure(settings config.SettingValueGetter) {
 	s.Context, s.IsUnclean = settings(config.TableContext), settings.Bool(config.UncleanLeaderElection)
 	link := config.ParseMirrorLink(settings(config.Mirror))
@@ -125,7 +125,7 @@ func (s *Source) Configure(settings config.SettingValueGetter) {
 	}
 }
 
-// RetentionOf returns the retention of a table. It returns -1 if s is nil or another topic, so a table that is off keeps its rows.
+// RetentionOf returns the retention of the table h. It returns -1 (forever) if s is nil because the table is turned off, or if s is another topic.
 func (s *Source) RetentionOf(h *plan.Head) int64 {
 	if s == nil || CheckOwner(h, s) != nil {
 		return -1
@@ -133,15 +133,15 @@ func (s *Source) RetentionOf(h *plan.Head) int64 {
 	return s.Retention
 }
 
-// settings returns plan.Head.Settings.
+// settings returns the topic settings that decide how records become rows, in the form of plan.Head.Settings.
 func (s *Source) settings() string { return fmt.Sprint(s.Mode, " ", s.Context) }
 
-// makesSameRows reports whether a newer view, which may be nil, is of the same topic with the same settings.
+// makesSameRows reports whether now, which may be nil, is the same topic as s, with the same settings for reading and converting records.
 func (s *Source) makesSameRows(now *Source) bool {
 	return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings() && now.IsMirror == s.IsMirror && now.IsUnclean == s.IsUnclean
 }
 
-// LastMode returns the mode of a table's last append, or "" if h is nil or has had no append.
+// LastMode returns the value that moldau.table had at the table's last append, or "" if h is nil or has had no append.
 func LastMode(h *plan.Head) (mode string) {
 	if h != nil {
 		mode, _, _ = strings.Cut(h.Settings, " ")
@@ -152,7 +152,7 @@ func LastMode(h *plan.Head) (mode string) {
 // Log reads the partitions of topics.
 type Log interface {
 	checkedread.Log
-	// Baseline describes the partition as it is now.
+	// Baseline returns the partition's current high watermark, and how far its log is compacted.
 	Baseline(ctx context.Context, s *Source, l checkedread.Leader) (position.Baseline, error)
 }
 
@@ -164,10 +164,10 @@ func (k *Keeper) reader(s *Source, l checkedread.Leader) checkedread.Reader {
 	return checkedread.Reader{Log: k.Log, Partition: s.partition(l), IsMirror: s.IsMirror, IsUnclean: s.IsUnclean}
 }
 
-// A Cause is what keeps a table from going on.
+// A Cause is the kind of problem that keeps a table from getting new rows or maintenance.
 type Cause string
 
-// The causes are names in the status and in metrics.
+// These values appear in `moldau tables status` and as labels of metrics.
 const (
 	CauseStore    Cause = "store"
 	CauseRegistry Cause = "registry"
@@ -177,7 +177,7 @@ const (
 	CauseDiverged Cause = "diverged"
 	CauseName     Cause = "name"    // Another table has the name.
 	CauseRestore  Cause = "restore" // The cluster is a drill, or was replaced by a restored one.
-	// Another cluster may use the table: this one was restored with another backup store, or its disks were copied.
+	// CauseCopy means that another cluster may use the table, after a restore with another backup store or a copy of the disks.
 	CauseCopy Cause = "copy"
 	CauseSlow Cause = "slow" // Nothing has failed, but a job takes very long.
 )
@@ -191,7 +191,7 @@ type Trouble struct {
 func (t *Trouble) Error() string { return t.Err.Error() }
 func (t *Trouble) Unwrap() error { return t.Err }
 
-// Blame gives an error a cause, unless it is nil or has one.
+// Blame wraps err in a Trouble with the cause c. It returns err unchanged if err is nil or already has a cause.
 func Blame(c Cause, err error) error {
 	if _, has := errors.AsType[*Trouble](err); err == nil || has {
 		return err
@@ -211,7 +211,7 @@ func blamef(c Cause, format string, args ...any) error {
 	return &Trouble{c, fmt.Errorf(format, args...)}
 }
 
-// isRefusal reports whether an error only means that another job has come first.
+// isRefusal reports whether an error only means that another change of the table, such as a commit or a drop, has come first.
 func isRefusal(err error) bool {
 	return errors.Is(err, plan.ErrTaken) || errors.Is(err, plan.ErrTooLate) || errors.Is(err, plan.ErrDropped)
 }

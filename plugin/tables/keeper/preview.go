@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// previewRecords is how many offsets a preview reads.
+// previewRecords is the most records that a preview converts.
 const previewRecords = 100
 
 // Preview shows the columns and rows that the newest records of a topic would give.
@@ -20,7 +20,7 @@ type Preview struct {
 	Losses          columns.Losses
 }
 
-// Preview converts the newest records of the source's partitions, and stores nothing. h is the table, or nil.
+// Preview converts the newest records of the partitions in s.Leaders to rows, and stores nothing. h is the topic's table, or nil if it has none.
 func (k *Keeper) Preview(ctx context.Context, s *Source, h *plan.Head) (p Preview, err error) {
 	if p.Schema = columns.NewSchema(s.Mode); h != nil {
 		if p.Schema, err = k.Columns(ctx, h); err != nil {

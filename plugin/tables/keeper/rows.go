@@ -14,8 +14,8 @@ import (
 
 var recordLimits = columns.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
 
-// eachRecord calls use for each committed record of a batch from an offset on, until use fails. A record is valid only
-// during the call.
+// eachRecord calls use for each committed record of a batch whose offset is at least from, until use fails. use must not
+// keep the record after it returns.
 func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*columns.Record) error) error {
 	for r, err := range checkedread.Records(b, recordLimits, partition, from) {
 		if err != nil { // The checksum is right, so no repair helps.
@@ -30,14 +30,14 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*co
 	return nil
 }
 
-// rowMaker turns records into the rows of a batch.
+// rowMaker converts Kafka records to table rows, and collects the rows in a columns.Batch.
 type rowMaker struct {
 	keeper    *Keeper
 	use       Use
 	converter *columns.Converter
 	batch     *columns.Batch
 	hasWaited bool // The last row has needed the registry or a commit.
-	// widen adds columns to the batch. It may choose another schema than the given one, if another broker has committed that first.
+	// widen gives batch a schema with more columns. If another broker has committed a different new schema first, it uses that one.
 	widen func(context.Context, *columns.Schema) error
 }
 
@@ -66,7 +66,7 @@ func (m *rowMaker) add(ctx context.Context, r *columns.Record) error {
 	}
 }
 
-// prepare fetches the schema that add would need.
+// prepare fetches a record's schema from the registry ahead of time, so that a later call of add does not need the registry.
 func (m *rowMaker) prepare(ctx context.Context, r *columns.Record) error {
 	if id, isNeeded := m.converter.UnknownID(r); isNeeded && r.Err == nil {
 		return m.learn(ctx, id, r.Offset)

@@ -14,16 +14,16 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file has all deletions of a table's files, and the check for deletions by others.
+// This file has the code that deletes a table's files, and CheckFiles, which detects that another program has deleted some.
 
 const (
 	listLimit = 1000
-	// maxDeletions run at once. Each commit leaves five files, and many brokers commit to one table.
+	// maxDeletions is how many files are deleted in parallel. Each commit leaves five files behind, and many brokers commit to one table.
 	maxDeletions = 16
 )
 
-// sweep deletes the files that the newest ripe plan.Mark does not need. It deletes nothing unless it could read all
-// manifests of that mark.
+// sweep deletes the files that were already unused in a saved state of the table (plan.Mark), once that state is old
+// enough. It deletes nothing unless it can read all manifests of that state, because they show which files are in use.
 func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
 	mark, ok := h.RipeMark(k.now(), p, k.Rules)
 	if !ok {
@@ -42,8 +42,8 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
 }
 
-// checkHoldIsOver confirms the age of a mark or a drop with the store's clock. One wrong clock must not delete files
-// that a query or a backup needs.
+// checkHoldIsOver returns an error unless the waiting time for deletions has passed since storeSince, by the object
+// store's clock. This second clock keeps a broker with a wrong clock from deleting files that a query or a backup needs.
 func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
 	slack := k.Rules.Grace / 60 // Stores round their times.
 	now, err := k.storeTime(ctx, h)
@@ -54,8 +54,8 @@ func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince i
 	return err
 }
 
-// storeTime reads the store's clock, by storing version-hint.text and listing it. That also repairs an outdated hint,
-// before a sweep deletes the version that it names.
+// storeTime reads the object store's clock: it writes version-hint.text and returns the file's modification time. The
+// write also updates that file if it names an old version of the table, which the caller may be about to delete.
 func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err error) {
 	if h.Dropped == nil {
 		err = k.publish(ctx, h, nil)
@@ -80,8 +80,8 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	return millis, err
 }
 
-// namedBy returns the keys of a metadata.json and of all files that its newest snapshots need. It reads all of them
-// except the data files. If dataBytes is not nil, it receives the sizes of the data files, by key.
+// namedBy returns the keys of a metadata.json and of all files that its last snapshots use; snapshots says how many. It fails
+// if a manifest or a manifest list is unreadable. If dataBytes is not nil, it receives the sizes of the data files, by key.
 func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int, dataBytes map[string]int64) (map[string]bool, error) {
 	content, err := k.readMetadata(ctx, metadata)
 	if err != nil {
@@ -115,7 +115,7 @@ func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, s
 	return named, nil
 }
 
-// eachPage lists the files of a table.
+// eachPage lists the table's files in the object store, and calls use with each page of keys.
 func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []string) error) error {
 	if err := k.eachPageOf(ctx, h.Folder()+"/data/", use); err != nil {
 		return err
@@ -180,8 +180,8 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 	return k.deleteUnfinished(ctx, h)
 }
 
-// deleteUnfinished aborts old uploads that never completed. It may trust this broker's clock, because no table names
-// such a file. At worst an upload is repeated.
+// deleteUnfinished aborts old uploads that never completed. It can rely on this broker's clock, because no commit names
+// such a file. If the clock is wrong, a running upload is aborted and must be repeated.
 func (k *Keeper) deleteUnfinished(ctx context.Context, h *plan.Head) error {
 	before := k.Now()
 	if h.Dropped == nil {
@@ -227,7 +227,7 @@ func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
 	return err
 }
 
-// empty deletes the files of a dropped table. The head may be outdated, because a drop is never undone.
+// empty deletes the files of a dropped table. An outdated h does no harm, because a drop is never undone.
 func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
 	if p.BackupReach > 0 && h.Dropped.EmptiedAt == 0 {
 		if err := k.checkHoldIsOver(ctx, h, h.Dropped.StoreAt, p); err != nil {
@@ -240,7 +240,7 @@ func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.replace(ctx, h, h.Emptied(k.now()))
 }
 
-// disown replaces empty if the files must stay. It only removes the head.
+// disown is called instead of empty for a dropped table whose files must stay. It takes the same steps to forget the table, but deletes no file.
 func (k *Keeper) disown(ctx context.Context, h *plan.Head, why string, result *Tidied) error {
 	next := h.Emptied(k.now())
 	if next != nil {

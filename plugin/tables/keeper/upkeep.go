@@ -18,12 +18,12 @@ import (
 // Tidied is the result of Upkeep.
 type Tidied struct {
 	MergedBytes, DeletedFiles int64
-	// WhyFilesStay is set at the first pass over a dropped table, if its folder is not deleted.
+	// WhyFilesStay says why the files of a dropped table will not be deleted. Only the call that first decides so sets it.
 	WhyFilesStay string
 }
 
-// Upkeep does each due chore of a table once. If one chore fails, the others still run. Several brokers may call it at
-// once, which only wastes work.
+// Upkeep does each maintenance step that is due for a table once, such as a merge or a deletion of unused files. If one
+// step fails, the others still run. Several brokers may call it at once, which only wastes work.
 func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result Tidied, err error) {
 	var failures []error
 	for tried := map[plan.Chore]bool{}; ; {
@@ -40,7 +40,7 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 		if err != nil || next == plan.NoChore {
 			return result, errors.Join(append(failures, Blame(CauseJournal, err))...)
 		}
-		// A conflict counts as a failure only for a merge, because a merge loses much work.
+		// If other brokers keep changing the table first, report that only for a merge, because a failed merge wastes much work.
 		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) && (!errors.Is(err, errConflict) || next == plan.MergeChore) {
 			failures = append(failures, err)
 		}
@@ -92,7 +92,7 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	return err
 }
 
-// corruptionLifetime is how long merges skip a corrupt file. After that, an operator may have repaired it.
+// corruptionLifetime is how long merges skip a file that they could not read. Then they try again, in case an operator has repaired it.
 const corruptionLifetime = time.Hour
 
 func (k *Keeper) isLeftOut(url string) bool {
@@ -115,7 +115,7 @@ func (k *Keeper) CorruptFile(h *plan.Head) (url string) {
 	return url
 }
 
-// merge joins the open manifests, and small files if there are enough.
+// merge combines the table's small manifests. If there are enough small data files, it also merges them into one.
 func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
 	t, err := k.load(ctx, h)
 	if err != nil {
@@ -140,7 +140,7 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 			inputs, unmerged = nil, fmt.Errorf("merging %d files: %w", len(inputs), err)
 		}
 	}
-	// If enough manifests wait, join them even though the files failed, because each commit must list them all.
+	// Even if merging the data files has failed, combine the manifests once there are many, because each commit must list them all.
 	if unmerged != nil && h.Unmerged < k.Rules.Appends {
 		return unmerged
 	}
@@ -193,7 +193,7 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 	return k.upload(ctx, h, out.endFile(info), origin)
 }
 
-// copyInTurns copies the rows of the files, and gives up the processor after each maxTurn. Even small files can take minutes.
+// copyInTurns copies the rows of the files to w. That can take minutes even for small files, so it lets other jobs run after each maxTurn.
 func (k *Keeper) copyInTurns(ctx context.Context, id string, w *datafile.Writer, files []datafile.File) (info datafile.Info, err error) {
 	step, stop := iter.Pull(w.Copy(files, k.GroupBytes))
 	defer stop()
@@ -217,7 +217,7 @@ func (k *Keeper) copyInTurns(ctx context.Context, id string, w *datafile.Writer,
 	return info, err
 }
 
-// interruptible lets a broker stop in the middle of a merge.
+// interruptible is a writer that fails once ctx has ended, so that a broker can shut down in the middle of a merge.
 type interruptible struct {
 	ctx context.Context
 	to  *spool
@@ -230,7 +230,7 @@ func (w interruptible) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// retain removes the files whose rows are too old by the clocks of this broker and of the store.
+// retain removes the data files whose rows have all expired, both by this broker's clock and by the object store's clock.
 func (k *Keeper) retain(ctx context.Context, h *plan.Head, p plan.Policy) error {
 	now, err := k.storeTime(ctx, h)
 	if err != nil {

@@ -30,14 +30,14 @@ type Report struct {
 	Equal int64 `json:"equal"`
 	// Undecoded counts the rows whose record exists, but cannot be decoded now.
 	Undecoded int64 `json:"undecoded"`
-	// Outlived counts the rows whose record is gone, through retention, compaction or a fork.
+	// Outlived counts the rows whose record the topic no longer has, because of retention, compaction or a log truncation.
 	Outlived int64 `json:"outlived"`
 	// UnreadOffsets counts the committed offsets that the table has not read yet. GapOffsets counts those that never get a row.
 	UnreadOffsets int64 `json:"unread_offsets"`
 	GapOffsets    int64 `json:"gap_offsets"`
-	// IsTopicDeleted means that only the files were checked.
+	// IsTopicDeleted means that the topic no longer exists, so Verify has checked only the table's files.
 	IsTopicDeleted bool `json:"is_topic_deleted"`
-	// Forgotten is plan.Head.Forgotten.
+	// Forgotten lists the folders of earlier tables of this topic that the cluster no longer knows; see plan.Head.Forgotten.
 	Forgotten []string `json:"forgotten,omitempty"`
 
 	ProblemCount int64    `json:"problem_count"`
@@ -47,17 +47,17 @@ type Report struct {
 // Verification says what Verify compares.
 type Verification struct {
 	Head *plan.Head
-	// Source has all partitions. It is nil if the topic is gone; then only the files are checked.
+	// Source is the topic, with all its partitions in Leaders. It is nil if the topic is deleted; then only the table's files are checked.
 	Source      *Source
 	IsCompacted bool
-	// Newest, if not nil, returns the present head. Upkeep may delete files of Head while a large table is read.
+	// Newest, if not nil, returns the table's current state. Verify uses it to tell a lost file from one that maintenance has just removed.
 	Newest func(context.Context) (*plan.Head, error)
-	// Progress, if not nil, is called after each file, with the files and the bytes so far.
+	// Progress, if not nil, is called after each data file, with the number of files and bytes checked so far.
 	Progress func(files, bytes int64)
 }
 
-// Verify reads all files of a head's current snapshot, and the topic twice. It needs only the fields Store, Log,
-// FetchSchema, NewFile and Sleep, and one bit of memory for each offset. An error means that it could not finish.
+// Verify compares each row of a table's current snapshot with its record, and reads the topic again to find records without a row. It needs
+// one bit of memory for each offset, and of k only Store, Log, FetchSchema, NewFile and Sleep. An error means that it could not finish.
 func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
 	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
 	v.report.GapOffsets, v.report.Forgotten, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Head.Forgotten, v.Source == nil
@@ -94,7 +94,7 @@ func (v *verifier) problemf(format string, args ...any) {
 	}
 }
 
-// see notes that an offset has a row, and reports whether it had one before.
+// see records that an offset has a row, and reports whether it was already called for that offset.
 func (v *verifier) see(partition int32, offset int64) (again bool) {
 	block := offsetBlock{partition, offset / blockOffsets}
 	if v.seen[block] == nil {
@@ -140,7 +140,7 @@ func (v *verifier) checkFiles(ctx context.Context) error {
 			}
 		}
 	}
-	// Small files first, because merges soon replace them.
+	// Check the small files first, because a merge may soon replace them.
 	slices.SortStableFunc(files, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Bytes, b.Bytes) })
 	var bytes int64
 	for _, f := range files {
@@ -213,7 +213,7 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 	return nil
 }
 
-// compare compares some rows of a partition with their records.
+// compare compares rows of one partition, given by offset, with the topic's records at those offsets.
 func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]columns.Row) error {
 	offsets := slices.Sorted(maps.Keys(rows))
 	l, err := v.Source.leaderOf(partition)
@@ -241,7 +241,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 		return err
 	}
 	left, isInGap := slices.Sorted(maps.Keys(rows)), false
-	// The records may be gone through corruption, or through compaction under an earlier setting.
+	// Some rows have no record. If the log goes on after them, corruption or an earlier cleanup.policy may have removed the records.
 	if n := len(left); n > 0 && left[n-1] >= start && !v.IsCompacted {
 		f, err := v.reader(v.Source, l).FetchAt(ctx, left[n-1], checkedread.OneBatch)
 		if isInGap = len(f.Batches) > 0; err != nil || f.HoldsBack(left[n-1]) {
@@ -284,8 +284,8 @@ func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row column
 	return nil
 }
 
-// checkEnd checks the table's end for a fork, as an append does, and returns the last stable offset. No append checks a
-// table that is off, and in a compacted topic a comparison of rows cannot show a fork.
+// checkEnd reports a problem if a partition's log has diverged from the table, and returns the last stable offset. Appends check
+// that too, but only while the table is turned on. Comparing rows is not enough, because lost records look like compacted ones.
 func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64, _ error) {
 	l, err := v.Source.leaderOf(partition)
 	if err != nil {
@@ -323,13 +323,12 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 	return nil
 }
 
-// maxLackingKeys limits the memory for keys of a compacted partition whose records have no row. Records beyond it are
-// reported as problems.
+// maxLackingKeys limits how many keys of records without a row are kept in memory, while Verify looks for later records
+// with the same keys. If there are more such records, Verify reports them as problems at once.
 const maxLackingKeys = 1 << 20
 
-// findMissingRowsIn reports the records below end that have no row. The table may have read another replica, which was
-// compacted further. So in a compacted topic, a record needs no row if it is a tombstone, or if a record below stable
-// has the same key.
+// findMissingRowsIn reports the records below the offset end that have no row. The table may have read another replica, which was compacted
+// further. So in a compacted topic, a record needs no row if it is a tombstone, or if a later record below the offset stable has the same key.
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
 	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
@@ -389,7 +388,7 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 	})
 }
 
-// scanBatches is scan for whole batches, including markers and aborted batches.
+// scanBatches calls visit for each batch in the offsets [from, end), including markers and aborted batches. It returns the log start offset.
 func (k *Keeper) scanBatches(ctx context.Context, s *Source, l checkedread.Leader, from, end int64, visit checkedread.Visitor) (start int64, _ error) {
 	start, err := k.reader(s, l).Scan(ctx, from, end, visit)
 	if failed, ok := errors.AsType[*checkedread.ScanError](err); ok {
