@@ -8,17 +8,17 @@ import (
 	"slices"
 )
 
-// Manifests and their lists are Avro container files. Ours have one block and no compression.
+// Iceberg's manifests and manifest lists are Avro container files. This package writes them with at most one block, and uncompressed.
 const (
 	avroMagic = "Obj\x01"
-	// syncMarker can be constant, because no reader splits these files. Equal entries then give equal bytes.
+	// syncMarker is random in most Avro files. A constant works, because no query engine splits these files, and keeps the output reproducible.
 	syncMarker = "moldau.iceberg.2"
 )
 
 // encoder appends values in Avro's binary encoding.
 type encoder []byte
 
-// long also writes an int, the branch of a union, and the length of a block.
+// long writes an Avro long. Avro encodes an int, the index of a union's branch, and the length of a block in the same way.
 func (e *encoder) long(n int64) { *e = binary.AppendVarint(*e, n) }
 
 func (e *encoder) string(s string) {
@@ -26,7 +26,7 @@ func (e *encoder) string(s string) {
 	*e = append(*e, s...)
 }
 
-// array writes the items of an array or a map.
+// array writes an Avro array or map, given the number of its items and their encoded bytes.
 func (e *encoder) array(count int, items encoder) {
 	if count > 0 {
 		e.long(int64(count))
@@ -76,7 +76,7 @@ func (d *decoder) long() int64 {
 	return n
 }
 
-// count reads a number of items, each of which has at least one byte.
+// count reads a number of items or bytes. It fails if the number exceeds the remaining input, because each item takes at least one byte.
 func (d *decoder) count() int {
 	n := d.long()
 	if d.require(n >= 0 && n <= int64(len(d.rest))); d.err != nil {
@@ -85,7 +85,7 @@ func (d *decoder) count() int {
 	return int(n)
 }
 
-// bytes returns a part of the input, which is not nil unless there is an error.
+// bytes reads an Avro bytes or string value. The result shares memory with the input, and is nil only after an error.
 func (d *decoder) bytes() []byte {
 	n := d.count()
 	value := d.rest[:n:n]
@@ -107,7 +107,7 @@ func (d *decoder) array(item func()) {
 	}
 }
 
-// decodeContainer calls record for each record, and returns the header.
+// decodeContainer reads an Avro container file with the given schema. It calls record for each Avro record, and returns the file's header.
 func decodeContainer(file []byte, schema string, record func(*decoder)) (map[string][]byte, error) {
 	d, header := &decoder{rest: file}, map[string][]byte{}
 	d.literal(avroMagic)

@@ -13,7 +13,7 @@ type DataFile struct {
 	SplitOffsets []int64
 }
 
-// Column has the statistics of a column in a file. Readers skip files by them.
+// Column has the statistics of one column in a Parquet file. Query engines use them to skip files that cannot match a filter.
 type Column struct {
 	ID                         int32
 	Bytes, Values, Nulls, NaNs int64  // Values includes the nulls.
@@ -21,22 +21,22 @@ type Column struct {
 	Lower, Upper               []byte // In Iceberg's form for single values; nil if unknown.
 }
 
-// Status says what a snapshot has done with a file.
+// Status says whether the snapshot that wrote a manifest has added a data file, deleted it, or kept it.
 type Status int8
 
-// The values are Iceberg's.
+// These numbers are defined by the Iceberg specification.
 const (
 	Existing Status = iota
 	Added
 	Deleted
 )
 
-// Entry is a line of a manifest.
+// Entry describes one data file in a manifest.
 type Entry struct {
 	Status Status
-	// SnapshotID is that of the snapshot which has added the file, or which has deleted it.
+	// SnapshotID is the id of the snapshot that added the file. If Status is Deleted, it is the id of the snapshot that deleted it.
 	SnapshotID int64
-	// SequenceNumber is that of the snapshot which has added the file.
+	// SequenceNumber is the sequence number of the snapshot that added the file.
 	SequenceNumber int64
 	File           DataFile
 }
@@ -63,10 +63,10 @@ func entrySchema() string {
 		`{"name":"split_offsets","type":["null",{"type":"array","items":"long","element-id":133}],"default":null,"field-id":132}]}}]}`
 }
 
-// notNull is the branch of the value in a union with null.
+// notNull is the index of the second branch in an Avro union ["null", T]. It precedes each optional value that is present.
 const notNull = 1
 
-// EncodeManifest returns a manifest. The schema must have all columns of the files.
+// EncodeManifest returns a manifest file with the given entries. schema must have all columns of the entries' data files.
 func EncodeManifest(schema Schema, entries []Entry) []byte {
 	var e encoder
 	for _, entry := range entries {
@@ -94,7 +94,7 @@ func EncodeManifest(schema Schema, entries []Entry) []byte {
 	}, len(entries), e)
 }
 
-// columns writes the six maps from the id of a column to a statistic.
+// columns writes the six statistics of a manifest entry, such as sizes and lower bounds. Each is a map from column id to value.
 func (e *encoder) columns(columns []Column) {
 	var items [6]encoder
 	var counts [6]int
@@ -123,7 +123,7 @@ func (e *encoder) columns(columns []Column) {
 	}
 }
 
-// DecodeManifest reads the result of EncodeManifest. The bounds share memory with the file.
+// DecodeManifest reads the result of EncodeManifest. Column.Lower and Column.Upper of the entries share memory with file.
 func DecodeManifest(file []byte) (entries []Entry, err error) {
 	_, err = decodeContainer(file, entrySchema(), func(d *decoder) {
 		e := Entry{Status: Status(d.long())}
@@ -170,18 +170,18 @@ func (d *decoder) columns() (columns []Column) {
 	return columns
 }
 
-// Manifest is a line of a manifest list.
+// Manifest describes one manifest file in a manifest list.
 type Manifest struct {
 	Path  string // A URL.
 	Bytes int64
 	// SnapshotID and SequenceNumber are those of the snapshot that has written the manifest.
 	SnapshotID, SequenceNumber int64
-	// MinSequenceNumber is the lowest of the files that are not deleted.
+	// MinSequenceNumber is the lowest sequence number among the manifest's data files that are not deleted.
 	MinSequenceNumber int64
 	Files, Rows       [3]int64 // By Status.
 }
 
-// Summarize returns the line for a manifest that a snapshot has written.
+// Summarize returns the item of a manifest list for a new manifest with the given entries. by is the snapshot that has written it.
 func Summarize(path string, bytes int64, by *Snapshot, entries []Entry) Manifest {
 	m := Manifest{Path: path, Bytes: bytes, SnapshotID: by.ID, SequenceNumber: by.SequenceNumber, MinSequenceNumber: by.SequenceNumber}
 	for _, e := range entries {
@@ -215,7 +215,7 @@ func (m *Manifest) numbers() []*int64 {
 	}
 }
 
-// EncodeList returns the manifest list of a snapshot. Its header gets the notes, which readers ignore.
+// EncodeList returns the manifest list of a snapshot. It adds notes to the file's Avro header, where query engines ignore them.
 func EncodeList(of *Snapshot, manifests []Manifest, notes map[string]string) []byte {
 	var e encoder
 	for _, m := range manifests {
@@ -236,7 +236,7 @@ func EncodeList(of *Snapshot, manifests []Manifest, notes map[string]string) []b
 	return encodeContainer(listSchema, header, len(manifests), e)
 }
 
-// DecodeList reads the result of EncodeList. The header has the notes.
+// DecodeList reads the result of EncodeList. header is the file's Avro header, which includes the notes passed to EncodeList.
 func DecodeList(file []byte) (manifests []Manifest, header map[string][]byte, err error) {
 	header, err = decodeContainer(file, listSchema, func(d *decoder) {
 		m := Manifest{Path: string(d.bytes())}

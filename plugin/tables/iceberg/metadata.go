@@ -1,8 +1,8 @@
 // Package iceberg writes the files that make Parquet files an Apache Iceberg table of format 2: metadata.json
 // (metadata.go), manifest lists and manifests (manifest.go). The source is https://iceberg.apache.org/spec.
 //
-// It knows only tables without partitions, sort orders and delete files, and it reads only what it has written. Other
-// bytes give an error. docs/internals/adr/0036-tables.md says why it is not apache/iceberg-go.
+// It supports only tables without partitions, sort orders and delete files. It decodes only files that it has written, and
+// returns an error for others. docs/internals/adr/0036-tables.md says why the project does not use apache/iceberg-go.
 package iceberg
 
 import (
@@ -24,7 +24,7 @@ type Metadata struct {
 	Snapshots          []Snapshot        `json:"snapshots"` // The oldest first. The last is the current one.
 }
 
-// Schema is an entry of "schemas". This package does not look into it.
+// Schema is an entry of "schemas" in a metadata.json. This package reads only its id, and keeps the rest as raw JSON.
 type Schema struct {
 	ID   int32
 	JSON []byte
@@ -95,8 +95,8 @@ func (m *Metadata) Encode() []byte {
 		whole.Snapshots = []Snapshot{} // Readers refuse null.
 	}
 	for i, s := range m.Snapshots {
-		// Readers find the snapshot for a time in this log; DuckDB does so for each transaction. A time whose snapshot
-		// has expired must lead to the next snapshot, because the previous one lacks rows.
+		// Query engines look up the snapshot for a given time in the snapshot log; DuckDB does so in each transaction. If the snapshot
+		// of that time has expired, they must get the next one, because the previous one lacks rows. So backdate the next one's entry.
 		since := s.TimestampMillis
 		if i == 0 && s.ParentID != 0 {
 			since = 1 // Before its first entry, a table is empty.
