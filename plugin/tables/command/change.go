@@ -16,7 +16,7 @@ import (
 
 func (t Table) isOfAnotherCluster() bool { return t.Cause == string(keeper.CauseCopy) }
 
-// DescribeResume says what Resume would do. It returns "" if the table needs no resume.
+// DescribeResume returns a text for the user that says what Resume would do. It returns "" if Resume has nothing to do.
 func (t Table) DescribeResume() string {
 	h := t.head
 	switch {
@@ -36,10 +36,10 @@ func (t Table) DescribeResume() string {
 	return strings.Join(forks, "; ") + ", so those offsets may get a second row"
 }
 
-// ResumesFromStart reports whether Resume would read a partition from its start, because its fork is not located yet.
+// ResumesFromStart reports whether Resume would read a partition from its start, because it is not known yet where its log has diverged.
 func (t Table) ResumesFromStart() bool { return !t.isOfAnotherCluster() && t.head.HasUnplacedFork() }
 
-// Resume lets a stopped table go on. Unless fromStart is set, the broker refuses to read a partition from its start.
+// Resume restarts a stopped table. If that requires reading a partition again from its start, the broker refuses unless fromStart is set.
 func (t Table) Resume(ctx context.Context, cl *client.Client, fromStart bool) error {
 	return askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID, OnlyTakeOver: t.isOfAnotherCluster(), FromStart: fromStart})
 }
@@ -57,7 +57,7 @@ func (t Table) DescribeDrop() string {
 func (t Table) Drop(ctx context.Context, cl *client.Client) error {
 	q := tablestate.Request{Action: tablestate.Drop, Topic: t.Topic, TableID: t.ID, KeepsFiles: t.isOfAnotherCluster()}
 	if t.Mode != config.TableOff {
-		// Check the permission first, so that a refused drop does not leave the table off.
+		// Check the permission to drop first, so that a refused drop does not leave the table turned off.
 		if err := askAnyBroker(ctx, cl, tablestate.Request{Action: q.Action, Topic: q.Topic, TableID: q.TableID, OnlyCheck: true}); err != nil {
 			return err
 		}

@@ -1,5 +1,5 @@
-// Package command does the work of `moldau tables`, as a client of the cluster. Package cli has the flags, asks for
-// consent and prints. Texts that this package returns may quote records, so escape them for a terminal.
+// Package command does the work of `moldau tables`, as a client of the cluster. Package cli parses the flags, asks the user for consent
+// and prints the results. Texts that this package returns may quote records, so escape them before printing them to a terminal.
 package command
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// pause is the time between two requests to the brokers.
+// pause is how long a command waits before it repeats a request to the brokers.
 const pause = 200 * time.Millisecond
 
 // NotFoundError means that the topic or its table does not exist.
@@ -32,7 +32,7 @@ func isNotFound(err error) bool {
 	return ok
 }
 
-// untilAnswered repeats a call for five seconds, because a broker may be starting or may have outdated metadata.
+// untilAnswered retries a failing call for about five seconds, because a broker may be starting or may have outdated metadata.
 func untilAnswered(ctx context.Context, call func() error) (last error) {
 	_ = retry.Policy{Pause: retry.Every(pause), Tries: 25, IsFinal: isFinal}.Do(ctx, func() error {
 		err := call()
@@ -49,7 +49,7 @@ func isFinal(err error) bool {
 	return isRefusal || errors.Is(err, client.ErrNoTables) || isNotFound(err) || errors.Is(err, kerr.TopicAuthorizationFailed)
 }
 
-// askAnyBroker sends a request to the first broker that answers.
+// askAnyBroker sends a request to one broker after another, until a broker accepts it or rejects it permanently.
 func askAnyBroker(ctx context.Context, cl *client.Client, q tablestate.Request) error {
 	return untilAnswered(ctx, func() error {
 		m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{q.Topic})
@@ -67,7 +67,7 @@ func askAnyBroker(ctx context.Context, cl *client.Client, q tablestate.Request) 
 	})
 }
 
-// readTopic returns the metadata of a topic that exists.
+// readTopic returns the metadata of a topic, or a NotFoundError if the topic does not exist.
 func readTopic(ctx context.Context, cl *client.Client, name string) (t kmsg.MetadataResponseTopic, _ error) {
 	m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{name})
 	switch {
@@ -116,7 +116,7 @@ func Read(ctx context.Context, cl *client.Client, topic string) (t Table, _ erro
 	return t, err
 }
 
-// Sample converts the newest records of a topic, and stores nothing. It asks the leaders in turn until one has records.
+// Sample shows which columns and rows a topic's newest records would give, and stores nothing. It asks each leader until one has records.
 func Sample(ctx context.Context, cl *client.Client, topic, mode string) (sample *tablestate.Sample, err error) {
 	err = untilAnswered(ctx, func() error {
 		t, err := readTopic(ctx, cl, topic)

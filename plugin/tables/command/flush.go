@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// reportInterval is the time between two reports of why a flush waits.
+// reportInterval is how often Flush.Wait tells its caller why it is still waiting.
 const reportInterval = 5 * time.Second
 
 // Flush is one run of `moldau tables flush`.
@@ -27,7 +27,7 @@ type Flush struct {
 	wanted         []tablestate.End
 }
 
-// BeginFlush notes the end of each partition of a topic.
+// BeginFlush saves the current end offset of each partition of a topic. Flush.Wait then waits until the table has reached them.
 func BeginFlush(ctx context.Context, cl *client.Client, topic string) (*Flush, error) {
 	t, err := readTopic(ctx, cl, topic)
 	if err != nil {
@@ -57,14 +57,14 @@ func (f *Flush) readWanted(ctx context.Context) error {
 	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
 }
 
-// Wait makes the brokers commit, and waits until the table has reached the ends. It fails if the table makes no
-// progress for the client's timeout.
+// Wait asks the brokers to commit to the table now, and waits until it has reached the offsets that BeginFlush saved. It fails
+// if the table makes no progress for the client's timeout. From time to time it calls report with the reason for the wait.
 func (f *Flush) Wait(ctx context.Context, report func(reason error)) (tablestate.Table, error) {
 	began := time.Now()
 	least, movedAt, shownAt := int64(-1), began, began
 	for {
 		t, lacking, err := f.try(ctx)
-		// The setting may be so new that the brokers do not know it yet.
+		// Retry "no table" for the first second, because the brokers may not know yet that the table was just turned on.
 		if err == nil || isFinal(err) && (!isNotFound(err) || time.Since(began) > 5*pause) {
 			return t, err
 		}
@@ -81,7 +81,7 @@ func (f *Flush) Wait(ctx context.Context, report func(reason error)) (tablestate
 	}
 }
 
-// try requests one flush. It returns nil if the table has reached the ends, and otherwise the number of missing offsets.
+// try asks the brokers once to flush. Its error is nil if the table has reached the offsets in f.wanted. lacking counts the missing offsets.
 func (f *Flush) try(ctx context.Context) (t tablestate.Table, lacking int64, _ error) {
 	all, err := f.cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Flush, Topic: f.topic})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Status is a table in the JSON of `moldau tables status`.
+// Status describes one table in the JSON output of `moldau tables status`.
 type Status struct {
 	tablestate.Table
 	State     string          `json:"state"`
@@ -21,7 +21,7 @@ type Status struct {
 	Forgotten []string        `json:"forgotten,omitempty"`
 }
 
-// Describe returns the status of a table, and notes for a person. The notes have the details only if the table has its head.
+// Describe returns a table's status, and notes for the user. Details such as missed offsets are included only if table.Head is set.
 func Describe(table tablestate.Table) (s Status, notes []string) {
 	table.Confirmed = nil
 	if s = (Status{Table: table, State: table.State()}); s.Trouble != "" {
@@ -73,7 +73,7 @@ func describeUndatedCompaction(ends map[int32]position.End) (notes []string) {
 	return notes
 }
 
-// DescribeForgotten returns a note for each folder of [Report.Forgotten].
+// DescribeForgotten returns a note for the user about each folder that holds an earlier table of the topic; see [Report.Forgotten].
 func DescribeForgotten(folders []string) (notes []string) {
 	for _, folder := range folders {
 		notes = append(notes, "the folder "+folder+" had an earlier table of this topic, which this cluster does not know; it may have rows that this table lacks")
@@ -81,7 +81,7 @@ func DescribeForgotten(folders []string) (notes []string) {
 	return notes
 }
 
-// DescribePartialRows returns the note for records whose columns lack a part of their content.
+// DescribePartialRows returns a note for the user about records that did not fit completely into the table's columns.
 func DescribePartialRows(records string, warnings []string) string {
 	return strings.Join(append([]string{records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"}, warnings...), "\n  ")
 }
