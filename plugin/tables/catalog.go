@@ -27,10 +27,10 @@ import (
 const (
 	// namespace is the catalog's only namespace.
 	namespace = "kafka"
-	// maxLoads limits the responses that are in memory at once. One client may use half of them.
+	// maxLoads limits the catalog requests that are served at once, because each response is held in memory. One client may use half.
 	maxLoads    = 32
 	loadTimeout = 30 * time.Second
-	// maxHeaderBytes has room for the largest token of OAUTHBEARER.
+	// maxHeaderBytes leaves room in the HTTP headers for the largest token that the broker accepts for SASL/OAUTHBEARER.
 	maxHeaderBytes = 64 << 10
 )
 
@@ -56,7 +56,7 @@ type catalogRequest struct {
 	principal string
 }
 
-// A route returns the body of its answer, or nil for the status 204.
+// A route is one endpoint of the REST catalog. serve returns the body of the response, or nil for the status 204.
 type route struct {
 	pattern string
 	serve   func(catalogRequest) (any, error)
@@ -96,7 +96,7 @@ func refuseOtherRoutes(q catalogRequest) (any, error) {
 	return nil, &catalogError{"This catalog is read-only. A table changes only by the records of its topic.", "ForbiddenException", http.StatusForbidden}
 }
 
-// listen serves the catalog until the service ends, if a setting asks for it.
+// listen starts the HTTP server of the Iceberg REST catalog, if a setting gives it an address. The server runs until the service stops.
 func (s *service) listen() error {
 	address := s.node.Settings(config.TablesListener)
 	if address == "" {
@@ -191,7 +191,7 @@ func (q catalogRequest) mayRead(h *plan.Head, logDenial bool) bool {
 	return may(kmsg.ACLOperationRead, h.Topic) && q.appliesTo(h, may)
 }
 
-// heads reads the newest heads. With cached ones, a query could silently miss rows that were flushed.
+// heads reads the current state of each table. With the cached state, a query could silently miss rows that a flush has confirmed.
 func (q catalogRequest) heads() (plan.Heads, error) { return q.journal.Read(q.http.Context()) }
 
 func (q catalogRequest) listNamespaces() (any, error) {
@@ -220,7 +220,7 @@ func (q catalogRequest) listTables() (any, error) {
 	return map[string]any{"identifiers": found}, err
 }
 
-// findTable gives the same answer for a table that does not exist, and for one that the client may not read.
+// findTable returns the requested table. A table that the client may not read gives the same error as a missing one, to hide that it exists.
 func (q catalogRequest) findTable() (*plan.Head, error) {
 	heads, err := q.heads()
 	if err != nil {

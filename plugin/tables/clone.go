@@ -15,21 +15,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A clone is this broker, running from a copy of the cluster's disks. Each of the two would delete the other's files as
-// garbage, and nothing on the disks tells them apart. So in each round, a process stores an empty object with a random
-// name, and deletes the objects of other processes with its node id. An object that reappears belongs to a clone. An
-// object that stays deleted was left by an earlier run.
+// A clone is a second process with this broker's identity, started from a copy of the cluster's disks. Each of the two would
+// delete the other's table files as unused, and nothing on the disks tells them apart. So at regular intervals (rounds), each
+// process writes an empty object with its node id and a random token to the object store, and deletes the objects with the same
+// node id and another token. An object that reappears belongs to a clone. An object that stays deleted was left by an earlier run.
 //
-// While this process stores no objects, a clone cannot notice it, and may delete files. So after each such pause, upkeep
-// checks that the tables' files still exist.
+// While this process writes no such objects, a clone cannot notice it, and may delete its files. So after each such pause,
+// the maintenance job checks that the tables' files still exist.
 
-// quietRounds is how many rounds without a foreign object prove that no clone runs.
+// quietRounds is how many checks in a row must find no sign of a copy of this broker in the object store, to prove that no copy runs.
 const quietRounds = 3
 
 var errClone = keeper.Blame(keeper.CauseCopy, errors.New("another process with the identity of this broker uses "+config.TablesURL+
 	", as when a copy of the cluster's disks runs; stop the copy, or start it without that setting"))
 
-// cloneWatch is the result of the last rounds. Any goroutine may read it.
+// cloneWatch is the result of the periodic checks for a running copy (clone) of this broker. Any goroutine may read it.
 type cloneWatch struct {
 	aloneAt  atomic.Pointer[time.Time] // The start of the last round, if that round proved that no clone runs.
 	hasClone atomic.Bool
@@ -52,7 +52,7 @@ func (s *service) mayDelete(ctx context.Context) error {
 }
 
 func (s *service) watchForClone() {
-	// Even a new broker waits for quiet rounds, so that the other brokers have time to report their clones.
+	// Even a new broker starts with quietRounds checks to go, so that other brokers have time to warn it of a copy of the cluster.
 	token, seen, roundsLeft := rand.Uint64(), map[string]bool{}, quietRounds
 	var signedAt time.Time // When this process last stored its object, or last owned no table.
 	var stored string      // The prefix of this cluster's objects, if there may be any.
@@ -76,7 +76,7 @@ func (s *service) watchForClone() {
 			}
 			continue
 		}
-		// The prefix has the journal's topic id, because clusters with the same cluster id may share the store.
+		// The prefix has the topic id of __moldau_tables, because unrelated clusters with the same cluster id may share the object store.
 		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID[:], s.keeper.Generation)
 		prefix, began := fmt.Sprintf("%s%d-", stored, s.node.ID), time.Now()
 		others, err := s.replaceWriters(prefix, fmt.Sprintf("%s%016x", prefix, token))
@@ -100,7 +100,7 @@ func (s *service) watchForClone() {
 			roundsLeft = quietRounds
 			continue
 		}
-		// A process stores its own object before it deletes others, so no round is quiet while a clone runs.
+		// This check found no other process's object. A running copy of this broker would have left one, because it writes before it deletes.
 		if roundsLeft = max(roundsLeft-1, 0); roundsLeft == 0 {
 			clear(seen)
 			if s.clones.aloneAt.Store(&began); s.clones.hasClone.Swap(false) {
@@ -110,11 +110,11 @@ func (s *service) watchForClone() {
 	}
 }
 
-// relayed is the suffix of an object that another node has stored as a warning. It is not relayed again, or the warnings
-// would never end.
+// relayed ends the key of an object by which one broker warns another that a copy of the cluster runs. The receiver does
+// not pass such a warning on, or the warnings would never end.
 const relayed = "-relayed"
 
-// relayClone warns the other brokers. A cloned broker whose original is down could not notice the copy otherwise.
+// relayClone warns the other brokers that a copy of the cluster runs. A broker cannot notice that itself if its own twin is not running.
 func (s *service) relayClone(stored string) {
 	ctx, cancel := context.WithTimeout(s.life, max(s.cloneRound(), 10*time.Second))
 	defer cancel()
@@ -134,7 +134,7 @@ func (s *service) ownsTable() bool {
 	return false
 }
 
-// replaceWriters stores the object own, unless that is "". It deletes all other objects with the prefix, and returns their keys.
+// replaceWriters writes an empty object with the key own, unless own is "". It deletes all other objects with the prefix, and returns their keys.
 func (s *service) replaceWriters(prefix, own string) (others []string, _ error) {
 	ctx, cancel := context.WithTimeout(s.life, max(s.cloneRound(), 10*time.Second))
 	defer cancel()

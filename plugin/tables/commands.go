@@ -24,13 +24,13 @@ const (
 	// commandTimeout is below the ten seconds that clients wait for a response.
 	commandTimeout = 8 * time.Second
 	flushWait      = 4 * time.Second
-	// journalPatience is how long a status request waits for the newest heads. After that, it uses the cached ones.
+	// journalPatience is how long a status request waits for the tables' current state. After that, it uses this broker's cached state.
 	journalPatience = 2 * time.Second
-	// slowJob is how long a job may take before the status says so.
+	// slowJob is how long an append job may run before `moldau tables status` reports the table as slow.
 	slowJob = 2 * time.Minute
 )
 
-// refusal is an error that a retry would get again.
+// refusal marks an error as permanent, so that the client does not retry its request.
 type refusal struct{ error }
 
 func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
@@ -101,8 +101,8 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	return r, err
 }
 
-// checkFiles checks in the store that a table's files exist. The errors of jobs are not enough, because each broker
-// knows only its own, and forgets them at a restart.
+// checkFiles checks that the object store has all files of a topic's table. Looking at the errors of past jobs is not
+// enough, because each broker knows only those of its own jobs, and forgets them at a restart.
 func (s *service) checkFiles(ctx context.Context, topic string) error {
 	heads, err := s.readHeads(ctx)
 	h := heads.Named(plan.NameOf(topic))
@@ -115,8 +115,8 @@ func (s *service) checkFiles(ctx context.Context, topic string) error {
 	return err
 }
 
-// confirmHint withholds the confirmed ends of a flush until version-hint.text names the commit. The broker that has
-// committed may have died before it stored the hint, or may still wait for the store.
+// confirmHint makes sure that version-hint.text names the table's latest commit, or else clears t.Confirmed so that the flush
+// keeps waiting. The broker that made the commit may have died before it wrote that file, or may still wait for the object store.
 func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 	h := s.journal.known()[t.ID]
 	if h == nil || len(t.Confirmed) == 0 || !s.mayPublish(h) || s.keeper.IsPublished(ctx, h) {
@@ -139,7 +139,7 @@ func (s *service) mayPublish(h *plan.Head) bool {
 	return h.Generation == s.keeper.Generation && s.checkAdoption(h) == nil && s.checkMayWrite() == nil
 }
 
-// readHeads returns the newest heads. If the journal does not answer, it returns the known ones, if any, with the error.
+// readHeads returns the current state of each table. If it cannot read that in time, it returns the cached state, if any, with the error.
 func (s *service) readHeads(ctx context.Context) (plan.Heads, error) {
 	ctx, cancel := context.WithTimeout(ctx, journalPatience)
 	defer cancel()
@@ -244,7 +244,7 @@ func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestat
 	return sample, nil
 }
 
-// presentMode returns the mode of a topic's table, also if that is paused, or "". h may be nil.
+// presentMode returns the topic's moldau.table, or the mode of the last append if the table is off, or else "". h is the table, or nil.
 func presentMode(m host.Metadata, topic string, h *plan.Head) string {
 	if t, ok := m.Topic(topic); ok && config.AsksForTable(t.Settings(config.Table)) {
 		return t.Settings(config.Table)
@@ -252,7 +252,7 @@ func presentMode(m host.Metadata, topic string, h *plan.Head) string {
 	return keeper.LastMode(h)
 }
 
-// An entry is a table with the topic that feeds it. Either may be nil.
+// An entry pairs a table with its topic, for the status. head is nil until the table is created, and topic is nil if the table is turned off.
 type entry struct {
 	head  *plan.Head
 	topic *topic
@@ -264,7 +264,7 @@ type entry struct {
 	mayLackFiles bool
 }
 
-// entries returns what this broker knows of the tables of some topics.
+// entries returns this broker's view of each table whose topic isWanted accepts, including tables that are turned on but not created yet.
 func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (entries []entry) {
 	s.mu.Lock()
 	s.refreshLocked()

@@ -15,17 +15,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// journalTimeout is longer than the election of a new leader.
+// journalTimeout limits a read or write of the topic __moldau_tables. It is long enough for the election of a new leader.
 const journalTimeout = 20 * time.Second
 
-// journalState is the content of the journal. The key of a record is the id of a table, and its value is a plan.Head.
+// journalState is the content of the topic __moldau_tables. A record's key is a table's id, and its value is that table's state (plan.Head).
 type journalState struct {
 	heads plan.Heads
-	// err is set while any head cannot be decoded. That head could be of any table, so no table may change.
+	// err is set while the state of some table cannot be decoded. That table's name and topic are unknown, so no table may change.
 	err error
 }
 
-// headJournal implements keeper.Journal.
+// headJournal implements keeper.Journal. It stores the state of each table in the topic __moldau_tables.
 type headJournal struct {
 	follower *journal.Follower[journalState]
 	writer   *journal.Writer[journalState]
@@ -37,7 +37,7 @@ func newHeadJournal(life context.Context, node host.Node) *headJournal {
 	return &headJournal{f, journal.NewWriter(f, journal.WriterOptions{})}
 }
 
-// known returns the heads without a request. They may be old, and are nil before the journal was read.
+// known returns this broker's cached state of each table, and sends no request. The result may be outdated, and is nil before the first read.
 func (j *headJournal) known() plan.Heads {
 	if v := j.follower.Newest(); v != nil {
 		return v.State.heads
@@ -78,7 +78,7 @@ func (j *headJournal) Write(ctx context.Context, id string, next *plan.Head, che
 	return nil
 }
 
-// replayer is the journal.Machine of the heads.
+// replayer implements journal.Machine. It builds the state of each table from the records of the topic __moldau_tables.
 type replayer struct {
 	log        *slog.Logger
 	heads      plan.Heads

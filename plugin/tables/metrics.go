@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 )
 
-// metrics has the counters of a broker, and computes the series of each table for a scrape.
+// metrics has the broker's counters for all tables together. It computes the gauges of each table when Prometheus scrapes them.
 type metrics struct {
 	service                                    *service
 	rows, errorRows, appended, merged, deleted prometheus.Counter
@@ -66,7 +66,7 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. It makes no request.
+// Collect implements prometheus.Collector. It uses only cached state, and sends no request to other brokers or to the object store.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	s := m.service
 	metadata, troubled := s.node.Metadata(), map[string]bool{} // A topic may have two entries.

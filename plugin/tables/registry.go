@@ -15,23 +15,23 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// A row never changes once it is committed. So this file decides when to trust the registry: whether its ids mean the
-// same as those in the topic, and whether a missing schema may still arrive.
+// A committed row never changes, so a record that is decoded with the wrong schema stays wrong. This file checks whether
+// the registry's schema ids mean the same as those in the records, and whether a missing schema may still arrive.
 
 const (
-	// mirrorReportLifetime is how long the state of a mirror is cached. Each request for it lists all partitions.
+	// mirrorReportLifetime is how long the state of the registry topic's mirror is cached, because a report lists all mirrored partitions.
 	mirrorReportLifetime = 2 * time.Second
-	// otherRegistryLag is the lag that we assume for an external registry.
+	// otherRegistryLag is how long we assume that an external schema registry may take until it serves a newly registered schema.
 	otherRegistryLag = time.Minute
-	// maxWaits limits the memory for waits, because those of deleted topics are never removed.
+	// maxWaits limits the entries of schemaSource.mu.waits, because the entries of deleted topics would otherwise stay forever.
 	maxWaits = 100_000
 )
 
-// registryState says how far the registry's next responses can be trusted.
+// registryState says where the schema registry's data comes from, and how up to date it is.
 type registryState struct {
 	id     kafkaid.ID // The id of the registry's topic, if the registry is the cluster's own.
 	source string     // The name of the mirror's source, if that topic is a mirror.
-	// The registry has all schemas that were registered before completeAt. It is zero if no such time is known.
+	// completeAt is a time such that the registry has all schemas that were registered before it. It is zero if no such time is known.
 	completeAt time.Time
 }
 
@@ -47,7 +47,7 @@ type partitionKey struct {
 	partition int32
 }
 
-// A wait notes that the records below an offset existed at a certain time. Their schemas were registered before that time.
+// A wait records that a partition had all offsets under below at the time at. So the schemas of those records were registered before then.
 type wait struct {
 	below       int64
 	leaderEpoch int32 // Another leader may have other records there.
@@ -87,7 +87,7 @@ func (s *schemaSource) checkRegistry(ctx context.Context, topic string) (r regis
 	return r, nil
 }
 
-// readMirror returns the state of the registry's mirror. It asks the topic's leader unless the cached state is recent.
+// readMirror returns the state of the mirror that copies the registry's topic. It asks that topic's leader, unless the cached state is recent.
 func (s *schemaSource) readMirror(ctx context.Context, topic string, link config.MirrorLink, leader int32) mirrorReport {
 	key := mirrorstate.Key{Topic: topic, SinceMs: link.SinceMs}
 	s.mu.Lock()
@@ -115,8 +115,8 @@ func (s *schemaSource) readMirror(ctx context.Context, topic string, link config
 	return report
 }
 
-// awaitLocked returns an error while a missing schema may still arrive. One wait covers all records that the partition
-// has now, so many unknown ids delay a table no longer than a single one.
+// awaitLocked returns an error while a missing schema may still reach the registry, so that the job retries the record later.
+// The waiting time covers all records that the partition has now, so many unknown ids delay a table no longer than a single one.
 func (s *schemaSource) awaitLocked(id schemaid.ID, by keeper.Use, r registryState) error {
 	if by.Stable == 0 || s.isOwn && r.source == "" {
 		return nil

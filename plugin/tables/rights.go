@@ -10,14 +10,14 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// rights reports whether a client has a right on a topic, or on the cluster if that is "".
+// rights reports whether the ACLs allow a client an operation on a topic. If topic is "", it checks the operation on the cluster.
 type rights func(op kmsg.ACLOperation, topic string) bool
 
-// appliesTo reports whether a client's permissions on the topic name also apply to the table. Check those permissions
-// first, so that the metadata that it reads is not older than the ACLs.
+// appliesTo reports whether a client's permissions on the topic name also apply to the table. The caller must check those
+// permissions before this call, so that the cluster metadata which appliesTo reads is not older than the ACLs.
 //
-// ACLs refer to topics by name, and a deleted topic's name may get a new owner. So the table of a deleted topic needs
-// ALTER on the cluster, with which a user could grant any permission anyway.
+// ACLs refer to topics by name, and a deleted topic's name may get a new owner. So for the table of a deleted topic, the
+// client also needs ALTER on the cluster, with which it could grant itself any permission anyway.
 func (s *service) appliesTo(h *plan.Head, may rights) bool {
 	return s.hasTopic(h) || may(kmsg.ACLOperationAlter, "")
 }
@@ -29,12 +29,12 @@ func (s *service) hasTopic(h *plan.Head) bool {
 
 var errIsolated = errors.New("this broker is isolated from the controller, so its ACLs and tables may be out of date; ask another one")
 
-// maxUnwatched is the longest pause between two calls of watchContact after which the metadata still counts as current.
+// maxUnwatched is the longest allowed pause between two calls of watchContact. In a longer one, the broker may have been cut off unnoticed.
 const maxUnwatched = 4 * tick
 
-// mayHaveOldMetadata reports whether this broker may have missed changes of the metadata. A broker that is isolated from
-// the controller can still read and write the journal, or wrongly believe that it leads it. After it reconnects, it also
-// needs time to apply the missed changes.
+// mayHaveOldMetadata reports whether this broker may have missed changes of the cluster metadata, such as new ACLs. Access
+// to the topic __moldau_tables proves nothing, because a broker that is isolated from the controller can still use that
+// topic, or wrongly believe that it leads it. After a broker reconnects, it also needs time to apply the missed changes.
 func (s *service) mayHaveOldMetadata(ctx context.Context) bool {
 	if s.watchContact() {
 		return false
@@ -49,7 +49,7 @@ func (s *service) mayHaveOldMetadata(ctx context.Context) bool {
 	return err != nil
 }
 
-// watchContact reports whether the broker has stayed in contact with the controller since its metadata was last complete.
+// watchContact reports whether the broker has stayed in contact with the controller since it last confirmed that its metadata is current.
 func (s *service) watchContact() bool {
 	last := s.inContactAt.Load()
 	if last == nil || time.Since(*last) > maxUnwatched || s.node.IsCutOff() {

@@ -26,11 +26,11 @@ import (
 
 const (
 	tick = 500 * time.Millisecond
-	// minGap is the least time between two jobs that flushes start, so that a client cannot cause unlimited commits.
+	// minGap is the least time between two append jobs of a topic if a client asks for a flush, so that it cannot cause unlimited commits.
 	minGap = 500 * time.Millisecond
-	// patience is how long a job may fail before that is logged. A leader change is over by then.
+	// patience is how long a table's jobs may keep failing before the broker logs that. A leader change is over by then.
 	patience = 30 * time.Second
-	// maxRefusals is how many jobs in a row may lose their commit before the status reports it. A leader change costs one or two.
+	// maxRefusals is how many commits in a row may be rejected before the status reports a problem. A leader change causes one or two.
 	maxRefusals = 10
 )
 
@@ -43,7 +43,7 @@ type topic struct {
 	leaderless     error // An error that names a partition without a leader, or nil.
 }
 
-// readTopic returns nil unless the topic's table is turned on.
+// readTopic returns the named topic as m describes it. It returns nil if the topic does not exist or its table is turned off.
 func (s *service) readTopic(m host.Metadata, name string) *topic {
 	t, ok := m.Topic(name)
 	if !ok {
@@ -84,7 +84,7 @@ func (s *service) readSource(m host.Metadata, name string, mode columns.Mode) (k
 	return source, ok
 }
 
-// source returns nil for nil.
+// source returns the topic's keeper.Source, or nil if t is nil.
 func (t *topic) source() *keeper.Source {
 	if t == nil {
 		return nil
@@ -92,18 +92,18 @@ func (t *topic) source() *keeper.Source {
 	return &t.Source
 }
 
-// leadsMoreThan reports whether this broker leads a partition that it has not led before.
+// leadsMoreThan reports whether this broker leads a partition in t that it did not lead in before, an older view of the same topic.
 func (t *topic) leadsMoreThan(before *topic) bool {
 	return !slices.Equal(t.Leaders, before.Leaders) && slices.ContainsFunc(t.Leaders, func(l checkedread.Leader) bool {
 		return !slices.ContainsFunc(before.Leaders, func(old checkedread.Leader) bool { return old.Partition == l.Partition })
 	})
 }
 
-// job is what appends and upkeep have in common. The lock of the service guards it.
+// job is the state of a repeated task for one table: either its appends or its maintenance. service.mu guards it.
 type job struct {
 	isRunning bool
 	startedAt time.Time
-	// isUnpublished means that version-hint.text lacks a commit of this job.
+	// isUnpublished means that version-hint.text may not name the table's latest commit, so the next run must write that file.
 	isUnpublished bool
 
 	err          error // Of the last run.
@@ -113,19 +113,18 @@ type job struct {
 	retryAt      time.Time
 }
 
-// feed is the state of the appends for one topic.
+// feed is this broker's state for appending the records of one topic to its table.
 type feed struct {
 	job
 	topic *topic
 	since int64 // The metadata offset at which this broker has made the feed.
 
-	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins soon after that sets
-	// starts to the partitions' current log starts. Without starts, every record that the topic has ever deleted counts
-	// as a gap.
+	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins soon after that saves the partitions'
+	// log start offsets in starts. Without them, the table would report every record that the topic has ever deleted as missed.
 	enabledAt time.Time
 	starts    map[int32]position.End // Kept until the table exists. Only the running job uses it.
-	// version is the table's highest version that a job has seen. It is 0 before the first append, and -1 after
-	// checkVersion has failed. Only the running job uses it.
+	// version is the highest plan.Head.Version that a job has seen; a lower one shows that commits were lost. It is 0 before
+	// the first append, and -1 after checkVersion has failed. Only the running job uses it.
 	version int64
 
 	// hasInherited means that this broker has become the leader of a partition. The previous leader may have died after
@@ -140,17 +139,17 @@ type feed struct {
 	refusals     int // How many jobs in a row have lost their commit.
 	lag          keeper.Lag
 	agelessSince map[tablestate.End]time.Time // When a poll first returned each end of lag.Ageless.
-	// flushed is closed after the next run. It is nil unless somebody waits.
+	// flushed is closed when the next append job ends. It is nil unless a flush request waits for that.
 	flushed chan struct{}
-	// hurry lets the running job overtake those of other tables.
+	// hurry moves the running job ahead of other tables' jobs while it waits for a slot. A flush request calls it.
 	hurry func()
 }
 
-// chore is the state of the upkeep of one table.
+// chore is this broker's state for the maintenance of one table, such as merging and deleting files.
 type chore struct{ job }
 
-// setLag stores the result of a poll. If the poll could not read the next batch from tiered storage, the previous age
-// stays. A record without a timestamp counts as old as the first poll that found it.
+// setLag stores a new measurement of the table's lag. If the oldest unread batch is still in tiered storage, the previous
+// lag.Oldest stays. If unread records have no known timestamp, their age counts from the first measurement that found them.
 func (f *feed) setLag(lag keeper.Lag) {
 	if was := f.lag.Oldest; lag.IsUndated && !was.IsZero() && (lag.Oldest.IsZero() || was.Before(lag.Oldest)) {
 		lag.Oldest = was
@@ -173,7 +172,7 @@ func (f *feed) isDue(now time.Time) bool {
 	case f.err != nil:
 		return !now.Before(f.retryAt)
 	default:
-		// A record that just misses one job is committed when the next job ends. So start early by the duration of a job.
+		// A record that just misses one job is committed when the next job ends. Start early by a job's duration, to do that within the interval.
 		return f.hasMore || since >= max(f.topic.interval-f.took, f.topic.interval/2)
 	}
 }
@@ -200,7 +199,7 @@ func (s *service) wakeUp() {
 	}
 }
 
-// refreshLocked brings the feeds up to the newest metadata.
+// refreshLocked updates s.mu.feeds from the newest cluster metadata, so that each topic whose table is on has an entry. It returns the metadata.
 func (s *service) refreshLocked() host.Metadata {
 	s.forgetMadeTablesLocked()
 	defer s.renewDroppedFeedsLocked()
@@ -245,8 +244,8 @@ func (s *service) refreshLocked() host.Metadata {
 	return m
 }
 
-// renewDroppedFeedsLocked starts a new feed for each topic whose table was dropped and enabled again. The journal
-// decides that, because a broker may never see the short time in which the metadata has the table turned off.
+// renewDroppedFeedsLocked resets the append state of each topic whose table was dropped and turned on again. It learns of the drop
+// from the table's stored state, because this broker may never see the short-lived cluster metadata in which the table was off.
 func (s *service) renewDroppedFeedsLocked() {
 	for _, h := range s.journal.known() {
 		f := s.mu.feeds[h.Topic]
@@ -260,8 +259,8 @@ func (s *service) renewDroppedFeedsLocked() {
 	}
 }
 
-// forgetMadeTablesLocked removes the paused feeds whose table has been created. A table that was dropped before the feed
-// began does not count.
+// forgetMadeTablesLocked removes the entries of s.mu.paused whose table has been created, because only the creation needs
+// their log start offsets. An earlier table of the topic that was already dropped does not count.
 func (s *service) forgetMadeTablesLocked() {
 	if len(s.mu.paused) == 0 {
 		return
@@ -274,8 +273,8 @@ func (s *service) forgetMadeTablesLocked() {
 	}
 }
 
-// firstUnread returns the first offset of a partition that its table lacks, or math.MaxInt64 if the topic has no table
-// that is on. Each broker follows the journal, so each replica knows that offset, also after a restart.
+// firstUnread returns the first offset of a partition that its table has not read, or math.MaxInt64 if the table is not turned on.
+// Compaction waits at this offset. Every replica knows it, even after a restart, because every broker reads the topic __moldau_tables.
 func (s *service) firstUnread(topic string, partition int32) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -339,8 +338,8 @@ func (s *service) startDueJobs() {
 	}
 }
 
-// handOverLocked lets upkeep store the version-hint.text that an ended feed has failed to store. It reports whether the
-// feed can be forgotten. h may be nil.
+// handOverLocked makes the table's maintenance job write version-hint.text, if the last append of f has failed to and no
+// more will run. It reports whether the caller can forget f. h is the table, or nil.
 func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 	if f.isRunning || !f.isUnpublished || h == nil {
 		return !f.isRunning
@@ -370,8 +369,8 @@ func (s *service) confirm(ctx context.Context, name string) (*keeper.Source, err
 	return nil, err
 }
 
-// keepsUp reports whether this broker does a table's upkeep. The leader of the topic's first partition does, or else the
-// leader of the journal.
+// keepsUp reports whether this broker does a table's maintenance. That is the task of the leader of the topic's partition
+// 0. If there is no such leader, it is the task of the leader of __moldau_tables.
 func (s *service) keepsUp(m host.Metadata, h *plan.Head) bool {
 	t, ok := m.Topic(h.Topic)
 	if !ok || t.Partitions[0].Broker < 0 {
@@ -398,7 +397,7 @@ func (s *service) poll(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 	return lag, err
 }
 
-// diverge stores forks in the journal. It changes no file, so it need not check whether another cluster owns the table.
+// diverge records where logs have diverged from the table. It changes no file, so it need not check whether another cluster owns the table.
 func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []checkedread.Leader) error {
 	if s.isDrill {
 		return s.checkMayWrite()
@@ -406,8 +405,8 @@ func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.He
 	return s.polls.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
 }
 
-// pollForForks runs beside a slow job, for example while the store hangs. It cannot wait for the job, because retention
-// soon deletes the evidence of a fork.
+// pollForForks checks whether a log has diverged from the table while an append job is slow, for example because the object
+// store hangs. The check cannot wait for the job, because retention soon deletes the records that show the divergence.
 func (s *service) pollForForks(f *feed, t *topic) {
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil {
 		if lag, _ := s.poll(s.life, t, h); len(lag.Forked) > 0 {
@@ -419,7 +418,7 @@ func (s *service) pollForForks(f *feed, t *topic) {
 	f.isPolling = false
 }
 
-// checkAdoption calls Keeper.CheckAdoption, except in a restore drill, for which checkMayWrite has a better error. h may be nil.
+// checkAdoption returns an error if another cluster may use the table h, which may be nil. After a read-only restore, checkMayWrite reports instead.
 func (s *service) checkAdoption(h *plan.Head) error {
 	if h == nil || s.isDrill {
 		return nil
@@ -427,8 +426,8 @@ func (s *service) checkAdoption(h *plan.Head) error {
 	return s.keeper.CheckAdoption(h)
 }
 
-// sourceOf returns the source for a job. For a new table it finds the log starts without the store, so that an outage of
-// the store cannot hide a gap.
+// sourceOf describes the topic for an append job. For a new table it first saves the log start offsets, which needs no object
+// store. So if the store is down, the table can later report the records that retention has deleted during the outage.
 func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Source {
 	source := t.Source
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
@@ -447,8 +446,8 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 	return &source
 }
 
-// findStarts returns the log starts of all partitions, and never nil. It asks the brokers in parallel, because retention
-// goes on while one of them hangs. Until the deadline, it asks again for partitions whose leader is changing.
+// findStarts returns the log start offsets for a new table, and never nil. It asks the leaders in parallel, because retention
+// keeps deleting records while one leader hangs. Until the deadline, it asks again for the partitions that got no answer.
 func (s *service) findStarts(ctx context.Context, t *topic, deadline time.Time) map[int32]position.End {
 	starts, isAnswered := map[int32]position.End{}, map[int32]bool{}
 	for id := t.TopicID; t != nil && t.TopicID == id; t = s.readTopic(s.node.Metadata(), t.Topic) {
@@ -556,8 +555,8 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		err = cmp.Or(err, keeper.Blame(keeper.CauseJournal, fmt.Errorf("the last %d jobs were thrown away: %w", f.refusals, result.Refusal)))
 	}
 	s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience))
-	// Go on at once if the job made progress, so that one failing partition does not slow the others. A job without
-	// progress has lost a race, and waits for the next tick.
+	// If the job has added rows and more records wait, run the next job at once, even after an error, so that one failing partition
+	// does not slow the others. If it has added nothing, another commit may have come first, so wait for the scheduler's next tick.
 	if result.HasMore && result.Bytes > 0 {
 		f.retryAt = time.Time{}
 		s.wakeUp()
@@ -574,8 +573,8 @@ func (s *service) runAppend(ctx context.Context, isBehind bool, urgent <-chan st
 	return s.behindAppends.runOrOvertake(ctx, urgent, func() error { return s.appends.runOrOvertake(ctx, urgent, job) })
 }
 
-// checkVersion makes sure that the store has no later version than the head, which happens if the journal has lost
-// commits. It checks at a feed's first append, and whenever the head's version has fallen. h may be nil.
+// checkVersion raises the table's version if the object store has a higher one, which happens if the cluster has lost
+// commits. It looks at the store only before the first append of f, and whenever h.Version has fallen. h may be nil.
 func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error {
 	if h == nil {
 		f.version = 0
@@ -591,7 +590,7 @@ func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error
 	return nil
 }
 
-// checkPartitions stops a table whose topic has lost partitions. It runs after each start, also for a table that is off.
+// checkPartitions stops a table whose topic has lost partitions. It runs after each start of the broker, even if the table is turned off.
 func (s *service) checkPartitions(ctx context.Context, h *plan.Head) error {
 	count := func(m host.Metadata) int {
 		if t, ok := m.Topic(h.Topic); ok && keeper.CheckOwner(h, &keeper.Source{Topic: h.Topic, TopicID: t.ID}) == nil {

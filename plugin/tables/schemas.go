@@ -22,15 +22,15 @@ import (
 )
 
 const (
-	// registryTimeout limits one request. schemaTimeout limits a whole schema, which needs one request for each reference.
+	// registryTimeout limits one request to the registry. schemaTimeout limits all requests for a schema and the schemas it refers to.
 	registryTimeout, schemaTimeout = 5 * time.Second, 30 * time.Second
-	// If a request takes longer than slowFailure to fail, all requests fail at once for registryRest. Otherwise each job
-	// would hold a thread while it waits, and delay even the tables that need no registry.
+	// If a request to the registry takes longer than slowFailure to fail, all further requests fail at once for the time
+	// registryRest. Otherwise each job would hold a thread while it waits, and delay even the tables that need no registry.
 	registryRest, slowFailure = 15 * time.Second, 500 * time.Millisecond
-	// schemaRest is such a pause for a single schema that has reached schemaTimeout while the registry works.
+	// schemaRest is how long requests for one schema fail at once, after fetching that schema has taken longer than schemaTimeout.
 	schemaRest = 2 * time.Minute
-	// A new context, an import or another registry can change the meaning of an id. So the cache expires after
-	// lifetimeFactor times the time that it took to fill, which limits the share of time that jobs spend on fetching.
+	// Cached schemas must expire, because a new schema context, an import or another registry can change the meaning of an id. The
+	// cache lives lifetimeFactor times as long as it took to fill, which limits the share of time that jobs spend on fetching.
 	lifetimeFactor = 10
 	maxLifetime    = 10 * time.Minute
 )
@@ -40,7 +40,7 @@ var errNoRegistry = errors.New("there is no schema registry; set " + config.Regi
 
 var errSlowSchema = errors.New("the schema registry needs over " + schemaTimeout.String() + " for a schema of this topic with its references")
 
-// schemaSource fetches schemas, and remembers them. Any goroutine may use it.
+// schemaSource fetches schemas from the schema registry, and caches them. It is safe for concurrent use.
 type schemaSource struct {
 	client   *schemas.Client
 	node     host.Node
@@ -57,7 +57,7 @@ type schemaSource struct {
 		failedAt  time.Time
 		failure   error
 		rests     map[schemaKey]rest
-		// registryID is the id of the registry's topic from which the known schemas came.
+		// registryID is the id of the topic in which the cluster's own registry stored the cached schemas. If it changes, the cache is cleared.
 		registryID kafkaid.ID
 
 		mirror mirrorReport
@@ -65,13 +65,13 @@ type schemaSource struct {
 	}
 }
 
-// A rest is a time in which the fetch of one schema fails at once.
+// A rest is a pause after a slow failure to fetch one schema. Until it ends, each fetch of that schema returns err at once.
 type rest struct {
 	until time.Time
 	err   error
 }
 
-// schemaKey includes the topic, because the topic's subject selects the context of an id.
+// schemaKey identifies a cached schema. It has the topic, because the topic's subject decides in which schema context an id is looked up.
 type schemaKey struct {
 	id             schemaid.ID
 	topic, context string
@@ -127,7 +127,7 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not responded within %v", took.Round(time.Second))
 		err = s.mu.failure
 	case hasFailedSlowly:
-		// Hide err, because it may name a subject of this topic, and users of other tables see this failure.
+		// Do not cache err itself, because it may name a subject of this topic, and users of other tables will see the cached error.
 		s.mu.failedAt, s.mu.failure = time.Now(), errors.New("the schema registry has just failed for another request")
 	}
 	return found, err
@@ -139,7 +139,7 @@ func (s *schemaSource) works(ctx context.Context) bool {
 	return s.client.Works(ctx)
 }
 
-// isOutage reports whether other requests may fail, too.
+// isOutage reports whether an error shows a problem of the whole registry or of the network, and not only of one request.
 func isOutage(err error) bool {
 	_, isOfNetwork := errors.AsType[*url.Error](err)
 	return isOfNetwork || errors.Is(err, context.DeadlineExceeded) || schemas.StatusOf(err) >= http.StatusInternalServerError

@@ -20,7 +20,7 @@ func (s semaphore) run(ctx context.Context, work func() error) error {
 	return s.runOrOvertake(ctx, nil, work)
 }
 
-// runOrOvertake is like run, but the caller becomes urgent when the channel is closed.
+// runOrOvertake waits for a slot and calls work. Once the channel urgent is closed, the caller may overtake others that wait.
 func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, work func() error) error {
 	for handover := (chan struct{})(nil); ; {
 		select {
@@ -44,7 +44,7 @@ func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, wo
 	}
 }
 
-// atOnce is keeper.Keeper.AtOnce.
+// atOnce calls do concurrently for each i from 0 to n-1, and returns the first of their errors.
 func atOnce(n int, do func(int) error) error {
 	var running sync.WaitGroup
 	errs := make([]error, n)

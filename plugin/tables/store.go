@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// storeSilence is how long the store may leave all requests unanswered before the status names it. It is below
-	// commandTimeout, so that a command which times out can name the cause.
+	// storeSilence is how long the object store may leave all requests unanswered before the status reports that. It is below
+	// commandTimeout, so that a command which times out can name the store as the cause.
 	storeSilence = 5 * time.Second
-	// largeUpload is the size in bytes from which an upload that is being sent counts as a sign of life.
+	// largeUpload is the size in bytes from which an upload's progress counts as a response of the store, because the real one takes long.
 	largeUpload = 1 << 20
 )
 
-// watchedStore notices a store that accepts requests and does not answer them. A job gets an error only after minutes of
-// timeouts and retries, and until then the table would look healthy. Any goroutine may use it.
+// watchedStore wraps the object store, to notice when it accepts requests but does not answer them. A job gets an error
+// only after minutes of timeouts and retries, and until then the table would look healthy. It is safe for concurrent use.
 type watchedStore struct {
 	store objectstore.Store
 	place string
@@ -31,13 +31,13 @@ type watchedStore struct {
 		sync.Mutex
 
 		pending int
-		// silentSince is when the store last responded, or when the first request after that began. It is zero if no
-		// request is pending.
+		// silentSince is when the current wait for a response began: at the store's last response, or at the first request after
+		// an idle time. A response resets it to zero if no other request is pending.
 		silentSince time.Time
 	}
 }
 
-// stall returns an error with the cause keeper.CauseStore if the store is silent, and the time since when it is.
+// stall returns an error if requests are pending and the object store has answered none for storeSilence. since is when the silence began.
 func (w *watchedStore) stall() (since time.Time, _ error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,9 +1,9 @@
 // Package tables is the service that keeps an Apache Iceberg table for each topic with the setting moldau.table.
 // docs/guide/tables.md describes it for users, and docs/internals/adr/0036-tables.md says why it is built as it is.
 //
-// No broker is in charge. Each one reads the partitions that it leads, and commits by a conditional append to the
-// journal __moldau_tables (journal.go). Package keeper does that work, and this package says when (schedule.go).
-// catalog.go serves Iceberg's REST catalog, and commands.go the command `moldau tables`.
+// No single broker owns a table. Each broker reads the partitions that it leads, and commits by a conditional append to
+// the topic __moldau_tables (journal.go). Package keeper does that work, and this package decides when (schedule.go).
+// catalog.go serves Iceberg's REST catalog, and commands.go answers the requests of `moldau tables`.
 package tables
 
 import (
@@ -31,23 +31,23 @@ import (
 )
 
 const (
-	// maxAppends and maxUpkeeps limit the concurrent jobs. If a request to the store takes 50 ms, they serve about 2,000
-	// busy tables a minute. An append may hold one temporary file of Rules.FileBytes, and an upkeep job two.
+	// maxAppends and maxUpkeeps limit the concurrent append and maintenance jobs. If a request to the object store takes 50 ms, they
+	// serve about 2,000 busy tables a minute. An append may hold one temporary file of Rules.FileBytes, and a maintenance job two.
 	maxAppends, maxUpkeeps = 16, 8
-	// maxPolls limits the concurrent polls for the lag, each of which holds a batch in memory.
+	// maxPolls limits how many tables have their lag measured at once, because each measurement holds a record batch in memory.
 	maxPolls = 2
 	// maxCommands bounds the requests of `moldau tables` that are served at once.
 	maxCommands = 64
 
-	// groupsPerThread is a thread's memory, in row groups. A job holds a group, its encoding and the garbage of both,
-	// and a merge holds two groups.
+	// groupsPerThread is how many Parquet row groups must fit into the memory of one thread that converts rows. An append
+	// holds one group, its encoded form and the garbage of both. A merge holds two groups.
 	groupsPerThread = 8
 	maxGroupBytes   = 32 << 20
-	// minThreadBytes leaves room for a fetch and for zstd.
+	// minThreadBytes is the least memory for a thread that converts rows. It leaves room for a fetch response and for zstd.
 	minThreadBytes = 16 << 20
 )
 
-// service is the service of one broker. Any goroutine may use it.
+// service runs the tables plug-in on one broker. It is safe for concurrent use.
 type service struct {
 	node    host.Node
 	log     *slog.Logger
@@ -67,8 +67,8 @@ type service struct {
 	wake    chan struct{}
 
 	appends, upkeeps, polls, threads semaphore
-	// A table that lags must first get one of these slots. Otherwise all lagging tables could queue ahead of a table
-	// that is up to date.
+	// The job of a lagging table must get a slot here before it waits for appends or threads. Otherwise all lagging tables
+	// could queue ahead of a table that is up to date.
 	behindAppends, behindThreads semaphore
 	commands, previews, loads    *slots.Pool
 
@@ -78,15 +78,15 @@ type service struct {
 		metadataOffset int64
 		feeds          map[string]*feed  // By topic.
 		chores         map[string]*chore // By the id of the table.
-		// paused has, by topic, the feeds that were turned off before their table was created. Only they remember the log starts.
+		// paused has, by topic, the state of tables that were turned off before they were created. It keeps their log start offsets.
 		paused map[string]*feed
-		// republished has, by table id, the value of foreignHints at which the table's hint was last stored again.
+		// republished has, by table id, the value that foreignHints had when a rewrite of the table's version-hint.text was last scheduled.
 		republished map[string]int32
-		// ended has the feeds that this broker no longer runs, whose last job may not have stored its hint.
+		// ended has the append states that were removed from feeds, but whose last job still runs or has not written version-hint.text.
 		ended []*feed
 	}
-	// generation caches whether a restore has replaced this cluster. One job asks the backup store while the others wait
-	// for the lock.
+	// generation caches whether a cluster restored from the backup has replaced this one. One job asks the backup store, while
+	// the other jobs wait for the lock.
 	generation struct {
 		sync.Mutex
 
@@ -96,20 +96,20 @@ type service struct {
 	clones cloneWatch
 
 	inContactAt atomic.Pointer[time.Time] // See watchContact.
-	// oldestRestorePoint is nil until the backup store has responded. It is zero if the cluster has no restore point and makes none.
+	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until known, and zero if there is none and none is planned.
 	oldestRestorePoint atomic.Pointer[plan.RestorePoint]
-	// undone is the newest generation whose restore was undone, or 0.
+	// undone is the generation number of the newest restored cluster whose restore an operator has undone, or 0.
 	undone atomic.Int32
-	// foreignHints rises whenever another generation or a clone may have overwritten version-hint.text, or deleted files.
+	// foreignHints rises whenever a restored, replaced or copied cluster may have overwritten version-hint.text or deleted files of tables.
 	foreignHints atomic.Int32
 }
 
-// Plugin returns Iceberg tables as a plug-in. The setting moldau.tables.url turns it on. It needs the plug-in registry,
-// unless moldau.tables.registry names another schema registry.
+// Plugin returns the plug-in for Iceberg tables. The setting moldau.tables.url turns it on. It needs the plug-in for the
+// schema registry too, unless moldau.tables.registry names an external registry.
 func Plugin() broker.Plugin { return PluginWithRules(plan.DefaultRules()) }
 
-// PluginWithRules is Plugin with other numbers for upkeep, for the tests of this module. All brokers of a cluster should
-// have the same.
+// PluginWithRules is like Plugin, but takes other thresholds for merging and deleting files. It is for the tests of this
+// module. All brokers of a cluster should have the same rules.
 func PluginWithRules(rules plan.Rules) broker.Plugin {
 	return host.Plugin{Name: "tables", NewService: func(node host.Node) (host.Service, error) {
 		if node.Settings(config.TablesURL) == "" {
@@ -166,7 +166,7 @@ func (s *service) Start() error {
 		return err
 	}
 	s.journal.follower.Start()
-	// Read the metadata before any client's request. Only a table that is turned on after this point counts as new.
+	// Read the cluster metadata before serving any client, so that a table which a client turns on from now on is recognized as new.
 	s.mu.Lock()
 	s.refreshLocked()
 	s.mu.Unlock()
@@ -181,7 +181,7 @@ func (s *service) Start() error {
 	return nil
 }
 
-// Stop implements host.Service. It commits nothing, because the next leader reads the records again.
+// Stop implements host.Service. It does not commit pending rows, because each partition's next leader reads their records again.
 func (s *service) Stop() {
 	s.end()
 	s.running.Wait()
@@ -190,14 +190,15 @@ func (s *service) Stop() {
 	objectstore.CloseIdle(s.store.store)
 }
 
-// generationLifetime is how long a replaced cluster may still store version-hint.text. It deletes nothing in that time.
+// generationLifetime is how long checkGeneration caches its result. So a cluster may write version-hint.text for that long
+// after a restore has replaced it. Deletions do not use the cache.
 const generationLifetime = time.Minute
 
 const generationTimeout = 5 * time.Second
 
 var errDrill = errors.New("this cluster was restored with --read-only, and changes no table")
 
-// checkMayWrite returns an error if the tables belong to another generation of the cluster.
+// checkMayWrite returns an error if this cluster must not change tables: it is read-only, a restore has replaced it, or a copy of it runs.
 func (s *service) checkMayWrite() error {
 	if s.isDrill {
 		return keeper.Blame(keeper.CauseRestore, errDrill)
@@ -205,7 +206,7 @@ func (s *service) checkMayWrite() error {
 	if s.clones.hasClone.Load() {
 		return errClone
 	}
-	// Other errors do not stop commits, so that an outage of the backup store causes no gap.
+	// Go on if the backup store is only unreachable. Otherwise retention could delete records before the table has read them.
 	if err := s.checkGeneration(); errors.Is(err, host.ErrReplaced) {
 		return err
 	}
@@ -217,7 +218,7 @@ func (s *service) checkGeneration() error {
 	g := &s.generation
 	g.Lock()
 	defer g.Unlock()
-	// Only the wall clock counts the time in which the machine was suspended.
+	// Also measure by the wall clock, because the monotonic clock stands still while the machine is suspended.
 	age := max(time.Since(g.checkedAt), time.Since(g.checkedAt.Round(0)))
 	if age > generationLifetime || g.err != nil && age > 2*generationTimeout {
 		ctx, cancel := context.WithTimeout(s.life, generationTimeout) // All callers share the result, so no caller's context may cancel it.
@@ -233,8 +234,8 @@ func (s *service) checkGeneration() error {
 	return g.err
 }
 
-// watchBackup polls the backup store for the oldest restore point, and more often for a restore that was undone. An
-// outdated restore point is safe, because it only keeps files longer.
+// watchBackup polls the backup store for the oldest state that it can restore, and more often for whether a restore was
+// undone. An outdated oldest state is safe, because it only delays the deletion of files.
 func (s *service) watchBackup() {
 	var pointsSeenAt time.Time
 	began, mayHaveRival := time.Now(), s.keeper.Generation > 0
@@ -265,7 +266,7 @@ func (s *service) watchBackup() {
 	}
 }
 
-// backupReach returns how far back a restore can go, in milliseconds, and the oldest restore point.
+// backupReach returns how far into the past a restore from the backup can go, in milliseconds, and the oldest state that it can restore.
 func (s *service) backupReach() (int64, plan.RestorePoint) {
 	oldest := cmp.Or(s.oldestRestorePoint.Load(), &plan.RestorePoint{At: 1}) // Until the store responds, assume a very old point, so that nothing is deleted.
 	if s.keeper.Backup == "" || oldest.At == 0 {
