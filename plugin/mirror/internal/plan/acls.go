@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted. A prefixed or wildcard ACL could affect other
-// local resources, so it becomes one ACL for each name, unless the mirror copies the whole prefix. left lists the ACLs that are
-// narrowed in this way, and those on other resource types.
+// WantedACLs returns the source's ACLs on the mirror topics and on the given groups, sorted. A prefixed or wildcard ACL could also affect
+// unrelated local resources, so it is narrowed to one literal ACL for each matching name, unless the mirror copies all names with that
+// prefix. left lists the source's ACLs that were narrowed, and the ACLs on resources other than topics and groups, which are not copied.
 func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
 	mirrors := w.Mirrors()
 	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
@@ -33,7 +33,7 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 		_, isListed := slices.BinarySearch(names, a.Name)
 		switch {
 		case !a.Prefix && a.Name != "*":
-			// Copy a denial before its topic exists, because a prefixed ACL may allow access as soon as the topic is created.
+			// Copy a DENY ACL before its topic exists here, because a prefixed ALLOW ACL may grant access as soon as the topic is created.
 			isAhead := a.Deny && chosenTopics.MatchesTopic(a.Name) && w.Local[a.Name].Partitions == 0
 			if isListed || a.Resource == kmsg.ACLResourceTypeGroup && chosenGroups.Matches(a.Name) || a.Resource == kmsg.ACLResourceTypeTopic && isAhead {
 				wanted = append(wanted, a)
@@ -59,7 +59,7 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 	return slices.Compact(wanted), left
 }
 
-// narrowDenials returns a copy of each prefixed or wildcard denial for each allowed name or prefix that it covers.
+// narrowDenials returns, for each ALLOW ACL in wanted, the source's prefixed or wildcard DENY ACLs that cover it, narrowed to its name or prefix.
 func narrowDenials(wanted, source []client.ACL) (denials []client.ACL) {
 	for _, denial := range source {
 		if !denial.Deny || !denial.Prefix && denial.Name != "*" {
@@ -82,7 +82,7 @@ func covers(a client.ACL, name string) bool {
 	return a.Name == "*" || a.Name == name
 }
 
-// coversPrefix reports whether a pattern such as orders.* or a|orders.* matches all names with a prefix. It knows only these forms.
+// coversPrefix reports whether a regular expression matches every name with the prefix. It recognizes only forms such as orders.* and a|orders.*.
 func coversPrefix(pattern, prefix string) (isCovered bool) {
 	for part := range strings.SplitSeq(pattern, "|") {
 		head, isOpen := strings.CutSuffix(part, ".*")
@@ -96,8 +96,8 @@ func coversPrefix(pattern, prefix string) (isCovered bool) {
 	return isCovered
 }
 
-// ChangeACLs returns the local ACLs to create and to remove. It removes only ACLs that the mirror has created, which made lists, and
-// it preserves access to promoted topics. keep is the next value of made; the caller must store it before it creates any ACL.
+// ChangeACLs returns the local ACLs to create and to remove. made lists the ACLs that the mirror has created, and only those are
+// removed. Access to promoted topics is preserved. keep is the next value of made; the caller must store it before it creates any ACL.
 func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
 	isWanted, isLocal, isMade := aclSet(wanted), aclSet(local), aclSet(made)
 	for _, a := range wanted {
@@ -127,9 +127,9 @@ func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep
 	return create, remove, slices.Compact(keep)
 }
 
-// AdoptACLs runs on the old primary during a failover with --reverse. It adds to adopted each ACL that allows access to a
-// handed-over topic in both clusters. The mirror deletes an adopted ACL when the new primary does, so that a failback cannot revive
-// it. Denials and group ACLs are not adopted, because a group may keep running on the old primary.
+// AdoptACLs runs on the old primary during a failover with --reverse. It adds to adopted each ALLOW ACL that both clusters have on a
+// topic that fails over. The mirror later deletes an adopted ACL if the new primary deletes it, so that a failback cannot bring back
+// revoked access. DENY ACLs and group ACLs are not adopted, because a group may keep running on the old primary.
 func AdoptACLs(w World, handedOver []string, source, local, adopted []client.ACL) []client.ACL {
 	wanted, _ := WantedACLs(w, nil, source)
 	isWanted, isAtSource := aclSet(wanted), aclSet(source)
@@ -144,8 +144,8 @@ func AdoptACLs(w World, handedOver []string, source, local, adopted []client.ACL
 	return slices.Compact(adopted)
 }
 
-// SplitAdopted returns the adopted ACLs that the source has revoked, and those that both clusters still have. The mirror may delete
-// only the revoked ones, because an operator created the adopted ACLs.
+// SplitAdopted splits the adopted ACLs (see AdoptACLs) into those that the source has deleted, and those that both clusters still have.
+// The mirror may delete only the first kind, because an operator, not the mirror, created the adopted ACLs.
 func SplitAdopted(adopted, source, local []client.ACL) (revoked, rest []client.ACL) {
 	isAtSource, isLocal := aclSet(source), aclSet(local)
 	for _, a := range adopted {

@@ -9,10 +9,10 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// After a promotion, a group advances here, so a lower offset at the source is normal. To notice that the group also keeps running
-// at the source, the coordinator stores a checksum of its offsets there (Promotion.Agreed), and watches for a change.
+// After a topic is promoted, its groups consume here, so it is normal that their offsets at the source are lower. To notice a group that also keeps
+// running at the source, the coordinator stores a checksum of the group's offsets at the source (Promotion.Agreed), and watches for a change.
 
-// maxAgreed limits the groups in Promotion.Agreed, so that the stored topic fits into one batch. Further groups cause a warning.
+// maxAgreed limits the groups in Promotion.Agreed, so that a Topic's JSON fits into one record batch. Groups beyond the limit cause a warning.
 const maxAgreed = 2000
 
 // checksums returns, for each promoted topic, a checksum of one group's offsets.
@@ -26,7 +26,7 @@ func (w World) checksums(offsets map[client.TopicPartition]Offset) map[string]ui
 	return sums
 }
 
-// NoteAgreed updates Promotion.Agreed for the groups whose offsets are equal in both clusters. It returns the topics to store.
+// NoteAgreed records a checksum in Promotion.Agreed for each group with equal offsets in both clusters. It returns the changed topics, to be stored.
 func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		here := w.checksums(local[group])
@@ -46,9 +46,9 @@ func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 	return changed
 }
 
-// StrayedBelow lists the groups whose offset in a promoted topic has changed at the source, but is still below the local one.
-// inReverseMirrors lists the groups with a lower offset in a reverse mirror; the caller must find out whether that offset is only a
-// lagging copy. Both lists are sorted.
+// StrayedBelow finds groups that may still run at the source although their offset there is below the local one. groups lists those whose
+// offset in a promoted topic has changed at the source. inReverseMirrors lists those with a lower offset in a topic that the source
+// mirrors from this cluster; the caller must find out whether that offset is only a lagging copy of the local one. Both lists are sorted.
 func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		sums := w.checksums(source[group])
@@ -65,9 +65,9 @@ func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []s
 	return slices.Compact(groups), slices.Compact(inReverseMirrors)
 }
 
-// StrayedInChains lists the groups whose offsets differ between the two clusters in a topic that both have copied from a third
-// cluster, and those topics, sorted. isChained reports whether the source's topic is a mirror. The source's offset is ignored if it
-// is a copy, or if the group has committed a higher one here.
+// StrayedInChains looks at topics that both this cluster and the source have copied from a third cluster. It returns the groups whose
+// offsets there differ between the two, and those topics, sorted. isChained reports whether the source's topic is a mirror. A
+// difference is ignored if a mirror committed the source's offset, or if the group itself has committed a higher offset here.
 func (w World) StrayedInChains(source, local Offsets, isChained func(topic string) bool) (groups, topics []string) {
 	for group, offsets := range source {
 		for p, there := range offsets {

@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// Commit is a copied offset to commit here. The group coordinator accepts it only if the group's present offset equals If.
+// Commit is a group offset from the source, to be committed here. The group coordinator accepts it only if the group's local offset equals If.
 type Commit struct {
 	client.TopicPartition
 	Offset
@@ -19,8 +19,8 @@ type Commit struct {
 	isFirst  bool // This attempt has added the offset to Position.Sent, so no earlier attempt can have succeeded.
 }
 
-// Due returns, by group, the commits that copy the offsets of a round. limit returns the highest offset to commit in a partition, or
-// a negative value to skip the partition.
+// Due returns, by group, the local commits that copy the group offsets of round, a snapshot of the source. limit returns the highest
+// offset to commit in a partition, or a negative value to skip the partition.
 func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[string][]Commit {
 	due := map[string][]Commit{}
 	for name, offsets := range round.Offsets {
@@ -50,9 +50,9 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 	return due
 }
 
-// Unplaced returns commits of the log start offset for each partition in which a copied group has no offset, although it reads the
-// topic. Without an offset, its consumers would begin at the end. topics is sorted, and local has the local offsets. The returned
-// round has only what is needed to send the commits.
+// Unplaced returns commits of the log start offset for each partition in which a group has no local offset, although it reads the topic
+// at the source. Without an offset, its consumers would begin at the log end after a failover. topics must be sorted, and local has the
+// local offsets. The returned Round is no real snapshot of the source: it has only the fields that are needed to send the commits.
 func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) (*Round, map[string][]Commit) {
 	round, due := w.linksOf(topics), map[string][]Commit{}
 	for name, group := range g.ByName {
@@ -74,7 +74,7 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 	return round, due
 }
 
-// Refused lists the groups for which a commit from Unplaced was rejected. Groups.Behind misses those without a Position.
+// Refused lists the groups for which a commit in due, a result of Unplaced, was rejected. Groups.Behind would miss groups that have no Position.
 func Refused(due map[string][]Commit) (names []string) {
 	for name, commits := range due {
 		if slices.ContainsFunc(commits, func(c Commit) bool { return c.position.refusals > 0 }) {
@@ -84,8 +84,8 @@ func Refused(due map[string][]Commit) (names []string) {
 	return names
 }
 
-// ShareStarts returns commits that set the copied start offsets of share groups again, which discards what their consumers have
-// acknowledged here in a test. local has the present start offsets. topics and the round are as for Unplaced.
+// ShareStarts returns commits that set the start offsets of share groups to their copied values again. That discards what their consumers
+// have acknowledged here during a test. local has the present start offsets. topics and the returned Round are as for Unplaced.
 func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, map[string][]Commit) {
 	round, due := w.linksOf(topics), map[string][]Commit{}
 	g.each(func(name string, p client.TopicPartition, at *Position) {
@@ -118,7 +118,7 @@ func (g *Groups) OnCommitted(group string, c Commit) {
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
 
-// OnRefused records that the group coordinator has rejected a commit, because the group has members or its offset has changed.
+// OnRefused records that the group coordinator has rejected a commit, because the group has local members or its local offset has changed.
 func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	at := c.position
 	if at.committedAt = c.began; c.At != at.Here || g.ByName[group].IsShare() && !at.isSet {

@@ -9,8 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// Disputed lists the groups whose own local offsets in the topics cannot be trusted: they are below the source's, may be older than
-// the source's, or the records that the group produced were deleted. Nil means all topics. topics and the result are sorted.
+// Disputed lists the groups that have committed here themselves, but whose local offsets in the topics cannot be trusted: the offsets are
+// below the source's, or may be older than the source's, or the records that the group produced here were deleted. topics is sorted, or nil
+// for all topics. The result is sorted.
 func (g *Groups) Disputed(topics []string) []string {
 	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
 		_, found := slices.BinarySearch(topics, p.Topic)
@@ -18,9 +19,9 @@ func (g *Groups) Disputed(topics []string) []string {
 	})
 }
 
-// DisputedWriters lists the disputed groups that matter when the topics are promoted. Groups that read other mirrors count too,
-// because they may produce to these topics. Such a group is left out if the newest round has no offsets for it and none of its
-// output was deleted, because no copied offset could ever end its dispute. newest may be nil.
+// DisputedWriters lists the groups from Disputed that matter when the topics are promoted. Groups that read only other mirrors count
+// too, because they may produce to these topics. Such a group is left out if newest, the latest snapshot of the source, has no offsets
+// for it and none of its output was deleted, because no offset from the source could ever replace its untrusted one. newest may be nil.
 func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	own := g.Disputed(topics)
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
@@ -33,15 +34,15 @@ func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	})
 }
 
-// Tried lists the groups that may have skipped records, sorted: their local offset is ahead of the source's, and nothing shows that
-// they resumed here where they had stopped at the source.
+// Tried lists the groups that may have skipped records, sorted. Such a group has committed an offset here that is ahead of its offset
+// at the source, and nothing shows that its consumers resumed here where they had stopped at the source.
 func (g *Groups) Tried() []string {
 	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool {
 		return at.Moved && (at.MayBeTrial || at.IsUnproven) && at.Here > at.Seen
 	})
 }
 
-// OnDiscarded records that locally produced records were deleted. It flags all groups, because any may have produced them.
+// OnDiscarded records that this cluster has deleted records of its own producers. It flags every group, because any group may have produced them.
 func (g *Groups) OnDiscarded() {
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
 		if !at.MayLackResults {
@@ -50,8 +51,8 @@ func (g *Groups) OnDiscarded() {
 	})
 }
 
-// Unconfirmed lists the groups whose offset at the source has caught up with their own local one only after the round last. The
-// records that they produced at the source may not be copied yet. last may be nil. topics and the result are sorted.
+// Unconfirmed lists the groups that have committed here themselves, and whose offset at the source reached the same value only after
+// the snapshot last. What they produced at the source may not be copied yet. last may be nil. topics and the result are sorted.
 func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
 		ended, has := last.offset(name, p)
@@ -60,8 +61,8 @@ func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
 	})
 }
 
-// Behind lists the groups that keep an outdated copied offset in the topics, because they have local members and the given number of
-// commits in a row was rejected. Nil means all topics. topics and the result are sorted.
+// Behind lists the groups whose copied offset in the topics is outdated, because they have local members and so the group coordinator
+// has rejected at least times commits in a row. topics is sorted, or nil for all topics. The result is sorted.
 func (g *Groups) Behind(topics []string, times int) []string {
 	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
 		_, found := slices.BinarySearch(topics, p.Topic)
@@ -69,8 +70,8 @@ func (g *Groups) Behind(topics []string, times int) []string {
 	})
 }
 
-// Undone lists the groups of a round whose local offset in the topics was lost or changed since the coordinator last saw it, unless
-// the group itself has committed since. topics and the result are sorted.
+// Undone lists the groups in round whose local offset in the topics has disappeared or changed since the mirror coordinator last read
+// it, as after a power cut. A newer commit by the group itself does not count. topics and the result are sorted.
 func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []string) {
 	for name, offsets := range round.Offsets {
 		for p := range offsets {
@@ -101,8 +102,8 @@ func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead
 	return slices.Sorted(slices.Values(ahead))
 }
 
-// Orphans lists the groups that have a local offset but none at the source, sorted. An offset counts only if it is a copy, is older
-// than the mirror, or belongs to a share group, whose offsets do not show who has set them.
+// Orphans lists the groups that have a local offset but none at the source, sorted. A local offset counts only if the mirror committed it,
+// if it was committed before the topic became a mirror, or if it belongs to a share group, whose offsets do not show who has set them.
 func (r *Round) Orphans(local Offsets) (names []string) {
 	for name, offsets := range local {
 		for p, here := range offsets {
@@ -115,7 +116,7 @@ func (r *Round) Orphans(local Offsets) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// LacksOffsetsOf reports whether an offset of the earlier round is missing from r. earlier may be nil.
+// LacksOffsetsOf reports whether a group offset that the source had in the earlier snapshot is missing from r. earlier may be nil.
 func (r *Round) LacksOffsetsOf(earlier *Round) bool {
 	if earlier == nil {
 		return false
@@ -130,8 +131,8 @@ func (r *Round) LacksOffsetsOf(earlier *Round) bool {
 	return false
 }
 
-// Rewound lists the groups whose offset at the source has fallen below the local one, or below that of the previous poll. Call it
-// before Observe, which overwrites the offset of the previous poll.
+// Rewound lists the groups whose offset at the source is now below its local copy, or below its own value at the previous poll of the
+// source. Call it before Observe, which overwrites that previous value.
 func (g *Groups) Rewound(round *Round) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if source, has := round.offset(name, p); has && !at.Moved && source.At < max(at.Here, at.Seen) {
@@ -141,8 +142,8 @@ func (g *Groups) Rewound(round *Round) (names []string) {
 	return names
 }
 
-// BehindCompaction names the groups whose offset lies in the part of a mirror that is already compacted here. Such a group may have
-// read a value at the source and would miss its tombstone here, or would reprocess only some records. Nil means all topics.
+// BehindCompaction names the groups whose offset lies in the compacted part of a mirror. After a failover, such a group could miss the
+// tombstone of a value that it read at the source, or would reprocess only some of the records. If topics is nil, it checks all topics.
 func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topics []string) (found []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		t := w.Local[p.Topic]

@@ -12,11 +12,11 @@ import (
 type Offset struct {
 	At       int64
 	Metadata string
-	// IsCopy and CommitMs say who has committed a local offset. Both are zero for share groups.
+	// IsCopy and CommitMs say whether the mirror or a client has committed a local offset. Both are zero for share groups.
 	IsCopy   bool  // A mirror has committed it.
 	CommitMs int64 // When a client has committed it, in Unix milliseconds.
-	// Epoch is the leader epoch that the group committed with the offset at the source. Only values above 0 count, because sarama and
-	// Kafka's reset of a share group both write 0 when they know no epoch.
+	// Epoch is the leader epoch that the group committed with the offset at the source. Only values above 0 count, because the Go
+	// client sarama and Kafka's offset reset for share groups both write 0 when they know no epoch.
 	Epoch int32
 }
 
@@ -33,7 +33,7 @@ func (o Offsets) of(group string, p client.TopicPartition) Offset {
 	return Offset{At: NoOffset}
 }
 
-// GroupsIn lists the groups that have an offset in one of the topics for which counts is true. topics and the result are sorted.
+// GroupsIn lists the groups that have, in one of the topics, an offset for which counts returns true. topics and the result are sorted.
 func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) bool) (groups []string) {
 	for group, partitions := range o {
 		for p, at := range partitions {
@@ -55,17 +55,17 @@ func (o Offsets) Keep(keep func(topic string, index int32) bool) {
 	})
 }
 
-// Group has the positions of one group, by topic. The coordinator stores it before each commit, so that it survives a crash.
+// Group has the Positions of one group, by topic. The mirror coordinator stores it before each offset commit, so that it survives a crash.
 type Group map[string]*GroupTopic
 
-// GroupTopic has the positions of a group in one mirror.
+// GroupTopic has a group's Position for each partition of one mirror topic.
 type GroupTopic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Position `json:"partitions"`
 	IsShare    bool                `json:"is_share,omitempty"`
 }
 
-// IsShare reports whether it is a share group.
+// IsShare reports whether g is a share group.
 func (g Group) IsShare() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
@@ -82,7 +82,7 @@ func (g Group) HasGivenUp() bool {
 	return false
 }
 
-// mayBeTrial reports whether the group has committed here, and has changed an offset at the source afterwards.
+// mayBeTrial reports whether the group's local commits may be only a test, because it has changed an offset at the source after them.
 func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
 	for _, t := range g {
 		for _, at := range t.Partitions {
@@ -97,14 +97,14 @@ func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
 // Groups tracks the groups whose offsets are copied from one source. It is not safe for concurrent use.
 type Groups struct {
 	ByName map[string]Group
-	// Changed has the groups that the caller must store before it commits.
+	// Changed names the groups whose positions have changed. The caller must store them before it commits any offset.
 	Changed map[string]bool
 
 	retention time.Duration
 	polled    map[string]RoundTopic // The topics of the last poll that has read all groups.
 }
 
-// NewGroups returns Groups without any. retention is this cluster's offsets.retention.minutes.
+// NewGroups returns a Groups that tracks no group yet. retention is this cluster's offsets.retention.minutes.
 func NewGroups(retention time.Duration) *Groups {
 	return &Groups{ByName: map[string]Group{}, Changed: map[string]bool{}, retention: retention}
 }
@@ -116,8 +116,8 @@ func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) 
 	return nil
 }
 
-// Observe updates the positions from a new round. local has the local offsets, which must be read before the source's. It has an
-// empty map for a group that was read and has no offsets.
+// Observe updates the positions from round, a new snapshot of the source. local has this cluster's group offsets, which the caller must
+// have read before the source's. In local, a group that was read and has no offsets must have an empty map.
 func (g *Groups) Observe(round *Round, local Offsets) {
 	for name, offsets := range round.Offsets {
 		hasGoneOn, hasChanged := g.changesAtSource(round, name)
@@ -142,7 +142,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 		return
 	}
 	g.polled = round.Topics
-	// A moved group's offsets expire at the source. Keep following its local offsets, because they can end a dispute.
+	// Once a group runs here, its offsets expire at the source. Keep reading its local offsets, because a new commit can clear IsDisputed.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if _, has := round.offset(name, p); has {
 			return
@@ -154,12 +154,12 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 	})
 }
 
-// changesAtSource returns the topics in which the group's offset has risen since the last poll, and whether any offset has changed.
+// changesAtSource returns the topics in which a group's offset at the source rose since the last poll, and whether any of its offsets there changed.
 func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bool, hasChanged bool) {
 	for p, source := range round.Offsets[name] {
 		t := g.ByName[name][p.Topic]
 		if t == nil || len(t.Partitions) == 0 || t.SinceMs != round.Topics[p.Topic].SinceMs {
-			// A first offset in a topic counts as a change only if the last poll has asked for that topic.
+			// The group's first offset in a topic counts as a change only if the last poll covered that topic; otherwise the offset may be old.
 			before, wasAsked := g.polled[p.Topic]
 			hasChanged = hasChanged || t == nil && len(g.ByName[name]) > 0 && wasAsked && before.SinceMs == round.Topics[p.Topic].SinceMs
 			continue
@@ -189,8 +189,8 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	return t.Partitions[p.Partition]
 }
 
-// Recall updates the positions from the local offsets when the source is lost, because a power cut may have undone the last commits.
-// It returns the groups that have begun to commit here since the last poll.
+// Recall updates the positions from the local offsets alone, when the source is lost. That is needed because a power cut here may have
+// undone the last commits. It returns the groups whose own consumers have begun to commit here since the source was last polled.
 func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		switch here, has := local[name][p]; {
@@ -207,14 +207,15 @@ func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen
 	return slices.Compact(slices.Sorted(slices.Values(unseen)))
 }
 
-// Raised lists the groups for which this cluster has lost a commit that lowered a copied offset, sorted. Call it before Observe.
+// Raised lists the groups whose copied offset the mirror has lowered, but which have the higher offset again because this cluster has lost
+// that commit, as in a power cut. The result is sorted. Call it before Observe.
 func (g *Groups) Raised(local Offsets) []string {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
 		return at.isRaisedTo(local.of(name, p))
 	})
 }
 
-// Relink carries the positions in a topic over to the new link that a mirror gets when its source was restored from a backup.
+// Relink keeps the positions in a topic valid when the topic gets a new config.MirrorLink, with sinceMs, because its source was restored from a backup.
 func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
@@ -228,7 +229,7 @@ func (g *Groups) Relink(topic string, sinceMs int64) {
 	}
 }
 
-// Mark returns the high watermark of a partition, or mirrorstate.Unknown.
+// Mark returns the source's high watermark of a partition, or mirrorstate.Unknown.
 func (r *Round) Mark(p client.TopicPartition) int64 {
 	if marks := r.Topics[p.Topic].Marks; int(p.Partition) < len(marks) {
 		return marks[p.Partition]
@@ -236,7 +237,7 @@ func (r *Round) Mark(p client.TopicPartition) int64 {
 	return -1
 }
 
-// offset returns the source's offset of a group. r may be nil.
+// offset returns the offset that a group had at the source in this snapshot. r may be nil.
 func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has bool) {
 	if r != nil {
 		o, has = r.Offsets[group][p]
@@ -258,8 +259,8 @@ func (g *Groups) Drop(w World, listed map[string]bool) {
 	})
 }
 
-// KeepTopics is called for a group whose offsets cannot be read. In topics that have a new link, it clears the positions but keeps
-// the topic, so that Drop does not forget that the group reads it.
+// KeepTopics is for a group whose offsets cannot be read. If a topic that the group reads has a new config.MirrorLink, it clears the
+// positions in that topic but keeps the topic's entry, so that Drop does not forget that the group reads the topic.
 func (g *Groups) KeepTopics(w World, name string) {
 	for topic, t := range g.ByName[name] {
 		if sinceMs := w.Local[topic].Link.SinceMs; w.IsMirror(topic) && sinceMs != t.SinceMs {
@@ -281,7 +282,7 @@ func (g *Groups) DropDeleted(name string, local Offsets) {
 	}
 }
 
-// Forget drops the positions in a topic.
+// Forget drops the positions of all groups in a topic.
 func (g *Groups) Forget(topic string) {
 	maps.DeleteFunc(g.ByName, func(name string, group Group) bool {
 		if group[topic] != nil {
@@ -305,7 +306,7 @@ func (g *Groups) HasMoved(group string, p client.TopicPartition) bool {
 	return t != nil && t.Partitions[p.Partition] != nil && t.Partitions[p.Partition].Moved
 }
 
-// HasLeftCopy reports whether the group has committed a local offset that differs from the source's.
+// HasLeftCopy reports whether the group's own consumers have committed a local offset that differs from the group's offset at the source.
 func (g *Groups) HasLeftCopy(group string, p client.TopicPartition) bool {
 	if !g.HasMoved(group, p) {
 		return false
@@ -314,7 +315,6 @@ func (g *Groups) HasLeftCopy(group string, p client.TopicPartition) bool {
 	return at.Here != at.Seen
 }
 
-// where lists the groups that have a matching position, sorted.
 func (g *Groups) where(matches func(group string, p client.TopicPartition, at *Position) bool) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if matches(name, p, at) {

@@ -10,53 +10,54 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Topic is the coordinator's stored record of one mirror. It outlives changes of leaders, and the promotion.
+// Topic is the state that the mirror coordinator stores for one mirror topic. It survives leader changes and the topic's promotion.
 type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
-	// Cluster is the id of the source cluster in the topic's link.
+	// Cluster is the id of the source cluster, as in the topic's config.MirrorLink.
 	Cluster string `json:"cluster,omitempty"`
 	// AdoptedPartitions is the partition count of a topic that existed before it became a mirror, and 0 for any other mirror.
 	AdoptedPartitions int32 `json:"adopted_partitions,omitempty"`
-	// WasMirror is true if the topic was already a mirror, and got a new link only because its source was restored.
+	// WasMirror is true if the topic was already a mirror, and got a new config.MirrorLink only because its source was restored from a backup.
 	WasMirror bool `json:"was_mirror,omitempty"`
-	// IsHandedOver is true on the old primary until a failover with --reverse ends. Meanwhile only it may have the newest records.
+	// IsHandedOver is true on the old primary during a failover with --reverse. Until that ends, the new primary may lack the newest records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// HandedOverEnds has the log end offsets at which the old primary stopped its producers for a failover with --reverse.
 	HandedOverEnds []int64 `json:"handed_over_ends,omitempty"`
-	// OwnSinceMs is the time after which a local commit counts as the group's own; 0 means SinceMs. It is later than SinceMs after a
-	// failover with --reverse, and earlier after a restore of the source.
+	// OwnSinceMs is the time after which a client's local offset commit takes precedence over the source's offset; 0 means SinceMs. It
+	// is later than SinceMs after a failover with --reverse, and earlier after a restore of the source.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
-	// CoveredMs equals SinceMs once a round that included the topic has ended. Until then, groups may be ahead of its records.
+	// CoveredMs equals SinceMs once the topic has caught up with a snapshot of the source from which group offsets were copied. Until then,
+	// the topic may lack records that a group produced before its copied offset.
 	CoveredMs int64 `json:"vouched_ms,omitempty"`
-	// NeededEnds has the source's high watermarks in the last round that committed offsets. A shorter log may lack a group's output.
+	// NeededEnds has the source's high watermarks from when group offsets were last copied. A shorter local log may lack a group's output.
 	NeededEnds []int64 `json:"needed_ends,omitempty"`
-	// IsPassedOver is true if the last round has not waited for the topic, because the source had deleted it.
+	// IsPassedOver is true if the last copy of group offsets did not wait for this topic's records, because the source had deleted the topic.
 	IsPassedOver bool `json:"is_passed_over,omitempty"`
-	// IsChained is true if the source's topic was itself a mirror at the last poll.
+	// IsChained is true if the source's topic was itself a mirror when the coordinator last read its settings.
 	IsChained bool `json:"is_chained,omitempty"`
-	// SourceCompacts is true if the source's topic was compacted at the last poll. The mirror's own policy can differ.
+	// SourceCompacts is true if the source's cleanup.policy included compact when it was last read. The mirror's own policy can differ.
 	SourceCompacts bool `json:"source_compacts,omitempty"`
-	// WasCompacted is true from when compaction is turned off until a comparison passes. The replicas may have been compacted unequally.
+	// WasCompacted is true from when compaction is turned off until `moldau mirror verify` passes, because the replicas may be compacted unequally.
 	WasCompacted bool `json:"was_compacted,omitempty"`
 	// LowestRetention is the lowest delete.retention.ms that the mirror has had while it was compacted, or nil.
 	LowestRetention *time.Duration `json:"lowest_retention,omitempty"`
-	// LacksSettings is true if the mirror's settings differed from the source's after the last poll.
+	// LacksSettings is true if the mirror's topic settings still differed from the source's after the last attempt to copy them.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 
-	// synced has newer values of Progress.SyncedAt and SyncedEnd, which NoteSynced stores only now and then.
+	// synced has, by partition, the current values of Progress.SyncedAt and SyncedEnd. NoteSynced rarely updates those stored fields.
 	synced map[int32]syncState
 
-	// These times are not stored, because they only concern this coordinator's own comparisons and rounds.
+	// These times are not stored, because they are compared only with the start of work that the same coordinator has begun.
 	lossSeenAt   time.Time           // When a leader last reported a higher LossEpoch.
 	distrustedAt time.Time           // When RequireComparison was last called.
 	failedAt     map[int32]time.Time // By partition: a comparison that began before this time does not count.
 }
 
-// Progress is the coordinator's stored record of one partition. A new leader gets most of it as a mirrorstate.History.
+// Progress is the state that the mirror coordinator stores for one partition. A new partition leader gets most of it as a mirrorstate.History.
 type Progress struct {
-	// IsTrusted is true if the partition began empty or has passed a comparison, and there has been no sign of a difference since.
+	// IsTrusted is true if the partition began empty or has passed `moldau mirror verify`, and nothing since suggests that it differs from the source.
 	IsTrusted bool `json:"is_trusted,omitempty"`
 
 	Stop      mirrorstate.Reason `json:"stop,omitempty"`
@@ -64,31 +65,34 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
-	// HeldAt and HeldEnd say when a leader first reported records that the log should still have, and its log end then. They reveal a
-	// lost log before any round has ended. They are not updated if the source does not compact the topic.
+	// HeldAt and HeldEnd are the time and the log end offset of a leader's first report of records that retention has not deleted since.
+	// They reveal that the log was lost even before it has ever caught up. They are not updated if the source does not compact the topic.
 	HeldAt  time.Time `json:"held_at,omitzero"`
 	HeldEnd int64     `json:"held_end,omitempty"`
 	// Retention is the source's lowest delete.retention.ms since the partition was last caught up, or 0.
 	Retention time.Duration `json:"retention,omitempty"`
-	// GapsBelow is the offset below which leaders may have copied without proof that they missed nothing. A comparison resets it to 0.
+	// GapsBelow is the offset below which leaders may have copied without proof that they missed nothing, for example across offsets that
+	// the source had compacted away. A successful `moldau mirror verify` resets it to 0.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
-	// LacksReplacements is as in mirrorstate.Partition. A restore of the source can set it, too. The partition then stays stopped.
+	// LacksReplacements is true if the source lost uncopied records for which it had compacted older ones, as in a restore. The partition stays stopped.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
-	// ComparedEnd is the offset up to which a comparison needed the records to accept the gaps in the log, or 0.
+	// ComparedEnd is the log end on which `moldau mirror verify` relied when it reset GapsBelow, or 0. A shorter log must be verified again.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
-	// UnanchoredEnd is the highest value that a leader has reported. HasReturned is true while the source's log starts below it again.
+	// UnanchoredEnd is the highest offset at which a leader resumed copying without a batch to compare with the source's. HasReturned is
+	// true while the source's log starts below that offset again, because deleted records have come back.
 	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
 	HasReturned   bool  `json:"has_returned,omitempty"`
-	// LossEpoch is the highest value that a leader has reported. MayBeShort is true from that report until a later round has ended.
+	// LossEpoch is the highest mirrorstate.Partition.LossEpoch reported; it rises when a leader may have lost committed records. MayBeShort
+	// is true from such a report until the mirror has caught up with a later snapshot of the source.
 	LossEpoch  int32 `json:"loss_epoch,omitempty"`
 	MayBeShort bool  `json:"may_be_short,omitempty"`
-	// LostEnd is the highest value that a leader has reported. The metadata lacks it if the controller was unavailable.
+	// LostEnd is the offset after the last record that any leader has lost to corruption. The cluster metadata lacks it if the controller was down.
 	LostEnd int64 `json:"lost_end,omitempty"`
-	// CompactedEnd is the highest value that a leader has reported. It is kept here because a new or restored replica does not know it.
+	// CompactedEnd is the highest offset up to which a leader has compacted the log. It is stored because a new or restored replica does not know it.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`
 }
 
-// IsPromoted reports whether a promotion has begun. t may be nil.
+// IsPromoted reports whether the topic's promotion to a writable topic has begun or ended. t may be nil.
 func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
 
 // MayHaveOwnRecords reports whether local producers may have written records that the source lacks. t may be nil.
@@ -124,7 +128,7 @@ func (t *Topic) progress(index int32) Progress {
 	return Progress{}
 }
 
-// progress returns the stored record of a partition, or the zero value if there is none for the topic's present link.
+// progress returns the stored state of a partition, or the zero value if there is none or it belongs to an earlier mirror of the same name.
 func (w World) progress(name string, index int32) Progress {
 	if t := w.Topics[name]; t != nil && t.SinceMs == w.Local[name].Link.SinceMs {
 		return t.progress(index)
@@ -146,8 +150,8 @@ func (w World) hasPartition(name string, is func(Progress) bool) bool {
 	return slices.ContainsFunc(indexes(w.Local[name].Partitions), func(i int32) bool { return is(w.progress(name, i)) })
 }
 
-// DueSettings returns the copied settings to apply to a mirror now. A paused mirror, or one with a stopped partition, gets only the
-// changes that make it delete less. A converted topic gets none until its leaders agree with the source.
+// DueSettings returns those of the source's settings (copied) to apply to a mirror now. A paused mirror, or one with a stopped partition,
+// gets only changes that make it delete less. A topic that predates its mirroring gets none until its logs have matched the source's.
 func (w World) DueSettings(name string, copied map[string]string) map[string]string {
 	switch changed := ChangedSettings(w.Local[name], copied); {
 	case w.HasOnlySourceRecords(name) && !w.Local[name].Link.Paused:
@@ -164,8 +168,8 @@ func (w World) LackingSettings(mirrors []string) []string {
 	return slices.DeleteFunc(slices.Clone(mirrors), func(name string) bool { return w.Topics[name] == nil || !w.Topics[name].LacksSettings })
 }
 
-// CleanLimits returns the offsets below which the partitions of a mirror may be compacted. The caller must have read copied after
-// the newest round's high watermarks. needs is the result of Groups.Needs, and interval is the time between two rounds.
+// CleanLimits returns the offsets below which the partitions of a mirror may be compacted. copied has the source's topic settings, which
+// the caller must have read after r.Newest. needs is the result of Groups.Needs, and interval is the time between two polls of the source.
 func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, name string, copied map[string]string, needs map[client.TopicPartition]Need) (limits []mirrorstate.CleanLimit) {
 	newest, t := r.Newest, w.Local[name]
 	if newest == nil || t.Link.Paused || newest.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
@@ -198,8 +202,8 @@ func (w World) HandedOver(mirrors []string) []string {
 	})
 }
 
-// PausedByHandover reports whether a handover has paused a mirror, and whether it has sent the log end offsets to the new primary.
-// IsHandedOver alone is not enough, because it is cleared before the mirror is resumed.
+// PausedByHandover reports whether a failover with --reverse has paused a topic on this old primary, and whether the topic's final log end
+// offsets are recorded for the new primary. Topic.IsHandedOver alone is not enough, because it is cleared before the mirror is resumed.
 func (w World) PausedByHandover(name string) (isPaused, hasEnds bool) {
 	t, link := w.Topics[name], w.Local[name].Link
 	if t == nil || t.SinceMs != link.SinceMs || !link.Paused || !link.Adopted {
@@ -214,7 +218,7 @@ func (w World) LostEnd(p mirrorstate.Partition) int64 {
 	return max(p.LostEnd, w.progress(p.Topic, p.Index).LostEnd)
 }
 
-// HasStopped reports whether the partition is stored as diverged, stale or deleted.
+// HasStopped reports whether the stored state says that the partition has stopped copying as mirrorstate.Diverged, Stale or Deleted.
 func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
 
 func (t *Topic) change(index int32) *Progress {
@@ -227,20 +231,20 @@ func (t *Topic) change(index int32) *Progress {
 	return t.Partitions[index]
 }
 
-// NewTopic returns the record for a topic that has just become a mirror.
+// NewTopic returns the initial state of a topic that has just become a mirror.
 func NewTopic(link config.MirrorLink) *Topic {
 	t := &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster}
 	t.NoteAdopted(LocalTopic{Link: link, Partitions: 1}) // The next poll stores the true partition count.
 	return t
 }
 
-// IsRelinked reports whether a mirror has kept its records under a new link, because its source was restored.
+// IsRelinked reports whether link points an existing mirror, with its records, at a new cluster id, because the source was restored from a backup.
 func (t *Topic) IsRelinked(link config.MirrorLink) bool {
 	return link.Adopted && link.SinceMs != t.SinceMs && link.Cluster != t.Cluster
 }
 
-// Relink returns the record for the new link of a mirror whose source was restored. It keeps what is known about gaps and losses,
-// and drops the results of comparing the log with the old source.
+// Relink returns the state that a mirror has under link, its new setting after the source was restored from a backup. It keeps what is
+// known about skipped offsets and lost records, and drops the results of comparing the log with the old source.
 func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	next := NewTopic(link)
 	next.OwnSinceMs, next.WasMirror, next.WasCompacted = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords(), t.WasCompacted
@@ -254,8 +258,8 @@ func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	return next
 }
 
-// Unreplaced returns the reports of the partitions that have gaps, and may not have copied the newer records for which the source
-// compacted them. A partition with gaps and without a leader always counts.
+// Unreplaced returns the reports of the partitions that have skipped records which the source had compacted away, and may not have
+// copied the newer records with the same keys. A partition that has skipped records and has no leader always counts.
 func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Partition) {
 	for i := range w.Local[name].Partitions {
 		was, p := w.progress(name, i), reports.Of(name, i, w.Local[name].Link.SinceMs)
@@ -270,16 +274,16 @@ func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Par
 	return found
 }
 
-// LoseReplacements stops a partition as stale until it is copied again.
+// LoseReplacements sets Progress.LacksReplacements, which stops the partition as mirrorstate.Stale until `moldau mirror recopy` replaces it.
 func (t *Topic) LoseReplacements(index int32) { t.change(index).LacksReplacements = true }
 
-// Compacts reports whether settings are known, and ask for compaction.
+// Compacts reports whether the topic settings have a cleanup.policy that includes compact. It is false for nil, which means unknown settings.
 func Compacts(settings map[string]string) bool {
 	cleanup, _ := cleanupOf(settings)
 	return cleanup == mirrorstate.Compacted
 }
 
-// Note updates the record from a leader's report, and returns true if it has changed. source has the source's settings, or is nil.
+// Note updates a partition's stored state from its leader's report p, and returns true if it changed. source has the source's topic settings, or is nil.
 func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
@@ -326,8 +330,8 @@ func (p *Progress) noteReplacements(report mirrorstate.Partition) {
 	}
 }
 
-// CorrectReport handles a new leader that does not know that its partition lacks replacements. The corrected report asks for the
-// history, and lets no round end.
+// CorrectReport corrects the report of a new leader that does not know yet that Progress.LacksReplacements is set. The corrected report
+// makes the coordinator send that leader the stored state, and keeps it from copying group offsets meanwhile.
 func (t *Topic) CorrectReport(p mirrorstate.Partition) mirrorstate.Partition {
 	if t.progress(p.Index).LacksReplacements && !p.LacksReplacements {
 		p.NeedsHistory, p.ConfirmedAgo = true, mirrorstate.Unknown
@@ -347,7 +351,7 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 	return mirrorstate.NotCompacted, deleteRetention
 }
 
-// History returns what the leader of a partition must know from earlier leaders. source has the source's settings, or is nil.
+// History returns what a partition's leader must know about the findings of earlier leaders. source has the source's topic settings, or is nil.
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
 	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, GapsBelow: was.GapsBelow}
@@ -373,7 +377,7 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 	return h
 }
 
-// endAtLink returns the log end offset at which a partition became a mirror: the offset of its handover, or else 0.
+// endAtLink returns the log end offset at which a partition became a mirror in a failover with --reverse, or 0 for any other mirror.
 func (t *Topic) endAtLink(index int32) int64 {
 	if int(index) < len(t.HandedOverEnds) {
 		return t.HandedOverEnds[index]
@@ -381,12 +385,12 @@ func (t *Topic) endAtLink(index int32) int64 {
 	return 0
 }
 
-// maxSizeHold is how long the records that groups need are protected from retention.bytes and compaction while no round ends.
+// maxSizeHold is how long the records that groups need are protected from retention.bytes and compaction while their offsets cannot be copied.
 const maxSizeHold = time.Hour
 
 // Start returns how far the log start of a mirror partition may advance. needs is the result of Groups.Needs. The source may delete
-// records that a group has processed there. After a failover the group resumes from its older, copied offset, so the mirror keeps
-// those records until a round has copied the newer offset. It gives up if rounds are stuck for so long that the disk could fill.
+// records that a group has processed there. After a failover the group resumes from its older, copied offset, so the mirror keeps those
+// records until the newer offset is copied too. It gives up if copying offsets is stuck for so long that the disk could fill.
 func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, needs map[client.TopicPartition]Need) int64 {
 	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
 		return 0
@@ -410,7 +414,7 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, nee
 	return needed
 }
 
-// stuckFor returns how long the coordinator has been waiting for a round with all groups to end, or 0.
+// stuckFor returns how long the coordinator has been unable to finish copying the offsets of all groups, or 0 if no snapshot is waiting.
 func (r *Rounds) stuckFor(now time.Time) time.Duration {
 	if !r.incompleteSince.IsZero() {
 		return now.Sub(r.incompleteSince)

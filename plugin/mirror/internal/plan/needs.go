@@ -4,7 +4,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// A Need says from which offset on the copied groups still need the records of a partition.
+// A Need says from which offset on the groups whose offsets are mirrored would read a partition after a failover.
 type Need struct {
 	Offset     int64 // The lowest local offset of any group, if HasOffset is true.
 	HasOffset  bool
@@ -24,7 +24,7 @@ func (n Need) With(offset int64) Need {
 	return n
 }
 
-// From returns the first offset that a group may read.
+// From returns the lowest offset that any of the groups may still read.
 func (n Need) From() int64 {
 	if n.IsUnplaced || n.mayGoBack {
 		return 0
@@ -37,16 +37,16 @@ func anyPartitionOf(topic string) client.TopicPartition {
 	return client.TopicPartition{Topic: topic, Partition: -1}
 }
 
-// Needs returns a Need for each partition that a copied group reads.
+// Needs returns a Need for each partition that one of the tracked groups reads.
 func (g *Groups) Needs() map[client.TopicPartition]Need { return g.FinalNeeds(nil) }
 
-// FinalNeeds is like Needs, for when the source is lost. A moved group then keeps its offset in local.
+// FinalNeeds is like Needs, for a promotion after the source is lost. A group that has committed here itself counts with its offset in local.
 func (g *Groups) FinalNeeds(local Offsets) map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
 	for name, group := range g.ByName {
 		for topic, t := range group {
 			for index, at := range t.Partitions {
-				// A moved group counts too, because its local commits may be only a test.
+				// A group that has committed here itself needs records too, and may be set back, because its local commits may be only a test.
 				p := client.TopicPartition{Topic: topic, Partition: index}
 				if own, has := local[name][p]; has && at.Moved {
 					needs[p] = needs[p].With(own.At)

@@ -6,36 +6,36 @@ import (
 	"time"
 )
 
-// Position tracks whether a group's local offset in one partition is a copy or the group's own. For example:
+// Position tracks whether the mirror or the group itself has committed the group's local offset in one partition. For example:
 //
-//  1. The group commits 40 at the source, and a round copies that: Here and Seen are 40.
-//  2. Its consumers move to this cluster and commit 55: Here is 55, Moved is true, and Source is 40. Rounds leave the offset alone.
-//  3. The source's offset rises to 70, so the move was only a trial. A round commits 70 here once the group has no local members,
+//  1. The group commits 40 at the source, and the mirror copies that: Here and Seen are 40.
+//  2. Its consumers move to this cluster and commit 55: Here is 55, Moved is true, and Source is 40. The mirror leaves the offset alone.
+//  3. The source's offset rises to 70, so the move was only a test. The mirror commits 70 here once the group has no local members,
 //     and Moved is false again.
 type Position struct {
-	// Here is the last local offset that the coordinator has seen. For a share group, whose offsets do not show who has set them, Sent
-	// lists the offsets that the mirror may have committed since.
+	// Here is the group's local offset as the mirror coordinator last saw it. A share group's offsets do not show who has set them, so
+	// for such a group Sent lists the offsets that the mirror may have committed since then.
 	Here int64   `json:"here"`
 	Sent []int64 `json:"sent,omitempty"`
-	// Moved is true if the group itself has committed Here. The mirror overwrites it only when the source's offset rises above Source,
-	// the highest one seen. A lower offset there does not count, because the source may have lost a commit.
+	// Moved is true if the group's own consumers have committed Here. The mirror overwrites Here only when the group's offset at the
+	// source rises above Source, the highest value seen there. Lower values do not count, because the source may have lost a commit.
 	Moved  bool  `json:"moved,omitempty"`
 	Source int64 `json:"source,omitempty"`
-	// Seen is the source's offset at the last poll.
+	// Seen is the group's offset at the source when the mirror coordinator last read it.
 	Seen int64 `json:"seen"`
-	// IsDisputed is true if the source's offset may be newer than the group's own local one. A later local commit clears it.
+	// IsDisputed is true if the group may have committed at the source more recently than here. A later local commit by the group clears it.
 	IsDisputed bool  `json:"is_disputed,omitempty"`
 	CommitMs   int64 `json:"commit_ms,omitempty"` // When the group committed its own local offset.
-	// MayBeTrial is true if the group has changed an offset at the source after it had committed here. It counts only with Moved.
+	// MayBeTrial is true if the group's local commits may be a test, because it changed an offset at the source after them. It counts only with Moved.
 	MayBeTrial bool `json:"may_be_trial,omitempty"`
 	// IsUnproven is true if the group's consumers may have begun here at another offset than their last one at the source, for example
 	// because the copy was outdated. It lasts until the local offset is deleted.
 	IsUnproven bool `json:"is_unproven,omitempty"`
-	// GivenUpMs is the time up to which the group's own commits were replaced or deleted. They no longer count if a power cut revives them.
+	// GivenUpMs is the time up to which the group's own local commits were replaced or deleted. If a power cut brings one back, it is ignored.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
-	// Lowered is the highest local offset that was lowered or deleted. It lets the coordinator notice that a power cut has undone that.
+	// Lowered is the highest local offset that was later lowered or deleted. It lets the coordinator notice if a power cut brings that offset back.
 	Lowered int64 `json:"lowered,omitempty"`
-	// MayLackResults is true if records that the group may have produced here were deleted, until the group is no longer ahead of the source.
+	// MayLackResults is true if records that the group may have produced here were deleted. It lasts while the local offset is above the source's.
 	MayLackResults bool `json:"may_lack_results,omitempty"`
 
 	metadata string
@@ -51,8 +51,8 @@ type Position struct {
 // maxSent limits the length of Position.Sent.
 const maxSent = 4
 
-// observe updates the position from a poll, and reports whether it must be stored. hasGroupChanged is true if any offset of the
-// group has changed at the source.
+// observe updates the position from the group's local offset (here) and its offset at the source, and reports whether the position must
+// be stored. hasGroupChanged is true if any offset of the group has changed at the source.
 func (at *Position) observe(round *Round, topic string, here Offset, source int64, hasGroupChanged, isShare bool) (changed bool) {
 	was := *at
 	if here.At == NoOffset && at.Here != NoOffset { // The offset was deleted, so give up all earlier commits, seen or not.
@@ -67,7 +67,6 @@ func (at *Position) observe(round *Round, topic string, here Offset, source int6
 	if at.Moved && (!was.Moved || at.Here != was.Here) && was.mayHaveHad(here, isShare) {
 		changed, at.IsDisputed = true, true
 	}
-	// The flag ends when the offset is a copy, or is no longer ahead of the source's.
 	if at.MayLackResults && (here.IsCopy || at.Here <= at.Seen) {
 		changed, at.MayLackResults = true, false
 	}
@@ -103,11 +102,11 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	}
 	wasSeen, isOwn, isEarlier := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs), here.CommitMs < at.CommitMs
 	hasChangedThere := hasGroupChanged || source != at.Seen
-	// An earlier commit that a power cut has revived is not new. Nor is an offset after Relink, which clears Here.
+	// An older commit that a power cut has brought back is no new commit. Neither is the first offset seen after Relink has cleared Here.
 	hasCommitted := here.CommitMs > at.CommitMs || here.CommitMs == at.CommitMs && here.At > at.Here && at.Here != NoOffset
 	isIdle := at.MayBeTrial && (here.At == at.Here || at.Here == NoOffset) // An idle Java consumer repeats its commit every five seconds.
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
-	// If both offsets have changed since the last poll, the coordinator cannot tell which one is newer.
+	// If the local offset and the source's have both changed since they were last read, the coordinator cannot tell which one is newer.
 	isDisputed := hasChangedThere || at.IsDisputed && (!hasCommitted || isIdle)
 	changed, at.IsDisputed = at.Moved && (hasChangedThere || isDisputed != at.IsDisputed), isDisputed && at.Moved
 	switch {
@@ -120,7 +119,7 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < slices.Min(append(at.Sent, at.Here))):
 		changed = true // The offset has expired, or a power cut or a restore has undone the last commits.
 	default:
-		// The group itself has committed. Its further commits need no store, because a new coordinator would find the same.
+		// The group itself has committed here. Its later commits need not be stored, because a new coordinator would reach the same conclusion.
 		if changed = changed || !at.Moved || at.Source < source; !at.Moved {
 			at.Source, at.IsDisputed = source, hasChangedThere
 		}

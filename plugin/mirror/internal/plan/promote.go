@@ -16,39 +16,39 @@ import (
 // WatchTime is how long after a promotion the coordinator checks whether producers still write to the source.
 const WatchTime = 24 * time.Hour
 
-// Promotion records the promotion of a topic. It is stored before the link is removed, so it does not prove that the promotion has ended.
+// Promotion records that a mirror topic is made writable. It is stored before the topic changes, so it does not prove that the promotion finished.
 type Promotion struct {
 	At   time.Time `json:"at"`
 	Ends []int64   `json:"ends"` // The log end offsets at the promotion, or mirrorstate.Unknown.
-	// Stable has the last stable offsets. The promotion aborts the transactions above them, which the source may have committed.
+	// Stable has the last stable offsets at the promotion, which aborts the transactions above them even if the source has committed those.
 	Stable []int64 `json:"stable,omitempty"`
-	// Told has the offsets that `promote --source-is-lost` has reported, so that a repeated command can report them again.
+	// Told has the end offsets of the partitions as `promote --source-is-lost` reported them, so that a repeated command can report them again.
 	Told []CopyEnd `json:"told,omitempty"`
-	// Cluster is the id that the source had.
+	// Cluster is the cluster id of the source that the topic was mirrored from.
 	Cluster string `json:"cluster,omitempty"`
-	// HasOutlivedCluster is true if the source has had another cluster id since, even if an undone restore has brought the old one back.
+	// HasOutlivedCluster is true if a restore has given the source a new cluster id since the promotion. It stays true if the restore is undone.
 	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
-	// SourceID is the id of the source's topic, or empty.
+	// SourceID is the topic id at the source. It is empty if the source has no topic ids.
 	SourceID string `json:"source_id,omitempty"`
-	// IsPending is true until the coordinator has seen the topic without its link. If it is deleted earlier, it counts as a deleted mirror.
+	// IsPending is true until the coordinator has seen the topic become writable. A topic that is deleted before then counts as a deleted mirror.
 	IsPending bool `json:"is_pending,omitempty"`
-	// LocalID is the id of the topic here.
+	// LocalID is the topic id in this cluster.
 	LocalID kafkaid.ID `json:"local_id,omitzero"`
-	// Reverse is the value of --reverse: this cluster's name among the sources of the old primary. IsFollowed is true once the old
-	// primary mirrors the topic, or the operator has given that up.
+	// Reverse is the value of --reverse: the source name under which the old primary knows this cluster. IsFollowed is true once the
+	// old primary mirrors the topic, or the operator has stopped waiting for that with `promote --source-is-lost`.
 	Reverse    string `json:"reverse,omitempty"`
 	IsFollowed bool   `json:"is_followed,omitempty"`
-	// Agreed has, by group, a checksum of the source's offsets at the promotion, or when both clusters last had the same offsets.
+	// Agreed has a checksum of each group's offsets at the source, taken at the promotion or when they last equaled the local offsets.
 	Agreed map[string]uint32 `json:"agreed,omitempty"`
-	// Beyond has the partitions in which the source has records after the end of the copy.
+	// Beyond lists the partitions in which the source has records at or above Ends, which were never copied.
 	Beyond []int32 `json:"beyond,omitempty"`
-	// IsHidden is true if the source answered the last poll, but did not report the end of each partition.
+	// IsHidden is true if the source was reachable at the last check, but did not report the high watermark of each partition.
 	IsHidden bool `json:"is_hidden,omitempty"`
-	// Shortened has the partitions whose log at the source has become shorter than the copy. Ends and Stable are lowered to match.
+	// Shortened lists the partitions whose high watermark at the source has fallen below Ends. Ends and Stable are then lowered to match.
 	Shortened []int32 `json:"shortened,omitempty"`
 }
 
-// CopyEnd tells the operator from which offset on to save the records of a lost source. Its fields are those of mirrorstate.Partition.
+// CopyEnd tells the operator from which offset on to save a lost source's records, should it return. Its fields are as in mirrorstate.Partition.
 type CopyEnd struct {
 	Partition  int32 `json:"partition"`
 	End        int64 `json:"end"`
@@ -61,14 +61,14 @@ func (p *Promotion) IsWatched(now time.Time) bool {
 	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
 }
 
-// Watches is like IsWatched, but has no time limit while group offsets are copied. A group that still produces to the topic at the
-// source would get copied offsets whose output is missing here.
+// Watches is like Promotion.IsWatched, but has no time limit while the mirror still copies group offsets. A group that keeps producing
+// to the promoted topic at the source would otherwise get offsets here, unnoticed, although its output is missing here.
 func (s Spec) Watches(p *Promotion, now time.Time) bool {
 	return p.IsWatched(now) || p != nil && p.Reverse == "" && !s.Ended && s.Choice.Groups != ""
 }
 
-// Watch compares the source's high watermarks with the end of the copy. It reports whether it has found a further partition in which
-// the source may have uncopied records.
+// Watch compares ends, the source's present high watermarks, with the log end offsets at the promotion. It reports whether it has newly
+// found a partition in which the source has more records than were copied, or has lost copied records.
 func (p *Promotion) Watch(ends []int64) (news bool) {
 	for i, end := range ends {
 		if i < len(p.Ends) && 0 <= end && end < p.Ends[i] { // The source has lost records, and will use their offsets again.
@@ -134,7 +134,7 @@ func Unreported(w World, reports Reports, topics []string) string {
 	return ""
 }
 
-// Uncommitted names a partition of the topics whose local high watermark is below the source's in the round, or returns "".
+// Uncommitted names a partition of the topics whose local high watermark is below the source's high watermark in r, or returns "".
 func (r *Round) Uncommitted(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i, mark := range r.Topics[name].Marks {
@@ -146,7 +146,7 @@ func (r *Round) Uncommitted(reports Reports, topics []string) string {
 	return ""
 }
 
-// Unequal names a partition of the topics whose log end differs from the source's high watermark in the round, or returns "".
+// Unequal names a partition of the topics whose local log end offset differs from the source's high watermark in r, or returns "".
 func (r *Round) Unequal(reports Reports, topics []string) string {
 	for _, name := range topics {
 		t, has := r.Topics[name]
@@ -162,8 +162,8 @@ func (r *Round) Unequal(reports Reports, topics []string) string {
 	return ""
 }
 
-// Lacking lists the topics that miss records of the source below their log end, where no fetch will bring them: the log starts later
-// than the source's, or has a corrupt range. Nil means all topics. text describes the first case.
+// Lacking lists the topics that lack source records which no further fetch will bring, because the local log starts later than the
+// source's, or is corrupt. If topics is nil, it checks all topics. text describes the first such partition.
 func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []string, text string) {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
@@ -216,7 +216,7 @@ func (r *Round) UnknownStart(topics []string) string {
 	return ""
 }
 
-// StartHints returns, by broker, the hints that advance the local log starts to the source's. It is empty if all replicas are there.
+// StartHints returns, by broker, the requests that advance the local log starts to the source's. It is empty if no replica starts lower.
 func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {
 	hints := map[int32][]mirrorstate.Hint{}
 	for _, name := range topics {
@@ -229,7 +229,7 @@ func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrors
 	return hints
 }
 
-// Changed describes how the source's high watermarks or group offsets in the topics differ in a later round, or returns "".
+// Changed describes how the source's high watermarks or group offsets in the topics differ between r and a later snapshot, or returns "".
 func (r *Round) Changed(later *Round, topics []string) string {
 	isPromoted := map[string]bool{}
 	for _, name := range topics {
@@ -255,7 +255,7 @@ func (r *Round) Changed(later *Round, topics []string) string {
 	return ""
 }
 
-// IsOlder reports whether one of the given leader epochs is newer than that in which the round read the high watermark.
+// IsOlder reports whether epochs, indexed by partition, has a newer leader epoch than the one in which r read that partition's high watermark.
 func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	for i, epoch := range r.Topics[topic].Epochs {
 		if i < len(epochs) && epoch >= 0 && epochs[i] > epoch {
@@ -265,8 +265,8 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	return false
 }
 
-// Strayed lists the groups that are further at the source than here in a promoted topic or a reverse mirror, sorted. No round copies
-// such an offset.
+// Strayed lists the groups whose offset is higher at the source than here, in a promoted topic or in a topic that the source mirrors
+// from this cluster, sorted. The mirror never copies such an offset.
 func (w World) Strayed(source, local Offsets) (groups []string) {
 	w.eachFurtherAtSource(source, local, func(group, topic string) {
 		if w.Topics[topic].IsPromoted() || w.ReverseMirrors[topic] {
@@ -276,8 +276,8 @@ func (w World) Strayed(source, local Offsets) (groups []string) {
 	return slices.Compact(slices.Sorted(slices.Values(groups)))
 }
 
-// MayBeReverseMirrors lists the topics that the mirror does not copy, and in which a group is further at the source. The caller must
-// read their settings at the source before it calls Strayed.
+// MayBeReverseMirrors lists the topics that this cluster does not copy, and in which a group's offset is higher at the source. The
+// source may mirror them from this cluster. The caller must read their settings at the source to find out, before it calls Strayed.
 func (w World) MayBeReverseMirrors(source, local Offsets) (topics []string) {
 	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
 	w.eachFurtherAtSource(source, local, func(_, topic string) {
@@ -299,7 +299,7 @@ func (w World) eachFurtherAtSource(source, local Offsets, visit func(group, topi
 	}
 }
 
-// GroupsOf lists the groups of a round that have offsets in the topics, sorted.
+// GroupsOf lists the groups that have an offset at the source in one of the topics. topics and the result are sorted.
 func (r *Round) GroupsOf(topics []string) (groups []string) {
 	for group, offsets := range r.Offsets {
 		for p := range offsets {
@@ -312,8 +312,8 @@ func (r *Round) GroupsOf(topics []string) (groups []string) {
 	return slices.Sorted(slices.Values(groups))
 }
 
-// LooseLimit returns a limit for Groups.Due that does not wait for the round to end. It caps the offsets in the sorted topics at the
-// local last stable offset, and skips all other topics.
+// LooseLimit returns a limit function for Groups.Due, for committing r's group offsets even if not all records have been copied. It
+// caps each offset at the local last stable offset, and skips any topic that is not in the sorted topics.
 func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPartition) int64 {
 	return func(p client.TopicPartition) int64 {
 		if _, found := slices.BinarySearch(topics, p.Topic); !found {
@@ -324,7 +324,7 @@ func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPa
 	}
 }
 
-// UnheardSince lists the partitions of the topics that have had no successful fetch since a time, each with its reason.
+// UnheardSince lists the partitions of the topics whose leaders have not fetched successfully from the source after since, each with the reason.
 func UnheardSince(since time.Time, w World, reports Reports, topics []string) (unheard []string) {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {

@@ -28,7 +28,7 @@ type Round struct {
 	Offsets  Offsets
 	Share    map[string]bool // Which groups in Offsets are share groups.
 	Strayed  []string        // See World.Strayed.
-	// FollowsDiscard copies Spec.HasDiscarded. If it is true, groups that this round sees first get Position.MayLackResults.
+	// FollowsDiscard is a copy of Spec.HasDiscarded. If it is true, each Position that is created from this round gets MayLackResults.
 	FollowsDiscard bool
 	// Incomplete is not nil if some groups could not be read. The offsets of the other groups are still copied.
 	Incomplete error
@@ -40,8 +40,8 @@ type RoundTopic struct {
 	OwnSinceMs    int64 // A copy of Topic.OwnSinceMs.
 	Starts, Marks []int64
 	Epochs        []int32 // The source's leader epochs in which the high watermarks (Marks) were read.
-	// Problem says why the topic has no high watermarks. IsAbsent is true if the source's metadata lacks the topic, and IsReplaced if
-	// the source has deleted it and created it again.
+	// Problem says why the source's high watermarks (Marks) are missing. IsAbsent is true if the source's metadata lacks the topic, and
+	// IsReplaced if the source has deleted the topic and created it again.
 	Problem              string
 	IsAbsent, IsReplaced bool
 	Partitions           int32 // The local partition count.
@@ -52,7 +52,7 @@ type RoundTopic struct {
 // IsGone reports whether the source has deleted the topic that the mirror has copied.
 func (t RoundTopic) IsGone() bool { return t.IsAbsent || t.IsReplaced }
 
-// Reports has the reports of the local leaders. Each was made after AskedAt.
+// Reports has the status that the local leader of each mirror partition has reported. Each report was made after AskedAt.
 type Reports struct {
 	AskedAt    time.Time
 	Partitions map[mirrorstate.Key]mirrorstate.Partition
@@ -78,8 +78,8 @@ func (r Reports) Add(p mirrorstate.Partition) {
 	}
 }
 
-// HeldBy names a partition that keeps the round from ending, because its last stable offset is not confirmed to have reached the
-// source's high watermark. It returns "" if there is none. Nil means all topics.
+// HeldBy names a partition that keeps r's group offsets from being committed here, because its local last stable offset is not
+// confirmed to have reached the source's high watermark in r. It returns "" if there is none. If topics is nil, it checks all topics.
 func (r *Round) HeldBy(reports Reports, topics []string) string {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
@@ -87,7 +87,7 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 	unheard := "" // Prefer any other reason, because each partition has this one for a moment.
 	for _, name := range topics {
 		t := r.Topics[name]
-		// Skip a deleted topic only if its leaders agree, because a missing permission also hides a topic from the metadata.
+		// Skip an absent topic only if all its local leaders report it as deleted, because a missing permission also hides a topic from metadata.
 		if t.IsAbsent && !slices.ContainsFunc(indexes(t.Partitions), func(i int32) bool { return reports.Of(name, i, t.SinceMs).Reason != mirrorstate.Deleted }) {
 			continue
 		}
@@ -105,13 +105,13 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 	return unheard
 }
 
-// CommitsHeldBy is like HeldBy, but ignores the topics that the source has deleted and created again, because their new records
-// arrive only after a recopy. The groups that read them get no offsets; see GroupsOfReplaced.
+// CommitsHeldBy is like HeldBy, but ignores the topics that the source has deleted and created again, because their new records arrive
+// only after `moldau mirror recopy`. The offsets of the groups that read those topics are not copied; see GroupsOfReplaced.
 func (r *Round) CommitsHeldBy(reports Reports) string {
 	topics := make([]string, 0, len(r.Topics))
 	for _, name := range slices.Sorted(maps.Keys(r.Topics)) {
 		t := r.Topics[name]
-		// Ignore the topic only if all its leaders have stopped, because one broker of the source may have old metadata.
+		// Ignore a recreated topic only if all its local leaders have stopped copying, because one source broker may have outdated metadata.
 		if !t.IsReplaced || slices.ContainsFunc(indexes(t.Partitions), func(i int32) bool {
 			reason := reports.Of(name, i, t.SinceMs).Reason
 			return reason != mirrorstate.Diverged && reason != mirrorstate.Deleted
@@ -131,7 +131,7 @@ func (r *Round) Replaced() []string {
 // may also produce to that topic, as Kafka Streams does with its repartition topics.
 func (r *Round) GroupsOfReplaced() []string { return r.GroupsOf(r.Replaced()) }
 
-// WithoutGroups returns a round that lacks the offsets of some groups, and shares all else with r.
+// WithoutGroups returns a shallow copy of r without the offsets of the given groups.
 func (r *Round) WithoutGroups(groups []string) *Round {
 	rest := *r
 	rest.Offsets = maps.Clone(r.Offsets)
@@ -155,14 +155,14 @@ func isConfirmedAfter(since, askedAt time.Time, p mirrorstate.Partition) bool {
 }
 
 func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, epoch int32) string {
-	// Require a fetch after the round began, because the source may have lost records and reused their offsets.
+	// Require a fetch after r's high watermarks were read, because the source may have lost records and reused their offsets.
 	isConfirmed := isConfirmedAfter(r.MarkedAt, askedAt, p)
 	if mark == mirrorstate.Unknown {
 		return "the source did not report its end, or one of its replicas does not confirm its leader"
 	}
-	// Also wait for the source's end at the last reconnect, because a source restored from a disk snapshot reuses its epochs.
+	// Also wait for the source's high watermark at the last reconnect, because a source restored from a disk snapshot reuses leader epochs.
 	mark = max(mark, p.ResumedEnd)
-	// Also wait for the newer records for which compaction may have removed a group's output.
+	// Compaction at the source may have removed a group's output in favor of newer records with the same keys, so wait for those too.
 	switch mark = max(mark, p.ReplacementsEnd); {
 	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // The new leader may have lost records that were not copied yet.
 		return "its leader at the source has changed since the sync cycle began"
@@ -178,7 +178,7 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, ep
 	return notHeard
 }
 
-// Explain says why a partition does not copy.
+// Explain says why a partition's leader is not copying records.
 func Explain(p mirrorstate.Partition) string {
 	if p.Detail == "" {
 		return string(p.Reason)
@@ -186,18 +186,19 @@ func Explain(p mirrorstate.Partition) string {
 	return fmt.Sprintf("%s (%s)", p.Reason, p.Detail)
 }
 
-// Rounds holds the rounds that wait for their records, oldest first. Several wait at once, so that a lagging mirror still ends some.
+// Rounds holds the snapshots of the source whose records are not all copied yet, oldest first. It keeps several, because a lagging mirror
+// would never catch up with the newest one.
 type Rounds struct {
 	pending []*Round
 	Newest  *Round // The last round that was added, even if it has ended, or nil.
 	Last    *Round // The last one that has ended with all groups, or nil.
-	// incompleteSince is the beginning of the first round after Last that has ended without some groups, or zero.
+	// incompleteSince is when the first round after Last began that could copy the offsets of only some groups, or zero if there is none.
 	incompleteSince time.Time
 }
 
 const maxPending = 8
 
-// Add adds a new round. If too many wait, it drops the one whose neighbors are closest in time.
+// Add appends a new round to the waiting ones. If too many wait, it drops the one whose two neighbors began closest together.
 func (r *Rounds) Add(round *Round) {
 	round.noteUnconfirmed(r.Newest)
 	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
@@ -214,7 +215,7 @@ func (r *Rounds) Add(round *Round) {
 	r.pending = slices.Delete(r.pending, drop, drop+1)
 }
 
-// hasLessThan reports whether a high watermark has fallen since an earlier round, without a new leader epoch at the source.
+// hasLessThan reports whether one of the source's high watermarks is lower in r than in earlier, without a new leader epoch at the source.
 func (r *Round) hasLessThan(earlier *Round) bool {
 	for name, t := range earlier.Topics {
 		for i, was := range t.Marks {
@@ -226,8 +227,8 @@ func (r *Round) hasLessThan(earlier *Round) bool {
 	return false
 }
 
-// MayHaveLostOffsets reports whether the group offsets must be checked against the ends of their leader epochs again: since the
-// earlier round, a leader at the source has changed, or a group has committed with an old epoch. earlier may be nil.
+// MayHaveLostOffsets reports whether the caller must check again that no group offset lies past the end of its leader epoch at the source.
+// That is so if, since the earlier snapshot, a source leader has changed or a group has committed with an old epoch. earlier may be nil.
 func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 	if earlier == nil || !maps.EqualFunc(r.Topics, earlier.Topics, func(a, b RoundTopic) bool { return slices.Equal(a.Epochs, b.Epochs) }) {
 		return true
@@ -242,7 +243,7 @@ func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 	return false
 }
 
-// Ready returns the newest round whose offsets may be committed, or nil.
+// Ready returns the newest round whose records are all copied, so that its group offsets may be committed here. It returns nil if there is none.
 func (r *Rounds) Ready(reports Reports) *Round {
 	for _, round := range slices.Backward(r.pending) {
 		if round.CommitsHeldBy(reports) == "" && !round.wouldSkipRecords(r.Newest, reports) {
@@ -252,8 +253,8 @@ func (r *Rounds) Ready(reports Reports) *Round {
 	return nil
 }
 
-// wouldSkipRecords reports whether an offset of this round lies below the local log start, because the source has deleted those
-// records before they were copied. The caller then waits for a later round, which has the group's later offset.
+// wouldSkipRecords reports whether a group offset in r lies below the local log start, because the source deleted those records before
+// they were copied. The caller then waits for a later snapshot of the source, in which the group has a higher offset.
 func (r *Round) wouldSkipRecords(newest *Round, reports Reports) bool {
 	for _, offsets := range r.Offsets {
 		for p, o := range offsets {
@@ -269,7 +270,7 @@ func (r *Round) wouldSkipRecords(newest *Round, reports Reports) bool {
 	return false
 }
 
-// Start returns the log start of the source, or 0 if that is unknown. r may be nil.
+// Start returns the source's log start offset of a partition, or 0 if that is unknown. r may be nil.
 func (r *Round) Start(topic string, index int32) int64 {
 	if r == nil || int(index) >= len(r.Topics[topic].Starts) {
 		return 0
@@ -277,7 +278,7 @@ func (r *Round) Start(topic string, index int32) int64 {
 	return max(r.Topics[topic].Starts[index], 0)
 }
 
-// End drops a round whose offsets are committed, and all earlier rounds.
+// End records that a round's group offsets are committed here. It removes that round and all earlier ones from the waiting rounds.
 func (r *Rounds) End(round *Round) {
 	r.pending = slices.DeleteFunc(r.pending, func(p *Round) bool { return p.Number <= round.Number })
 	if round.Incomplete == nil {
@@ -287,7 +288,7 @@ func (r *Rounds) End(round *Round) {
 	}
 }
 
-// Waiting returns the oldest round that has not ended, or nil.
+// Waiting returns the oldest round whose group offsets still wait to be committed here, or nil.
 func (r *Rounds) Waiting() *Round {
 	if len(r.pending) == 0 {
 		return nil
@@ -295,7 +296,7 @@ func (r *Rounds) Waiting() *Round {
 	return r.pending[0]
 }
 
-// Forget removes promoted topics from the rounds. It drops all waiting rounds, because they may wait for those topics.
+// Forget removes promoted topics from Newest and Last. It drops all waiting rounds, because those may wait for records of these topics.
 func (r *Rounds) Forget(topics []string) {
 	r.pending = nil
 	for _, round := range []*Round{r.Newest, r.Last} {

@@ -8,10 +8,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A source leader that is isolated from its cluster still answers fetches, so a local leader can underestimate its lag. The
-// coordinator therefore measures the lag against the high watermarks of rounds, which the source's other replicas confirm.
+// A source leader that is cut off from its cluster still answers fetches, so a local leader can underestimate its lag. The coordinator
+// therefore measures the lag against the high watermarks that it reads itself (see Round), which the source's other replicas confirm.
 
-// A syncPoint says that every record that the source had at a time is committed here, below the offset end.
+// A syncPoint says that every record that the source had at the time at is committed in the local log, below the offset end.
 type syncPoint struct {
 	at  time.Time
 	end int64
@@ -25,7 +25,7 @@ type syncState struct {
 	pending syncPoint
 }
 
-// advance returns the state after a leader's report. round is the newest round, or nil.
+// advance returns the state updated from the report p of the partition's leader. round is the newest snapshot of the source, or nil.
 func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partition) syncState {
 	var newest syncPoint
 	if round != nil {
@@ -47,8 +47,8 @@ func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partit
 	return s
 }
 
-// NoteSynced updates the time at which a partition was last caught up, and reports whether the topic must be stored. The partition
-// can become stale delete.retention.ms after that time. source is as for Note.
+// NoteSynced updates the time at which a partition was last caught up, and reports whether the topic must be stored. The source may
+// remove uncopied tombstones delete.retention.ms after that time. source has the source's topic settings, or is nil.
 func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, newest *Round, askedAt time.Time, p mirrorstate.Partition) bool {
 	if t.synced == nil {
 		t.synced = map[int32]syncState{}
@@ -59,7 +59,7 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 	}
 	stored := t.progress(p.Index).SyncedAt
 	cleanup, retention := cleanupOf(source)
-	// Store the time only once in an eighth of delete.retention.ms, to save writes.
+	// To save writes, store the time only when it has advanced by an eighth of delete.retention.ms.
 	isDue := link.Adopted && stored.IsZero() ||
 		cleanup != mirrorstate.NotCompacted && next.at.Sub(time.UnixMilli(max(stored.UnixMilli(), link.SinceMs))) > retention/8
 	if isDue {
@@ -69,7 +69,7 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 	return isDue
 }
 
-// SureLag returns an upper bound of the lag in time, or mirrorstate.Unknown, for `promote --source-is-lost` to report. t may be nil.
+// SureLag returns an upper bound on how long ago a partition was caught up, or mirrorstate.Unknown, for `promote --source-is-lost`. t may be nil.
 func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
 	if p.MayBeShort {
 		return mirrorstate.Unknown
@@ -85,7 +85,7 @@ func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
 	return max(p.SyncedAgo, now.Sub(t.synced[p.Index].at))
 }
 
-// noteUnconfirmed notes, for each partition whose high watermark is unknown, when an earlier round last read it. earlier may be nil.
+// noteUnconfirmed records, for each partition whose high watermark r could not read, when it was last read from the source. earlier may be nil.
 func (r *Round) noteUnconfirmed(earlier *Round) {
 	for name, t := range r.Topics {
 		if earlier == nil || earlier.Topics[name].SinceMs != t.SinceMs || !slices.Contains(t.Marks, mirrorstate.Unknown) {
@@ -101,7 +101,7 @@ func (r *Round) noteUnconfirmed(earlier *Round) {
 	}
 }
 
-// markedAt returns when the last round began that read the high watermark of a partition, or the zero time.
+// markedAt returns the start time of the latest snapshot, up to r, that has the source's high watermark of a partition, or the zero time.
 func (r *Round) markedAt(topic string, index int32) time.Time {
 	t := r.Topics[topic]
 	if int(index) < len(t.Marks) && t.Marks[index] >= 0 {
@@ -110,8 +110,8 @@ func (r *Round) markedAt(topic string, index int32) time.Time {
 	return t.lastMarked[index]
 }
 
-// CorrectLag raises the lag in a leader's report to what the newest round shows. If no round has read the partition's high watermark
-// for longer than grace, the lag in time counts from the last round that did.
+// CorrectLag raises the lag in a leader's report p to what r, the newest snapshot of the source, shows. If the partition's high
+// watermark at the source has been unreadable for longer than grace, the lag in time counts from when it was last read.
 func (r *Round) CorrectLag(now time.Time, grace time.Duration, p *mirrorstate.Partition) {
 	t := r.Topics[p.Topic]
 	if t.SinceMs != p.SinceMs || int(p.Index) >= len(t.Marks) {

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// Spec is the coordinator's stored record of one source: what the operator has asked for, and the state of the whole mirror.
+// Spec is the state that the mirror coordinator stores for one source cluster: what the operator has asked for, and the overall progress.
 type Spec struct {
 	Cluster string             `json:"cluster"` // The id of the source.
 	Choice  mirrorstate.Choice `json:"choice"`
@@ -19,23 +19,23 @@ type Spec struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
-	// HasNewGroups is true from a change of Choice.Groups until the next round ends.
+	// HasNewGroups is true from a change of Choice.Groups (--groups) until the offsets of all matching groups have been copied once.
 	HasNewGroups bool `json:"has_new_groups,omitempty"`
-	// Lacking describes the source's records that were missing here at the last poll. It is stored for when the source is lost.
+	// Lacking describes the source's records that were missing here at the last check. It is stored so that it is still known if the source is lost.
 	Lacking string `json:"lacking,omitempty"`
-	// IsRecopying is true after a mirror was added, deleted or recopied, until the next round ends. Groups may be ahead of it meanwhile.
+	// IsRecopying is true from when a mirror is added, deleted or recopied until group offsets are next copied. A group's output may be missing meanwhile.
 	IsRecopying bool `json:"is_recopying,omitempty"`
-	// HasDiscarded is true after locally produced records were deleted, until the next round with groups ends.
+	// HasDiscarded is true from when records of local producers are deleted until the offsets of all groups have next been read and copied.
 	HasDiscarded bool `json:"has_discarded,omitempty"`
-	// IsHandingOver is true while a handover may have turned topics into mirrors without having stored their Topic records.
+	// IsHandingOver is true while a failover with --reverse may have turned local topics into mirrors without having stored their Topic state.
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
-	// Taken lists, separated by spaces, the source's topics whose name a local topic has used. Each stays until its mirror is created.
+	// Taken lists, space-separated, the source's topics that got no mirror because a local topic had the name. A name stays until its mirror exists.
 	Taken string `json:"taken,omitempty"`
 	// Warnings has the warnings of earlier promotions and recopies, one per line, in case the operator has not received the reply.
 	Warnings string `json:"warnings,omitempty"`
 }
 
-// IsRoundOutdated reports whether groups or topics were added or recopied after the last round that has ended.
+// IsRoundOutdated reports whether groups or topics were added, or topics recopied, since group offsets were last copied.
 func (s Spec) IsRoundOutdated() bool {
 	return !s.LastRound.IsZero() && (s.IsRecopying || s.HasNewGroups)
 }
@@ -79,7 +79,7 @@ func (w World) Mirrors() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
 }
 
-// UndonePromotion returns the finished promotion of a topic that a repair of the metadata has turned into a mirror again, or nil.
+// UndonePromotion returns a topic's finished Promotion if a repair of the cluster metadata has since made the topic a mirror again, or else nil.
 func (w World) UndonePromotion(name string) *Promotion {
 	if t := w.Topics[name]; t.IsPromoted() && !t.Promotion.IsPending && w.IsMirror(name) && w.Local[name].Link.SinceMs == t.SinceMs {
 		return t.Promotion
@@ -87,20 +87,20 @@ func (w World) UndonePromotion(name string) *Promotion {
 	return nil
 }
 
-// MirrorsBeside lists the mirrors that are not among the sorted topics, sorted.
+// MirrorsBeside lists the mirrors that are not in topics. topics and the result are sorted.
 func (w World) MirrorsBeside(topics []string) []string {
 	return slices.DeleteFunc(w.Mirrors(), func(name string) bool { _, found := slices.BinarySearch(topics, name); return found })
 }
 
-// PausedByRestore lists the mirrors that a restore has paused, sorted, except those in an unfinished failover with --reverse.
+// PausedByRestore lists the mirrors that a restore of this cluster has paused, sorted, except those in an unfinished failover with --reverse.
 func (w World) PausedByRestore() []string {
 	paused := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Restored })
 	handedOver := w.HandedOver(paused)
 	return slices.DeleteFunc(paused, func(name string) bool { return slices.Contains(handedOver, name) })
 }
 
-// Unmirrored returns the source's topics that should have a mirror but have none, sorted. Those in taken cannot get one, because a
-// local topic has their name.
+// Unmirrored returns the source's topics that should have a mirror but have none, in two sorted lists. Those in taken cannot get one,
+// because a local topic has their name; missing has the others.
 func (w World) Unmirrored() (missing, taken []string) {
 	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
@@ -130,8 +130,8 @@ func (w World) HasLostPromoted(name string) bool {
 	return t.IsPromoted() && (!exists || t.Promotion.LocalID != (kafkaid.ID{}) && t.Promotion.LocalID != here.ID)
 }
 
-// WereOwnAfter reports whether each of the mirrors was still a writable topic after the given time. The source's group offsets in
-// them then came from this cluster.
+// WereOwnAfter reports whether each of the mirrors was still a writable topic after the time at. If so, the offsets that groups have in
+// these topics at the source were copied from this cluster.
 func (w World) WereOwnAfter(mirrors []string, at time.Time) bool {
 	return !slices.ContainsFunc(mirrors, func(name string) bool {
 		t, link := w.Topics[name], w.Local[name].Link
@@ -139,7 +139,7 @@ func (w World) WereOwnAfter(mirrors []string, at time.Time) bool {
 	})
 }
 
-// NoteTaken returns the new value of Spec.Taken.
+// NoteTaken returns the new value of Spec.Taken: the source's topics whose name a local topic has, or had while they still lack a mirror.
 func (w World) NoteTaken() string {
 	missing, taken := w.Unmirrored()
 	was := strings.Fields(w.Spec.Taken)
@@ -147,7 +147,7 @@ func (w World) NoteTaken() string {
 	return strings.Join(slices.Sorted(slices.Values(slices.Concat(missing, taken))), " ")
 }
 
-// OnlyAtOldSide lists the topics that match --topics and that a failover with --reverse has left in this cluster only, sorted.
+// OnlyAtOldSide lists, on the old primary after a failover with --reverse, the writable topics that match --topics but that the new primary lacks, sorted.
 func (w World) OnlyAtOldSide() (own []string) {
 	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Topics[name] != nil && w.Topics[name].OwnSinceMs > 0 }) {
 		return nil
@@ -159,7 +159,7 @@ func (w World) OnlyAtOldSide() (own []string) {
 	})
 }
 
-// Grown returns the mirrors whose source has more partitions.
+// Grown returns the mirrors that have fewer partitions than their topic at the source.
 func (w World) Grown() []string {
 	return slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 		here, there := w.Local[name], w.Source[name]
@@ -167,13 +167,13 @@ func (w World) Grown() []string {
 	})
 }
 
-// Uncopied returns the topics that match --topics and have partitions without a mirror.
+// Uncopied returns the source's topics that match --topics, but have no mirror or a mirror with too few partitions.
 func (w World) Uncopied() []string {
 	missing, taken := w.Unmirrored()
 	return slices.Concat(missing, taken, w.Grown())
 }
 
-// NewLink returns the link for a new mirror. Its SinceMs differs from that of the topic's previous link.
+// NewLink returns the setting that makes a topic a mirror of this source. Its SinceMs differs from the topic's previous one, to tell the two apart.
 func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
 	link := config.MirrorLink{Source: w.Name, Cluster: w.Spec.Cluster, Topic: w.Source[topic].ID, SinceMs: now.UnixMilli()}
 	if link.SinceMs == w.Local[topic].Link.SinceMs || w.Topics[topic] != nil && link.SinceMs == w.Topics[topic].SinceMs {
@@ -182,7 +182,7 @@ func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
 	return link
 }
 
-// SettingsToRead are the settings to read from a source's topic: those that CopiedSettings needs, and the topic's own link.
+// SettingsToRead are the settings to read from a source's topic: those that CopiedSettings needs, and the one that marks the topic as a mirror.
 var SettingsToRead = append(slices.Clone(config.MirroredSettings), oldTimestampLimit, config.Mirror, config.RemoteStorageEnable)
 
 // oldTimestampLimit is the setting that Kafka 3.6 has replaced by message.timestamp.before.max.ms and message.timestamp.after.max.ms.
@@ -195,11 +195,11 @@ var keepingValues = map[string]string{
 	config.CleanupPolicy: "", config.RetentionMs: "-1", config.RetentionBytes: "-1", config.DeleteRetentionMs: forever, config.MinCompactionLagMs: forever,
 }
 
-// redpandaKeepingValues has the values with which Redpanda turns these deletions off. They are translated without a warning.
+// redpandaKeepingValues has Redpanda's values for "delete nothing". CopiedSettings replaces them by keepingValues without a warning.
 var redpandaKeepingValues = map[string]string{config.CleanupPolicy: "none", config.DeleteRetentionMs: "-1"}
 
-// CopiedSettings returns the settings that a mirror takes from those in effect at the source. It returns nil if these
-// are unknown. dropped lists those whose values Moldau does not accept. These get the value that deletes nothing.
+// CopiedSettings returns the settings that a mirror takes from source, the settings in effect for the source's topic, or nil if those
+// are unknown. dropped lists the settings whose values Moldau does not accept. Such a setting gets the value that deletes no records.
 func CopiedSettings(source map[string]string) (copied map[string]string, dropped []string) {
 	if _, known := source[config.CleanupPolicy]; !known {
 		return nil, nil
@@ -233,7 +233,7 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 	return copied, dropped
 }
 
-// SafeSettings returns the settings for a mirror whose source hides its own. They keep all records, also after a promotion.
+// SafeSettings returns the settings for a mirror if the source's topic settings may not be read. With them, retention deletes nothing.
 func SafeSettings(topic string) map[string]string {
 	if topic == "_schemas" { // A schema registry rejects any other policy.
 		return map[string]string{config.CleanupPolicy: "compact"}
@@ -241,8 +241,8 @@ func SafeSettings(topic string) map[string]string {
 	return map[string]string{config.CleanupPolicy: "delete", config.RetentionMs: "-1", config.RetentionBytes: "-1"}
 }
 
-// CompactedSizeLimit returns the retention.bytes of a topic with the policy compact,delete, or -1. A mirror is compacted later than
-// its source, so it can exceed that limit while the source does not.
+// CompactedSizeLimit returns the retention.bytes of a topic with the policy compact,delete, or -1 for any other topic. A mirror is
+// compacted later than its source, so it can exceed that limit while the source does not.
 func (t LocalTopic) CompactedSizeLimit() int64 {
 	if get := settingsGetter(t.Settings); commonPolicy("compact,delete", get(config.CleanupPolicy)) == "compact,delete" {
 		return get.Int(config.RetentionBytes)

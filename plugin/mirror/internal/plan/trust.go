@@ -8,12 +8,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// Equal log end offsets do not prove that a mirror has all records of its source. A partition is known to be complete only if it
-// began empty and has passed no gap, or if a comparison has found no difference. The coordinator stores that proof
-// (Progress.IsTrusted), so a partition without a stored record needs a comparison by default.
+// Equal log end offsets do not prove that a mirror has all records of its source. A partition is known to be complete only if it began
+// empty and has never skipped offsets that the source had compacted away, or if `moldau mirror verify` has found no difference. The
+// coordinator stores that proof (Progress.IsTrusted), so a partition for which nothing is stored must be verified.
 
-// TrustEmpty marks the new, empty partitions [from, to) as trusted, unless they already have a record. It reports whether the topic
-// must be stored.
+// TrustEmpty marks the new, empty partitions [from, to) as matching the source (Progress.IsTrusted), unless they already have stored
+// state. It reports whether the topic must be stored.
 func (t *Topic) TrustEmpty(from, to int32) (isChanged bool) {
 	for i := from; i < to; i++ {
 		if t.Partitions[i] == nil {
@@ -23,7 +23,7 @@ func (t *Topic) TrustEmpty(from, to int32) (isChanged bool) {
 	return isChanged
 }
 
-// RequireComparison makes each partition untrusted until it passes a comparison that begins after now.
+// RequireComparison clears Progress.IsTrusted of each partition, until it passes a run of `moldau mirror verify` that begins after now.
 func (t *Topic) RequireComparison(now time.Time) {
 	t.distrustedAt = now
 	for _, p := range t.Partitions {
@@ -31,7 +31,7 @@ func (t *Topic) RequireComparison(now time.Time) {
 	}
 }
 
-// voidComparisons makes the comparisons of a partition that began before a time count for nothing.
+// voidComparisons makes the coordinator ignore a partition's success in any run of `moldau mirror verify` that began before the time at.
 func (t *Topic) voidComparisons(index int32, at time.Time) {
 	if t.failedAt == nil {
 		t.failedAt = map[int32]time.Time{}
@@ -39,8 +39,8 @@ func (t *Topic) voidComparisons(index int32, at time.Time) {
 	t.failedAt[index] = at
 }
 
-// OnCompared records whether a partition has passed a comparison, and reports whether the topic must be stored. The leader must have
-// made the report p after the comparison began, but before it read any record. t may be nil.
+// OnCompared records whether a partition has passed `moldau mirror verify`, and reports whether the topic must be stored. The leader
+// must have made the report p after that run began, but before the run read any record. t may be nil.
 func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPassed bool) bool {
 	if t == nil || t.SinceMs != p.SinceMs {
 		return false
@@ -63,8 +63,8 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 	return true
 }
 
-// noteLoss requires a new comparison if this cluster has lost records, and copying them again may not give the same log. For
-// example, the winner of an unclean election may have missed a tombstone that the source has removed since.
+// noteLoss requires a new `moldau mirror verify` if this cluster has lost records, and copying them again may not give the same log.
+// For example, the winner of an unclean election here may have missed a tombstone that the source has removed since.
 func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time, p mirrorstate.Partition) {
 	isShorter := p.End < next.ComparedEnd
 	isNew := p.LossEpoch > next.LossEpoch && (mayDifferAfterLoss || next.CompactedEnd > 0 || next.ComparedEnd > 0)
@@ -80,21 +80,22 @@ func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time,
 	}
 }
 
-// MayBeShort reports whether a partition may have lost records on which copied group offsets rely. Only a later round rules that
-// out, because a new leader does not remember the loss. t may be nil.
+// MayBeShort reports whether a partition may have lost records on which copied group offsets rely. A new leader does not remember such
+// a loss, so the suspicion lasts until the mirror has caught up with a later snapshot of the source. t may be nil.
 func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	var seen Progress
 	if t != nil {
 		seen = t.progress(p.Index)
 	}
-	// Recovery cannot notice that the newest segments are missing, so compare the log end with that of the last round.
+	// Log recovery cannot notice missing newest segments, so check that the log still reaches the end that the copied group offsets need.
 	if t != nil && int(p.Index) < len(t.NeededEnds) && p.Reason != mirrorstate.NoLeader && p.End < t.NeededEnds[p.Index] {
 		return true
 	}
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
 }
 
-// NoteRound records a round that is about to end, and reports whether the topic must be stored before the round commits offsets.
+// NoteRound updates NeededEnds and IsPassedOver from seen, the topic's part of a snapshot of the source. commits is true if group offsets
+// of that snapshot are about to be committed here. It reports whether the caller must store the topic first.
 func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsGone(), seen.IsGone()
 	if commits && !seen.IsGone() && !slices.Equal(t.NeededEnds, seen.Marks) {
@@ -103,7 +104,7 @@ func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	return isChanged
 }
 
-// NoteCovered records that a round has ended that waited for the topic. It reports whether the topic must be stored.
+// NoteCovered records that the topic has caught up with the source's snapshot taken at roundBegan. It reports whether the topic must be stored.
 func (t *Topic) NoteCovered(roundBegan time.Time) (changed bool) {
 	changed, t.CoveredMs = t.CoveredMs != t.SinceMs, t.SinceMs
 	for _, p := range t.Partitions {
@@ -114,8 +115,8 @@ func (t *Topic) NoteCovered(roundBegan time.Time) (changed bool) {
 	return changed
 }
 
-// noteReturn requires a comparison if a crash of the source has brought back deleted records. The leader has resumed without
-// checking them, so the mirror may have other records at those offsets.
+// noteReturn requires `moldau mirror verify` if a crash of the source has brought back records that it had deleted. The local leader
+// resumed copying while those records were gone and could not compare them, so the mirror may have other records at those offsets.
 func (t *Topic) noteReturn(next *Progress, now time.Time, p mirrorstate.Partition) {
 	if next.UnanchoredEnd = max(next.UnanchoredEnd, p.UnanchoredEnd); p.Reason != "" || p.SourceStart < 0 {
 		return
@@ -140,14 +141,14 @@ func (w World) HasCorruption(p mirrorstate.Partition) bool {
 	return p.HasCorruptRange || w.LostEnd(p) > max(p.Start, 0)
 }
 
-// Unverified lists the topics that have a partition which needs a comparison.
+// Unverified lists the topics with a partition that is not known to be complete until it passes `moldau mirror verify`.
 func (w World) Unverified(topics []string) []string {
 	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
 		return !w.hasPartition(name, func(p Progress) bool { return !p.isComplete() })
 	})
 }
 
-// BeforeGap names a partition of the topics that is stopped, or has not yet copied past all known gaps. It returns "" if there is none.
+// BeforeGap names a partition of the topics that is stopped, or has not yet copied all that the source is known to have compacted, or returns "".
 func (w World) BeforeGap(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {
@@ -163,9 +164,9 @@ func (w World) BeforeGap(reports Reports, topics []string) string {
 	return ""
 }
 
-// NoteCompaction requires a comparison when compaction is turned off in either cluster, because the two cleaners may have removed
-// different records. source has the source's settings, or is nil. endsHere is true if the mirror is about to stop compacting. It
-// reports whether the topic must be stored.
+// NoteCompaction requires `moldau mirror verify` when compaction is turned off in either cluster, because the two log cleaners may have
+// removed different records. source has the source's topic settings, or is nil. endsHere is true if the mirror is about to stop
+// compacting. It reports whether the topic must be stored.
 func (t *Topic) NoteCompaction(now time.Time, source map[string]string, endsHere bool) bool {
 	was := t.SourceCompacts
 	if t.SourceCompacts = Compacts(source); endsHere || was && !t.SourceCompacts {

@@ -27,9 +27,9 @@ const (
 	Uncopied    WarningKind = "uncopied"     // The topic has partitions at the source that have no mirror.
 )
 
-// FailoverWarnings remembers what the polls have found, so that a promotion can report it when the source is gone. A warning about a
-// group ends only when a poll of all groups no longer finds it, and the offsets of that poll or a later one are committed here. So a
-// partial answer of a failing source cannot end a warning. The zero value is empty.
+// FailoverWarnings remembers the risks that the coordinator has found at the source, so that a promotion can report them when the
+// source is gone. A warning about a group ends only when a snapshot of all groups no longer shows it, and the offsets of that snapshot
+// or a later one are committed here. So a partial answer from a failing source cannot end a warning. The zero value is empty.
 type FailoverWarnings struct {
 	goneIn map[FailoverWarning]int // The number of the first round that no longer found the warning, or 0.
 }
@@ -49,7 +49,7 @@ func (d *FailoverWarnings) add(found []FailoverWarning) {
 	}
 }
 
-// Note records all warnings of one kind that the poll of a round has found.
+// Note records found as all warnings of one kind that the snapshot round shows. Other warnings of that kind may then end; see OnEnded.
 func (d *FailoverWarnings) Note(round *Round, kind WarningKind, found []FailoverWarning) {
 	for warning, goneIn := range d.goneIn {
 		if warning.Kind == kind && goneIn == 0 && round.Incomplete == nil {
@@ -68,20 +68,21 @@ func (d *FailoverWarnings) NoteNames(round *Round, kind WarningKind, names []str
 	d.Note(round, kind, found)
 }
 
-// NoteUncopied replaces the warnings of the kind Uncopied. They do not concern group offsets, so they need not wait for a round.
+// NoteUncopied replaces the warnings about topics that are not fully mirrored (the kind Uncopied). They end at once, unlike warnings about
+// groups, which last until the corrected offsets are committed here.
 func (d *FailoverWarnings) NoteUncopied(w World) {
 	maps.DeleteFunc(d.goneIn, func(warning FailoverWarning, _ int) bool { return warning.Kind == Uncopied })
 	d.NoteNames(&Round{}, Uncopied, w.Uncopied())
 }
 
-// OnEnded drops the warnings that a round has resolved. Call it when the round's offsets are committed here.
+// OnEnded drops the warnings that the source no longer showed in the snapshot round. Call it once round's group offsets are committed here.
 func (d *FailoverWarnings) OnEnded(round *Round) {
 	maps.DeleteFunc(d.goneIn, func(_ FailoverWarning, goneIn int) bool {
 		return round.Incomplete == nil && 0 < goneIn && goneIn <= round.Number
 	})
 }
 
-// A WarningView selects whether warnings count that are already resolved at the source.
+// A WarningView selects whether to include the warnings whose cause is already fixed at the source.
 type WarningView bool
 
 // The values of WarningView.
@@ -111,7 +112,7 @@ func (d *FailoverWarnings) Names(kind WarningKind, view WarningView) (names []st
 	return slices.Compact(names)
 }
 
-// maxStoredBytes limits the stored warnings of one kind. The operator is shown only the first few anyway.
+// maxStoredBytes limits the size of the stored warnings of one kind. The operator is shown only the first few anyway.
 const maxStoredBytes = 32 << 10
 
 // Stored returns the warnings to store for the next coordinator, in a fixed order.
