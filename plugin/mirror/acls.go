@@ -48,7 +48,7 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	if !r.spec.Choice.ACLs || r.spec.Ended {
 		return nil
 	}
-	// Include the tracked groups, because a group that has moved here needs its ACLs even if the source no longer lists it.
+	// Add the groups in r.groups, because a group that now runs in this cluster needs its ACLs even if the source no longer lists it.
 	groups := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(r.listed)), maps.Keys(r.groups.ByName)))))
 	c, err := r.planACLs(ctx, r.world(), groups)
 	if err == nil {
@@ -57,7 +57,7 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	if err == nil { // Drop the revoked ACLs from adopted only after keep, which now has them, is stored.
 		err = r.storeACLs(adoptedKind, &r.adopted, c.adopted)
 	}
-	// Restrict before permitting, so that no intermediate state allows more than the source does.
+	// Apply the changes that restrict access before those that grant it, so that no intermediate state allows more than the source does.
 	isDeny, isAllow := func(a client.ACL) bool { return a.Deny }, func(a client.ACL) bool { return !a.Deny }
 	for _, step := range []struct {
 		acls   []client.ACL
@@ -77,12 +77,12 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	return err
 }
 
-// aclBytes returns the size of an ACL for chunkBySize. Its minimum limits a request to about chunk ACLs.
+// aclBytes returns the size of an ACL for chunkBySize. It never returns less than maxRequestBytes/chunk, so a request has at most about 500 ACLs.
 func aclBytes(a client.ACL) int {
 	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
 }
 
-// adoptACLs stores the result of plan.AdoptACLs. It runs on the old primary during a failover with --reverse.
+// adoptACLs runs on the old primary in a failover with --reverse. It stores the ACLs to revoke here if the new primary does; see plan.AdoptACLs.
 func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []string) error {
 	if !c.Choice.ACLs || len(handedOver) == 0 {
 		return nil
@@ -99,7 +99,7 @@ func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []stri
 	return c.storeACLs(adoptedKind, &c.adopted, plan.AdoptACLs(w, handedOver, source, local, c.adopted))
 }
 
-// aclRecords is the number of stored records over which a list of ACLs is spread, because one record holds only about 120,000.
+// aclRecords is the number of records in __moldau_mirrors over which a list of ACLs is spread, because one holds only about 120,000 ACLs.
 const aclRecords = 256
 
 func splitACLs(acls []client.ACL) (parts [aclRecords][]client.ACL) {
@@ -110,7 +110,7 @@ func splitACLs(acls []client.ACL) (parts [aclRecords][]client.ACL) {
 	return parts
 }
 
-// storeACLs sets *list to next, and writes only the stored records that differ.
+// storeACLs sets *list to next, and writes only the changed parts of the list to __moldau_mirrors.
 func (r *runner) storeACLs(kind string, list *[]client.ACL, next []client.ACL) error {
 	before, values := splitACLs(*list), map[string]any{}
 	for i, part := range splitACLs(next) {

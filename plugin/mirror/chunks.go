@@ -5,11 +5,11 @@ import "iter"
 // chunk is the maximum number of topics or groups in one request.
 const chunk = 500
 
-// maxRequestBytes bounds a request that grows with the number of partitions. A Moldau broker closes the connection
-// for one above 1/180 of queued.max.request.bytes, which is 1.4 MiB by default, and 182 KiB on a node with 128 MiB of memory.
+// maxRequestBytes bounds a request that grows with the number of partitions. A Moldau broker closes the connection if a request exceeds
+// 1/180 of queued.max.request.bytes. That limit is 1.4 MiB by default, and 182 KiB on a node with 128 MiB of memory.
 const maxRequestBytes = 128 << 10
 
-// chunkBySize splits a list into parts of at most maxRequestBytes. A larger item is a part of its own.
+// chunkBySize splits a list into parts of at most maxRequestBytes. An item that alone exceeds that size is a part of its own.
 func chunkBySize[T any](items []T, sizeBytes func(T) int) iter.Seq[[]T] {
 	return func(yield func([]T) bool) {
 		for len(items) > 0 {

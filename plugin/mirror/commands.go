@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// command is a running command. It has exclusive use of the runner until it returns.
+// command is a running `moldau mirror` command. It has exclusive use of the runner until it returns.
 type command struct {
 	*runner
 	mirrorstate.Command
@@ -70,14 +70,14 @@ func (c *command) note(format string, args ...any) {
 	c.reply.Notes = append(c.reply.Notes, fmt.Sprintf(format, args...))
 }
 
-// noteIfAny adds a note unless names is empty. The %s in format stands for the first few names.
+// noteIfAny adds a note to the command's reply unless names is empty. The %s in format stands for the first few names.
 func (c *command) noteIfAny(names []string, format string) {
 	if len(names) > 0 {
 		c.note(format, units.Abridge(names))
 	}
 }
 
-// selectMirrors returns the named topics, or all mirrors.
+// selectMirrors returns the named topics, or all mirrors of the source if none is named. It fails if a named topic is no such mirror.
 func selectMirrors(w plan.World, named []string) ([]string, error) {
 	if len(named) == 0 {
 		return w.Mirrors(), nil
@@ -156,12 +156,12 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	return c.setLinks(ctx, w, links, false)
 }
 
-// recopy replaces mirrors by empty topics, which are then copied from the start.
+// recopy implements `moldau mirror recopy`. It replaces mirrors by empty topics, which are then copied from the source's log start.
 func (c *command) recopy(ctx context.Context) error {
 	if err := c.checkStarted(c.world()); err != nil {
 		return err
 	}
-	// Check that the source still has the topics, so as not to delete their only copy.
+	// Check that the source still has the topics, because otherwise the mirrors that would be deleted are the only copy.
 	if _, err := c.readSource(ctx); err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func (c *command) recopy(ctx context.Context) error {
 	return nil
 }
 
-// warnOfOwnOffsets warns about the groups whose own local offsets are deleted when the topics are replaced.
+// warnOfOwnOffsets warns about groups that have committed offsets in the topics here, because replacing the topics deletes those offsets.
 func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	local, share, err := c.readLocalGroups(ctx, allGroups())
 	moved := c.groups.Moved()
@@ -288,15 +288,15 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 	c.warnOfPromotedInput(converted)
 }
 
-// warnOfPromotedInput warns that a group which reads a promoted topic keeps its offsets, although a new copy discards its output.
+// warnOfPromotedInput warns that a group which reads a promoted topic keeps its offsets, although copying its output topic again deletes its output.
 func (c *command) warnOfPromotedInput(converted []string) {
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
 	c.noteIfAny(promoted, "WARNING: a group that has offsets in %s, and has written to the topics that are copied again, is then ahead of its results; "+
 		"no promotion notices that, so reset its offsets")
 }
 
-// awaitVerdicts waits until the leader of each partition has compared its log with the source's. Only then can the operator have
-// seen in the status which records to save before a recopy.
+// awaitVerdicts waits until the leader of each partition has compared its log with the source's. Only then can `moldau mirror status`
+// have shown the operator which records to save before the topics are deleted and copied again.
 func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		reports, err := c.serveLeaders(ctx)
@@ -326,8 +326,8 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 	})
 }
 
-// checkSourceGivesRecords fetches the first records of each partition from the source, because a source whose bucket has lost
-// segments still reports their offsets. It also refreshes the settings of the topics.
+// checkSourceGivesRecords fetches the first records of each partition from the source, because a source that has lost tiered segments
+// still reports their offsets. It also rereads the source's settings of the topics.
 func (c *command) checkSourceGivesRecords(ctx context.Context, w plan.World, topics []string) error {
 	if err := c.refreshSettings(ctx, topics); err != nil {
 		return err

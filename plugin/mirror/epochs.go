@@ -16,12 +16,12 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// A committed offset carries the leader epoch of the last record that the group has read. If the source loses that record, a
-// consumer there rewinds to the end of that epoch (KIP-320). A copied offset has no epoch, so a consumer here would skip records.
-// The mirror only warns and does not rewind, because sarama keeps committing an old epoch even if nothing was lost.
+// A committed offset carries the leader epoch of the last record that the group has read. If the source loses that record, a consumer
+// there rewinds to the end of that epoch (KIP-320). An offset that the mirror has copied has no epoch, so a consumer here would skip
+// records. The mirror only warns and does not rewind, because the Go client sarama keeps committing an old epoch even if nothing was lost.
 
-// findBeyondEpoch records a warning for each offset of a round that lies past the end of its leader epoch. m must have been read
-// after the offsets.
+// findBeyondEpoch records a warning for each group offset in round that lies past the end of its leader epoch at the source. The caller
+// must have read the metadata m after those offsets.
 func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *plan.Round) error {
 	current := map[string][]int32{}
 	for name := range round.Topics {
@@ -61,8 +61,8 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 	return nil
 }
 
-// askEpochEnds asks the source where the epochs end, and writes the answers to ends. An authorization error is ignored, because
-// Kafka before 2.3 requires ClusterAction.
+// askEpochEnds asks the source where the leader epochs end, and writes the answers to ends. It ignores CLUSTER_AUTHORIZATION_FAILED,
+// because Kafka before 2.3 requires the ClusterAction permission for this request.
 func (r *runner) askEpochEnds(ctx context.Context, epochs map[client.TopicPartition]int32, ends map[client.TopicPartition]map[int32]int64) error {
 	req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
 	for topic, indexes := range client.GroupByTopic(slices.Collect(maps.Keys(epochs))) {

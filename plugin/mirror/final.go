@@ -22,12 +22,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file has the last checks of a planned promotion. They are stricter than a round's, because no later round can repair a mistake.
+// This file has the last checks of a planned promotion. They are stricter than the periodic checks, because nothing is copied afterwards.
 
-// storageTime is how long a broker may take to list its objects, or to sync its logs.
+// storageTime is how long a broker may take to list its tiered segments in the bucket, or to fsync its logs.
 const storageTime = 45 * time.Second
 
-// errWaitsForBucket means that a leader cannot read its last batch. The operator must decide, because the mirror may be the only copy.
+// errWaitsForBucket means that a leader cannot read its last batch from the bucket. The operator must act, because the mirror may be the only copy.
 var errWaitsForBucket = errors.New("cannot be compared with the source without its last batch; fix the bucket, or " +
 	"save the records that the source may lack and delete the topic here, which is then copied again")
 
@@ -60,7 +60,7 @@ func (c *command) askBuckets(ctx context.Context, topics []string, patience time
 	return reports, nil
 }
 
-// serveLeaders collects the leaders' reports and sends them their hints, in place of the periodic work that the command has suspended.
+// serveLeaders collects the partition leaders' reports and answers them. The periodic work normally does that, but it pauses during a command.
 func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	w, reports := c.world(), c.askLeaders(ctx, false)
 	err := c.noteReports(w, reports)
@@ -70,8 +70,8 @@ func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	return reports, err
 }
 
-// awaitGaps waits until each partition has copied past its gaps. An earlier comparison could report keys whose tombstones have
-// merely not arrived yet.
+// awaitGaps waits until each partition has copied all that the source is known to have compacted. Before that, `moldau mirror verify`
+// could report differences for keys whose tombstones have merely not arrived yet.
 func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		reports, err := c.serveLeaders(ctx)
@@ -89,8 +89,8 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 	})
 }
 
-// checkLastBatches makes the leaders compare their last batches with the source's again, in topics that have no id there. Otherwise
-// a topic that the source has recreated with the same end offsets would go unnoticed.
+// checkLastBatches makes the leaders compare their last batches with the source's again, in topics for which the source has no topic
+// id. Otherwise a topic that the source has recreated with the same end offsets would go unnoticed.
 func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	w := c.world()
 	if topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Local[name].Link.Topic != "" }); len(topics) == 0 {
@@ -100,7 +100,7 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	if why := plan.Unreported(w, reports, topics); why != "" {
 		return errors.New(why)
 	}
-	// Many partitions take long on a slow network, so keep waiting as long as more of them get confirmed.
+	// Comparing many partitions takes long on a slow network, so keep waiting as long as the number of unconfirmed partitions falls.
 	for asked, left := time.Now(), math.MaxInt; left > 0; {
 		if err := await(ctx, catchUpTime, func() error {
 			reports, err := c.serveLeaders(ctx)
@@ -123,8 +123,8 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// checkEarlierPromotions refuses if the source has records that a topic promoted earlier lacks. It checks the topics that the
-// command names, or all of them if groups fail over now, because those groups may have produced to any topic.
+// checkEarlierPromotions returns an error if the source has records that are missing from a topic promoted earlier. It checks the topics
+// that the command names. If groups fail over now, it checks all promoted topics, because those groups may have produced to any of them.
 func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round, topics []string) error {
 	w, movesGroups := c.world(), len(round.GroupsOf(topics)) > 0
 	isAsked := func(name string) bool { return len(c.Topics) == 0 || slices.Contains(c.Topics, name) }
@@ -187,8 +187,8 @@ func (c *command) refuseUnlessLoose(problem, advice string) error {
 // generationTime limits the check of who owns the backup bucket. It is short, so that a hanging bucket cannot delay a failover.
 const generationTime = 5 * time.Second
 
-// checkOwnsBucket returns a problem if another cluster may own this cluster's bucket, as after a restore elsewhere. It reads the
-// bucket, because an idle cluster does not notice a takeover.
+// checkOwnsBucket returns a problem if another cluster may have taken over this cluster's backup bucket, as a cluster restored from
+// that backup does. It reads the bucket, because an idle cluster does not notice a takeover.
 func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem, advice string) {
 	if c.node.Metadata().IsTestRestore() {
 		return "this cluster is a test restore (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records",
@@ -206,7 +206,7 @@ func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem
 	return "", ""
 }
 
-// refuseIfUnsafe returns one error with all the risks that --allow-inconsistent would accept. The caller must poll the source first.
+// refuseIfUnsafe returns one error that lists all risks of a promotion, unless --allow-inconsistent is set. The caller must poll the source first.
 func (c *command) refuseIfUnsafe(ctx context.Context, topics []string) error {
 	var risks []error
 	if problem, advice := c.checkOwnsBucket(ctx, topics); problem != "" {
@@ -236,7 +236,7 @@ func (c *command) refuseIfUnsafe(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// checkSizes makes sure that retention, which begins with the promotion, deletes no key that the source keeps.
+// checkSizes returns an error if a compacted mirror exceeds retention.bytes, which after the promotion could delete keys that the source keeps.
 func (c *command) checkSizes(ctx context.Context, topics []string) error {
 	tooLarge, err := c.findLarger(ctx, topics, plan.LocalTopic.CompactedSizeLimit)
 	if err != nil {
@@ -248,8 +248,8 @@ func (c *command) checkSizes(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// warnOfSizes warns about topics that may exceed retention.bytes; empty batches and converted messages make a mirror larger than its
-// source. It does not refuse, because a full topic exceeds the limit at the source too.
+// warnOfSizes warns about topics that may exceed retention.bytes. A mirror can be larger than its source, because it adds empty batches
+// and converts old message formats. This is no error, because a topic at its size limit exceeds it at the source too.
 func (c *command) warnOfSizes(ctx context.Context, topics []string) {
 	tooLarge, err := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	w, isLarge := c.world(), map[string]bool{}
@@ -311,7 +311,7 @@ func (c *command) findLarger(ctx context.Context, topics []string, limit func(pl
 	return larger, err
 }
 
-// checkMarksAreEnds returns an error if the source may have acknowledged records above the high watermarks of a round.
+// checkMarksAreEnds returns an error if the source may have acknowledged records above the high watermarks that were read into round.
 func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topics []string) error {
 	m, err := c.readSource(ctx)
 	if err != nil {
@@ -381,7 +381,7 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 		}
 		for _, view := range views {
 			for name, settings := range view {
-				// Ignore defaults, which may differ between brokers, and the link, which a failover with --reverse is changing now.
+				// Ignore defaults, which may differ between brokers, and the setting config.Mirror, which a failover with --reverse is changing now.
 				maps.DeleteFunc(settings, func(key string, s client.Setting) bool { return !s.IsOwn || key == config.Mirror && c.Reverse != "" })
 				if first, has := ownAtFirst[name]; has && !maps.Equal(first, settings) {
 					return fmt.Errorf("the source's brokers tell different settings of %s; run the command again when all are in touch with their controller", name)
@@ -400,8 +400,8 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 	return err
 }
 
-// makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still have all
-// records of the round and that the groups still have their offsets. It returns the reports that came with the fsync.
+// makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still end at round's
+// high watermarks, and that the groups still have their offsets. It returns the leaders' reports that came with the fsync.
 func (c *command) makeDurable(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
 		before := c.askLeaders(ctx, false) // Check before the fsync too, because a follower syncs only what it already has.
@@ -428,7 +428,7 @@ func (c *command) makeDurable(ctx context.Context, round *plan.Round, topics []s
 	return reports, err
 }
 
-// checkOffsetsStay returns an error if the local offsets of a round's groups have changed, as when a power cut undoes a commit.
+// checkOffsetsStay returns an error if the local offsets of the groups in round have changed, as when a power cut undoes a commit.
 func (c *command) checkOffsetsStay(ctx context.Context, round *plan.Round, topics []string) error {
 	local, unread := readOffsets(ctx, c.local, round.GroupsOf(topics), round.Share, withOrigins)
 	if err := firstOf(unread); err != nil {

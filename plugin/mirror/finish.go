@@ -23,19 +23,19 @@ import (
 )
 
 const (
-	// roundStoreInterval is how often Spec.LastRound is stored while no group offset changes.
+	// roundStoreInterval is how often the time of the last offset sync (Spec.LastRound) is stored while no group offset changes.
 	roundStoreInterval = time.Minute
 	parallelCommits    = 32
 )
 
-// askLeaders collects the reports of all local leaders. The partitions of a broker that does not answer are missing from the result.
+// askLeaders collects the status of each mirror partition from its local leader. The partitions of a broker that does not answer are left out.
 func (r *runner) askLeaders(ctx context.Context, timestamps bool) plan.Reports {
 	reports, _ := r.askBrokers(ctx, mirrorstate.Ask{Timestamps: timestamps}, 0)
 	return reports
 }
 
-// askBrokers sends ask to all local brokers. It returns their reports, and the first error if any. A patience of 0 selects the
-// default timeout.
+// askBrokers sends ask to all local brokers. It returns their reports on the mirror partitions, and the first error if any. patience is
+// the timeout for each broker; 0 selects the default.
 func (r *runner) askBrokers(ctx context.Context, ask mirrorstate.Ask, patience time.Duration) (plan.Reports, error) {
 	reports := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
 	ask.Source = r.name
@@ -69,7 +69,6 @@ func (r *runner) tellBrokers(ctx context.Context, asks map[int32][]mirrorstate.A
 	return failures[slices.Min(slices.Collect(maps.Keys(failures)))]
 }
 
-// hintBytes estimates the size of a hint in a request.
 func hintBytes(h mirrorstate.Hint) int {
 	if h.History == nil {
 		return len(h.Topic) + 100
@@ -77,7 +76,7 @@ func hintBytes(h mirrorstate.Hint) int {
 	return len(h.Topic) + len(h.History.Detail) + 400
 }
 
-// finish collects the leaders' reports, commits the offsets of the newest round whose records have arrived, and sends the leaders hints.
+// finish collects the partition leaders' reports, commits the newest group offsets whose records have been copied, and answers the leaders.
 func (r *runner) finish(ctx context.Context) error {
 	w := r.world()
 	if len(w.Mirrors()) == 0 && r.rounds.Waiting() == nil {
@@ -94,7 +93,7 @@ func (r *runner) finish(ctx context.Context) error {
 		err = r.endRound(ctx, round)
 	}
 	if r.heldBy = ""; r.rounds.Waiting() != nil && time.Since(r.rounds.Waiting().Began) > max(3*r.interval, 4*confirmTime) {
-		// Report why the newest round waits, because the oldest one may wait for a problem that no longer exists.
+		// Report why the newest snapshot's offsets cannot be committed, because the oldest may be held by a problem that no longer exists.
 		r.heldBy = cmp.Or(r.rounds.Newest.CommitsHeldBy(reports), "the source has deleted records before they were copied")
 		r.heldFor = time.Since(r.rounds.Waiting().Began)
 	}
@@ -102,8 +101,8 @@ func (r *runner) finish(ctx context.Context) error {
 	return errors.Join(err, r.noteLacking(w, reports), r.sendHints(ctx, w, reports))
 }
 
-// noteLacking stores whether mirrors miss records of the source. It clears that problem only if both clusters have reported all log
-// starts, because a failing source often reports only some.
+// noteLacking stores whether mirrors lack source records that no further fetch will bring. It clears that problem only if both clusters
+// have reported all log start offsets, because a failing source often reports only some.
 func (r *runner) noteLacking(w plan.World, reports plan.Reports) error {
 	err := r.checkNothingLacks(w, reports, nil)
 	if err == nil && !r.rounds.Newest.KnowsStarts(reports) {
@@ -117,7 +116,7 @@ func (r *runner) noteLacking(w plan.World, reports plan.Reports) error {
 	return nil
 }
 
-// checkNothingLacks returns an error if one of the topics misses records of the source that no fetch will bring.
+// checkNothingLacks returns an error if one of the topics lacks source records below its log end, which no further fetch will bring.
 func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []string) error {
 	if r.rounds.Newest == nil {
 		return nil
@@ -128,8 +127,8 @@ func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []
 	return nil
 }
 
-// noteMirrors brings the stored topic records in line with the mirrors that exist. If a mirror was deleted or replaced, it drops the
-// waiting rounds, and stores that the copied group offsets may be ahead of the records.
+// noteMirrors updates the stored state of the topics to match the mirrors that exist. If a mirror was deleted or replaced, it drops the
+// group offsets that wait to be committed, and stores that the offsets copied so far may be ahead of the copied records.
 func (r *runner) noteMirrors(w plan.World) error {
 	var changed, promoted []string
 	for name, t := range r.topics {
@@ -172,8 +171,8 @@ func (r *runner) noteMirrors(w plan.World) error {
 	return r.noteOwnID(w)
 }
 
-// noteDiscarded is called before topics are copied again. If they may have had locally produced records, it stores that the groups
-// may have lost their output.
+// noteDiscarded must be called before topics are copied again from the start. If the topics may have held records of local producers,
+// it stores that any group may have lost its output.
 func (r *runner) noteDiscarded(topics []string) error {
 	if !r.isStarted || !r.mayHaveOwnRecords(topics) {
 		return nil
@@ -189,14 +188,14 @@ func (r *runner) mayHaveOwnRecords(topics []string) bool {
 	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() || slices.Contains(taken, name) })
 }
 
-// relink carries the state of a mirror over to its new link, after its source was restored. The caller must store the groups before
-// the topic, because after a crash the next coordinator repeats relink only if the topic has its old record.
+// relink carries a mirror's state over to link, its new setting after the source was restored from a backup. The caller must store the
+// groups before the topic, because after a crash the next coordinator repeats relink only if the topic's stored state is still the old one.
 func (r *runner) relink(name string, link config.MirrorLink) {
 	r.topics[name] = r.topics[name].Relink(link)
 	r.groups.Relink(name, link.SinceMs)
 }
 
-// noteOwnID stores this cluster's id. A new id means that the cluster was restored, so all mirrors then need a comparison.
+// noteOwnID stores this cluster's id. A new id means that the cluster was restored, so all mirrors then need `moldau mirror verify`.
 func (r *runner) noteOwnID(w plan.World) error {
 	id := r.node.Metadata().ClusterID()
 	if slices.Contains(r.ownIDs, id) {
@@ -214,7 +213,7 @@ func (r *runner) noteOwnID(w plan.World) error {
 	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs})
 }
 
-// noteReports stores what later leaders must know from the reports, and adds to the reports what earlier leaders have found.
+// noteReports stores the findings in the leaders' reports for future leaders, and corrects the reports by what earlier leaders have found.
 func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	if err := r.noteMirrors(w); err != nil {
 		return err
@@ -238,7 +237,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	return r.storeTopics(changed)
 }
 
-// topicOf returns the record of a mirror. It creates one if there is none for the topic's present link.
+// topicOf returns the coordinator's state of a mirror. It starts a new one if there is none, or only that of an earlier mirror of the same name.
 func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
 	if link := w.Local[name].Link; r.topics[name] == nil || r.topics[name].SinceMs != link.SinceMs {
 		r.topics[name] = plan.NewTopic(link)
@@ -276,7 +275,6 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 	return r.giveHints(ctx, hints)
 }
 
-// giveHints sends each broker its hints.
 func (r *runner) giveHints(ctx context.Context, hints map[int32][]mirrorstate.Hint) error {
 	asks := map[int32][]mirrorstate.Ask{}
 	for id, all := range hints {
@@ -287,7 +285,7 @@ func (r *runner) giveHints(ctx context.Context, hints map[int32][]mirrorstate.Hi
 	return r.tellBrokers(ctx, asks)
 }
 
-// endRound commits the offsets of a round whose records are here.
+// endRound commits the group offsets of round, a snapshot of the source whose records have all been copied.
 func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	var changed []string
 	due := r.groups.Due(round.WithoutGroups(round.GroupsOfReplaced()), round.Mark)
@@ -327,7 +325,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	return nil
 }
 
-// commit sends the due commits of a round. It is no error if a group rejects one because it has members or has committed here itself.
+// commit sends the offset commits in due. A commit that is rejected because the group has local members, or has committed here itself, is no error.
 func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][]plan.Commit) error {
 	if err := r.storeGroups(); err != nil {
 		return err
@@ -337,7 +335,7 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 	var running sync.WaitGroup
 	slots := make(chan struct{}, parallelCommits)
 	for group, commits := range due {
-		// Skip the topics that were recreated since the round began.
+		// Skip the local topics that were recreated after these offsets were read from the source.
 		commits = slices.DeleteFunc(slices.Clone(commits), func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != round.Topics[c.Topic].SinceMs })
 		slots <- struct{}{}
 		running.Go(func() {
@@ -370,7 +368,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		return nil
 	}
 	slices.SortFunc(commits, func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
-	// Split a commit that is too large for one request or batch. At the source, several members may have shared these partitions.
+	// Split a commit that is too large for one request or batch. At the source, several members may each have committed only a part.
 	inHalves := func() func(client.TopicPartition) error {
 		half := len(commits) / 2
 		middle := commits[half].TopicPartition
@@ -403,7 +401,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {
 			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: c.Topic, TopicID: w.Local[c.Topic].ID})
 		}
-		// Commit no leader epoch. With the source's epoch, a Java consumer would wait until this cluster reaches it.
+		// Commit no leader epoch. Given the source's epoch, a Java consumer would wait until the local partition reaches that epoch.
 		p, t := kmsg.OffsetCommitRequestTopicPartition{Partition: c.Partition, Offset: c.At, LeaderEpoch: -1, Metadata: &c.Metadata}, &req.Topics[len(req.Topics)-1]
 		offsetcopy.IfOffset.Put(&p.UnknownTags, c.If)
 		t.Partitions = append(t.Partitions, p)

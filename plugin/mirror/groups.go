@@ -20,7 +20,7 @@ import (
 
 // This file has the requests that read groups and their offsets. Like those of source.go, they work with Kafka 1.0.
 
-// listGroups returns the states of the matching groups. A state is empty before Kafka 2.6. After an error, some may be missing.
+// listGroups returns the state of each matching group, which is empty before Kafka 2.6. After an error, some groups may be missing.
 func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern) (states map[string]string, share map[string]bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -39,7 +39,7 @@ func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Patte
 			if !chosen.Matches(g.Group) {
 				continue
 			}
-			// Two brokers list the group if a former coordinator has outdated metadata. Its offsets would be outdated too.
+			// Two brokers list a group if its former coordinator has outdated metadata. Offsets read from that broker would be outdated too.
 			if other, has := coordinators[g.Group]; has && other != shard.Meta.NodeID {
 				err = cmp.Or(err, fmt.Errorf("the brokers %d and %d both coordinate the group %s; one of them has old metadata", other, shard.Meta.NodeID, g.Group))
 			}
@@ -51,7 +51,7 @@ func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Patte
 	return states, share, err
 }
 
-// listGroupsAgain updates states. It returns an error if a group has appeared since the first listing.
+// listGroupsAgain lists the groups again and updates states, the result of listGroups. It returns an error if a new group has appeared.
 func listGroupsAgain(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern, states map[string]string) error {
 	now, _, err := listGroups(ctx, cl, chosen)
 	for name, state := range now {
@@ -94,8 +94,8 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topic
 	return answers, err
 }
 
-// findPendingOffsets returns an error for each group that may have an offset in an open transaction at the source. It names each
-// partition, because a response for all topics omits a partition whose only offset is still pending.
+// findPendingOffsets returns an error for each group that may have committed an offset in a transaction that is still open at the
+// source. Its requests name each partition, because a response for all topics omits a partition whose only offset is still pending.
 func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
 	var topics []kmsg.OffsetFetchRequestGroupTopic
 	errs, bytesOfGroup := map[string]error{}, 0
@@ -136,7 +136,7 @@ func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, gr
 
 var errNoGroupInAnswer = errors.New("the response does not have the group")
 
-// readOffsets returns the offsets of groups, and the errors of those that it could not read.
+// readOffsets returns the offsets of the groups, and an error for each group that it could not read.
 func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, kind readKind) (plan.Offsets, map[string]error) {
 	offsets, errs := plan.Offsets{}, map[string]error{}
 	add := func(group string, p client.TopicPartition, o plan.Offset) {
@@ -213,8 +213,8 @@ func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active
 	return active, nil
 }
 
-// groupsThatRead returns the copied groups that have a member at the source which reads one of the topics. It also finds groups that
-// have not committed yet.
+// groupsThatRead returns the groups that match --groups and have a member at the source which reads one of the topics. It also finds
+// groups that have not committed yet.
 func (c *command) groupsThatRead(ctx context.Context, topics []string) (active []string, _ error) {
 	unknown := slices.DeleteFunc(slices.Sorted(maps.Keys(c.listed)), func(name string) bool { return c.listed[name] == "Empty" })
 	isAsked := func(topic string) bool { return slices.Contains(topics, topic) }
@@ -254,8 +254,8 @@ var rebalancingStates = []string{"PreparingRebalance", "CompletingRebalance", "A
 
 var errRebalancing = errors.New("a group is rebalancing")
 
-// describeGroups describes groups of any type, and omits those that no longer exist. One share or streams group fails a request for
-// several groups, so describeGroups then splits the list in half and retries.
+// describeGroups describes groups of any type, and omits those that no longer exist. A request for several groups fails if one of them
+// is a share group or a streams group, so describeGroups then splits the list in half and retries.
 func describeGroups(ctx context.Context, cl *client.Client, names []string) ([]client.Group, error) {
 	asking, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -51,7 +51,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	return c.removeLinks(ctx, w, reports, topics)
 }
 
-// correctEnds lowers the offsets in the earlier reports and in the reply if a log turned out shorter at the fsync, as after a power cut.
+// correctEnds lowers the end offsets in earlier and in the reply if synced, the reports from the fsync, show a shorter log, as after a power cut.
 func (c *command) correctEnds(earlier, synced plan.Reports) {
 	var unsure []string
 	for i := range c.reply.Sources[0].Partitions {
@@ -71,8 +71,8 @@ func (c *command) correctEnds(earlier, synced plan.Reports) {
 	c.noteIfAny(unsure, "WARNING: %s may have lost records during the promotion; check the offsets of the groups that use them, and on the way back, save all their records")
 }
 
-// ageReply adds the time that the promotion has taken to the lags in its reply. The client subtracts each lag from its own clock,
-// and would otherwise claim that the copy is more recent than it is.
+// ageReply adds the time that the promotion has taken to each partition's time lag (SyncedAgo) in the reply. The client subtracts that
+// lag from its own clock, and would otherwise claim that the copy is more recent than it is.
 func (c *command) ageReply(since time.Time) {
 	for _, s := range c.reply.Sources {
 		for i := range s.Partitions {
@@ -85,7 +85,7 @@ func (c *command) ageReply(since time.Time) {
 
 const (
 	maxWarningBytes = 64 << 10
-	// recopyWarning is the prefix of a stored warning of recopy. It keeps repeatWarnings from adding that warning to a promotion's reply.
+	// recopyWarning begins each stored warning of `moldau mirror recopy`, so that repeatWarnings can leave it out of a promotion's reply.
 	recopyWarning = "WARNING of the recopy at "
 )
 
@@ -121,7 +121,7 @@ func (c *command) repeatWarnings() {
 	}
 }
 
-// repeatEnds adds to the reply the end offsets that earlier promotions have reported. An empty list means all topics.
+// repeatEnds adds to the reply the partitions' end offsets that earlier promotions have reported. If topics is empty, it covers all topics.
 func (c *command) repeatEnds(w plan.World, topics []string) {
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
 		if !c.topics[name].IsPromoted() || w.IsMirror(name) || w.HasLostPromoted(name) || len(topics) > 0 && !slices.Contains(topics, name) {
@@ -143,7 +143,7 @@ func (c *command) repeatEnds(w plan.World, topics []string) {
 	}
 }
 
-// warnOfDeleted names the topics that were deleted here after their promotion, unless the source is known to lack them, too.
+// warnOfDeleted warns about topics that were deleted here after their promotion, unless the source is known to lack them too.
 func (c *command) warnOfDeleted(w plan.World) {
 	deleted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
 		return w.IsMirror(name) || !w.HasLostPromoted(name) || c.topics[name].Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0
@@ -166,8 +166,8 @@ func (c *command) giveUpFollowing() error {
 
 func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
 
-// warnOfFirstCopies warns about mirrors whose records the copied group offsets have not waited for: partitions that have never
-// caught up, and topics that the source has deleted. It includes the topics that are not promoted now.
+// warnOfFirstCopies warns about mirrors that may lack a group's output, because group offsets were copied without waiting for them:
+// partitions that have never caught up, and topics that the source has deleted. It includes the topics that are not promoted now.
 func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Partition) {
 	var copying []string
 	for _, p := range partitions {
@@ -181,7 +181,7 @@ func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Parti
 	}
 }
 
-// commitLastOffsets commits the offsets of a round that is ready. With --allow-inconsistent, it also commits those of the newest round.
+// commitLastOffsets commits the newest group offsets whose records are all copied. With --allow-inconsistent, it also commits the last ones read.
 func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, topics []string) error {
 	if round := c.rounds.Ready(reports); round != nil && c.Apply {
 		if err := c.endRound(ctx, round); err != nil {
@@ -207,7 +207,7 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	return nil
 }
 
-// recalledGroups describes the local group offsets at a promotion without the source.
+// recalledGroups describes the local group offsets at the time of `promote --source-is-lost`.
 type recalledGroups struct {
 	needs      map[client.TopicPartition]plan.Need // The lowest offsets of the copied groups.
 	lowest     map[client.TopicPartition]plan.Need // The lowest offsets of all groups, including purely local ones.
@@ -265,7 +265,6 @@ func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []st
 	}
 }
 
-// warnOfMirror adds the warnings about whole topics and groups to the reply.
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if problem, _ := c.checkOwnsBucket(ctx, topics); problem != "" {
 		c.note("WARNING: %s", problem)
@@ -317,8 +316,8 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	}
 }
 
-// warnOfPartitions adds the status of the promoted partitions to the reply, with a warning for each kind of possible loss. It
-// returns the status of all mirror partitions, promoted or not.
+// warnOfPartitions adds the status of the partitions being promoted to the reply, with a warning for each kind of possible data loss.
+// It returns the status of all mirror partitions, promoted or not.
 func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, groups recalledGroups) (all []mirrorstate.Partition) {
 	checked, bucketErr := c.askBuckets(ctx, topics, 0)
 	if bucketErr != nil {
@@ -340,7 +339,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		}
 		p.MayBeShort = c.topics[p.Topic].MayBeShort(p)
 		s.Partitions[i].SyncedAgo = c.topics[p.Topic].SureLag(time.Now(), p)
-		// If the copy is complete, the operator needs to save only the source's records after its end.
+		// If the local log is known to be complete, the operator needs to save only the source's records after the local log end.
 		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {
 			unproven = append(unproven, at.String())
 		}

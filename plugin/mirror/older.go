@@ -57,8 +57,8 @@ func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *source
 	return nil
 }
 
-// checkChainHasReached returns an error if the source's topic is itself a mirror, and has not reached the local high watermark.
-// Until then, its log start may still jump forward.
+// checkChainHasReached is for a source topic that is itself a mirror. It returns an error if that topic has not yet copied up to the
+// local high watermark, because until then its log start may still jump forward.
 func (c *command) checkChainHasReached(ctx context.Context, w plan.World, m *sourceMetadata, name string) error {
 	var partitions []client.TopicPartition
 	for i := range w.Local[name].Partitions {
@@ -83,7 +83,7 @@ type offsetRange struct {
 	from, end int64
 }
 
-// findOlderRecords returns the records of a local topic that lie below the source's starts, and within retention.ms.
+// findOlderRecords returns the offset ranges of a local topic that lie below starts, the source's log starts, and have not expired by retention.ms.
 func (c *command) findOlderRecords(ctx context.Context, name string, starts []int64) (older []offsetRange, _ error) {
 	below := map[client.TopicPartition]int64{}
 	for i, start := range starts {
@@ -126,8 +126,8 @@ func (c *command) findOlderRecords(ctx context.Context, name string, starts []in
 	return older, nil
 }
 
-// findRetained returns, for each partition in which retention.ms may delete records after a promotion, the first record that it
-// keeps. The offset is negative if it keeps none.
+// findRetained returns, for each partition in which retention.ms may delete records after a promotion, the offset of the first record
+// that retention keeps. The offset is negative if retention keeps none.
 func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirrorstate.Partition) map[client.TopicPartition]client.OffsetLookupResult {
 	now, bySince := time.Now(), map[int64][]client.TopicPartition{}
 	for _, p := range reports {

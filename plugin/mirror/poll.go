@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// pollIfNeeded polls the source while something is copied, and checks recently promoted topics for new records there. While the
-// mirror is paused, it copies only settings and ACLs.
+// pollIfNeeded polls the source if it is being mirrored, and checks whether the source has new records in recently promoted topics.
+// While the mirror is paused, it copies only settings and ACLs.
 func (r *runner) pollIfNeeded(ctx context.Context) error {
 	w, watched := r.world(), r.watchedTopics()
 	copies := !r.spec.Paused && !r.spec.Ended || slices.ContainsFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
@@ -53,8 +53,8 @@ func (r *runner) isSlowPollDue() bool {
 	return time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
 }
 
-// pollDuringPause copies ACLs and safe settings while the mirror is paused. Clients can still read the topics, so a revoked
-// permission must be revoked here too. And the topics can still be promoted, so they need the settings that delete less.
+// pollDuringPause copies ACLs and some settings while the mirror is paused. Clients can still read the topics, so a permission revoked at
+// the source must be revoked here too. The topics can also still be promoted, so they get the setting changes that make them delete less.
 func (r *runner) pollDuringPause(ctx context.Context) {
 	_, err := r.readSource(ctx)
 	if r.slowAt = time.Now(); err != nil {
@@ -82,7 +82,7 @@ func (r *runner) pollDuringPause(ctx context.Context) {
 	r.setProblem("acls", r.syncACLs(ctx))
 }
 
-// readSource reads the source's metadata. It fails if the address now leads to another cluster.
+// readSource reads the source's metadata. It fails if the configured address now leads to a cluster with another id.
 func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
 	m, err := r.readAnyCluster(ctx)
 	if err != nil {
@@ -95,8 +95,8 @@ func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
 	return m, nil
 }
 
-// poll creates and updates the mirror topics, and begins a round. isFinal is true before a promotion: the poll then reads all
-// settings, and marks the round as incomplete if a group has an offset in an open transaction.
+// poll creates and updates the mirror topics, and takes a snapshot of the source's offsets (a plan.Round). isFinal is true before a
+// promotion: poll then reads all settings, and marks the snapshot as incomplete if a group has an offset in an open transaction.
 func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err error) {
 	defer func() {
 		if err != nil {
@@ -114,7 +114,7 @@ func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	r.roundNumber++
 	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}, FollowsDiscard: r.spec.HasDiscarded}
 
-	// Keep the order of these reads: log starts, group offsets, high watermarks. plan.Round explains why.
+	// Read log starts, then group offsets, then high watermarks, so that all a group produced before its commit lies below those high watermarks.
 	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
 	local, err := r.readGroups(ctx, w, round, isFinal)
 	if err != nil {
@@ -136,7 +136,7 @@ func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
 	}
-	// Without that leader, Apache Kafka reports no error, but claims that the share group has no start offset.
+	// If a partition of __share_group_state has no leader, Apache Kafka reports no error, but claims that share groups have no start offsets.
 	if len(round.Share) > 0 && round.Incomplete == nil && slices.Contains(leaderIDs(m.partitions["__share_group_state"]), -1) {
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __share_group_state has no leader")
 	}
@@ -198,7 +198,7 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 	}
 }
 
-// readGroups puts the source's group offsets into a round. It returns the local offsets, which it reads first.
+// readGroups reads the source's group offsets into round. It returns the same groups' offsets in this cluster, which it reads first.
 func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
 	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups) // The start command has validated it.
 	r.dropDeletedGroups(ctx, chosen)
@@ -259,7 +259,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	for name, group := range r.groups.ByName {
 		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
 		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
-		// Also keep a group whose own offsets were replaced. If a power cut revives them, it must not count as moved.
+		// Also keep a group whose own local commits were replaced, so that they are still ignored if a power cut brings them back.
 		hadTrial := group.HasGivenUp() && len(local[name]) > 0
 		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic || hadTrial)
 	}
@@ -270,12 +270,12 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	return local, nil
 }
 
-// findStrayed lists the groups that still commit at the source in topics whose offsets are not copied from there, sorted.
+// findStrayed lists the groups that still commit at the source in topics that this cluster does not mirror from it, such as promoted ones, sorted.
 func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local plan.Offsets, share map[string]bool) ([]string, error) {
 	strayed, inReverseMirrors := w.StrayedBelow(source, local)
 	isChained := func(topic string) bool { return r.chained[topic] }
 	inChains, _ := w.StrayedInChains(source, local, isChained)
-	// A source with mirrors runs Moldau, so it can report who has committed each offset, except for share groups.
+	// A source that has mirror topics runs Moldau, so it can report whether a client or a mirror committed each offset, except for share groups.
 	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(union(inReverseMirrors, inChains), func(name string) bool { return share[name] }), nil, withOrigins)
 	inChains, _ = w.StrayedInChains(origins, local, isChained)
 	for _, name := range inReverseMirrors {
@@ -288,7 +288,7 @@ func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local pl
 	return union(strayed, inChains, w.Strayed(source, local)), firstOf(untold)
 }
 
-// dropDeletedGroups forgets the disputed groups that --groups no longer matches, once an operator has deleted them here.
+// dropDeletedGroups forgets the groups from plan.Groups.Disputed that --groups no longer matches, once an operator has deleted them here.
 func (r *runner) dropDeletedGroups(ctx context.Context, chosen mirrorstate.Pattern) {
 	for _, name := range slices.DeleteFunc(r.groups.Disputed(nil), chosen.Matches) {
 		local, unread := readOffsets(ctx, r.local, []string{name}, map[string]bool{name: r.groups.ByName[name].IsShare()}, asCommitted)
@@ -325,7 +325,7 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal boo
 	r.warnings.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
 }
 
-// readLocalGroups returns the offsets that the matching groups have in this cluster. After an error it lacks some groups.
+// readLocalGroups returns the offsets that the matching groups have in this cluster. After an error, some groups may be missing from the result.
 func (r *runner) readLocalGroups(ctx context.Context, chosen mirrorstate.Pattern) (_ plan.Offsets, share map[string]bool, _ error) {
 	listed, share, unlisted := listGroups(ctx, r.local, chosen)
 	local, unread := readOffsets(ctx, r.local, slices.Collect(maps.Keys(listed)), share, withOrigins)

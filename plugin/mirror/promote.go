@@ -21,25 +21,25 @@ import (
 const (
 	// quietTime is how long the source must receive no writes before a planned promotion. runner.watch finds slower producers afterwards.
 	quietTime = time.Second
-	// catchUpTime is how long a promotion waits for the last records and markers.
+	// catchUpTime is how long a promotion waits for the last records and transaction markers to be copied.
 	catchUpTime = 10 * time.Second
-	// countTime is how long counting the records that retention deletes may delay a promotion.
+	// countTime is how long a promotion may spend on counting the records that retention will delete afterwards.
 	countTime = 3 * time.Second
 )
 
-// promote turns mirrors into ordinary topics. Only the removal of its link makes a topic writable, so the command can be interrupted
-// at any point and run again. For example, a planned promotion of one partition goes like this:
+// promote turns mirrors into ordinary topics. A topic becomes writable only in the last step, when its link (the setting that makes it a
+// mirror) is removed, so the command can be interrupted at any point and run again. For example, a planned promotion of one partition:
 //
-//  1. A poll finds the source's high watermark 500 and a group's offset 480. The group has no members there.
+//  1. The coordinator reads the source's high watermark 500 and a group's offset 480. The group has no members there.
 //  2. The coordinator waits until the local log is committed up to 500, with no open transaction.
-//  3. After quietTime, a second poll must find 500 and 480 again, and the source's log must end at 500. A high watermark of 503
+//  3. After quietTime, it must read 500 and 480 again, and the source's log must end at 500. A high watermark of 503
 //     would mean that a producer still runs, and the command would fail.
 //  4. The coordinator commits 480 here, makes all brokers fsync, stores the plan.Promotion, and removes the link. The first local
 //     record gets offset 500.
 //
 // With --source-is-lost, the mirror is promoted as it is. If its log ends at 490 and a transaction is open since 485, the leader
-// aborts that transaction. The group keeps the offset of the last round that ended, say 450. If the copy is known to be complete,
-// the reply tells the operator to save the source's records from 485 on, should it return.
+// aborts that transaction. The group keeps the last offset that was copied, say 450. If the copy is known to be
+// complete, the reply tells the operator to save the source's records from 485 on, should the source return.
 func (c *command) promote(ctx context.Context) error {
 	w := c.world()
 	if c.SourceIsLost && c.Reverse != "" {
@@ -141,7 +141,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err == nil {
 		err = c.promoteAtRest(ctx, round, topics, named)
 	}
-	// Give this advice only if no promotion is stored. Otherwise a delayed request could still make both clusters writable.
+	// Advise making the source writable again only if no promotion is stored here, because a delayed request could still complete that promotion.
 	if err != nil && c.Apply && !slices.ContainsFunc(topics, func(name string) bool { return c.topics[name].IsPromoted() }) {
 		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
 			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))
@@ -149,7 +149,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	return err
 }
 
-// pollBeforePromotion begins a round, and returns it with the topics to promote. It fails if the operator must fix something first.
+// pollBeforePromotion returns a new snapshot of the source, and the topics to promote. It fails if the operator must fix something first.
 func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
 	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // The reports decide which settings the poll copies.
 		return nil, nil, err
@@ -189,7 +189,7 @@ func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*pla
 			return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
 		}
 	}
-	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
+	// Require current settings: with an outdated cleanup.policy or retention, the promoted topic would delete records that the source keeps.
 	if i := slices.IndexFunc(topics, func(name string) bool { _, isCopied := c.settings[name]; return !isCopied }); i >= 0 {
 		return nil, nil, refusePromotion("the settings of %s could not be copied: %s", topics[i], cmp.Or(c.problems["topics"], "the source did not report them now"))
 	}
@@ -231,7 +231,6 @@ func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) erro
 	return c.refuseUnlessLoose("these groups still read promoted topics at the source: "+units.Abridge(active), "; stop them, or add --allow-inconsistent")
 }
 
-// pollAgain repeats pollBeforePromotion, and fails if the set of topics to promote has changed.
 func (c *command) pollAgain(ctx context.Context, topics, named []string) (*plan.Round, error) {
 	round, now, err := c.pollBeforePromotion(ctx, named)
 	if err == nil && !slices.Equal(topics, now) {
@@ -240,7 +239,7 @@ func (c *command) pollAgain(ctx context.Context, topics, named []string) (*plan.
 	return round, err
 }
 
-// promoteAtRest waits until all records of the round are copied, and promotes the topics if the source has not changed meanwhile.
+// promoteAtRest waits until the topics are copied up to round's high watermarks, and promotes them if the source has not changed meanwhile.
 func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
 	c.noteWorkingGroups(ctx, round, topics)
 	var reports plan.Reports
@@ -282,14 +281,14 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if at := later.UnknownStart(topics); at != "" { // Without it, Round.Lacking and StartHints cannot check the local log start.
 		return refusePromotion("the source did not report where %s begins; run the command again", at)
 	}
-	// In a partial promotion, also copy the offsets in the remaining mirrors, or groups would produce to the promoted topics twice.
+	// If some topics stay mirrors, copy the group offsets in those too. Otherwise their groups would produce duplicates to the promoted topics.
 	if ready := c.rounds.Ready(reports); c.Apply && ready != nil && len(topics) < len(round.Topics) {
 		if err := c.endRound(ctx, ready); err != nil {
 			return refusePromotion("%w", err)
 		}
 	}
 	if c.Apply {
-		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
+		// Use the later snapshot. It has the same offsets in these topics, and accounts for the groups that have begun to commit here meanwhile.
 		due := c.groups.Due(later, later.LooseLimit(reports, topics))
 		if c.Loose && len(due) > 0 { // Store the warnings first, because the commits remain even if a later check fails.
 			if err := c.storeWarnings(); err != nil {
@@ -315,8 +314,8 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	return c.removeLinks(ctx, c.world(), reports, topics)
 }
 
-// noteWorkingGroups names the groups that still read the remaining mirrors at the source. One of them may have produced to the
-// promoted topics without committing yet. This is only a note, because most such groups are unrelated.
+// noteWorkingGroups names the groups that are still active at the source in topics that stay mirrors. One of them may have produced to
+// the topics being promoted without committing yet. This is only a note, because most such groups are unrelated.
 func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topics []string) {
 	groups := round.GroupsOf(c.world().MirrorsBeside(topics))
 	if active, err := c.groupsWithMembers(ctx, groups); err == nil {
@@ -364,8 +363,8 @@ func (c *command) warnOfTombstones(reports plan.Reports, topics []string) {
 	}
 }
 
-// warnOfUnreadRecords warns if retention.ms will delete records after the promotion that a group has not read yet. The source may
-// still have them, because its segments roll at other offsets.
+// warnOfUnreadRecords warns if, after the promotion, retention.ms will delete records that a group has not read yet. The source may
+// still have those records, because its segments roll at other offsets.
 func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, topics []string) {
 	lowest := map[client.TopicPartition]plan.Need{}
 	add := func(offsets plan.Offsets, counts func(group string, p client.TopicPartition) bool) {
@@ -416,8 +415,8 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 	}
 }
 
-// resetShareStarts sets the copied start offsets of share groups again, so that they get the records again that they acknowledged
-// here in a test. It skips a group that has local members.
+// resetShareStarts sets the start offsets of share groups to their copied values again, so that records which they acknowledged here
+// during a test are delivered again. It skips a group that has local members.
 func (c *command) resetShareStarts(ctx context.Context, topics []string) error {
 	share := map[string]bool{}
 	for name, group := range c.groups.ByName {
@@ -446,7 +445,7 @@ func describeTried(groups []string) string {
 		"before a promotion, stop them, delete them here and wait for the copy; after it, give them the source's offsets"
 }
 
-// describeProblems returns a warning for each problem of the status that matters after a promotion.
+// describeProblems returns a warning for each current problem with copying topics, ACLs or records, because those still matter after a promotion.
 func (c *command) describeProblems() (warnings []string) {
 	for _, subject := range []string{"topics", "acls", "records"} {
 		if problem := c.problems[subject]; problem != "" {
@@ -456,7 +455,7 @@ func (c *command) describeProblems() (warnings []string) {
 	return warnings
 }
 
-// removeLinks makes the topics writable. It stores the promotion first, so that a topic which is deleted later is not mirrored again.
+// removeLinks turns the mirrors into writable topics. It stores the promotion first, so that a topic which is deleted later is not mirrored again.
 func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
@@ -512,8 +511,8 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	return nil
 }
 
-// awaitLeaders waits until no leader treats a promoted topic as a mirror, because a producer gives up after POLICY_VIOLATION. It
-// covers all promoted topics, since an interrupted run may have just removed some links.
+// awaitLeaders waits until no leader treats a promoted topic as a mirror, because such a leader answers POLICY_VIOLATION, which
+// producers do not retry. It covers all promoted topics, because an interrupted run of the command may have just promoted some.
 func (c *command) awaitLeaders(ctx context.Context) {
 	w := c.world()
 	if err := await(ctx, catchUpTime, func() error {

@@ -50,7 +50,7 @@ func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (end
 	return reply.Ends, nil
 }
 
-// askSourceToFollow asks the old primary to mirror the promoted topics, including those of an interrupted earlier run.
+// askSourceToFollow asks the old primary to mirror the promoted topics from this cluster, including those promoted by an interrupted earlier run.
 func (c *command) askSourceToFollow(ctx context.Context) error {
 	w := c.world()
 	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
@@ -131,7 +131,7 @@ func (c *command) handOver(ctx context.Context) error {
 		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // A repeated handover keeps its link, unless the new primary has recopied the topic.
 			here.Link = w.NewLink(name, time.Now())
 		}
-		// Mark the link as adopted, because the new primary may still be promoted without this cluster's last records.
+		// Set Adopted, so that the logs must be compared, because the new primary may still be promoted without this cluster's last records.
 		here.Link.Paused, here.Link.Adopted, here.Link.Restored = true, true, w.Local[name].Link.Restored
 		links[name] = here.Link
 	}
@@ -174,7 +174,7 @@ func (c *command) handOver(ctx context.Context) error {
 	return c.storeTopics(c.Topics)
 }
 
-// checkSidesHaveNotChanged rejects a delayed HandOver that arrives after the failover has ended. Nothing would resume the topics it pauses.
+// checkSidesHaveNotChanged rejects a HandOver command that arrives after its failover has ended, because nothing would resume the topics it pauses.
 func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) error {
 	following := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { return !w.IsMirror(name) || w.Local[name].Link.Paused })
 	if err := c.refreshSettings(ctx, following); err != nil {
@@ -186,9 +186,9 @@ func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) er
 	return nil
 }
 
-// checkJoinedChoice runs on an old primary that already mirrors other topics from the new one. It has a single set of patterns for
-// that source, so Follow will merge both sets. The check fails if that would overwrite the offsets of a group that runs in both
-// clusters.
+// checkJoinedChoice runs on an old primary that already mirrors other topics from the new primary. A cluster has only one set of
+// --topics and --groups patterns for each source, so the Follow command will merge the patterns of the two directions. The check fails
+// if the merged patterns would overwrite the offsets of a group that runs in both clusters.
 func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	here, there := c.spec.Choice, c.Choice
 	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // An earlier run may have handed over more topics.
@@ -226,7 +226,7 @@ func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	return nil
 }
 
-// readFinalEnds puts the log end offsets into the reply. It fails until each leader has the new link, and has committed its whole log.
+// readFinalEnds puts the log end offsets into the reply. It fails until each leader knows that its topic is a mirror, and its whole log is committed.
 func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[string]config.MirrorLink) error {
 	ends := map[string][]int64{}
 	for _, name := range c.Topics {
@@ -311,7 +311,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {
 		spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
-	// Local commits up to now no longer count as the groups' own, because the promotion has copied them to the new primary.
+	// From now on, the new primary's group offsets may replace those committed here so far, because the promotion has copied them there.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
 	w.Spec.Choice = spec.Choice
 	if err := c.adoptACLs(ctx, w, changed); err != nil {

@@ -19,26 +19,26 @@ import (
 )
 
 const (
-	// confirmTime is how long an idle leader needs to finish one fetch and send another, which a round waits for.
+	// confirmTime is how long an idle leader needs to finish one fetch and send another. Group offsets are committed only after such a new fetch.
 	confirmTime = 600 * time.Millisecond
 	pollTimeout = time.Minute
 	// lossPatience is how long `promote --source-is-lost` waits for a running planned promotion or recopy before it cancels that command.
 	lossPatience = 15 * time.Second
 )
 
-// The kinds of stored records.
+// The kinds of records in __moldau_mirrors. The kind is the first part of a record's key.
 const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, warningsKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts"
 
-// runner coordinates the mirror of one source.
+// A runner does the mirror coordinator's work for one source cluster.
 type runner struct {
 	*term
 
 	name    string
 	log     *slog.Logger
 	summary atomic.Pointer[mirrorstate.Source] // The status without partitions, for readers that do not hold turn.
-	// marked has the start time and the topics of the newest round, for readers that do not hold turn.
+	// marked has the start time and the topics of the newest snapshot of the source, for goroutines that read them without holding turn.
 	marked atomic.Pointer[plan.Round]
-	// endPoll cancels the periodic work, so that a command does not wait for a source that is gone.
+	// endPoll cancels the running step of the periodic work, so that a command does not wait behind a request to a source that is gone.
 	endPoll atomic.Pointer[context.CancelFunc]
 	// endCommand cancels the latest long-running command, which is a planned promotion or a recopy.
 	endCommand atomic.Pointer[context.CancelCauseFunc]
@@ -67,11 +67,11 @@ type runner struct {
 	areOrphansDue  bool              // The next poll must call findOrphans.
 	wasShare       map[string]bool   // The share groups that this coordinator has seen at the source.
 	listed         map[string]string // The state of each group at the source that --groups matches.
-	// settings has the copied settings by topic. The value is nil if the source does not report that.
+	// settings has, by topic, the source's settings that the mirror copies. A value is nil if the source does not reveal that topic's settings.
 	settings       map[string]map[string]string
 	reverseMirrors map[string]bool // The source's topics that mirror this cluster.
-	// unclearReverseMirrors has the source's mirrors of topics that this cluster lacks, perhaps only because of a restore or a failed
-	// handover. They may be the only copy, so they count as missing, but are not copied until the operator decides.
+	// unclearReverseMirrors has the source's topics that mirror a topic which this cluster lacks, perhaps only because of a restore or
+	// a failed failover. They may be the only copy, so they count as missing here, but are not copied back until the operator decides.
 	unclearReverseMirrors map[string]bool
 	setsRetention         map[string]bool // The source's topics that had their own retention.ms at the last poll.
 	chained               map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
@@ -98,7 +98,7 @@ func newRunner(t *term, name string) *runner {
 
 func (r *runner) key(kind, name string) string { return kind + "/" + r.name + "/" + name }
 
-// load applies one stored record. It ignores unknown kinds, which a later release may have written.
+// load applies one record of __moldau_mirrors to the runner's state. It ignores unknown kinds, which a later release may have written.
 func (r *runner) load(kind, name string, value []byte) error {
 	switch kind {
 	case specKind:
@@ -164,7 +164,6 @@ func (r *runner) storeFailoverWarnings() error {
 	return r.store(map[string]any{r.key(warningsKind, ""): now})
 }
 
-// localTopics returns the topics in this broker's metadata.
 func (r *runner) localTopics() map[string]plan.LocalTopic {
 	local := map[string]plan.LocalTopic{}
 	for t := range r.node.Metadata().Topics() {
@@ -173,7 +172,7 @@ func (r *runner) localTopics() map[string]plan.LocalTopic {
 	return local
 }
 
-// world returns this cluster as it is now, and the source as it was last seen.
+// world returns the topics of this cluster as they are now, and the source's topics as they were last seen.
 func (r *runner) world() plan.World {
 	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics, ReverseMirrors: r.reverseMirrors}
 }
@@ -194,7 +193,7 @@ func (r *runner) disconnect() {
 }
 
 func (r *runner) run() {
-	// Collect reports before the first poll, which may hang. After a power cut, only the leaders' memory knows of lost records.
+	// Ask the leaders before polling the source, which may hang. After a power cut, only they know of lost records, and only in memory.
 	r.work(r.finish, "cluster")
 	for r.life.Err() == nil {
 		began := time.Now()
@@ -231,7 +230,7 @@ func (r *runner) work(do func(context.Context) error, subject string) {
 	r.publish()
 }
 
-// setProblem sets or clears the problem of a subject for the status. It logs a problem once if it persists.
+// setProblem sets or clears the error that the status shows for a subject, such as "topics" or "acls". It logs an error once if it persists.
 func (r *runner) setProblem(subject string, err error) {
 	was, had := r.problems[subject]
 	switch {

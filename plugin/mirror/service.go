@@ -65,7 +65,7 @@ func (s *service) Start() error {
 // Stop implements host.Service.
 func (s *service) Stop() { s.loop.Stop() }
 
-// coordinator is the leader of the topic __moldau_mirrors.
+// coordinator identifies the mirror coordinator, which is the leader of the topic __moldau_mirrors.
 type coordinator struct {
 	Exists        bool // The topic exists.
 	TopicID       kafkaid.ID
@@ -136,7 +136,7 @@ func (s *service) connectToOwnCluster() (*client.Client, error) {
 	return newClient(login, protocol.NodeClientPrefix+"mirror")
 }
 
-// run coordinates the mirrors whenever this broker leads their topic.
+// run acts as the mirror coordinator whenever this broker leads __moldau_mirrors.
 func (s *service) run(ctx context.Context) {
 	var failingSince time.Time
 	for warned := false; retry.Sleep(ctx, leadershipInterval) == nil; {

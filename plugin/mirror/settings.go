@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// readSettings returns the named settings of topics, or all settings if names is nil. A topic's entry is nil if the login may not
-// read it, and is missing after any other error. It asks each leader of a topic and joins the answers, because the brokers' defaults
-// may differ.
+// readSettings returns the named settings of topics, or all settings if names is nil. A topic's entry is nil if the client is not
+// authorized to read them, and is missing after any other error. It asks every broker that leads a partition of the topic and merges
+// the answers, because the brokers' defaults may differ.
 func readSettings(ctx context.Context, source *client.Client, topics, names []string) (map[string]map[string]client.Setting, error) {
 	found, led := map[string]map[string]client.Setting{}, map[int32][]string{}
 	if len(topics) == 0 {
@@ -70,8 +70,8 @@ func brokersWithSettings(partitions []kmsg.MetadataResponseTopicPartition) (ids 
 	return ids
 }
 
-// joinSettings merges the settings that two leaders report, and takes the longer retention. If only one of them compacts, it removes
-// cleanup.policy, which then counts as unknown.
+// joinSettings merges the settings that two brokers report for one topic, and takes the longer retention. If only one of them compacts,
+// it leaves out cleanup.policy, so that callers treat the policy as unknown.
 func joinSettings(settings, other map[string]client.Setting) map[string]client.Setting {
 	if settings == nil {
 		return other

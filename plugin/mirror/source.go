@@ -22,13 +22,12 @@ import (
 
 const earliest, latest = client.Earliest, client.Latest
 
-// logEnd is like latest, but includes the records that the followers have not copied yet.
+// logEnd makes listOffsets return the log end offset. Unlike latest, that includes the records which the followers have not copied yet.
 const logEnd = math.MinInt64
 
 // debuggingReplica is the replica id that makes a leader report its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
 const debuggingReplica = -2
 
-// sourceMetadata is a Metadata response of the source, indexed by topic.
 type sourceMetadata struct {
 	cluster    string
 	brokers    []int32
@@ -50,7 +49,7 @@ func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	return ids
 }
 
-// lacksGroupCoordinator reports whether ListGroups may miss groups. It can tell only if the login may describe __consumer_offsets.
+// lacksGroupCoordinator reports whether ListGroups may miss groups. It can tell only if the mirror's user may describe __consumer_offsets.
 func (m *sourceMetadata) lacksGroupCoordinator() bool {
 	return m.coordinatorsDiffer || slices.Contains(leaderIDs(m.partitions[groupsTopic]), -1)
 }
@@ -94,8 +93,8 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 // brokersToAsk is how many of the source's brokers readAgain asks. It is small because each response lists all partitions.
 const brokersToAsk = 3
 
-// readAgain reads the metadata from several brokers, because one may be outdated, and returns each topic and partition that any of
-// them knows. Unless asksAll is true, turn selects which brokers to ask.
+// readAgain reads the metadata from several source brokers, because one may be outdated, and returns each topic and partition that any
+// of them knows. Unless asksAll is true, it asks only brokersToAsk of them, which rotate as the counter turn increases.
 func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int, asksAll bool) (joined *sourceMetadata, _ error) {
 	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
 	if !asksAll {
@@ -130,8 +129,8 @@ func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn 
 	return joined, nil
 }
 
-// forgetMarksOfNewLeaders sets a high watermark to Unknown if the partition's leader has changed since the older metadata. The new
-// leader may have lost records that the groups produced before their offsets were read.
+// forgetMarksOfNewLeaders sets a high watermark in marks to mirrorstate.Unknown if the partition's leader has changed between older and
+// m. The new leader may have lost records that the groups produced before their offsets were read.
 func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks map[string][]int64) {
 	for name, ends := range marks {
 		now := leaderEpochs(m.partitions[name])
@@ -191,7 +190,8 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 					case !isAsked:
 					case id == leader && p.ErrorCode == 0 && p.Offset >= 0:
 						found[at] = p.Offset
-					// A follower confirms the leader unless it knows a newer epoch. Before version 4, which has no epoch, it must return an error.
+					// A follower confirms the leader unless it knows a newer leader epoch. ListOffsets before version 4 carries no epoch,
+					// so with those versions the broker must answer with an error, which shows that it does not consider itself the leader.
 					case id != leader && p.ErrorCode != kerr.FencedLeaderEpoch.Code && (p.ErrorCode != 0 || resp.Version >= 4):
 						unconfirmed[at]--
 					}

@@ -20,7 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// start begins to mirror a source, or changes the patterns. Existing mirrors stay mirrors even if the new patterns omit them.
+// start implements `moldau mirror start`, which also changes the patterns. Existing mirrors stay mirrors even if the new patterns omit them.
 func (c *command) start(ctx context.Context) error {
 	chosen, err := c.Choice.TopicPattern()
 	groups, groupsErr := mirrorstate.NewPattern(c.Choice.Groups)
@@ -116,7 +116,7 @@ func (c *command) start(ctx context.Context) error {
 	return c.begin(ctx, w, missing, links)
 }
 
-// describeLeftOutTopics adds notes for surprises in the patterns: an omitted _schemas, excluded mirrors, and reserved names.
+// describeLeftOutTopics adds a note if the patterns omit _schemas, exclude an existing mirror, or match a reserved topic that is never copied.
 func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern) {
 	if _, has := w.Source[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics or --exclude leaves out; records that name a schema need it", client.DefaultRegistryTopic)
@@ -133,8 +133,8 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 	}
 }
 
-// findUnreplaced returns the partitions that cannot continue from a restored source. The restore point may have old values that the
-// mirror skipped as compacted, and lack the records that replaced them. Comparing the last batch would not reveal that.
+// findUnreplaced returns the partitions that cannot keep copying from a source that was restored from a backup. The backup may have old
+// values that the mirror skipped as compacted, and lack the records that replaced them. Comparing the last batch would not reveal that.
 func (c *command) findUnreplaced(ctx context.Context, links map[string]config.MirrorLink) (found []mirrorstate.Partition, _ error) {
 	w := c.world()
 	relinked := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
@@ -158,7 +158,7 @@ func (c *command) findUnreplaced(ctx context.Context, links map[string]config.Mi
 	return found, nil
 }
 
-// storeUnreplaced stores the partitions as stale. Call it before setting the new links, which make the leaders forget their gaps.
+// storeUnreplaced stores that the partitions must stop as stale. Call it before setLinks, after which the leaders forget which offsets they skipped.
 func (c *command) storeUnreplaced(w plan.World, partitions []mirrorstate.Partition) error {
 	var changed []string
 	for _, p := range partitions {
@@ -182,8 +182,8 @@ func (c *command) checkCluster(w plan.World, cluster string) error {
 	return nil
 }
 
-// describeOtherName warns if the same cluster is already mirrored under another source name. Group offsets wait only for the mirrors
-// of their own source.
+// describeOtherName warns if the same cluster is already mirrored under another source name. That is a risk because a group's offsets
+// are copied without waiting for the records that it has produced to the other source's topics.
 func (c *command) describeOtherName(w plan.World) {
 	for _, name := range slices.Sorted(maps.Keys(w.Local)) {
 		if link := w.Local[name].Link; link.IsSet() && link.Cluster == w.Spec.Cluster && link.Source != w.Name {
@@ -199,7 +199,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 		return err
 	}
 	w.Spec.HasDiscarded = c.spec.HasDiscarded
-	// The topics have changed, so the copied group offsets and the waiting rounds do not cover all of them.
+	// The set of topics has changed, so the group offsets copied or read so far do not account for the records in all of them.
 	if len(missing)+len(links) > 0 || !w.Spec.Choice.HasSameTopics(c.spec.Choice) {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
@@ -242,7 +242,7 @@ func (c *command) createUnlessPaused(ctx context.Context, w plan.World, topics [
 	return c.createTopics(ctx, w, topics, validateOnly)
 }
 
-// planAdoption returns the links that turn existing topics into mirrors. Their leaders later compare the logs with the source's.
+// planAdoption returns the settings that turn existing local topics into mirrors. Their leaders later compare the logs with the source's.
 func (c *command) planAdoption(ctx context.Context, w plan.World, topics []string) (map[string]config.MirrorLink, error) {
 	settings, err := readSettings(ctx, c.source, topics, plan.SettingsToRead)
 	if err != nil {
@@ -284,8 +284,8 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 	return links, nil
 }
 
-// describeOwnOffsets names the groups whose local offsets the source's will replace, because they were committed before the topic
-// became a mirror. A mirror that gets a new link after a restore of its source keeps such offsets.
+// describeOwnOffsets names the groups whose local offsets will be replaced by the source's, because they were committed before the
+// topic became a mirror. A mirror that only switches to a restored source keeps the offsets that groups have committed here.
 func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen mirrorstate.Pattern, links map[string]config.MirrorLink) {
 	wasOwn := func(name string) bool {
 		return w.Local[name].Link.Adopted || c.topics[name] != nil && c.topics[name].OwnSinceMs > 0
@@ -360,7 +360,7 @@ func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *source
 	return nil
 }
 
-// readSizes returns the size of each topic on the source's leaders. The result is empty without Describe on the source cluster.
+// readSizes returns the size in bytes of each topic on the source's leaders. The result is empty without Describe permission on that cluster.
 func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []string) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -383,7 +383,7 @@ func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []str
 	return sizes
 }
 
-// unreadableTopics lists the topics that the login may not read at the source. It finds none before Kafka 2.3, which does not report that.
+// unreadableTopics lists the topics that the mirror's user may not read at the source. It finds none before Kafka 2.3, which does not report that.
 func (c *command) unreadableTopics(ctx context.Context, topics []string) (denied []string) {
 	req := &kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true}
 	resp, err := client.SendToBroker[*kmsg.MetadataResponse](ctx, c.source, client.AnyBroker, req)

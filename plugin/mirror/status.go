@@ -131,7 +131,7 @@ func (r *runner) publish() {
 	r.summary.Store(s)
 }
 
-// refusalsForProblem is how many rejected commits in a row the status reports as a problem. A group that has just moved causes a few.
+// refusalsForProblem is after how many rejected offset commits in a row the status shows a problem. A group that has just moved here causes a few.
 const refusalsForProblem = 3
 
 func describeReplaced(round *plan.Round) string {
@@ -192,7 +192,7 @@ func describeUnreadSettings(topics []string) string {
 		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
 }
 
-// status returns the last published state with fresh reports from the leaders. The caller need not hold turn.
+// status returns the state that publish last stored, with fresh reports from the partition leaders. The caller need not hold r.turn.
 func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source {
 	s, w := *r.summary.Load(), plan.World{Name: r.name, Local: r.localTopics()}
 	s.Partitions = []mirrorstate.Partition{}

@@ -25,8 +25,8 @@ import (
 
 var errTermEnded = errors.New("this broker is no longer the coordinator of mirrors")
 
-// A term is the work of a coordinator in one leader epoch of its topic. It reads the state once, and is then its only
-// writer. It ends if a write fails, so that the next term reads what was stored.
+// A term is one broker's time as the mirror coordinator, in one leader epoch of __moldau_mirrors. It reads that topic once, and is then
+// its only writer. It ends if a write fails, so that the next term reads what was really stored.
 type term struct {
 	*service
 
@@ -58,8 +58,8 @@ func (s *service) newTerm(ctx context.Context, at coordinator) (t *term, err err
 	return t, nil
 }
 
-// request sends a request to a local broker, without retries. host.AnyBroker means this broker, so that its metadata has the change
-// when the response arrives.
+// request sends a request to a broker of this cluster, without retries. For host.AnyBroker it chooses this broker, so that this
+// broker's metadata already has the requested change when the response arrives.
 func (t *term) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
 	if to == host.AnyBroker {
 		to = t.node.ID
@@ -167,8 +167,8 @@ func (t *term) isOwn(p journal.Partition) bool {
 // maxStoreBytes is the approximate size of one write to __moldau_mirrors, far below that topic's max.message.bytes.
 const maxStoreBytes = 1 << 20
 
-// store writes values to __moldau_mirrors, not atomically. A nil value deletes its key. It takes no context from the caller, because
-// a canceled write has an unknown outcome, which ends the term.
+// store writes values to __moldau_mirrors, not atomically. A nil value deletes its key. It takes no context from the caller, because a
+// canceled write has an unknown outcome, and the coordinator would then have to reload its state.
 func (t *term) store(values map[string]any) error {
 	var all []journal.Record
 	for _, key := range slices.Sorted(maps.Keys(values)) {

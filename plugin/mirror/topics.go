@@ -65,14 +65,14 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	return errors.Join(r.copySettings(ctx, w, read), unclear, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w), silence)
 }
 
-// isAtSource reports whether the source still shows the topic that a mirror has copied.
+// isAtSource reports whether the source's metadata still has the topic that a mirror has copied, and not a recreated one of that name.
 func isAtSource(w plan.World, name string) bool {
 	there, exists := w.Source[name]
 	return exists && w.Local[name].Follows(w.Spec.Cluster, there)
 }
 
-// copySettings applies the source's settings to the mirrors, and sends the brokers new compaction limits. The caller must have just
-// refreshed the settings.
+// copySettings applies the source's topic settings to the mirrors, and tells the brokers up to which offsets they may compact them. The
+// caller must have just called refreshSettings.
 func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string) error {
 	var limits []mirrorstate.CleanLimit
 	var changed []string
@@ -137,8 +137,8 @@ func addChanges(changes map[string]map[string]*string, topic string, settings ma
 	}
 }
 
-// leaveOutReverseMirrors removes the topics that are, or may be, mirrors of this cluster. The error names one for which the operator
-// must decide. The caller must have refreshed the settings of the topics.
+// leaveOutReverseMirrors removes the source's topics that are, or may be, mirrors of this cluster. unclear names a topic for which the
+// operator must decide whether to copy it back. The caller must have called refreshSettings for the topics.
 func (r *runner) leaveOutReverseMirrors(topics []string) (_ []string, unclear error) {
 	topics = slices.DeleteFunc(topics, func(name string) bool {
 		if t := r.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && r.settings[name] == nil {
@@ -155,8 +155,8 @@ func (r *runner) leaveOutReverseMirrors(topics []string) (_ []string, unclear er
 	return topics, unclear
 }
 
-// refreshSettings reads the settings of topics at the source, and notes which topics are mirrors there. It forgets the settings of a
-// topic that it cannot read, or stores nil if the permission is missing.
+// refreshSettings reads the settings of topics at the source into r.settings, and notes which topics are mirrors there. A topic's entry
+// becomes nil if the permission is missing, and is deleted after any other error.
 func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	found, err := readSettings(ctx, r.source, topics, plan.SettingsToRead)
 	if err != nil || len(topics) == 0 {
@@ -186,7 +186,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !mayBeHandedOver:
 			r.reverseMirrors[name] = true
 		}
-		// A restore here has undone a promotion, so each cluster mirrors the other. Treat the source as a mirror that may lack records.
+		// A restore of this cluster has undone a promotion, so each cluster mirrors the other. The source's topic is a mirror and may lack records.
 		if isOurs && link.Cluster != r.node.Metadata().ClusterID() && local[name].Link.Source == r.name {
 			r.chained[name] = true
 		}
@@ -196,8 +196,8 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// isOwnID reports whether an id is this cluster's, or was before a restore. It also checks the id's lineage, because a restore point
-// lacks the ids of later generations. The id of a test restore does not count.
+// isOwnID reports whether a cluster id is this cluster's, or was before a restore. It accepts any earlier generation of the id (see package lineage),
+// because r.ownIDs, restored from an old backup, lacks the ids from restores made after that backup. The id of a test restore does not count.
 func (r *runner) isOwnID(cluster string) bool {
 	return cluster == r.node.Metadata().ClusterID() || slices.Contains(r.ownIDs, cluster) ||
 		lineage.Succeeds(r.node.Metadata().ClusterID(), cluster) && !lineage.Of(cluster).Drill
@@ -222,8 +222,8 @@ func (e *topicErrors) err() error {
 	return e.first
 }
 
-// createTopics creates the mirrors whose settings have been read, and replaces those that exist in w. It returns when this broker's
-// metadata has them.
+// createTopics creates a mirror for each of the topics whose source settings have been read. A mirror that already exists in w is
+// replaced by an empty one. It returns when this broker's metadata has the new topics.
 func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
 	var errs topicErrors
 	var made []string
@@ -236,7 +236,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			if copied == nil || w.Source[name].Partitions == 0 { // The source may still be creating the topic.
 				continue
 			}
-			// The controller limits the partitions in one request. The next poll adds the rest.
+			// The controller limits the partitions in one request. growTopics adds the rest at the next poll of the source.
 			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
 			replaced := ""
 			if w.IsMirror(name) {
@@ -257,7 +257,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		if len(req.Topics) == 0 {
 			break
 		}
-		// Do not let a command cancel this request. Only its response proves that a mirror began empty.
+		// Use r.life, so that a command cannot cancel this request. Only its response proves that a mirror began empty, and needs no verification.
 		resp, err := r.request(r.life, host.AnyBroker, req)
 		if err != nil {
 			return fmt.Errorf("mirrors cannot be made: %w", err)
@@ -314,7 +314,7 @@ func (r *runner) growTopics(ctx context.Context, w plan.World) error {
 	return errs.err()
 }
 
-// alterTopics changes the settings of topics whose links are still as in w. A nil value deletes a setting.
+// alterTopics changes topic settings, but only if a topic's setting config.Mirror is still as in w. A nil value deletes a setting.
 func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[string]map[string]*string, validateOnly bool) error {
 	var errs topicErrors
 	for some := range slices.Chunk(slices.Sorted(maps.Keys(changes)), maxRecords/recordsPerTopic) {
@@ -349,7 +349,7 @@ func (r *runner) hasDefaultRetention(w plan.World, name string) bool {
 	return w.Local[name].Settings[d.Name] == d.Default && !r.setsRetention[name] && !r.node.Metadata().HasDefaultFor(d.Name)
 }
 
-// setLinks sets the links of topics; a zero link promotes its topic. It returns when this broker's metadata has the change.
+// setLinks sets config.Mirror on topics; a zero link removes it, which makes the topic writable. It returns when this broker sees the change.
 func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]config.MirrorLink, validateOnly bool) error {
 	changes := map[string]map[string]*string{}
 	for name, link := range links {

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// jobPatience is how long a job keeps running after its client last asked for its progress.
+	// jobPatience is how long a run of `moldau mirror verify` continues after its client last asked for its progress.
 	jobPatience  = 30 * time.Second
 	progressTime = time.Second
 	maxJobs      = 4
 )
 
-// verifyJobs has the running comparisons. They run in the coordinator, because only the brokers have the source's login.
+// verifyJobs has the running jobs of `moldau mirror verify`. They run in the coordinator, because only the brokers have the source's credentials.
 type verifyJobs struct {
 	running sync.WaitGroup
 
@@ -45,7 +45,7 @@ type verifyJob struct {
 	}
 }
 
-// close waits for the jobs. The term must have ended.
+// close rejects new jobs, and waits for the running ones. The caller must have canceled their context, term.life.
 func (j *verifyJobs) close() {
 	j.mu.Lock()
 	j.mu.isClosed = true
@@ -56,7 +56,6 @@ func (j *verifyJobs) close() {
 	j.running.Wait()
 }
 
-// find returns the job with the given name, and starts it if there is none.
 func (j *verifyJobs) find(life context.Context, name string, work func(context.Context, *verifyJob) error) (*verifyJob, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -91,7 +90,7 @@ func (j *verifyJobs) forget(name string) {
 	}
 }
 
-// verify starts or finds a comparison, waits for up to progressTime, and replies with its progress. Other commands can run meanwhile.
+// verify starts or finds a job of `moldau mirror verify`, waits up to progressTime, and replies with its progress. Other commands can run meanwhile.
 func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
 	w := plan.World{Name: r.name, Local: r.localTopics()}
 	topics, err := selectMirrors(w, union(c.Topics))
@@ -168,8 +167,8 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	return err
 }
 
-// compareReplicas compares the local replicas of the topics whose compaction was turned off, because each replica may have removed
-// other records. After an error, it returns a finding for each of their partitions.
+// compareReplicas compares the local replicas with each other in the topics whose compaction was turned off, because each replica may
+// have removed different records. After an error, it returns a finding for each partition of those topics.
 func (r *runner) compareReplicas(ctx context.Context, topics []string, all []compare.Mirrored) (findings []compare.Finding) {
 	var partitions []compare.Partition
 	release, err := r.takeTurn(ctx)
@@ -203,7 +202,7 @@ func (r *runner) compareReplicas(ctx context.Context, topics []string, all []com
 	return findings
 }
 
-// noteCompared stores which partitions have passed the comparison. A partition that could not be read has failed.
+// noteCompared stores which partitions have passed `moldau mirror verify`. A partition that could not be read counts as failed.
 func (r *runner) noteCompared(ctx context.Context, began time.Time, reports plan.Reports, partitions []compare.Mirrored, findings []compare.Finding) error {
 	release, err := r.takeTurn(ctx)
 	if err != nil {

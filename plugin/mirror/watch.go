@@ -27,8 +27,8 @@ func (r *runner) watchedTopics() (names []string) {
 	return names
 }
 
-// watch records in which promoted topics the source has records after the end of the copy. unknown lists the topics for which the
-// source did not report all high watermarks, sorted, except those that it has deleted.
+// watch records in which promoted topics the source has records that were never copied. unknown lists the topics for which the source
+// did not report all high watermarks, sorted, except the topics that the source has deleted.
 func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, _ error) {
 	m, err := r.readSource(ctx)
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	return unknown, errors.Join(ctx.Err(), r.storeTopics(append(changed, found...)))
 }
 
-// noteHidden stores that the source answers but the promoted topics cannot be checked, so that a later promotion warns about them.
+// noteHidden stores that the source is reachable but the promoted topics cannot be checked for new records, so that a later promotion warns of that.
 func (r *runner) noteHidden(ctx context.Context, topics []string) error {
 	var changed []string
 	for _, name := range topics {
@@ -76,7 +76,7 @@ func (r *runner) noteHidden(ctx context.Context, topics []string) error {
 	return r.storeTopics(changed)
 }
 
-// findDeleted reports which topics the source has deleted. It asks by name, because a listing also omits topics that the login may not see.
+// findDeleted reports which topics the source has deleted. It asks by name, because a full listing also omits topics that the user may not describe.
 func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[string]bool, _ error) {
 	if len(topics) == 0 {
 		return deleted, nil
@@ -92,7 +92,7 @@ func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[
 	return deleted, nil
 }
 
-// findLeftBehind finds the source's topics that match --topics but appeared after the mirror ended, such as a forgotten producer's.
+// findLeftBehind finds the source's topics that match --topics but appeared after all mirrors were promoted, as a forgotten producer may create.
 func (r *runner) findLeftBehind(ctx context.Context) error {
 	if !r.spec.Ended {
 		r.leftBehind = nil
