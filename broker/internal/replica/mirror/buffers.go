@@ -9,9 +9,9 @@ import (
 const (
 	// largeBuffers is how many large responses of one source can be in memory at a time.
 	largeBuffers = 8
-	// smallBufferBytes is the largest response that a lane reads without waiting for a shared buffer.
+	// smallBufferBytes is the largest response that a connection reads into its own buffer, without waiting for a shared one.
 	smallBufferBytes = 64 << 10
-	// maxFetchBytes limits one fetch. With all large buffers in use, that saturates a connection with a round trip of 100 ms.
+	// maxFetchBytes limits one fetch. largeBuffers parallel fetches of this size saturate a network with a round trip of 100 ms.
 	maxFetchBytes = 8 << 20
 )
 
@@ -36,7 +36,7 @@ type lease struct {
 	slot  chan struct{} // The channel, large or huge, in which the lease holds a place, or nil.
 }
 
-// take returns a buffer for a response, and waits if none is free. The previous buffer becomes invalid. It is a peer.Options.Buffer.
+// take implements peer.Options.Buffer. It returns a buffer for a response, and waits if none is free. The previous buffer becomes invalid.
 func (l *lease) take(ctx context.Context, sizeBytes int) ([]byte, error) {
 	l.release()
 	if sizeBytes <= smallBufferBytes {

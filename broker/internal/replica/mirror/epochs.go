@@ -13,7 +13,7 @@ import (
 // minEpochEndVersion is the first version of OffsetForLeaderEpoch that a consumer may send.
 const minEpochEndVersion = 3
 
-// epochCheck asks the source where a leader epoch ends; see follow.Partition.EpochToCheck. The answer is dropped if the route changes.
+// epochCheck is a question to the source: at which offset does a leader epoch end? The answer is dropped if the partition is rerouted meanwhile.
 type epochCheck struct {
 	*partition
 	fetchPosition

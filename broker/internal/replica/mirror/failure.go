@@ -21,7 +21,7 @@ func (f failure) Error() string { return f.detail }
 
 var errRedirected = failure{mirrorstate.Unreachable, "the source sends the mirror to a follower; let its replica.selector.class choose the leader for a client without a rack"}
 
-// retryPause returns the wait after some failures in a row. It stays short for a few seconds, the usual length of an election.
+// retryPause returns how long to wait after that many failures in a row. The wait stays short for the few seconds that a leader election takes.
 func (f failure) retryPause(failures int) time.Duration {
 	if failures > 30 || f.reason.NeedsOperator() && failures > 3 {
 		return 2 * time.Second
@@ -29,7 +29,6 @@ func (f failure) retryPause(failures int) time.Duration {
 	return retry.Doubling(10*time.Millisecond, 150*time.Millisecond)(failures)
 }
 
-// classify converts the error of a request, or of one partition in a response, to a failure.
 func classify(err error) failure {
 	if known, ok := errors.AsType[failure](err); ok {
 		return known

@@ -22,12 +22,12 @@ type Options struct {
 	Sources []string
 	// Login returns the addresses and credentials of a source. It is called for each connection, so a new password needs no restart.
 	Login func(source string) (host.Endpoint, error)
-	// MaxResponseBytes limits one response. The responses of a source take at most twice as much memory together.
+	// MaxResponseBytes limits the size of one response. All responses of one source together take at most twice that much memory.
 	MaxResponseBytes int
 	Logger           *slog.Logger
 }
 
-// Fetchers copies from all sources of a broker. Any goroutine may call its methods.
+// Fetchers copies records from all source clusters into the mirror partitions that this broker leads. Any goroutine may call its methods.
 type Fetchers struct {
 	opt     Options
 	limiter *throttle.Limiter
@@ -43,7 +43,7 @@ type Fetchers struct {
 	}
 }
 
-// New returns Fetchers that copy nothing before Run.
+// New returns a Fetchers. It copies nothing until Run is called.
 func New(o Options) *Fetchers {
 	f := &Fetchers{opt: o, limiter: throttle.NewLimiter(time.Second), warn: ratelog.New(o.Logger), routers: map[string]*router{}}
 	f.metrics = describeMetrics()
@@ -54,7 +54,7 @@ func New(o Options) *Fetchers {
 	return f
 }
 
-// Run copies until ctx ends.
+// Run copies records from all sources until ctx ends.
 func (f *Fetchers) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	for _, r := range f.routers {
@@ -66,7 +66,7 @@ func (f *Fetchers) Run(ctx context.Context) {
 // SetRate sets moldau.mirror.bytes.per.second.
 func (f *Fetchers) SetRate(bytesPerSecond int64) { f.limiter.SetRate(time.Now(), bytesPerSecond) }
 
-// OnPartitionChanged starts or stops copying a partition after its leader or its settings have changed. It is replica.Options.Mirror.
+// OnPartitionChanged implements replica.Options.Mirror. It starts or stops copying a partition after its leader or its settings have changed.
 func (f *Fetchers) OnPartitionChanged(r *replica.Partition) {
 	log, leads := r.AsMirror()
 	f.mu.Lock()
@@ -84,7 +84,7 @@ func (f *Fetchers) OnPartitionChanged(r *replica.Partition) {
 	}
 }
 
-// partitionsOf lists the partitions of a source, or of all if the name is empty.
+// partitionsOf lists the mirror partitions of a source that this broker leads, or those of all sources if source is empty.
 func (f *Fetchers) partitionsOf(source string) (list []*partition) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,7 +96,7 @@ func (f *Fetchers) partitionsOf(source string) (list []*partition) {
 	return list
 }
 
-// Report applies the coordinator's hints, and returns a report on each partition of a source, in any order.
+// Report applies the mirror coordinator's instructions in ask, and returns the status of each partition of ask.Source, in any order.
 func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
 	hints := make(map[mirrorstate.Key]mirrorstate.Hint, len(ask.Hints))
 	for _, h := range ask.Hints {

@@ -3,14 +3,15 @@ package mirror
 import "time"
 
 const (
-	// stallTime is the time between two fetches that counts as a stall. An idle lane normally fetches much more often.
+	// stallTime is the time between two fetches above which the connection counts as stalled. Even an idle connection fetches much more often.
 	stallTime = time.Second + maxWait
-	// The pause between two rechecks grows, because on a slow network the rechecks themselves cause stalls.
+	// After a stall, idle partitions compare their last batch with the source's again. The pause between two such rechecks grows, because
+	// on a slow network the rechecks themselves cause stalls.
 	firstRecheckPause, maxRecheckPause = 10 * time.Second, 10 * time.Minute
 )
 
-// fetchGaps records how long the source's logs went unobserved between the fetches of a session. The source may read at any time
-// between request and response, so a gap lasts from one request to the next response. It is not safe for concurrent use.
+// fetchGaps records how long the source's logs went unobserved between the fetches of a session. The source may read its log at any time between
+// request and response, so a gap lasts from sending one fetch until the response to the following fetch. It is not safe for concurrent use.
 type fetchGaps struct {
 	sent         time.Time // When the last fetch was sent.
 	gaps         []gap     // Oldest first. A gap is dropped once a longer one follows.
@@ -46,7 +47,7 @@ func (l *fetchGaps) add(sent, answered time.Time) bool {
 	return true
 }
 
-// longestGap returns the longest gap since a time, including the one that is still open.
+// longestGap returns the longest time without a fetch since after, including the time from the last fetch until now.
 func (l *fetchGaps) longestGap(after, now time.Time) time.Duration {
 	for _, g := range l.gaps {
 		if g.next.After(after) {
@@ -56,8 +57,8 @@ func (l *fetchGaps) longestGap(after, now time.Time) time.Duration {
 	return now.Sub(l.sent)
 }
 
-// unobservedTime returns follow.Response.Unobserved. A partition in the session counts as observed even if a response omits it,
-// because the source would report a deleted or shorter log.
+// unobservedTime returns for how long the source could have replaced a partition's log unnoticed (follow.Response.Unobserved). A partition
+// in the fetch session counts as observed even if a response omits it, because the source would report a deleted or shorter log.
 func (l *lane) unobservedTime(m *member, now time.Time) time.Duration {
 	if l.version > lastFetchVersionWithNames && m.leaderEpoch >= 0 {
 		return 0
@@ -69,7 +70,7 @@ func (l *lane) unobservedTime(m *member, now time.Time) time.Duration {
 	return max(unobserved, time.Nanosecond)
 }
 
-// noteFetch records a processed fetch of the session. After a stall, it makes the idle partitions compare their last batches again.
+// noteFetch records a processed fetch. After a long pause in fetching, it makes the idle partitions compare their last batch with the source's.
 func (l *lane) noteFetch(sent, answered time.Time) {
 	if !l.fetchGaps.add(sent, answered) {
 		return

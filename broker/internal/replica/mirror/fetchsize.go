@@ -2,11 +2,11 @@ package mirror
 
 import "time"
 
-// slowFetch is the duration above which a lane makes its fetches smaller.
+// slowFetch is the duration of a fetch above which the following fetches on that connection ask for fewer bytes.
 const slowFetch = fetchTimeout / 4
 
-// fetchSize adapts the size of a lane's fetches to the speed of the network, because a fetch that times out loses all that it has
-// received. It is not safe for concurrent use.
+// fetchSize adapts the size of one connection's fetches to the speed of the network, because a fetch that times out loses all that it
+// has received. It is not safe for concurrent use.
 type fetchSize struct {
 	of    *buffers
 	bytes int // The limit of the next fetch.

@@ -24,11 +24,11 @@ const (
 	maxWait = 250 * time.Millisecond
 	// fetchTimeout must be long enough for the largest batch on a slow network.
 	fetchTimeout = time.Minute
-	// anchorBytes limits a fetch that begins with the log's last batch, because a stopped partition repeats that fetch in vain.
+	// anchorBytes limits a fetch of the log's last batch, made to compare it with the source's, because a stopped partition keeps repeating it.
 	anchorBytes = 1<<20 + 1<<10
-	// maxFetchesAlone is how many partitions get a separate fetch between two fetches of the session; see fetchStarved.
+	// maxFetchesAlone limits the single-partition fetches that fetchStarved sends between two fetches of the whole fetch session.
 	maxFetchesAlone = 8
-	// blockedEndsInterval is how often a lane reads the source's high watermark for partitions whose logs accept no writes.
+	// blockedEndsInterval is how often the source's high watermark is read for the partitions whose local logs accept no writes.
 	blockedEndsInterval = 5 * time.Second
 )
 
@@ -36,7 +36,7 @@ var errReconnected = errors.New("the connection to the source was renewed")
 
 var errNoOffsets = failure{mirrorstate.Waiting, "the source's leader has not reported its offsets yet"}
 
-// lane fetches some partitions from one broker of a source.
+// A lane is a goroutine that fetches some partitions from one broker of a source, with one connection and one fetch session.
 type lane struct {
 	laneKind
 
@@ -53,7 +53,7 @@ type lane struct {
 		news map[*partition]struct{}
 	}
 
-	// Only the goroutine of run uses these.
+	// Only the goroutine that executes lane.run uses these fields.
 	client    *peer.Client // Nil while the lane is disconnected.
 	memory    lease
 	version   int16 // The version of the Fetch requests.
@@ -89,7 +89,7 @@ func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
 	return l
 }
 
-// notify makes the lane check again what a partition needs. It does not block, and l may be nil.
+// notify makes the lane's goroutine look again at whether and from which offset to fetch p. It does not block, and l may be nil.
 func (l *lane) notify(p *partition) {
 	if l != nil {
 		l.mu.Lock()
@@ -207,7 +207,7 @@ func (l *lane) ask(ctx context.Context, req kmsg.Request, minVersion int16) (kms
 	return resp, err
 }
 
-// takeNews updates the session for the partitions that were notified or whose pause is over. It returns when the next pause ends.
+// takeNews updates the fetch session for the partitions passed to notify, and those whose pause is over. It returns when the next pause ends.
 func (l *lane) takeNews() (resume time.Time) {
 	l.mu.Lock()
 	news := slices.Collect(maps.Keys(l.mu.news))
@@ -309,7 +309,7 @@ func (l *lane) hasAnchor() bool {
 	return false
 }
 
-// deliver passes each partition of a response to its state machine, and returns the total size of the records.
+// deliver passes each partition's part of a response to that partition's follow.Partition, and returns the total size of the records.
 func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
 	var outOfRange, unconfirmed []*member
 	var checks []epochCheck
@@ -372,8 +372,8 @@ func (l *lane) fetchAlone(ctx context.Context, m *member, params fetchsession.Pa
 	return l.fetch(ctx, fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: params}}}, 0, maxBytes)
 }
 
-// probeLastOffset fetches the source's last offset after an empty response. If a batch is there, the response showed no compacted
-// range, and it sets resp.isHeldBack. For example, Confluent answers empty while it loads tiered records of a compacted topic.
+// probeLastOffset fetches the source's last offset after the empty response resp. If a batch is there, compaction does not explain why
+// resp was empty, and it sets resp.isHeldBack. For example, Confluent answers empty while it loads tiered records of a compacted topic.
 func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchResponse) error {
 	end, isEmpty := resp.emptyUpTo()
 	if !isEmpty || end-1 <= m.offset {
@@ -390,8 +390,8 @@ func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchRespon
 	return nil
 }
 
-// fetchStarved sends a separate fetch for each partition that expected records and got none, although the response had room. A
-// session omits a partition whose answer is unchanged, and a broker loads only one tiered partition per fetch.
+// fetchStarved sends a separate fetch for each partition that expected records and got none, although the response had room. That happens
+// because a fetch session omits a partition whose answer is unchanged, and because a broker loads only one tiered partition per fetch.
 func (l *lane) fetchStarved(ctx context.Context, maxBytes int) error {
 	current := l.fetches
 	expecting := slices.DeleteFunc(slices.Collect(maps.Keys(l.expecting)), func(m *member) bool { return m.servedIn == current })
@@ -418,8 +418,8 @@ func (l *lane) fetchStarved(ctx context.Context, maxBytes int) error {
 // The timestamps with which ListOffsets asks for the bounds of a log.
 const earliest, latest = -2, -1
 
-// confirmEnds sends ListOffsets, which a leader answers only once its high watermark is reliable; see
-// follow.Response.IsEndUnconfirmed. A partition that gets an error asks again after its next fetch.
+// confirmEnds sends ListOffsets to learn whether the source's high watermarks are reliable: a new leader rejects that request until
+// they are. See follow.Response.IsEndUnconfirmed. A partition that gets an error asks again after its next fetch.
 func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
 	if len(members) == 0 {
 		return nil
@@ -431,8 +431,8 @@ func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
 	return err
 }
 
-// listBlockedEnds keeps the lag current for the partitions that are not fetched because their logs accept no writes, for
-// example on a full disk or without enough in-sync replicas.
+// listBlockedEnds reads the source's high watermark for the partitions that are not fetched because their local logs accept no writes,
+// for example on a full disk or without enough in-sync replicas. That keeps their reported lag current.
 func (l *lane) listBlockedEnds(ctx context.Context) error {
 	if len(l.paused) == 0 || time.Now().Before(l.nextBlockedEnds) {
 		return nil
@@ -440,7 +440,7 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 	l.nextBlockedEnds = time.Now().Add(blockedEndsInterval)
 	var blocked []*member
 	for p := range l.paused {
-		// Build a new member, because the lane's own has no route before its first fetch.
+		// Build a new member, because the one in l.members lacks the source's leader epoch until its first fetch.
 		if to, isBlocked := p.blockedRoute(l); isBlocked {
 			blocked = append(blocked, &member{partition: p, route: to})
 		}
@@ -459,7 +459,7 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 	return err
 }
 
-// askBounds gets the source's log start and high watermark for partitions whose fetch was out of range, and passes them to their states.
+// askBounds reads the source's log start and high watermark for partitions that got OFFSET_OUT_OF_RANGE, and passes them to OnOutOfRange.
 func (l *lane) askBounds(ctx context.Context, members []*member) error {
 	sent := time.Now()
 	starts, err := l.listOffsets(ctx, members, earliest)

@@ -36,7 +36,6 @@ func (f *Fetchers) Collect(out chan<- prometheus.Metric) {
 	for _, p := range f.partitionsOf("") {
 		report := p.report(mirrorstate.Hint{})
 		t := topic{p.log.Link.Source, report.Topic}
-		// Skip the lags that are unknown, which are negative.
 		if lag := report.Lag(); lag >= 0 {
 			offsets[t] += float64(lag)
 		}

@@ -14,15 +14,15 @@ const (
 	bucketCheckTimeout = 30 * time.Second
 )
 
-// ownTxnCheck tracks the search of a log's tiered segments for an open transaction of a local producer. Each leader runs it once,
-// before it copies; see replica.MirrorLog.CheckNoForgottenOwnTxn.
+// ownTxnCheck tracks the search of a log's tiered segments for a transaction that a local producer left open before the topic became a
+// mirror. Each leader searches once, before it copies; see replica.MirrorLog.CheckNoForgottenOwnTxn.
 type ownTxnCheck struct {
 	hasBegun, runs bool
 	err            error // Nil or replica.ErrTxnAtCorruption.
 }
 
-// awaitsOwnTxnCheckLocked starts the search if it is needed, and reports whether it is running. It runs in the background, so that
-// it does not block the lane's other partitions.
+// awaitsOwnTxnCheckLocked starts the search of the tiered segments for a local producer's open transaction, if it is needed, and reports
+// whether it is running. The search runs in the background, so that it does not block the other partitions on the same connection.
 func (p *partition) awaitsOwnTxnCheckLocked(ctx context.Context) bool {
 	c := &p.mu.ownTxn
 	if c.hasBegun && c.err == nil {
@@ -44,7 +44,7 @@ func (p *partition) askForOwnTxn(ctx context.Context) {
 	p.router.bucketSlots <- struct{}{}
 	err := p.log.CheckNoForgottenOwnTxn(limited)
 	<-p.router.bucketSlots
-	// An outage of the bucket must not stop the copy. `moldau mirror verify` finds such a transaction too.
+	// Keep copying during an outage of the bucket, because `moldau mirror verify` also finds a local producer's open transaction.
 	if err != nil && !errors.Is(err, replica.ErrTxnAtCorruption) {
 		if ctx.Err() == nil {
 			p.f.warn.Warn(ctx, "a mirror goes on although its bucket has not told the open transactions; if the sides have changed, run moldau mirror verify",

@@ -27,17 +27,17 @@ const (
 	restartPause        = 100 * time.Millisecond
 )
 
-// partition is a mirror partition that this broker leads. It is replaced when the leader epoch or the topic's link changes.
+// partition is a mirror partition that this broker leads. It is replaced when the leader epoch or the topic's config.MirrorLink changes.
 type partition struct {
 	f      *Fetchers
 	router *router // Nil if the mirror is paused, or its source is not configured.
 	log    replica.MirrorLog
 	since  time.Time // When this broker became the leader.
-	// These two are atomic because retire must not take mu: its caller holds the replica's lock.
+	// isRetired and lane are atomic because retire must not take mu: its caller holds the replica's lock.
 	isRetired atomic.Bool
 	lane      atomic.Pointer[lane] // Nil while the router has the partition. It changes only while mu is held.
 
-	// mu is held during each step of the state machine and the resulting write, to keep them in order.
+	// mu is held from when state processes a response until the resulting write to the log is done, to keep the writes in order.
 	mu struct {
 		sync.Mutex
 
@@ -46,20 +46,20 @@ type partition struct {
 		// ticket increases whenever the route changes. A response to a fetch with an older ticket is dropped.
 		ticket     uint64
 		answeredIn int32 // The source's leader epoch at the last response.
-		// isListening is true while the partition is idle in its lane's session, so that a response which omits it means "no change".
+		// isListening is true while the partition is caught up and in a fetch session, so that a response which omits it means "no change".
 		isListening bool
 		pausedUntil time.Time
 		isBlocked   bool // The last write has failed.
 		lacksBucket bool // The last answer could not be compared, because the bucket is unavailable.
-		// wantedStart is the log start that the coordinator allows while writes are blocked, or 0. The lane then fetches once anyway,
-		// because the leader must check the source before it deletes records to free the disk.
+		// wantedStart is the log start that the mirror coordinator allows while the log accepts no writes, or 0. The partition is then
+		// fetched once anyway, because the leader must compare its log with the source's before it deletes records to free the disk.
 		wantedStart  int64
 		failures     int       // How many routes in a row have failed.
 		failingSince time.Time // When the first of those failed.
 		logged       mirrorstate.Reason
 		ownTxn       ownTxnCheck
-		// listedEnd is the source's high watermark as ListOffsets has reported it since the last fetch, or
-		// mirrorstate.Unknown. It counts only for the lag, because it does not show that the source's log continues this one.
+		// listedEnd is the source's high watermark as ListOffsets has reported it since the last fetch, or mirrorstate.Unknown. It is
+		// used only to report the lag, because it does not show that the source's log still matches the local log.
 		listedEnd int64
 
 		mustCommit int64 // The leader pauses if too many bytes (laterBytes) follow this offset before it is committed.
@@ -74,7 +74,7 @@ type route struct {
 	topicID     kafkaid.ID // Zero unless byID is set.
 }
 
-// fetchPosition is the route and the offset of a partition's next fetch.
+// fetchPosition says from which source broker, and at which offset, a partition is fetched next.
 type fetchPosition struct {
 	route
 	ticket   uint64
@@ -107,7 +107,7 @@ func (p *partition) retire() {
 	p.lane.Load().notify(p)
 }
 
-// localLog returns the offsets of the local log. It reads the high watermark before the end, so that it cannot exceed the end.
+// localLog returns the offsets of the local log. It reads the high watermark before the log end, so that the first cannot exceed the second.
 func (p *partition) localLog() follow.Log {
 	r := p.log.Partition
 	for {
@@ -126,7 +126,7 @@ func (p *partition) openTxns() map[int64]follow.OpenTxn {
 	return open
 }
 
-// assign gives the partition to the lane that choose returns, unless it has that route already.
+// assign makes the lane that choose returns fetch the partition over the route to. It does nothing if a lane already uses that route.
 func (p *partition) assign(to route, choose func() *lane) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -148,7 +148,7 @@ func (p *partition) leaveLaneLocked() {
 	p.lane.Swap(nil).notify(p)
 }
 
-// interrupt records a failure, and returns the partition to the router. by is the calling lane, or nil if the router calls.
+// interrupt records a failure, and makes the router look up the partition's source leader again. by is the calling lane, or nil for the router.
 func (p *partition) interrupt(by *lane, why failure) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -164,8 +164,8 @@ func (p *partition) interrupt(by *lane, why failure) {
 	p.router.request(p, why.retryPause(p.mu.failures))
 }
 
-// catchUpLocked tells an idle partition's state when the lane last fetched. Doing this lazily keeps idle partitions out of each
-// fetch's work.
+// catchUpLocked tells the state of an idle partition when its connection last fetched, and so when it was last known to be caught up.
+// This is done on demand, so that a fetch costs no work for each idle partition.
 func (p *partition) catchUpLocked() {
 	if p.mu.isListening {
 		if sent := p.lane.Load().quietAt.Load(); sent != nil {
@@ -174,7 +174,6 @@ func (p *partition) catchUpLocked() {
 	}
 }
 
-// recheck calls follow.Partition.Recheck, if the partition still belongs to the lane.
 func (p *partition) recheck(by *lane, unobserved time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -194,7 +193,7 @@ func (p *partition) recheckAtRest() {
 	}
 }
 
-// nextFetch returns what the lane must fetch. If ok is false, the lane must ask again at retry, or drop the partition if retry is zero.
+// nextFetch returns where to fetch the partition next. If ok is false, the caller must ask again at retry, or drop the partition if retry is zero.
 func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -227,7 +226,7 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 	return fetchPosition{p.mu.route, p.mu.ticket, s.NextOffset(log), s.NeedsLastBatch(log)}, p.mu.isListening && s.IsIdle(log), retry, true
 }
 
-// blockedRoute returns the route of a partition that the lane does not fetch because its log accepts no writes.
+// blockedRoute returns the partition's route. isBlocked is true if the lane by has the partition, but the local log accepts no writes.
 func (p *partition) blockedRoute(by *lane) (_ route, isBlocked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -242,11 +241,11 @@ func (p *partition) setListedEnd(by *lane, end int64) {
 	}
 }
 
-// step passes a response to the state machine through decide, and performs the effects. It drops the response to an outdated fetch.
+// step calls decide to process a fetch response, and writes the result to the log. It does nothing if the fetch, made at at, is outdated.
 func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// Wait for local transactions to end, because their markers still change the log. Check that before reading the log end.
+	// Wait until local producers' transactions have ended, because their markers still change the log. Check that before reading the log end.
 	err := p.log.CheckNoOwnTxn()
 	now, log, s := time.Now(), p.localLog(), p.mu.state
 	if at.ticket != p.mu.ticket || at.offset != s.NextOffset(log) || at.isAnchor != s.NeedsLastBatch(log) || p.isRetired.Load() {
@@ -280,7 +279,7 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	if eff.RestartAt > 0 {
 		return p.log.RequestRestart(now, end, eff.RestartAt)
 	}
-	// Return the error even without records, so that the partition stays stopped. But do not hide another reason to stop.
+	// Return the error about a local transaction even with nothing to append, so that the partition stays stopped, unless it has another reason.
 	if reason, _ := p.mu.state.Reason(); p.mu.ownTxn.err != nil && (reason == "" || len(eff.Append) > 0) {
 		return p.mu.ownTxn.err
 	}
@@ -293,7 +292,7 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	return p.log.Append(now, end, eff.Append)
 }
 
-// advanceStartLocked advances the log start toward the offset that the coordinator allows. It does nothing if that is 0.
+// advanceStartLocked advances the log start toward allowed, the limit from the mirror coordinator. It does nothing if allowed is 0.
 func (p *partition) advanceStartLocked(now time.Time, allowed int64) {
 	if allowed == 0 {
 		return
@@ -333,7 +332,7 @@ func (p *partition) logAttrs(more ...slog.Attr) []slog.Attr {
 	return append([]slog.Attr{slog.String("source", p.log.Link.Source), slog.String("topic", key.Topic), slog.Int("partition", int(key.Index))}, more...)
 }
 
-// report applies a hint of the coordinator, which may be zero, and returns the state of the partition.
+// report applies the mirror coordinator's instructions in hint, which may be the zero value, and returns the status of the partition.
 func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -370,7 +369,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		r.LossEpoch = loss.Epoch + 1
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {
-		// Do not report Diverged yet: the operator would save the records, and the consumer would stop at the open transaction.
+		// Do not report Diverged yet. The operator would then save the records with a consumer, which would stop at the open transaction.
 		if r.HasOwnTxn = true; r.Reason == mirrorstate.Diverged {
 			r.Reason, r.Detail = mirrorstate.Waiting, err.Error()
 		}

@@ -27,7 +27,7 @@ import (
 const (
 	// The router rereads the metadata every refreshInterval, in case a deposed leader still answers, and after overdueAfter if a fetch hangs.
 	refreshInterval, overdueAfter = 10 * time.Second, 2 * time.Second
-	// metadataBrokerLifetime is how long the router asks the same broker for metadata. It rotates, because one broker's may be outdated.
+	// metadataBrokerLifetime is how long the router asks one source broker for metadata. It then changes brokers, because one may be outdated.
 	metadataBrokerLifetime = time.Minute
 	metadataTimeout        = 5 * time.Second
 	metadataPause          = 10 * time.Millisecond
@@ -37,15 +37,15 @@ const (
 	warnAfter        = 15 * time.Second
 )
 
-// router finds the leaders of one source, and gives each partition to a lane.
+// A router finds the partition leaders in one source cluster, and assigns each mirror partition to a lane, a connection to that leader.
 type router struct {
-	// isSilent is true if every address of the source has failed in turn, which a leader election would not explain.
+	// isSilent is true if Metadata requests to all addresses of the source have failed in a row, which a leader election would not explain.
 	isSilent atomic.Bool
 	f        *Fetchers
 	source   string
 	buffers  *buffers
 	wake     chan struct{}
-	// bucketSlots limits how many partitions search the bucket at a time; see ownTxnCheck.
+	// bucketSlots limits how many partitions at a time search their tiered segments for an open transaction; see ownTxnCheck.
 	bucketSlots chan struct{}
 	running     sync.WaitGroup
 
@@ -55,7 +55,7 @@ type router struct {
 		due map[*partition]time.Time // The partitions without a lane, and when to try them.
 	}
 
-	// Only the goroutine of run uses these.
+	// Only the goroutine that executes router.run uses these fields.
 	client       *peer.Client // Nil after an error.
 	connectedAt  time.Time
 	brokers      []peer.Endpoint // The brokers in the last Metadata response.
@@ -68,7 +68,7 @@ type router struct {
 	warned       bool
 }
 
-// laneKind is what partitions must have in common to share a lane.
+// laneKind is what partitions must have in common to share a lane, which is one connection with one fetch session.
 type laneKind struct {
 	at      peer.Endpoint
 	cluster string
@@ -84,7 +84,7 @@ func newRouter(f *Fetchers, source string) *router {
 	return r
 }
 
-// request makes the router find a route for the partition after a pause. It does not block.
+// request makes the router look up the partition's leader at the source after a pause. It does not block.
 func (r *router) request(p *partition, pause time.Duration) {
 	r.mu.Lock()
 	r.mu.due[p] = time.Now().Add(pause)
@@ -99,7 +99,7 @@ func wakeUp(c chan struct{}) {
 	}
 }
 
-// waitUntil returns at the time t, unless that is zero, or earlier if wake receives a value or ctx ends.
+// waitUntil blocks until the time t, until wake receives a value, or until ctx ends. A zero t means no time limit.
 func waitUntil(ctx context.Context, wake <-chan struct{}, t time.Time) {
 	var due <-chan time.Time
 	if !t.IsZero() {
@@ -233,7 +233,7 @@ func (r *router) routePartition(ctx context.Context, p *partition, m *metadata, 
 	p.assign(to, func() *lane { return r.chooseLane(ctx, to.laneKind) })
 }
 
-// chooseLane spreads a broker's partitions over several lanes, because one connection cannot saturate a long-distance network.
+// chooseLane spreads the partitions of one source broker over several connections (lanes), because one cannot saturate a long-distance network.
 func (r *router) chooseLane(ctx context.Context, kind laneKind) *lane {
 	if len(r.lanes[kind]) < max(2, largeBuffers/max(len(r.brokers), 1)) {
 		ctx, stop := context.WithCancel(ctx)
@@ -262,7 +262,6 @@ func (r *router) logContact(ctx context.Context, err error) {
 	}
 }
 
-// connect returns a client for a broker of the source.
 func (r *router) connect(login host.Endpoint, at peer.Endpoint, timeout time.Duration, maxBytes int, buffer func(context.Context, int) ([]byte, error)) *peer.Client {
 	return peer.NewClient(peer.Options{
 		Dial: login.Dial, ClientID: "moldau-mirror", AnyRelease: true, RequestTimeout: timeout, MaxResponseBytes: maxBytes, Buffer: buffer,
@@ -296,7 +295,6 @@ func (r *router) connectToNextBroker() error {
 	return nil
 }
 
-// metadata is a Metadata response of the source, indexed for routeOf.
 type metadata struct {
 	address    string
 	cluster    *string

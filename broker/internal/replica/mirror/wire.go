@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
-// The versions of Fetch. Version 4 has transactions, and version 13 names topics by their ids.
+// The versions of Fetch that matter here. Version 4 is the first with transactions, and version 13 the first that names topics by their ids.
 const minFetchVersion, lastFetchVersionWithNames, maxFetchVersion = 4, 12, 13
 
 // fetchRequest is a Fetch request whose response is decoded as a fetchResponse.
@@ -27,7 +27,6 @@ type fetchResponse struct {
 	isHeldBack bool // See follow.Response.
 }
 
-// fetchedPartition is one partition of a fetchResponse.
 type fetchedPartition struct {
 	fetchsession.PartitionKey // Either the topic's name or its id is set.
 
@@ -38,8 +37,8 @@ type fetchedPartition struct {
 	losses                  []byte // See tagged.Losses.
 }
 
-// hasLost reports whether the source has lost an offset to corruption. It ignores a range without an end, which only means that the
-// topic is not compacted.
+// hasLost reports whether the source, a Moldau cluster, has lost the record at an offset to corruption. It ignores a reported range
+// without an end, because the source uses that only to say that the topic is not compacted.
 func (p *fetchedPartition) hasLost(offset int64) bool {
 	for from, to := range tagged.Ranges(p.losses) {
 		if from <= offset && offset < to && to < math.MaxInt64 {
@@ -61,7 +60,7 @@ func (r *fetchResponse) ReadFrom(body []byte) error {
 	return r.forEachPartition(func(fetchedPartition) {})
 }
 
-// emptyUpTo returns the high watermark of the only partition. isEmpty is true if it has no records, error, redirect or throttle.
+// emptyUpTo returns the high watermark in a response for one partition. isEmpty is true if it has no records, error, redirect or throttle.
 func (r *fetchResponse) emptyUpTo() (end int64, isEmpty bool) {
 	_ = r.forEachPartition(func(p fetchedPartition) {
 		end, isEmpty = p.highWatermark, len(p.records) == 0 && p.errorCode == 0 && !p.isRedirected && r.ThrottleMillis == 0

@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// maxRecordBytes bounds the memory for one record of a compressed anchor.
+// maxRecordBytes bounds the memory for one decompressed record when the log's last batch is compared with the source's.
 const maxRecordBytes = 64 << 20
 
 // anchor compares the last batch of the local log with the source's batch at that offset. It needs neither leader epochs nor topic
@@ -25,7 +25,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		ok, eff = p.mayGoOnUnproven(log) // A crash could bring back our deleted records at those offsets.
 	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A size limit has truncated the batch, so fetch again.
 	case r.IsOffsetLost && hasRecords(log.Last) && (err != nil || theirs.BaseOffset() >= log.End || !hasRecords(theirs)):
-		// Do not treat this as compaction, because the source may have lost a transaction marker that only this log still has.
+		// Do not treat the missing batch as compacted away, because the source may have lost a transaction marker that only this log still has.
 		eff = p.diverge(fmt.Sprintf("the source has lost the record at offset %d to damage", log.End-1))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		ok, eff = p.mayGoOnUnproven(log)
@@ -35,7 +35,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		rest = r.Records
 		ok, eff = p.mayGoOnWithoutAnchor(log)
 	case log.Last == nil || log.Last.IsFiller() || theirs.IsFiller():
-		// One side has only a filler, so there is nothing to compare. The replicas of the source may be compacted differently.
+		// One log has only an empty batch here, so there is nothing to compare. That can happen because the source's replicas compact separately.
 		if rest = after; theirs.NextOffset() > log.End && theirs.IsFiller() {
 			rest = r.Records
 		} else if theirs.NextOffset() > log.End {
@@ -62,8 +62,8 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 
 func hasRecords(b batch.Batch) bool { return b != nil && b.RecordCount() > 0 }
 
-// compare reports whether two batches agree, and stops the partition if not. Compaction may have removed records from either. It
-// preserves a batch's base offset, except in a compressed message of the old formats.
+// compare reports whether two batches agree, and stops the partition if not. Compaction may have removed records from either batch. The
+// base offsets must still be equal, except for a compressed message of the old formats, whose base offset compaction can change.
 func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effects, agree bool) {
 	at := min(ours.BaseOffset(), theirs.BaseOffset())
 	if ours.LastOffset() == theirs.LastOffset() && (ours.BaseOffset() == theirs.BaseOffset() || isOldFormat) && batch.HaveSameWriter(ours, theirs) {
@@ -101,8 +101,8 @@ func (p *Partition) diverge(detail string) Effects {
 	return p.stopWith(p.conflict)
 }
 
-// mayGoOnWithAnchor decides whether to continue if the source has the log's last batch. After any sign of a loss at the source, it
-// first waits until the coordinator has stored that the partition needs a comparison.
+// mayGoOnWithAnchor decides whether to resume copying if the source has the local log's last batch. If the source may have lost earlier
+// records, it first waits until the mirror coordinator has stored that the partition needs `moldau mirror verify`.
 func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effects) {
 	found := sourceBatch{theirs.NextOffset(), theirs.LeaderEpoch()}
 	if p.last.end == found.end && p.last != found { // The same batch has a new leader epoch, so the source lost it and a producer resent it.
@@ -116,7 +116,7 @@ func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effect
 	return true, Effects{}
 }
 
-// mayGoOnWithoutAnchor decides whether to continue if the source has later records, but not the log's last batch.
+// mayGoOnWithoutAnchor decides whether to resume copying if the source has later records, but no longer has the local log's last batch.
 func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 	if h := p.history; h != nil && h.Cleanup == mirrorstate.NotCompacted && log.Last != nil && !log.Last.IsFiller() {
 		return false, p.diverge(fmt.Sprintf("the source has no record at offset %d, although it does not compact the topic", log.End-1))
@@ -124,14 +124,14 @@ func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 	return p.mayGoOnUnproven(log)
 }
 
-// mayGoOnUnproven decides whether to continue if the last batch cannot be compared. The earlier records may differ, so the
-// coordinator must first store that the partition needs a comparison, as for a gap.
+// mayGoOnUnproven decides whether to resume copying if the log's last batch cannot be compared with the source's. The earlier records
+// may differ, so the mirror coordinator must first store that the partition needs `moldau mirror verify`.
 func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	if p.isAtRest && log.End == p.sourceEnd {
 		return true, Effects{}
 	}
 	ok, eff := p.checkNoConflict(log)
-	// Require GapsBelow past the log end, so that a comparison which is already running cannot clear it.
+	// Wait until the stored GapsBelow is past the log end, so that a `moldau mirror verify` which is already running cannot clear it.
 	if p.history == nil && p.conflict.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
@@ -140,8 +140,8 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	return ok, eff
 }
 
-// checkNoConflict reports whether the partition may continue because neither this leader nor an earlier one has seen a difference. A
-// topic that existed before it became a mirror must also have matched the source once.
+// checkNoConflict reports whether copying may resume because neither this leader nor an earlier one has seen the log differ from the
+// source's. A topic that existed before it became a mirror must also have matched the source once.
 func (p *Partition) checkNoConflict(log Log) (bool, Effects) {
 	switch h := p.history; {
 	case p.conflict.reason != "":

@@ -13,14 +13,14 @@ import (
 const (
 	// maxOffset is the highest offset that the source may send. It keeps sums of offsets from overflowing.
 	maxOffset = 1 << 62
-	// maxGap is the largest accepted gap. Filling it takes a thousand empty batches, each in its own segment.
+	// maxGap is the most offsets that the source may skip at once. Filling them takes a thousand empty batches, each in its own segment.
 	maxGap = 1 << 40
-	// emptyFetchesForGap is how many empty responses in a row indicate a gap. One is not enough, because a mistake would skip records.
+	// emptyFetchesForGap is how many empty responses in a row show that the next offsets were compacted away. Trusting just one could skip records.
 	emptyFetchesForGap = 3
 )
 
-// copyBatches returns the batches of a response to append, up to the first one that stops the partition. It fills each gap with
-// empty batches, so that every offset of the local log belongs to a known leader epoch.
+// copyBatches returns the batches of a response to append, up to the first one that stops the partition. Where the source skips
+// offsets, it inserts empty batches, so that every offset of the local log belongs to a known leader epoch.
 func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects) {
 	p.stop = stop{}
 	if len(r.Records) == 0 && r.HighWatermark > log.End && p.isGapAtEnd() {
@@ -37,7 +37,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may truncate the last batch of a response.
 			break
 		}
-		// A batch may begin before the expected offset only if it is a filler, or the log is empty and starts within it.
+		// A batch may begin before the expected offset only if it merely fills skipped offsets, or if the local log is empty and starts within it.
 		if err == nil && (b.NextOffset() <= p.end || b.BaseOffset() < p.end && !b.IsFiller() && (!log.isEmpty() || p.end > log.End)) {
 			err = fmt.Errorf("it has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
 		}
@@ -83,7 +83,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 	return eff
 }
 
-// parseBatch returns the first batch, in the current format, and checks what it can without decompressing it.
+// parseBatch returns the first batch in records, converted to the current format. It makes all checks that need no decompression.
 func parseBatch(records []byte) (b batch.Batch, rest []byte, err error) {
 	b, rest, err = batch.ParseFetched(records)
 	if corrupt, ok := errors.AsType[*batch.CorruptError](err); ok {
@@ -107,7 +107,8 @@ func (p *Partition) refuseBatch(offset int64, why error) Effects {
 	return p.stopWith(stop{mirrorstate.Corrupt, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
 }
 
-// SuspectsGap reports whether one more empty response would count as a gap. The caller must then set Response.IsHeldBack correctly.
+// SuspectsGap reports whether one more empty response would count as proof that the source has compacted the next offsets away. If so, the
+// caller must first check whether the source has a batch at its last offset, and set Response.IsHeldBack.
 func (p *Partition) SuspectsGap() bool { return p.emptyFetches+1 >= emptyFetchesForGap }
 
 // isGapAtEnd reports whether compaction has removed all batches up to the source's high watermark. A broker also answers empty while
@@ -120,10 +121,10 @@ func (p *Partition) isGapAtEnd() bool {
 	return p.history != nil && p.history.Cleanup == mirrorstate.Compacted
 }
 
-// mayPassGap decides whether the partition may skip records that the source lacks at or before an offset. The source keeps
-// tombstones and markers for delete.retention.ms, so none is missed if the log was caught up within that time. isFirstAnswer is true
-// for the first response to an empty log, which needs no such limit unless the log has lost records: its readers may still have
-// those.
+// mayPassGap decides whether the partition may skip records that the source lacks at or before an offset. The source keeps tombstones
+// and transaction markers for delete.retention.ms, so none is missed if the log was caught up within that time. isFirstAnswer is true
+// for the first response to an empty log. That needs no time limit, unless the log once had records and lost them: its consumers may
+// have read values whose tombstones they would now miss.
 func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
 	if p.synced.leader != p.leader { // The previous leader at the source may have been isolated, so do not trust its high watermark.
 		p.synced = p.verified
@@ -169,7 +170,7 @@ func appendFillers(dst []byte, from, to int64) []byte {
 	return dst
 }
 
-// output collects the batches to append. It copies no bytes as long as they are a prefix of the response.
+// output collects the batches to append. As long as they are an unchanged prefix of the response, it refers to those bytes without copying them.
 type output struct {
 	records []byte
 	size    int // The length of that prefix.

@@ -36,9 +36,9 @@ const (
 	// A stopped partition retries with growing pauses, because each retry fetches records that it cannot use.
 	firstStopPause, maxStopPause = time.Second, 30 * time.Second
 	waitPause                    = 250 * time.Millisecond
-	// historyPause is the pause while waiting for the coordinator's history. It can be long, because the caller ends it when that arrives.
+	// historyPause is the pause while the partition waits for a mirrorstate.History. It can be long, because the caller ends it when that arrives.
 	historyPause = 5 * time.Second
-	// historyLifetime is how long a history stays valid. It expires because it includes the source's settings.
+	// historyLifetime is how long a mirrorstate.History from the coordinator stays valid. It expires because the source's settings in it can change.
 	historyLifetime = time.Minute
 	// maxStartHold is how long an open transaction may hold back the log start: four times the default transaction.max.timeout.ms.
 	maxStartHold = time.Hour
@@ -50,7 +50,7 @@ type Log struct {
 	HighWatermark int64
 	// Last is the last batch. It is nil if the log has none, and needed only if Partition.NeedsLastBatch is true.
 	Last batch.Batch
-	// IsBlocked is true if the log accepts no writes now. The response is then only checked, so that the log start can still advance.
+	// IsBlocked is true if the log accepts no writes now. A response is then only compared with the log, so that the log start can still advance.
 	IsBlocked bool
 	// OpenTxns has the open transactions by producer id. The caller must set it if the source's log starts later than the local one.
 	// OnResponse modifies the map.
@@ -59,7 +59,7 @@ type Log struct {
 
 func (l Log) isEmpty() bool { return l.Start == l.End }
 
-// Response is the source's answer to a fetch from Partition.NextOffset, without an error.
+// Response is the source's successful answer to a fetch at the offset that Partition.NextOffset has returned.
 type Response struct {
 	Sent                    time.Time // When the fetch was sent. The source has read its log after that.
 	HighWatermark, LogStart int64     // LogStart is -1 if the source did not report it.
@@ -68,22 +68,22 @@ type Response struct {
 	Alone bool
 	// IsHeldBack is true if the response is empty although the source has a batch at its last offset. See Partition.SuspectsGap.
 	IsHeldBack bool
-	// Unobserved is the longest time since the last response in which the source could have replaced the log unnoticed. It is 0 if the
-	// fetch has a topic id and a leader epoch, because the source would then reject it.
+	// Unobserved is the longest time since the last response in which the source could have replaced its log unnoticed, as by recreating
+	// the topic. It is 0 if the fetch has a topic id and a leader epoch, because the source would reject such a fetch after a replacement.
 	Unobserved time.Duration
 	// IsOffsetLost is true if the source has lost the requested offset to corruption. Only Moldau reports that.
 	IsOffsetLost bool
 	// IsEndUnconfirmed is true unless the source's leader has answered ListOffsets before this fetch. A new leader rejects that request
-	// while its high watermark may be too low, even below records that it has compacted.
+	// while its high watermark may be too low, even lower than records that it has already compacted.
 	IsEndUnconfirmed bool
 }
 
-// Effects says what the caller must do, in the order of the fields. It must report a failed write to OnWriteFailed.
+// Effects says what the caller must do, in the order of the fields. The caller must report a failed write to OnWriteFailed.
 type Effects struct {
-	// RestartAt, if not 0, is the offset at which the log must start again, because the source has deleted the next records. That may
-	// take a while; see AwaitsRestart.
+	// RestartAt, if not 0, is the offset at which the local log must start again, empty, because the source has deleted the next
+	// records to copy. The restart may take a while; see AwaitsRestart.
 	RestartAt int64
-	// Append has whole, contiguous batches. The first one includes the log end offset.
+	// Append has whole, contiguous batches to append to the local log. The first batch contains the present log end offset.
 	Append []byte
 	// Pause is the time before the next fetch.
 	Pause time.Duration
@@ -94,7 +94,7 @@ type Partition struct {
 	isAdopted bool
 	// isIdentified is true if the source reports topic ids and leader epochs.
 	isIdentified bool
-	// leader increases whenever the source's leader may have changed. leaderEpoch is the epoch of the present one, or -1.
+	// leader is a counter that increases whenever the source's leader may have changed. leaderEpoch is the source's leader epoch, or -1.
 	leader      int
 	leaderEpoch int32
 
@@ -107,8 +107,8 @@ type Partition struct {
 	emptyFetches int
 	isProven     bool // The last batch has matched the source's, and no later check has failed.
 	conflict     stop // A difference that was seen. Only a matching anchor clears it.
-	// mustCompare is true if a matching anchor is no proof, because the source may have lost earlier records. A producer that resends
-	// its last batch after such a loss can put the same bytes at the same offset.
+	// mustCompare is true if the source may have lost records, so that an equal last batch does not prove that the earlier ones are
+	// equal. A producer that resends its last batch after such a loss can put the same bytes at the same offset.
 	mustCompare bool
 	last        sourceBatch   // The last batch that this leader has copied or compared.
 	unobserved  time.Duration // The longest Response.Unobserved since the last anchor or records.
@@ -137,16 +137,16 @@ type Partition struct {
 	stopPause time.Duration
 }
 
-// A mark says that the source's high watermark was at least end at a time. It is zero if there is none.
+// A mark says that the source's high watermark was at least end at the time at. The zero value means that nothing is known.
 type mark struct {
 	at     time.Time
 	end    int64
 	leader int // The value of Partition.leader when the source reported it.
-	// isVacuous is true if the log was empty at that time. It could miss no tombstone then, but may have been far behind.
+	// isVacuous is true if the local log counts as caught up only because it was empty. It could miss no tombstone, but may have been far behind.
 	isVacuous bool
 }
 
-// sourceBatch has a batch's end, and its leader epoch at the source, which the local log does not keep.
+// sourceBatch has the offset after a batch, and the batch's leader epoch at the source, which the local log does not keep.
 type sourceBatch struct {
 	end         int64
 	leaderEpoch int32
@@ -162,7 +162,7 @@ func New(isAdopted bool) *Partition {
 	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, replacementsEnd: math.MaxInt64, stop: stop{reason: mirrorstate.Starting}}
 }
 
-// Connect reports a new connection or a new leader at the source, after which the partition anchors. leaderEpoch is -1 if unknown.
+// Connect reports a new connection or leader at the source, so the partition compares its last batch again. leaderEpoch is -1 if unknown.
 func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
 	if leaderEpoch < 0 || leaderEpoch != p.leaderEpoch {
 		p.leader, p.leaderEpoch = p.leader+1, leaderEpoch
@@ -172,7 +172,7 @@ func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
 	p.beginAnchor()
 }
 
-// Interrupt says that the source cannot be fetched from, and why.
+// Interrupt tells the partition that the caller cannot fetch from the source, and why.
 func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	p.beginAnchor()
 	p.stop = stop{reason, detail}
@@ -187,7 +187,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	}
 }
 
-// askForComparison sets mustCompare. It drops the history, whose GapsBelow a comparison may have reset since.
+// askForComparison sets mustCompare. It drops the history, because `moldau mirror verify` may have reset the stored GapsBelow since it arrived.
 func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
@@ -210,7 +210,7 @@ func (p *Partition) NeedsLastBatch(log Log) bool {
 // continues reports whether the partition is copying, and no other write, such as a local transaction marker, has moved the log end.
 func (p *Partition) continues(log Log) bool { return p.isCopying && p.end == log.End }
 
-// AwaitsRestart reports whether the log has not reached Effects.RestartAt yet. The caller must not fetch meanwhile.
+// AwaitsRestart reports whether the local log has yet to be restarted at Effects.RestartAt. The caller must not fetch meanwhile.
 func (p *Partition) AwaitsRestart(log Log) bool { return p.restart.end > log.End }
 
 // IsIdle reports whether the partition is copying, and has reached the source's last reported high watermark.
@@ -218,7 +218,7 @@ func (p *Partition) IsIdle(log Log) bool {
 	return p.continues(log) && p.sourceEnd == log.End && p.stop.reason == ""
 }
 
-// OnQuiet reports that a fetch sent at the given time has brought no change for this partition.
+// OnQuiet tells the partition that a fetch, sent at the time sent, has brought no change for it.
 func (p *Partition) OnQuiet(log Log, sent time.Time) {
 	if p.IsIdle(log) && sent.After(p.confirmed.at) {
 		p.confirm(log, sent)
@@ -245,7 +245,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	p.sourceStart, p.sourceEnd, p.isEndUnconfirmed, p.probesEnd = r.LogStart, r.HighWatermark, r.IsEndUnconfirmed, false
 	switch {
 	case r.HighWatermark < log.End:
-		// A new leader's high watermark can lag. Fetch from the local end next, which fails as out of range if records are lost.
+		// A new source leader's high watermark can lag. Fetch at the local log end next: that fails as out of range if the source lost records.
 		p.beginAnchor()
 		p.probesEnd = !wasProbe
 		return p.wait(fmt.Sprintf("the source's high watermark is %d, and the mirror has copied up to %d", r.HighWatermark, log.End))
@@ -294,7 +294,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, unobserved time.Durati
 	return eff
 }
 
-// noteRestart completes a pending restart once the log has reached its offset. Only then does the response count as a match.
+// noteRestart completes an Effects.RestartAt once the log has reached that offset. Only then does the log count as matching the source's.
 func (p *Partition) noteRestart(log Log) {
 	if r := p.restart; r.end > 0 && r.end == log.End {
 		p.restart, p.isProven = mark{}, true
@@ -313,13 +313,13 @@ func (p *Partition) OnLogCorrupt(why string) Effects {
 	return p.stopWith(stop{mirrorstate.Corrupt, why})
 }
 
-// SetHistory passes on what the coordinator knows from earlier leaders.
+// SetHistory gives the partition what the mirror coordinator has stored about the findings of the partition's earlier leaders.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
 	if h.LacksReplacements {
 		p.loseReplacements()
 	}
-	// After an unclean election or a power cut here, the log may lack records that it once had.
+	// Use the stored catch-up time only if the log still reaches h.SyncedEnd: an unclean election or a power cut here may have shortened it.
 	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.verified.at) {
 		if p.verified = (mark{at: at, end: h.SyncedEnd, isVacuous: h.SyncedEnd == 0}); at.After(p.synced.at) {
 			p.synced = p.verified
@@ -348,7 +348,7 @@ func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) in
 	return stable
 }
 
-// Describe fills in the fields of a report that the state machine knows.
+// Describe fills in those fields of the status report into that the state machine knows.
 func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition) {
 	p.noteRestart(log)
 	p.settle(log)
@@ -362,11 +362,11 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	into.LacksReplacements = p.lacksReplacements
 	into.ResumedEnd, into.UnanchoredEnd, into.SourceStart = p.resumedEnd, p.unanchoredEnd, p.sourceStart
-	// Renew the history early, or it could expire before each fetch of a lagging partition.
+	// Ask the coordinator for a new history at half its lifetime. Otherwise it could expire before each fetch of a lagging partition.
 	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
 		into.NeedsHistory = true
 	}
-	// Report a conflict even during an outage, so that the coordinator stores it for the next leader.
+	// Report a known difference from the source even while the source is unreachable, so that the coordinator stores it for the next leader.
 	isAnchoring := p.needsHistory && p.stop.reason == mirrorstate.Waiting
 	isLasting := slices.Contains([]mirrorstate.Reason{mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Deleted}, p.stop.reason)
 	if p.conflict.reason != "" && !isAnchoring && !isLasting {
@@ -386,7 +386,7 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	}
 }
 
-// Reason returns why the partition does not copy, or "".
+// Reason returns why the partition is not copying records, or "" if it is.
 func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 	return p.stop.reason, p.stop.detail
 }
@@ -407,8 +407,8 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	}
 }
 
-// settle advances synced to the newest response whose high watermark is committed here. It also checks the older pending one,
-// because a log under constant load never reaches the newest.
+// settle advances p.synced to the newest fetch response whose high watermark the local high watermark has reached. It checks the older
+// p.pending as well as p.confirmed, because a log under constant load never reaches the newest response's high watermark.
 func (p *Partition) settle(log Log) {
 	for _, m := range []mark{p.pending, p.confirmed} {
 		if m.end <= log.HighWatermark && (m.at.After(p.synced.at) || p.synced.isVacuous && m.at.Equal(p.synced.at)) {

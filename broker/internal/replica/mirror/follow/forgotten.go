@@ -17,8 +17,8 @@ type OpenTxn struct {
 	LastOffset   int64
 }
 
-// checkSameProducer returns a stop if the batch comes from a new producer that reuses the id of an open transaction whose records
-// the source has deleted. b must already have its mirrored producer id.
+// checkSameProducer returns a reason to stop copying if b comes from a new producer that reuses the id of a transaction which is open
+// here, and whose records the source has deleted. The caller must already have mapped b's producer id with MarkMirrored.
 func (p *Partition) checkSameProducer(log Log, b batch.Batch) (_ stop, ok bool) {
 	txn, isOpen := log.OpenTxns[b.ProducerID()]
 	delete(log.OpenTxns, b.ProducerID()) // Only the producer's first batch needs the check.

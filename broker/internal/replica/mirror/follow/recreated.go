@@ -5,7 +5,7 @@ import "time"
 // Before Kafka 3.1, a fetch names a topic without its id. This file detects that the source has recreated the topic between two fetches.
 
 // timeToReplace returns a lower bound of the time that the source needs to recreate the topic and fill it up to the local log end.
-// Before that, a fetch from the new log would fail as out of range.
+// Within that time, a fetch from a recreated topic would fail as out of range, and so reveal it.
 func timeToReplace(log Log) time.Duration {
 	const perRecord = time.Second / 5_000_000
 	const twoElections = 5 * time.Second // Without leader epochs, two elections can replace just the tail in this time.
@@ -15,21 +15,21 @@ func timeToReplace(log Log) time.Duration {
 // batchHead is the start of a batch. It includes the offset, the size and the checksum in every message format.
 type batchHead [21]byte
 
-// noteNext remembers the head of the first batch in records. A broker usually truncates its response within the next batch to fetch.
+// noteNext remembers the first bytes of records as the batch expected next. A response usually ends with a truncated piece of that batch.
 func (p *Partition) noteNext(records []byte) {
 	if len(records) >= len(p.next) {
 		p.next = batchHead(records)
 	}
 }
 
-// acceptRecords reports whether fetched records surely continue the same log. If not, the partition compares its last batch first.
+// acceptRecords reports whether fetched records surely come from the source log copied so far. If not, the partition compares its last batch first.
 func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	switch {
 	case len(records) < len(p.next):
 	case p.unobserved <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // In the third case, the source has no earlier batch to compare.
 		p.unobserved = 0
 	default:
-		// Remember this batch, so that it is accepted after the anchor even if the anchor's response does not include it.
+		// Remember this batch, so that it is accepted once the log's last batch has matched, even if that response does not include it.
 		p.noteNext(records)
 		p.beginAnchor()
 		return false
@@ -42,8 +42,8 @@ func (p *Partition) hasStartFallen(log Log, start int64) bool {
 	return p.continues(log) && log.isEmpty() && p.unobserved > 0 && 0 <= start && start < p.sourceStart
 }
 
-// Recheck makes an idle partition compare its last batch again, if the source has had time to replace its log by one with the same
-// end. unobserved is as in Response. It reports whether the partition will compare.
+// Recheck makes an idle partition compare its last batch with the source's again, if the source has had time to replace its log by one
+// with the same end offset. unobserved is as in Response. It reports whether the partition will compare.
 func (p *Partition) Recheck(log Log, unobserved time.Duration) bool {
 	isDue := p.IsIdle(log) && !log.isEmpty() && max(p.unobserved, unobserved) > timeToReplace(log)
 	if isDue {
@@ -52,8 +52,8 @@ func (p *Partition) Recheck(log Log, unobserved time.Duration) bool {
 	return isDue
 }
 
-// RecheckAtRest makes an idle partition compare its last batch again before a planned promotion. If compaction has removed that
-// batch, the partition simply continues, or each attempt to promote would require a new `moldau mirror verify`.
+// RecheckAtRest makes an idle partition compare its last batch with the source's again before a planned promotion. If compaction has
+// removed that batch, the partition simply continues, because otherwise each attempt to promote would require a new `moldau mirror verify`.
 func (p *Partition) RecheckAtRest(log Log) bool {
 	if !p.IsIdle(log) || log.isEmpty() {
 		return false
