@@ -11,7 +11,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// A failure is the reason why a partition cannot be fetched from its source.
 type failure struct {
 	reason mirrorstate.Reason
 	detail string
@@ -44,7 +43,6 @@ func classify(err error) failure {
 	return failure{mirrorstate.Unreachable, err.Error()}
 }
 
-// checkCluster returns a failure if the cluster id in a source's metadata is not the one that the mirror was created from.
 func checkCluster(address string, got *string, want string) error {
 	if got == nil {
 		got = new("")

@@ -5,8 +5,8 @@ import "time"
 const (
 	// stallTime is the time between two fetches above which the connection counts as stalled. Even an idle connection fetches much more often.
 	stallTime = time.Second + maxWait
-	// After a stall, idle partitions compare their last batch with the source's again. The pause between two such rechecks grows, because
-	// on a slow network the rechecks themselves cause stalls.
+	// After a stall, each idle partition compares its last batch with the source's again, because the source may have replaced its log
+	// meanwhile. The pause between two such rechecks grows, because on a slow network the rechecks themselves cause stalls.
 	firstRecheckPause, maxRecheckPause = 10 * time.Second, 10 * time.Minute
 )
 
@@ -47,7 +47,7 @@ func (l *fetchGaps) add(sent, answered time.Time) bool {
 	return true
 }
 
-// longestGap returns the longest time without a fetch since after, including the time from the last fetch until now.
+// longestGap returns the longest pause in fetching that has ended since the given time. The pause from the last fetch until now counts too.
 func (l *fetchGaps) longestGap(after, now time.Time) time.Duration {
 	for _, g := range l.gaps {
 		if g.next.After(after) {

@@ -26,7 +26,7 @@ const (
 	fetchTimeout = time.Minute
 	// anchorBytes limits a fetch of the log's last batch, made to compare it with the source's, because a stopped partition keeps repeating it.
 	anchorBytes = 1<<20 + 1<<10
-	// maxFetchesAlone limits the single-partition fetches that fetchStarved sends between two fetches of the whole fetch session.
+	// maxFetchesAlone limits how many partitions that got no records in a fetch are then fetched one by one, before the next regular fetch.
 	maxFetchesAlone = 8
 	// blockedEndsInterval is how often the source's high watermark is read for the partitions whose local logs accept no writes.
 	blockedEndsInterval = 5 * time.Second
@@ -372,8 +372,8 @@ func (l *lane) fetchAlone(ctx context.Context, m *member, params fetchsession.Pa
 	return l.fetch(ctx, fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: params}}}, 0, maxBytes)
 }
 
-// probeLastOffset fetches the source's last offset after the empty response resp. If a batch is there, compaction does not explain why
-// resp was empty, and it sets resp.isHeldBack. For example, Confluent answers empty while it loads tiered records of a compacted topic.
+// probeLastOffset tests whether compaction explains the empty fetch response resp. It fetches the source's last offset, and sets
+// resp.isHeldBack if a batch is there. For example, Confluent answers empty while it loads tiered records of a compacted topic.
 func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchResponse) error {
 	end, isEmpty := resp.emptyUpTo()
 	if !isEmpty || end-1 <= m.offset {
@@ -440,7 +440,7 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 	l.nextBlockedEnds = time.Now().Add(blockedEndsInterval)
 	var blocked []*member
 	for p := range l.paused {
-		// Build a new member, because the one in l.members lacks the source's leader epoch until its first fetch.
+		// Do not reuse the entry in l.members, because it lacks the source's leader epoch until the partition's first fetch.
 		if to, isBlocked := p.blockedRoute(l); isBlocked {
 			blocked = append(blocked, &member{partition: p, route: to})
 		}

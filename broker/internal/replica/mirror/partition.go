@@ -37,13 +37,13 @@ type partition struct {
 	isRetired atomic.Bool
 	lane      atomic.Pointer[lane] // Nil while the router has the partition. It changes only while mu is held.
 
-	// mu is held from when state processes a response until the resulting write to the log is done, to keep the writes in order.
+	// mu guards the fields in it. It is held from the processing of a fetch response until the log is written, to keep the writes in order.
 	mu struct {
 		sync.Mutex
 
 		state *follow.Partition
 		route route
-		// ticket increases whenever the route changes. A response to a fetch with an older ticket is dropped.
+		// ticket increases whenever the partition leaves its connection to the source. A response to a fetch with an older ticket is dropped.
 		ticket     uint64
 		answeredIn int32 // The source's leader epoch at the last response.
 		// isListening is true while the partition is caught up and in a fetch session, so that a response which omits it means "no change".
@@ -51,8 +51,8 @@ type partition struct {
 		pausedUntil time.Time
 		isBlocked   bool // The last write has failed.
 		lacksBucket bool // The last answer could not be compared, because the bucket is unavailable.
-		// wantedStart is the log start that the mirror coordinator allows while the log accepts no writes, or 0. The partition is then
-		// fetched once anyway, because the leader must compare its log with the source's before it deletes records to free the disk.
+		// wantedStart is the offset up to which the mirror coordinator allows deleting records while the log accepts no writes, or 0. If it is
+		// set, the leader fetches once despite the blocked log, because it must compare its log with the source's before it frees disk space.
 		wantedStart  int64
 		failures     int       // How many routes in a row have failed.
 		failingSince time.Time // When the first of those failed.
@@ -67,7 +67,6 @@ type partition struct {
 	}
 }
 
-// route says where and how a partition is fetched from the source.
 type route struct {
 	laneKind
 	leaderEpoch int32      // -1 if the source does not report that.
@@ -126,7 +125,7 @@ func (p *partition) openTxns() map[int64]follow.OpenTxn {
 	return open
 }
 
-// assign makes the lane that choose returns fetch the partition over the route to. It does nothing if a lane already uses that route.
+// assign hands the partition to a lane (a connection to the source), which it gets from choose. It does nothing if the route is unchanged.
 func (p *partition) assign(to route, choose func() *lane) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -164,8 +163,8 @@ func (p *partition) interrupt(by *lane, why failure) {
 	p.router.request(p, why.retryPause(p.mu.failures))
 }
 
-// catchUpLocked tells the state of an idle partition when its connection last fetched, and so when it was last known to be caught up.
-// This is done on demand, so that a fetch costs no work for each idle partition.
+// catchUpLocked records that an idle partition was still caught up when its connection last fetched from the source. Callers do this
+// on demand, so that a fetch costs no work for each idle partition.
 func (p *partition) catchUpLocked() {
 	if p.mu.isListening {
 		if sent := p.lane.Load().quietAt.Load(); sent != nil {
@@ -183,7 +182,6 @@ func (p *partition) recheck(by *lane, unobserved time.Duration) bool {
 	return isDue
 }
 
-// recheckAtRest calls follow.Partition.RecheckAtRest, and wakes the lane if the partition must fetch its last batch again.
 func (p *partition) recheckAtRest() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,7 +191,8 @@ func (p *partition) recheckAtRest() {
 	}
 }
 
-// nextFetch returns where to fetch the partition next. If ok is false, the caller must ask again at retry, or drop the partition if retry is zero.
+// nextFetch tells the calling lane (a connection to the source) at which offset to fetch the partition next. If ok is false, the lane
+// must call again at the time retry, or drop the partition if retry is zero. isIdle is true if the partition is caught up.
 func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -226,7 +225,7 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 	return fetchPosition{p.mu.route, p.mu.ticket, s.NextOffset(log), s.NeedsLastBatch(log)}, p.mu.isListening && s.IsIdle(log), retry, true
 }
 
-// blockedRoute returns the partition's route. isBlocked is true if the lane by has the partition, but the local log accepts no writes.
+// blockedRoute returns the partition's route to the source. isBlocked is true if the given lane has the partition, and the log accepts no writes.
 func (p *partition) blockedRoute(by *lane) (_ route, isBlocked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -241,7 +240,8 @@ func (p *partition) setListedEnd(by *lane, end int64) {
 	}
 }
 
-// step calls decide to process a fetch response, and writes the result to the log. It does nothing if the fetch, made at at, is outdated.
+// step calls decide to process a fetch response, and writes the result to the log. The parameter at holds the offset and the
+// connection of that fetch. If the partition has since moved on from either, step drops the response.
 func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -279,7 +279,7 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	if eff.RestartAt > 0 {
 		return p.log.RequestRestart(now, end, eff.RestartAt)
 	}
-	// Return the error about a local transaction even with nothing to append, so that the partition stays stopped, unless it has another reason.
+	// A local producer's open transaction must keep the partition stopped even with nothing to append, unless it is stopped for another reason.
 	if reason, _ := p.mu.state.Reason(); p.mu.ownTxn.err != nil && (reason == "" || len(eff.Append) > 0) {
 		return p.mu.ownTxn.err
 	}
@@ -369,7 +369,8 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		r.LossEpoch = loss.Epoch + 1
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {
-		// Do not report Diverged yet. The operator would then save the records with a consumer, which would stop at the open transaction.
+		// While a local producer's transaction is open, do not report that the log differs from the source's. The operator would then save the
+		// local records with a consumer, which would stop at that transaction.
 		if r.HasOwnTxn = true; r.Reason == mirrorstate.Diverged {
 			r.Reason, r.Detail = mirrorstate.Waiting, err.Error()
 		}

@@ -278,7 +278,6 @@ func (r *router) disconnect() {
 	}
 }
 
-// connectToNextBroker connects to the next address in a rotation of the known brokers and the bootstrap servers.
 func (r *router) connectToNextBroker() error {
 	login, err := r.f.opt.Login(r.source)
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 // The versions of Fetch that matter here. Version 4 is the first with transactions, and version 13 the first that names topics by their ids.
 const minFetchVersion, lastFetchVersionWithNames, maxFetchVersion = 4, 12, 13
 
-// fetchRequest is a Fetch request whose response is decoded as a fetchResponse.
 type fetchRequest struct{ *kmsg.FetchRequest }
 
 func (fetchRequest) ResponseKind() kmsg.Response { return new(fetchResponse) }
@@ -37,8 +36,8 @@ type fetchedPartition struct {
 	losses                  []byte // See tagged.Losses.
 }
 
-// hasLost reports whether the source, a Moldau cluster, has lost the record at an offset to corruption. It ignores a reported range
-// without an end, because the source uses that only to say that the topic is not compacted.
+// hasLost reports whether the source, a Moldau cluster, lists the offset among the ranges that it has lost to corruption. A range that
+// ends at math.MaxInt64 is no loss: the source sends such a range only to say that the topic is not compacted.
 func (p *fetchedPartition) hasLost(offset int64) bool {
 	for from, to := range tagged.Ranges(p.losses) {
 		if from <= offset && offset < to && to < math.MaxInt64 {

@@ -78,7 +78,6 @@ func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effec
 	return p.diverge(fmt.Sprintf("the source has another record at offset %d, and perhaps before it", at)), false
 }
 
-// shareARecord reports whether both batches still have a record at some common offset.
 func shareARecord(a, b batch.Batch) bool {
 	x, y := a.Records(maxRecordBytes), b.Records(maxRecordBytes)
 	defer x.Close()
@@ -131,7 +130,7 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 		return true, Effects{}
 	}
 	ok, eff := p.checkNoConflict(log)
-	// Wait until the stored GapsBelow is past the log end, so that a `moldau mirror verify` which is already running cannot clear it.
+	// Wait until the coordinator has stored that offsets past the log end need verifying (GapsBelow), so that a running verify cannot clear that.
 	if p.history == nil && p.conflict.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
@@ -140,8 +139,8 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	return ok, eff
 }
 
-// checkNoConflict reports whether copying may resume because neither this leader nor an earlier one has seen the log differ from the
-// source's. A topic that existed before it became a mirror must also have matched the source once.
+// checkNoConflict reports whether copying may resume. It may not if this leader or an earlier one has seen the log differ from the
+// source's, or if the topic existed before it became a mirror and its records have never matched the source's.
 func (p *Partition) checkNoConflict(log Log) (bool, Effects) {
 	switch h := p.history; {
 	case p.conflict.reason != "":

@@ -2,9 +2,9 @@ package follow
 
 import "github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 
-// A compactedRange records that this leader has skipped records that the source had compacted away. The newer records with the same keys
-// lie below end. If the source loses those before they are copied, and elects an uncompacted replica, it has the old values again.
-// Comparing the last batch would not show that.
+// A compactedRange records that this leader has skipped old values that the source had compacted away. The newer records with the same
+// keys lie below end. If the source elects a replica that lacks those newer records and is not compacted yet, the old values count
+// again, but the mirror lacks them. Comparing the last batch of both logs would not show that.
 type compactedRange struct {
 	end   int64
 	epoch int32 // A leader epoch in which the source had all records below end, or -1.
@@ -13,8 +13,8 @@ type compactedRange struct {
 var replacementsLost = stop{mirrorstate.Stale, "the source has lost records that were not copied yet, " +
 	"so it may again have older values or tombstones that compaction has kept from the mirror"}
 
-// NeedsEndConfirmed reports whether the caller must send ListOffsets to confirm the source's high watermark (Response.IsEndUnconfirmed).
-// It is true during any wait of the partition, so that the answer is already there when the mirror coordinator's history arrives.
+// NeedsEndConfirmed reports whether the caller must send ListOffsets to confirm the source's high watermark (Response.IsEndUnconfirmed). A
+// partition needs that to skip compacted offsets. It asks during any wait, such as for the mirror coordinator, so that it does not wait twice.
 func (p *Partition) NeedsEndConfirmed() bool {
 	return p.isEndUnconfirmed && (p.needsHistory || p.stop.reason == mirrorstate.Waiting)
 }
@@ -38,8 +38,8 @@ func (p *Partition) loseReplacements() {
 	p.lacksReplacements, p.pending, p.confirmed = true, mark{}, mark{} // Withdraw the confirmations, so that no round ends on this log.
 }
 
-// checkCompactedRange reports whether the source still has the newer records for which it compacted away those that this leader
-// skipped. It runs after the last batch is compared, so that a diverged log is reported first.
+// checkCompactedRange reports whether copying may resume after this leader has skipped compacted records. The source must still have
+// the newer records with the same keys. Call it after comparing the last batch, so that a diverged log is reported first.
 func (p *Partition) checkCompactedRange(log Log) (bool, Effects) {
 	if p.lacksReplacements {
 		return false, p.stopWith(replacementsLost)

@@ -121,10 +121,10 @@ func (p *Partition) isGapAtEnd() bool {
 	return p.history != nil && p.history.Cleanup == mirrorstate.Compacted
 }
 
-// mayPassGap decides whether the partition may skip records that the source lacks at or before an offset. The source keeps tombstones
-// and transaction markers for delete.retention.ms, so none is missed if the log was caught up within that time. isFirstAnswer is true
-// for the first response to an empty log. That needs no time limit, unless the log once had records and lost them: its consumers may
-// have read values whose tombstones they would now miss.
+// mayPassGap decides whether the partition may skip a gap, which is a range of records at or before offset that the source has removed.
+// The source keeps tombstones and transaction markers for delete.retention.ms, so the gap hides none if the local log was caught up
+// within that time. isFirstAnswer is true if the local log is empty and this is its first response. Such a log may skip the gap at any
+// time, unless it once had records and lost them, because its consumers may then have read values whose tombstones they would now miss.
 func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
 	if p.synced.leader != p.leader { // The previous leader at the source may have been isolated, so do not trust its high watermark.
 		p.synced = p.verified
@@ -160,7 +160,6 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 	return true, Effects{}
 }
 
-// appendFillers appends empty batches for the offsets [from, to).
 func appendFillers(dst []byte, from, to int64) []byte {
 	for from < to {
 		n := min(to-from, batch.MaxSkippingDelta)

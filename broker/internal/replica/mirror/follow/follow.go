@@ -187,7 +187,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	}
 }
 
-// askForComparison sets mustCompare. It drops the history, because `moldau mirror verify` may have reset the stored GapsBelow since it arrived.
+// askForComparison notes that the log needs `moldau mirror verify`. It drops the coordinator's cached state, which a verify may have reset since.
 func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
@@ -327,8 +327,9 @@ func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	}
 }
 
-// LimitStart returns how far the log start may advance, at most to the offset that the coordinator allows. It stops at the last
-// stable offset, because a replica that starts after an open transaction's records could not abort it at a promotion.
+// LimitStart returns the offset up to which the leader may delete old records. That is at most allowed, the mirror coordinator's
+// limit. For up to maxStartHold it is also at most stable, the last stable offset, because a replica that lacks an open transaction's
+// records could not abort that transaction when the mirror is promoted.
 func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) int64 {
 	if !p.continues(log) {
 		return log.Start
@@ -348,7 +349,7 @@ func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) in
 	return stable
 }
 
-// Describe fills in those fields of the status report into that the state machine knows.
+// Describe writes the partition's progress, and why it has stopped, to a status report for the mirror coordinator.
 func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition) {
 	p.noteRestart(log)
 	p.settle(log)
@@ -362,7 +363,7 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	into.LacksReplacements = p.lacksReplacements
 	into.ResumedEnd, into.UnanchoredEnd, into.SourceStart = p.resumedEnd, p.unanchoredEnd, p.sourceStart
-	// Ask the coordinator for a new history at half its lifetime. Otherwise it could expire before each fetch of a lagging partition.
+	// Ask the coordinator for its stored state again before our copy expires. Otherwise a lagging partition could have to wait before each fetch.
 	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
 		into.NeedsHistory = true
 	}
@@ -407,8 +408,8 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	}
 }
 
-// settle advances p.synced to the newest fetch response whose high watermark the local high watermark has reached. It checks the older
-// p.pending as well as p.confirmed, because a log under constant load never reaches the newest response's high watermark.
+// settle updates p.synced, the time at which the log was last caught up: that of the newest fetch whose source high watermark is committed
+// here. It also checks an older fetch (p.pending), because under constant load the log never reaches the newest fetch's high watermark.
 func (p *Partition) settle(log Log) {
 	for _, m := range []mark{p.pending, p.confirmed} {
 		if m.end <= log.HighWatermark && (m.at.After(p.synced.at) || p.synced.isVacuous && m.at.Equal(p.synced.at)) {

@@ -22,7 +22,8 @@ func (p *Partition) noteNext(records []byte) {
 	}
 }
 
-// acceptRecords reports whether fetched records surely come from the source log copied so far. If not, the partition compares its last batch first.
+// acceptRecords reports whether fetched records surely continue the log copied so far, and do not come from a topic that the source
+// has recreated. If it returns false, the partition compares its last batch with the source's before it copies again.
 func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	switch {
 	case len(records) < len(p.next):
