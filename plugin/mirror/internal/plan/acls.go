@@ -96,8 +96,8 @@ func coversPrefix(pattern, prefix string) (isCovered bool) {
 	return isCovered
 }
 
-// ChangeACLs returns the local ACLs to create and to remove. made lists the ACLs that the mirror has created, and only those are
-// removed. Access to promoted topics is preserved. keep is the next value of made; the caller must store it before it creates any ACL.
+// ChangeACLs returns the ACLs to create and to remove so that this cluster, whose ACLs are in local, has those in wanted. It removes only ACLs in made,
+// which the mirror has created, and preserves access to promoted topics. The caller must store keep, the next value of made, before it creates any ACL.
 func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
 	isWanted, isLocal, isMade := aclSet(wanted), aclSet(local), aclSet(made)
 	for _, a := range wanted {

@@ -15,7 +15,6 @@ import (
 // maxAgreed limits the groups in Promotion.Agreed, so that a Topic's JSON fits into one record batch. Groups beyond the limit cause a warning.
 const maxAgreed = 2000
 
-// checksums returns, for each promoted topic, a checksum of one group's offsets.
 func (w World) checksums(offsets map[client.TopicPartition]Offset) map[string]uint32 {
 	sums := map[string]uint32{}
 	for p, o := range offsets {
@@ -26,7 +25,8 @@ func (w World) checksums(offsets map[client.TopicPartition]Offset) map[string]ui
 	return sums
 }
 
-// NoteAgreed records a checksum in Promotion.Agreed for each group with equal offsets in both clusters. It returns the changed topics, to be stored.
+// NoteAgreed stores a checksum of a group's offsets in a promoted topic (Promotion.Agreed) if they are equal in both clusters. A later
+// change of the checksum shows that the group still runs at the source. It returns the topics that the caller must store.
 func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		here := w.checksums(local[group])
@@ -65,9 +65,9 @@ func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []s
 	return slices.Compact(groups), slices.Compact(inReverseMirrors)
 }
 
-// StrayedInChains looks at topics that both this cluster and the source have copied from a third cluster. It returns the groups whose
-// offsets there differ between the two, and those topics, sorted. isChained reports whether the source's topic is a mirror. A
-// difference is ignored if a mirror committed the source's offset, or if the group itself has committed a higher offset here.
+// StrayedInChains finds groups that may run at the source in topics that both this cluster and the source have copied from a third cluster.
+// isChained reports whether the source's topic is a mirror. A group counts if a client has committed its offset at the source, and that
+// offset is above the local one, or below a local one that a mirror has committed. It returns those groups and their topics, sorted.
 func (w World) StrayedInChains(source, local Offsets, isChained func(topic string) bool) (groups, topics []string) {
 	for group, offsets := range source {
 		for p, there := range offsets {

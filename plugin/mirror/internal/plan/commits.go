@@ -74,7 +74,8 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 	return round, due
 }
 
-// Refused lists the groups for which a commit in due, a result of Unplaced, was rejected. Groups.Behind would miss groups that have no Position.
+// Refused lists the groups for which the group coordinator has rejected a commit in due, which must be a result of Groups.Unplaced.
+// Groups.Behind would miss some of them, because it sees only the partitions in which Groups already tracks an offset.
 func Refused(due map[string][]Commit) (names []string) {
 	for name, commits := range due {
 		if slices.ContainsFunc(commits, func(c Commit) bool { return c.position.refusals > 0 }) {

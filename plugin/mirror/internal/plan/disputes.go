@@ -19,9 +19,9 @@ func (g *Groups) Disputed(topics []string) []string {
 	})
 }
 
-// DisputedWriters lists the groups from Disputed that matter when the topics are promoted. Groups that read only other mirrors count
-// too, because they may produce to these topics. Such a group is left out if newest, the latest snapshot of the source, has no offsets
-// for it and none of its output was deleted, because no offset from the source could ever replace its untrusted one. newest may be nil.
+// DisputedWriters lists the groups with untrusted local offsets (see Disputed) that matter when the topics are promoted. That includes groups
+// which read only other mirrors, because they may produce to these topics. Such a reader is left out if it has lost no output and has no
+// offsets in newest, because the source then has nothing to replace its offsets with. newest is the latest snapshot of the source, or nil.
 func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	own := g.Disputed(topics)
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
@@ -51,8 +51,9 @@ func (g *Groups) OnDiscarded() {
 	})
 }
 
-// Unconfirmed lists the groups that have committed here themselves, and whose offset at the source reached the same value only after
-// the snapshot last. What they produced at the source may not be copied yet. last may be nil. topics and the result are sorted.
+// Unconfirmed lists the groups that have committed the same offset in both clusters, but whose output at the source may not be copied
+// yet. last is the latest snapshot of the source whose records are all copied, or nil. A group counts if its offset in that snapshot
+// was still lower or missing, and it may have kept running at the source. topics and the result are sorted.
 func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
 		ended, has := last.offset(name, p)
@@ -61,8 +62,8 @@ func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
 	})
 }
 
-// Behind lists the groups whose copied offset in the topics is outdated, because they have local members and so the group coordinator
-// has rejected at least times commits in a row. topics is sorted, or nil for all topics. The result is sorted.
+// Behind lists the groups whose offsets in the topics cannot be copied, because the group coordinator rejects commits while a group has
+// local members. times is how many rejections in a row make a group count. topics is sorted, or nil for all topics. The result is sorted.
 func (g *Groups) Behind(topics []string, times int) []string {
 	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
 		_, found := slices.BinarySearch(topics, p.Topic)

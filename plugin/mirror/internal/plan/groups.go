@@ -189,8 +189,9 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	return t.Partitions[p.Partition]
 }
 
-// Recall updates the positions from the local offsets alone, when the source is lost. That is needed because a power cut here may have
-// undone the last commits. It returns the groups whose own consumers have begun to commit here since the source was last polled.
+// Recall updates the tracked offsets from local, this cluster's group offsets, when the source is lost, because a power cut here may
+// have undone the last commits. It skips the groups in unread, whose offsets could not be read. It returns the groups whose own
+// consumers have begun to commit here since the source was last polled.
 func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		switch here, has := local[name][p]; {
@@ -215,7 +216,7 @@ func (g *Groups) Raised(local Offsets) []string {
 	})
 }
 
-// Relink keeps the positions in a topic valid when the topic gets a new config.MirrorLink, with sinceMs, because its source was restored from a backup.
+// Relink keeps the groups' tracked offsets in a topic after the source was restored from a backup. sinceMs identifies the topic's new mirror setting.
 func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
@@ -237,7 +238,6 @@ func (r *Round) Mark(p client.TopicPartition) int64 {
 	return -1
 }
 
-// offset returns the offset that a group had at the source in this snapshot. r may be nil.
 func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has bool) {
 	if r != nil {
 		o, has = r.Offsets[group][p]

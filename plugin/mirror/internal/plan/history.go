@@ -49,7 +49,7 @@ type Topic struct {
 	// synced has, by partition, the current values of Progress.SyncedAt and SyncedEnd. NoteSynced rarely updates those stored fields.
 	synced map[int32]syncState
 
-	// These times are not stored, because they are compared only with the start of work that the same coordinator has begun.
+	// These times are not stored, because they only tell whether a verify run or a snapshot of the source that this coordinator began is outdated.
 	lossSeenAt   time.Time           // When a leader last reported a higher LossEpoch.
 	distrustedAt time.Time           // When RequireComparison was last called.
 	failedAt     map[int32]time.Time // By partition: a comparison that began before this time does not count.
@@ -65,8 +65,8 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
-	// HeldAt and HeldEnd are the time and the log end offset of a leader's first report of records that retention has not deleted since.
-	// They reveal that the log was lost even before it has ever caught up. They are not updated if the source does not compact the topic.
+	// HeldAt and HeldEnd say that the log had records up to the offset HeldEnd at the time HeldAt. They show a later leader with an empty log that
+	// records were lost, even if the mirror never caught up. They are renewed when the log start reaches HeldEnd, unless the source does not compact.
 	HeldAt  time.Time `json:"held_at,omitzero"`
 	HeldEnd int64     `json:"held_end,omitempty"`
 	// Retention is the source's lowest delete.retention.ms since the partition was last caught up, or 0.
@@ -74,9 +74,10 @@ type Progress struct {
 	// GapsBelow is the offset below which leaders may have copied without proof that they missed nothing, for example across offsets that
 	// the source had compacted away. A successful `moldau mirror verify` resets it to 0.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
-	// LacksReplacements is true if the source lost uncopied records for which it had compacted older ones, as in a restore. The partition stays stopped.
+	// LacksReplacements is true if the mirror has skipped values that the source had compacted away, and the source then lost the newer
+	// records with the same keys before they were copied, as in a restore. The partition stays stopped.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
-	// ComparedEnd is the log end on which `moldau mirror verify` relied when it reset GapsBelow, or 0. A shorter log must be verified again.
+	// ComparedEnd is the offset that the log had to reach when `moldau mirror verify` accepted its gaps, or 0. A shorter log must be verified again.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
 	// UnanchoredEnd is the highest offset at which a leader resumed copying without a batch to compare with the source's. HasReturned is
 	// true while the source's log starts below that offset again, because deleted records have come back.
@@ -150,8 +151,8 @@ func (w World) hasPartition(name string, is func(Progress) bool) bool {
 	return slices.ContainsFunc(indexes(w.Local[name].Partitions), func(i int32) bool { return is(w.progress(name, i)) })
 }
 
-// DueSettings returns those of the source's settings (copied) to apply to a mirror now. A paused mirror, or one with a stopped partition,
-// gets only changes that make it delete less. A topic that predates its mirroring gets none until its logs have matched the source's.
+// DueSettings returns the settings to apply to a mirror now, chosen from copied, the source's topic settings. A paused or stopped mirror gets
+// only changes that make it delete less. A topic that existed before it became a mirror gets none until its logs have matched the source's.
 func (w World) DueSettings(name string, copied map[string]string) map[string]string {
 	switch changed := ChangedSettings(w.Local[name], copied); {
 	case w.HasOnlySourceRecords(name) && !w.Local[name].Link.Paused:
@@ -388,9 +389,9 @@ func (t *Topic) endAtLink(index int32) int64 {
 // maxSizeHold is how long the records that groups need are protected from retention.bytes and compaction while their offsets cannot be copied.
 const maxSizeHold = time.Hour
 
-// Start returns how far the log start of a mirror partition may advance. needs is the result of Groups.Needs. The source may delete
-// records that a group has processed there. After a failover the group resumes from its older, copied offset, so the mirror keeps those
-// records until the newer offset is copied too. It gives up if copying offsets is stuck for so long that the disk could fill.
+// Start returns the offset up to which a mirror partition may delete old records. That is normally the source's log start. But after a
+// failover, a group resumes from its copied offset, which may be lower, so the mirror keeps the records from that offset on. needs has
+// those offsets (Groups.Needs). Start ignores them if no group offsets could be copied for so long that the disk could fill.
 func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, needs map[client.TopicPartition]Need) int64 {
 	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
 		return 0

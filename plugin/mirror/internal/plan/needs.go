@@ -4,7 +4,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// A Need says from which offset on the groups whose offsets are mirrored would read a partition after a failover.
+// A Need tells which records of a partition the mirrored groups would still read after a failover, so that the mirror keeps them.
 type Need struct {
 	Offset     int64 // The lowest local offset of any group, if HasOffset is true.
 	HasOffset  bool
@@ -40,13 +40,14 @@ func anyPartitionOf(topic string) client.TopicPartition {
 // Needs returns a Need for each partition that one of the tracked groups reads.
 func (g *Groups) Needs() map[client.TopicPartition]Need { return g.FinalNeeds(nil) }
 
-// FinalNeeds is like Needs, for a promotion after the source is lost. A group that has committed here itself counts with its offset in local.
+// FinalNeeds is like Needs, for a promotion after the source is lost. local has this cluster's present group offsets. FinalNeeds uses
+// them for the groups whose own consumers have committed here.
 func (g *Groups) FinalNeeds(local Offsets) map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
 	for name, group := range g.ByName {
 		for topic, t := range group {
 			for index, at := range t.Partitions {
-				// A group that has committed here itself needs records too, and may be set back, because its local commits may be only a test.
+				// Count a group that commits here itself too. If its commits are only a test, the mirror may later reset it to a lower offset.
 				p := client.TopicPartition{Topic: topic, Partition: index}
 				if own, has := local[name][p]; has && at.Moved {
 					needs[p] = needs[p].With(own.At)

@@ -31,7 +31,8 @@ type Position struct {
 	// IsUnproven is true if the group's consumers may have begun here at another offset than their last one at the source, for example
 	// because the copy was outdated. It lasts until the local offset is deleted.
 	IsUnproven bool `json:"is_unproven,omitempty"`
-	// GivenUpMs is the time up to which the group's own local commits were replaced or deleted. If a power cut brings one back, it is ignored.
+	// GivenUpMs is the time up to which the group's own local commits no longer count, because the offset was overwritten or deleted. It
+	// keeps such a commit from counting again if a power cut undoes the overwrite or the deletion.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
 	// Lowered is the highest local offset that was later lowered or deleted. It lets the coordinator notice if a power cut brings that offset back.
 	Lowered int64 `json:"lowered,omitempty"`
@@ -39,8 +40,8 @@ type Position struct {
 	MayLackResults bool `json:"may_lack_results,omitempty"`
 
 	metadata string
-	// isSet is true if this coordinator has committed the offset, and the group has not advanced at the source since. Otherwise a share
-	// group may have local acknowledgements that its start offset does not show.
+	// isSet is true if this mirror coordinator has committed the offset, and the group has not advanced at the source since. If it is
+	// false, a share group's start offset is set again even if unchanged, because the group may have acknowledged records above it here.
 	isSet       bool
 	isSeen      bool      // This coordinator has read the local offset.
 	movedIn     int       // The number of the round that read Source. Earlier rounds must not overwrite Here.
@@ -48,11 +49,11 @@ type Position struct {
 	committedAt time.Time // When the round of the last answered commit began.
 }
 
-// maxSent limits the length of Position.Sent.
 const maxSent = 4
 
-// observe updates the position from the group's local offset (here) and its offset at the source, and reports whether the position must
-// be stored. hasGroupChanged is true if any offset of the group has changed at the source.
+// observe updates the position from a group's committed offsets in one partition. The parameter here is the offset in this cluster,
+// and the parameter source is the offset in round, a snapshot of the source. hasGroupChanged is true if any offset of the group has
+// changed at the source. The result is true if the caller must store the position.
 func (at *Position) observe(round *Round, topic string, here Offset, source int64, hasGroupChanged, isShare bool) (changed bool) {
 	was := *at
 	if here.At == NoOffset && at.Here != NoOffset { // The offset was deleted, so give up all earlier commits, seen or not.
@@ -81,7 +82,11 @@ func (at *Position) isRaisedTo(here Offset) bool {
 	return here.IsCopy && !at.Moved && at.Here < here.At && here.At <= at.Lowered && at.Lowered > 0
 }
 
-// mayHaveHad reports whether a seemingly new local offset may be an old one that a power cut has brought back.
+// mayHaveHad reports whether a group's committed offset in this cluster (the parameter here) may be an old offset, although it has changed
+// and so looks like a new commit. A power cut can lose the newest offset commits, so that an overwritten offset applies again.
+//   - For a consumer group, a commit time earlier than the last one seen shows that.
+//   - A share group has no commit times. Its offset is suspect if the group did not run here before, and the offset is at most Lowered.
+//   - If this mirror coordinator has not read a share group's offset before, it trusts only an undisputed own offset above Lowered.
 func (at *Position) mayHaveHad(here Offset, isShare bool) bool {
 	switch {
 	case !isShare:
@@ -92,7 +97,8 @@ func (at *Position) mayHaveHad(here Offset, isShare bool) bool {
 	return !at.Moved || at.IsDisputed || here.At <= at.Lowered
 }
 
-// observeOwner decides whether the group or the mirror has committed the local offset, and reports whether to store the position.
+// observeOwner decides whether the group's consumers or the mirror have committed the group's local offset, and sets Moved. Commits up to
+// the time sinceMs do not count as the group's own. round is the number of the source's snapshot; the rest is as in observe.
 func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool, round int, sinceMs int64) (changed bool) {
 	if !at.Moved {
 		at.Source = max(at.Source, source)

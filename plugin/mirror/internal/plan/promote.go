@@ -20,7 +20,7 @@ const WatchTime = 24 * time.Hour
 type Promotion struct {
 	At   time.Time `json:"at"`
 	Ends []int64   `json:"ends"` // The log end offsets at the promotion, or mirrorstate.Unknown.
-	// Stable has the last stable offsets at the promotion, which aborts the transactions above them even if the source has committed those.
+	// Stable has each partition's last stable offset at the promotion, which aborts the open transactions even if the source has committed them.
 	Stable []int64 `json:"stable,omitempty"`
 	// Told has the end offsets of the partitions as `promote --source-is-lost` reported them, so that a repeated command can report them again.
 	Told []CopyEnd `json:"told,omitempty"`
@@ -48,7 +48,7 @@ type Promotion struct {
 	Shortened []int32 `json:"shortened,omitempty"`
 }
 
-// CopyEnd tells the operator from which offset on to save a lost source's records, should it return. Its fields are as in mirrorstate.Partition.
+// CopyEnd tells the operator which records to rescue if a lost source returns: those past these offsets. See mirrorstate.Partition for the fields.
 type CopyEnd struct {
 	Partition  int32 `json:"partition"`
 	End        int64 `json:"end"`
@@ -105,7 +105,6 @@ func Stopped(w World, reports Reports, topics []string) string {
 	return ""
 }
 
-// remedy returns the advice for a stopped mirror that blocks a planned promotion.
 func remedy(source, topic string, reason mirrorstate.Reason) string {
 	switch reason {
 	case mirrorstate.Paused:
@@ -255,7 +254,7 @@ func (r *Round) Changed(later *Round, topics []string) string {
 	return ""
 }
 
-// IsOlder reports whether epochs, indexed by partition, has a newer leader epoch than the one in which r read that partition's high watermark.
+// IsOlder reports whether a partition of the topic has changed its leader at the source since the snapshot r. epochs has the present leader epochs.
 func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	for i, epoch := range r.Topics[topic].Epochs {
 		if i < len(epochs) && epoch >= 0 && epochs[i] > epoch {

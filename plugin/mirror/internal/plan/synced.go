@@ -85,7 +85,8 @@ func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
 	return max(p.SyncedAgo, now.Sub(t.synced[p.Index].at))
 }
 
-// noteUnconfirmed records, for each partition whose high watermark r could not read, when it was last read from the source. earlier may be nil.
+// noteUnconfirmed handles the partitions whose high watermark is missing from r, a snapshot of the source. It takes the time at which
+// each was last read from earlier, the previous snapshot, which may be nil.
 func (r *Round) noteUnconfirmed(earlier *Round) {
 	for name, t := range r.Topics {
 		if earlier == nil || earlier.Topics[name].SinceMs != t.SinceMs || !slices.Contains(t.Marks, mirrorstate.Unknown) {

@@ -139,7 +139,7 @@ func (w World) WereOwnAfter(mirrors []string, at time.Time) bool {
 	})
 }
 
-// NoteTaken returns the new value of Spec.Taken: the source's topics whose name a local topic has, or had while they still lack a mirror.
+// NoteTaken returns the new value of Spec.Taken: the source's topics that still lack a mirror, and whose name a local topic has or once had.
 func (w World) NoteTaken() string {
 	missing, taken := w.Unmirrored()
 	was := strings.Fields(w.Spec.Taken)
@@ -300,7 +300,6 @@ func commonPolicy(a, b string) string {
 	return strings.Join(slices.DeleteFunc(config.SplitList(a), func(word string) bool { return !slices.Contains(config.SplitList(b), word) }), ",")
 }
 
-// settingsGetter returns a getter for a topic's settings that falls back to Kafka's defaults.
 func settingsGetter(set map[string]string) config.SettingValueGetter {
 	return func(name string) string {
 		d, _ := config.LookupTopicSetting(name)

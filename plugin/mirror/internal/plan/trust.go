@@ -63,8 +63,9 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 	return true
 }
 
-// noteLoss requires a new `moldau mirror verify` if this cluster has lost records, and copying them again may not give the same log.
-// For example, the winner of an unclean election here may have missed a tombstone that the source has removed since.
+// noteLoss requires a new `moldau mirror verify` if the leader's report p shows that this cluster has lost records, and copying them again
+// may give a different log. For example, the winner of an unclean election here may have missed a tombstone that the source has removed
+// since. next is the partition's state to update. mayDifferAfterLoss is true if the source compacts, or the topic once had local producers.
 func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time, p mirrorstate.Partition) {
 	isShorter := p.End < next.ComparedEnd
 	isNew := p.LossEpoch > next.LossEpoch && (mayDifferAfterLoss || next.CompactedEnd > 0 || next.ComparedEnd > 0)
@@ -94,8 +95,8 @@ func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
 }
 
-// NoteRound updates NeededEnds and IsPassedOver from seen, the topic's part of a snapshot of the source. commits is true if group offsets
-// of that snapshot are about to be committed here. It reports whether the caller must store the topic first.
+// NoteRound stores what the group offsets in a snapshot of the source need from this topic (NeededEnds, IsPassedOver). seen is the topic's part
+// of the snapshot. commits is true if those offsets are about to be committed here; if the result is true, the caller must store the topic first.
 func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsGone(), seen.IsGone()
 	if commits && !seen.IsGone() && !slices.Equal(t.NeededEnds, seen.Marks) {

@@ -49,7 +49,7 @@ func (d *FailoverWarnings) add(found []FailoverWarning) {
 	}
 }
 
-// Note records found as all warnings of one kind that the snapshot round shows. Other warnings of that kind may then end; see OnEnded.
+// Note takes in found, the complete list of warnings of one kind in round, a snapshot of the source. OnEnded later drops the others of that kind.
 func (d *FailoverWarnings) Note(round *Round, kind WarningKind, found []FailoverWarning) {
 	for warning, goneIn := range d.goneIn {
 		if warning.Kind == kind && goneIn == 0 && round.Incomplete == nil {
