@@ -82,7 +82,8 @@ func aclBytes(a client.ACL) int {
 	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
 }
 
-// adoptACLs runs on the old primary in a failover with --reverse. It stores the ACLs to revoke here if the new primary does; see plan.AdoptACLs.
+// adoptACLs runs on the old primary in a failover with --reverse. It stores which ALLOW ACLs both clusters have on the topics that
+// fail over (handedOver), so that the mirror deletes such an ACL here if the new primary deletes it.
 func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []string) error {
 	if !c.Choice.ACLs || len(handedOver) == 0 {
 		return nil

@@ -288,7 +288,8 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 	c.warnOfPromotedInput(converted)
 }
 
-// warnOfPromotedInput warns that a group which reads a promoted topic keeps its offsets, although copying its output topic again deletes its output.
+// warnOfPromotedInput warns that copying topics again deletes a group's output, while the group keeps its offsets in promoted input
+// topics. It leaves out the topics in converted, which this command turns into mirrors.
 func (c *command) warnOfPromotedInput(converted []string) {
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
 	c.noteIfAny(promoted, "WARNING: a group that has offsets in %s, and has written to the topics that are copied again, is then ahead of its results; "+

@@ -70,8 +70,8 @@ func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	return reports, err
 }
 
-// awaitGaps waits until each partition has copied all that the source is known to have compacted. Before that, `moldau mirror verify`
-// could report differences for keys whose tombstones have merely not arrived yet.
+// awaitGaps waits until each partition has copied past the offsets that the source is known to have compacted. Before that, `moldau
+// mirror verify` could report differences for keys whose tombstones have merely not arrived yet.
 func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		reports, err := c.serveLeaders(ctx)
@@ -400,8 +400,8 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 	return err
 }
 
-// makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still end at round's
-// high watermarks, and that the groups still have their offsets. It returns the leaders' reports that came with the fsync.
+// makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still end at the high
+// watermarks in round, a snapshot of the source, and that the groups still have their offsets. reports describes the logs at the fsync.
 func (c *command) makeDurable(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
 		before := c.askLeaders(ctx, false) // Check before the fsync too, because a follower syncs only what it already has.

@@ -93,7 +93,7 @@ func (r *runner) finish(ctx context.Context) error {
 		err = r.endRound(ctx, round)
 	}
 	if r.heldBy = ""; r.rounds.Waiting() != nil && time.Since(r.rounds.Waiting().Began) > max(3*r.interval, 4*confirmTime) {
-		// Report why the newest snapshot's offsets cannot be committed, because the oldest may be held by a problem that no longer exists.
+		// Explain why the newest snapshot of the source cannot have its group offsets committed. An older one may wait for a problem that is gone.
 		r.heldBy = cmp.Or(r.rounds.Newest.CommitsHeldBy(reports), "the source has deleted records before they were copied")
 		r.heldFor = time.Since(r.rounds.Waiting().Began)
 	}
@@ -188,8 +188,9 @@ func (r *runner) mayHaveOwnRecords(topics []string) bool {
 	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() || slices.Contains(taken, name) })
 }
 
-// relink carries a mirror's state over to link, its new setting after the source was restored from a backup. The caller must store the
-// groups before the topic, because after a crash the next coordinator repeats relink only if the topic's stored state is still the old one.
+// relink keeps the stored state of a mirror when the source was restored from a backup, and the topic gets link as its new mirror
+// setting. The caller must store the groups' state before the topic's. After a crash, the next coordinator repeats relink only if the
+// topic's stored state is still the old one.
 func (r *runner) relink(name string, link config.MirrorLink) {
 	r.topics[name] = r.topics[name].Relink(link)
 	r.groups.Relink(name, link.SinceMs)

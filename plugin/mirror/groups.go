@@ -136,7 +136,6 @@ func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, gr
 
 var errNoGroupInAnswer = errors.New("the response does not have the group")
 
-// readOffsets returns the offsets of the groups, and an error for each group that it could not read.
 func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, kind readKind) (plan.Offsets, map[string]error) {
 	offsets, errs := plan.Offsets{}, map[string]error{}
 	add := func(group string, p client.TopicPartition, o plan.Offset) {
@@ -188,7 +187,6 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 	return offsets, errs
 }
 
-// groupsWithMembers returns those of the groups that have members at the source.
 func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active []string, _ error) {
 	var unknown []string
 	for _, name := range groups {

@@ -51,7 +51,8 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	return c.removeLinks(ctx, w, reports, topics)
 }
 
-// correctEnds lowers the end offsets in earlier and in the reply if synced, the reports from the fsync, show a shorter log, as after a power cut.
+// correctEnds handles a log that became shorter during the promotion, as after a power cut. earlier has the leaders' reports from before
+// the fsync, and synced those from the fsync. It lowers the end offsets in earlier and in the command's reply, and adds a warning.
 func (c *command) correctEnds(earlier, synced plan.Reports) {
 	var unsure []string
 	for i := range c.reply.Sources[0].Partitions {
@@ -89,7 +90,6 @@ const (
 	recopyWarning = "WARNING of the recopy at "
 )
 
-// storeWarnings appends the reply's warnings to the stored ones, and drops the oldest if they exceed maxWarningBytes.
 func (c *command) storeWarnings() error {
 	spec := c.spec
 	for _, note := range c.reply.Notes {
@@ -181,7 +181,8 @@ func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Parti
 	}
 }
 
-// commitLastOffsets commits the newest group offsets whose records are all copied. With --allow-inconsistent, it also commits the last ones read.
+// commitLastOffsets commits the newest group offsets for which all records are copied. With --allow-inconsistent, it then commits the
+// offsets last read from the source, even if records are missing.
 func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, topics []string) error {
 	if round := c.rounds.Ready(reports); round != nil && c.Apply {
 		if err := c.endRound(ctx, round); err != nil {

@@ -259,7 +259,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	for name, group := range r.groups.ByName {
 		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
 		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
-		// Also keep a group whose own local commits were replaced, so that they are still ignored if a power cut brings them back.
+		// Also keep a group whose own local commits were overwritten or deleted, so that the mirror still ignores those if a power cut restores them.
 		hadTrial := group.HasGivenUp() && len(local[name]) > 0
 		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic || hadTrial)
 	}
@@ -345,7 +345,6 @@ func firstOf(errs map[string]error) error {
 	return fmt.Errorf("group %s: %w", name, errs[name])
 }
 
-// union returns the names in all lists, sorted and without duplicates.
 func union(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }

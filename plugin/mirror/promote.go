@@ -288,7 +288,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		}
 	}
 	if c.Apply {
-		// Use the later snapshot. It has the same offsets in these topics, and accounts for the groups that have begun to commit here meanwhile.
+		// Use the second snapshot of the source. Its offsets in these topics equal the first's, but it knows which groups have committed here since.
 		due := c.groups.Due(later, later.LooseLimit(reports, topics))
 		if c.Loose && len(due) > 0 { // Store the warnings first, because the commits remain even if a later check fails.
 			if err := c.storeWarnings(); err != nil {
@@ -324,7 +324,6 @@ func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topi
 	c.noteIfAny(groups, "the groups %s may still be active at the source; if one writes to these topics, stop it and wait for a later sync cycle before you start it here, or it repeats records")
 }
 
-// describeOutcome adds the warnings of a planned promotion to the reply, also in a preview.
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
 	c.warnOfSizes(ctx, topics)

@@ -131,7 +131,7 @@ func (c *command) handOver(ctx context.Context) error {
 		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // A repeated handover keeps its link, unless the new primary has recopied the topic.
 			here.Link = w.NewLink(name, time.Now())
 		}
-		// Set Adopted, so that the logs must be compared, because the new primary may still be promoted without this cluster's last records.
+		// Set Adopted, which makes the leaders compare their logs with the new primary's, because that may be promoted without our last records.
 		here.Link.Paused, here.Link.Adopted, here.Link.Restored = true, true, w.Local[name].Link.Restored
 		links[name] = here.Link
 	}
@@ -311,7 +311,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {
 		spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
-	// From now on, the new primary's group offsets may replace those committed here so far, because the promotion has copied them there.
+	// The promotion has copied this cluster's group offsets to the new primary. So from now on, the mirror may overwrite them with the new primary's.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
 	w.Spec.Choice = spec.Choice
 	if err := c.adoptACLs(ctx, w, changed); err != nil {
@@ -335,7 +335,6 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	return c.setLinks(ctx, w, links, false)
 }
 
-// either returns a pattern that matches every name that a or b matches.
 func either(a, b string) string {
 	if a == "" || b == "" || strings.HasSuffix("|"+a, "|"+b) {
 		return cmp.Or(a, b)

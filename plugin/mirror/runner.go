@@ -70,8 +70,8 @@ type runner struct {
 	// settings has, by topic, the source's settings that the mirror copies. A value is nil if the source does not reveal that topic's settings.
 	settings       map[string]map[string]string
 	reverseMirrors map[string]bool // The source's topics that mirror this cluster.
-	// unclearReverseMirrors has the source's topics that mirror a topic which this cluster lacks, perhaps only because of a restore or
-	// a failed failover. They may be the only copy, so they count as missing here, but are not copied back until the operator decides.
+	// unclearReverseMirrors has the source's topics that mirror this cluster, although this cluster lacks the original, perhaps after a restore
+	// or a failed failover. Such a topic may be the only copy. It is reported as missing here, but not copied back until the operator decides.
 	unclearReverseMirrors map[string]bool
 	setsRetention         map[string]bool // The source's topics that had their own retention.ms at the last poll.
 	chained               map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.

@@ -136,7 +136,6 @@ func (s *service) connectToOwnCluster() (*client.Client, error) {
 	return newClient(login, protocol.NodeClientPrefix+"mirror")
 }
 
-// run acts as the mirror coordinator whenever this broker leads __moldau_mirrors.
 func (s *service) run(ctx context.Context) {
 	var failingSince time.Time
 	for warned := false; retry.Sleep(ctx, leadershipInterval) == nil; {

@@ -57,7 +57,6 @@ func readSettings(ctx context.Context, source *client.Client, topics, names []st
 	return found, err
 }
 
-// brokersWithSettings returns the leaders of a topic's partitions. If the metadata shows no partitions, it returns AnyBroker.
 func brokersWithSettings(partitions []kmsg.MetadataResponseTopicPartition) (ids []int32) {
 	if len(partitions) == 0 {
 		return []int32{client.AnyBroker}

@@ -94,7 +94,7 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 const brokersToAsk = 3
 
 // readAgain reads the metadata from several source brokers, because one may be outdated, and returns each topic and partition that any
-// of them knows. Unless asksAll is true, it asks only brokersToAsk of them, which rotate as the counter turn increases.
+// of them knows. Unless asksAll is true, it asks only a few brokers. The caller increases turn with each call, so that they rotate.
 func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int, asksAll bool) (joined *sourceMetadata, _ error) {
 	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
 	if !asksAll {
@@ -142,7 +142,6 @@ func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks ma
 	}
 }
 
-// leaderEpochs returns the leader epoch of each partition, or mirrorstate.Unknown where the source reports none.
 func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	epochs := slices.Repeat([]int32{mirrorstate.Unknown}, len(partitions))
 	for _, p := range partitions {

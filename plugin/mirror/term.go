@@ -81,7 +81,6 @@ func (t *term) close() {
 	t.local.Close()
 }
 
-// coordinate runs one term as the coordinator, and returns why it has ended.
 func (s *service) coordinate(ctx context.Context, at coordinator) error {
 	t, err := s.newTerm(ctx, at)
 	if err != nil {
@@ -199,7 +198,6 @@ func (t *term) store(values map[string]any) error {
 	return nil
 }
 
-// createTopic creates __moldau_mirrors, whose leader then becomes the coordinator.
 func (t *term) createTopic(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

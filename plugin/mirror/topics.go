@@ -186,7 +186,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !mayBeHandedOver:
 			r.reverseMirrors[name] = true
 		}
-		// A restore of this cluster has undone a promotion, so each cluster mirrors the other. The source's topic is a mirror and may lack records.
+		// A restore of this cluster has undone a promotion, so each cluster mirrors the other. Treat the source's topic as a copy that may lack records.
 		if isOurs && link.Cluster != r.node.Metadata().ClusterID() && local[name].Link.Source == r.name {
 			r.chained[name] = true
 		}
@@ -203,7 +203,6 @@ func (r *runner) isOwnID(cluster string) bool {
 		lineage.Succeeds(r.node.Metadata().ClusterID(), cluster) && !lineage.Of(cluster).Drill
 }
 
-// topicErrors keeps the first error of a request for many topics, and counts the others.
 type topicErrors struct {
 	first error
 	count int
