@@ -11,8 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
-// chunk is the part of a fetch response that has the offsets [from, next) of a partition. Its first and last batches
-// may reach beyond those offsets.
+// chunk is the part of a fetch response that has the offsets [from, next) of a partition. Its first and last batches may reach beyond them.
 type chunk struct {
 	checkedread.Response
 	partition      int32
@@ -23,7 +22,7 @@ type chunk struct {
 	newlyCompacted *position.CompactedRange // The range that begins in this chunk, or nil.
 	gap            error                    // ErrGap, ErrLost or ErrUnsent, if the records in [from, gapEnd) are missing.
 	gapEnd         int64
-	// isUnproven means that the log starts at from, with a new leader epoch. The leader then cannot confirm the records exported before from.
+	// isUnproven means that the log now starts at the offset c.from, with a new leader epoch. So the leader cannot confirm earlier exported records.
 	isUnproven bool
 }
 
@@ -43,7 +42,8 @@ func (c *chunk) trim(end int64) {
 	}
 }
 
-// stateAt returns the values that [Partition.Epoch], [Partition.Open] and [Partition.Batch] have when Next is an offset in (c.from, c.next].
+// stateAt returns the values of [Partition.Epoch], [Partition.Open] and [Partition.Batch] for an export that has read the
+// partition up to offset. offset must lie in (c.from, c.next].
 func (c *chunk) stateAt(offset int64) (epoch int32, _ position.Open, last position.BatchID) {
 	if len(c.Batches) == 0 {
 		return -1, c.open.Skip(offset), last

@@ -67,7 +67,8 @@ func (p *place) claim(ctx context.Context) error {
 	return p.putNote(ctx, nil)
 }
 
-// noteKey returns the key of this run's state object. Each failed upload leads to a new key, because the store may still complete it later.
+// noteKey returns the key of this run's state object after a number of failed uploads. Each failure leads to a new key, because
+// the object store may still complete the failed upload later, and so overwrite a newer state.
 func (p *place) noteKey(failures int) string {
 	return fmt.Sprintf("%s-%0*d.json", p.run, numberDigits, failures)
 }

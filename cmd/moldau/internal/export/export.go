@@ -139,7 +139,7 @@ type exporter struct {
 	// hasUnlistedFiles means that a commit was postponed (see mayStore), so the stored state may not list all uploaded Parquet files.
 	hasUnlistedFiles bool
 
-	// readSince is the earliest time at which a tombstone may have been written for an exported key without being exported itself.
+	// readSince is the time after which the topic may have got tombstones for keys that are already exported; see warnOfRemovedTombstones.
 	readSince time.Time
 	warned    map[string]bool
 
@@ -310,7 +310,8 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 	return nil, nil
 }
 
-// notePosition updates the fields of the current [Partition] by which a later run notices that the log has replaced exported records.
+// notePosition updates e.state for the partition being read, with the leader epoch and other facts about the last exported
+// batch. A later run of the export compares them with the log, to notice replaced records.
 func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]

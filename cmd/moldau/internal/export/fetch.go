@@ -150,7 +150,8 @@ func (f *fetcher) run(ctx context.Context) error {
 	}
 }
 
-// fetchRound sends one Fetch request to each leader for all its unfinished partitions, or one request for each partition if oneByOne is set.
+// fetchRound sends one Fetch request to each leader for all its unfinished partitions, or one request for each partition if oneByOne is set. If
+// findLeaders is set, it looks up the leaders first. It returns the first error, but only a finalError or the end of ctx skips the other requests.
 func (f *fetcher) fetchRound(ctx context.Context, findLeaders, oneByOne bool) (trouble error) {
 	if findLeaders {
 		if err := f.findLeaders(ctx); err != nil {
@@ -265,7 +266,8 @@ func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all chec
 	if !all.IsByName || len(served) == 0 {
 		return f.checkAfterConnect(ctx, served)
 	}
-	// This Fetch version names the topic without its id. Neither the leader epoch nor a reconnect would reveal a recreated topic, so check for one.
+	// This Fetch version names the topic without its id, so the records may come from a recreated topic. Neither the leader epoch nor
+	// a reconnect would reveal that. So compare the topic id in the metadata, or the last exported batches if the topic has no id.
 	if f.id == (kafkaid.ID{}) {
 		return f.checkLastBatches(ctx, served)
 	}

@@ -14,12 +14,12 @@ import (
 // This file uses package checkedread to notice a fork, which means that a log has lost or replaced exported records, and explains it to the
 // user. It also reads the last exported batch again after each reconnect, because a broker restored from a disk snapshot reuses a leader epoch.
 
-// anchorRanges stores the leader epoch and the identity of the batch just before each partition's start offset, unless they are
-// known. Without them, a later run could not notice that the log was truncated below the start offset and has grown again.
+// anchorRanges stores in s the leader epoch and the identity of the batch just before each partition's start offset, unless s
+// has them. Without them, a later run could not notice that the log was truncated below the start offset and has grown again.
 //
-// If the export begins at a time (--from), compaction may have removed records of that time that lay before the start offset.
-// So all earlier offsets go into [Partition.Compacted]. If isCompacted is false, perhaps only because the user may not read the
-// topic's settings, that happens only if the batch just before the start offset shows signs of compaction.
+// beginsAtTime means that the export begins at a time (--from). Compaction may have removed records of that time that lay before the start
+// offset, so anchorRanges then notes all earlier offsets in [Partition.Compacted]. isCompacted means that the topic is known to be compacted;
+// the user may not be allowed to read that setting. If it is false, the offsets are noted only if that batch shows signs of compaction.
 func (s *State) anchorRanges(ctx context.Context, cl *client.Client, beginsAtTime, isCompacted bool) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
@@ -78,8 +78,8 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 	return nil
 }
 
-// checkEnd fails if the log now ends before the exported batch that checkLastBatches fetches with the cursor c. Other cursors
-// pass. It makes sure that the broker it asks is still the leader, because a former leader may just lag behind.
+// checkEnd fails if the log now ends before a batch that was already exported. It checks only if c is a cursor with which checkLastBatches
+// fetches such a batch again. It verifies that the broker that it asks is still the leader, because a former leader may just lag behind.
 func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	if c.reader == nil {
 		return nil

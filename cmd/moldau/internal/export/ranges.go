@@ -138,7 +138,8 @@ func (s *State) findEnds(ctx context.Context, cl *client.Client) (highs, stables
 	return highs, stables, nil
 }
 
-// explainBounds returns an error with errForked if the log's offsets [first, high) show that it has lost records since the export of --after.
+// explainBounds returns an error that wraps errForked if the partition has lost records since the previous export (--after)
+// read it. first is the partition's current log start offset, and high is its high watermark.
 func (p Partition) explainBounds(first, high int64) error {
 	switch {
 	case p.FollowsGap && first < p.Start:
@@ -164,7 +165,8 @@ func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partitio
 	return cmp.Or(p.explainBounds(first, high), fmt.Errorf("a replaced leader has responded for partition %d; try again", p.Partition))
 }
 
-// findLacksSince computes [State.LacksSince]. It does not use Until, because one record with a wrong timestamp can end a partition's range early.
+// findLacksSince returns the value for [State.LacksSince]: a time after which all records beyond the export's end offsets were written. previous
+// is the export of --after, or nil. The time of --until is of no use here, because one wrong timestamp can end a partition's range early.
 func (s *State) findLacksSince(previous *State) time.Time {
 	switch {
 	case !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.LogEnd > 0 }):
@@ -288,8 +290,9 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	return found, nil
 }
 
-// widenSearches sets a candidate to the log start offset if ListOffsets found nothing for the timestamp, although a matching record may exist.
-// Apache Kafka searches only the first segment that ever had a matching record, and finds nothing if DeleteRecords has removed that record.
+// widenSearches corrects candidates, which has for each partition the offset that ListOffsets found for the timestamp, or -1. If a
+// matching record may exist despite a -1, the candidate becomes the log start offset from firsts. This is needed because Apache
+// Kafka searches only the first segment that ever had a matching record, and finds nothing if DeleteRecords has removed that record.
 func (s *State) widenSearches(ctx context.Context, cl *client.Client, timestamp int64, candidates, firsts []int64) error {
 	var unsure []client.TopicPartition
 	for i, candidate := range candidates {

@@ -37,8 +37,8 @@ type State struct {
 	RowsOutOfTime int64 `json:"rows_out_of_time"` // Rows whose timestamps lie before From.
 	// RowsPastUntil counts the exported rows whose timestamps are at or after Until, although their offsets lie before the end offset.
 	RowsPastUntil int64 `json:"rows_past_until,omitempty"`
-	// LacksSince is zero if each partition's end offset is its high watermark. Otherwise the records beyond the end offsets were written
-	// after this time. If no such time is known, it is when the first export of the series (exports chained with --after) began.
+	// LacksSince is a time after which all records beyond the export's end offsets were written. If no such time is known, it is when the
+	// first export of the series (exports chained with --after) began. It is zero if each end offset is the partition's high watermark.
 	LacksSince time.Time `json:"lacks_since,omitzero"`
 	// IsCompacted means that the export has passed offsets whose records compaction had removed.
 	IsCompacted bool `json:"thinned,omitempty"`
@@ -115,7 +115,6 @@ func (s *State) progress() (done, total int64) {
 	return done, total
 }
 
-// differsInSource says how the topic of s differs from that of the wanted export, or returns "".
 func (s *State) differsInSource(wanted *State) string {
 	switch {
 	case s.Topic != wanted.Topic:
@@ -128,7 +127,6 @@ func (s *State) differsInSource(wanted *State) string {
 	return ""
 }
 
-// differsFrom says how s differs from the wanted export, or returns "".
 func (s *State) differsFrom(wanted *State) string {
 	isSame := func(a, b Moment) bool { return a.Text == b.Text || a.Time.Equal(b.Time) }
 	switch {

@@ -14,8 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file has the warnings of an export. Most come at its end, and report changes to the topic since the export chose its offsets.
-
 // warnOfUnknownHistory warns if the leader cannot confirm that its log still has the records exported before c. Each warning appears once.
 func (e *exporter) warnOfUnknownHistory(c *chunk) {
 	warn := func(format string, args ...any) {
