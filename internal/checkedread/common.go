@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// FindCommon returns the position from which the caller can read again after a fork, in which the log has lost or replaced
-// records that the caller had read up to from. Below the result, the caller's rows are exactly the committed records of the log.
+// FindCommon returns the position from which the caller can read again after the log has lost or replaced records. from and fork are the position
+// and the result of the fetch that showed the loss. Below the returned position, the caller has read exactly the log's committed records.
 func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (position.End, error) {
 	common, err := r.findStable(ctx, from, fork)
 	if err != nil {
@@ -18,7 +18,8 @@ func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (
 	return r.recallOutcomes(ctx, from, common.BeforeRevived())
 }
 
-// findShared steps back from end until the leader accepts the position's leader epoch. It returns that position and the fetch response there.
+// findShared searches for the newest position at which the log still agrees with what was read. It starts at end, for which a fetch has
+// reported fork, and steps back until the leader accepts the position's leader epoch. It also returns the fetch response for that position.
 func (r Reader) findShared(ctx context.Context, end position.End, fork *Fork) (_ position.End, resp Response, err error) {
 	for resp.Fork = fork; err == nil && resp.Fork != nil; {
 		before := end.Before(resp.Fork.Epoch, resp.Fork.End)
@@ -69,8 +70,9 @@ func (r Reader) findStable(ctx context.Context, from position.End, fork *Fork) (
 	return shared.Rewind(end), err
 }
 
-// findOldestOpen returns the first offset of the oldest transaction that may have been open at end, or else end. It scans back from end as far
-// as the longest known transaction: from.TxnSpan and from.AbortedSpan for the log as it was read, and the leader's aborted list for today's log.
+// findOldestOpen returns the first offset of the oldest transaction that may have been open at the offset end. If there is none, it returns end.
+// It scans back as far as the longest transaction that the caller has seen (from.TxnSpan, from.AbortedSpan) or that the leader now lists as
+// aborted. isOnlyOutcome means that no leader epoch has diverged, as when only a transaction's outcome has changed. from.TxnSpan is then ignored.
 func (r Reader) findOldestOpen(ctx context.Context, from position.End, end int64, isOnlyOutcome bool) (int64, error) {
 	resp, err := r.FetchAt(ctx, end-1, OneBatch)
 	if err == nil && len(resp.Batches) == 0 {

@@ -14,7 +14,8 @@ import (
 // only leader epochs, so it misses some forks and reports some false ones. findFork finds the missed forks.
 // fetchOverEmptyEpochs and fetchOverCopy dismiss the false ones, in which no record differs.
 
-// findFork returns a divergence between the log and what was read up to from, or nil. It is for a resp that passed the leader's epoch check.
+// findFork looks for lost or replaced records that the leader's epoch check misses, and returns nil if it finds none. from is the
+// position up to which the caller has read. resp is the response to a fetch from there, and must have passed the leader's check.
 func (r Reader) findFork(ctx context.Context, from position.End, resp *Response, maxBytes int32) (*Fork, error) {
 	if from.FollowsGap && resp.Start < from.Offset { // The log has offsets again that it had deleted, maybe with other records.
 		return &Fork{Epoch: -1, End: from.Offset - 1}, nil
@@ -61,9 +62,10 @@ func (r Reader) hasOtherFormat(ctx context.Context, end position.End, resp *Resp
 	return b.BaseOffset() < end.Offset && !b.IsFiller() && b.LeaderEpoch() < 0 != hadNone, err
 }
 
-// HasOtherBatch reports whether r, a response for the offset end.Offset-1, has another batch there than read, the batch seen earlier. The
-// leader's epoch check misses that if an epoch was used twice, as after a disk was restored from a snapshot. If readsOn is set, the caller
-// will fetch from end next, so a newer epoch is not reported here: the leader's check of that fetch locates the divergence more exactly.
+// HasOtherBatch reports whether the log has replaced the batch that holds the offset end.Offset-1. read identifies the batch
+// that the caller saw there earlier, and r is a new response for that offset. The leader's epoch check misses such a change if
+// an epoch was used twice, as after a disk was restored from a snapshot. readsOn means that the caller will fetch from end next.
+// A batch with a newer epoch is then not reported, because the leader's check of that fetch locates the divergence more exactly.
 func (r *Response) HasOtherBatch(end position.End, read position.BatchID, readsOn bool) bool {
 	found, epoch := position.BatchBefore(end.Offset, r.Batches), r.EpochBefore(end.Offset)
 	switch {
@@ -79,8 +81,8 @@ func (r *Response) HasOtherBatch(end position.End, read position.BatchID, readsO
 	return !readsOn && r.Batches[0].BaseOffset() < end.Offset // Otherwise compaction has removed the batch since.
 }
 
-// findRevived returns the first offset whose record compaction had removed but may be current again, because the log may have
-// lost the newer record with the same key. It checks the ranges in end.Compacted, and returns end.Offset if none is affected.
+// findRevived checks the ranges in end.Compacted, in which compaction had removed records before the caller read them. If the log has since
+// lost the newer record with the same key, such a record may be current again. findRevived returns the first affected offset, or end.Offset.
 func (r Reader) findRevived(ctx context.Context, end position.End, resp *Response) (int64, error) {
 	for _, t := range end.Compacted {
 		if r.IsMirror || resp.IsUnchecked || !t.NeedsCheck(end.Offset, r.Epoch) {
@@ -155,8 +157,8 @@ func (r Reader) findUnlistedAbort(ctx context.Context, end position.End, resp *R
 	if len(search) == 0 || resp.IsUnchecked || r.Epoch >= 0 && resp.newestEpoch(r.Epoch) <= seen.Epoch {
 		return first, nil
 	}
-	// Scan only if the log may have lost offsets. If it has lost none, the transactions are still committed. An abort marker would then
-	// belong to a later transaction of the producer, and would only mislead the search if compaction had removed the commit marker before it.
+	// Scan only if the log may have lost offsets, because otherwise the transactions are still committed. A needless scan could even be wrong:
+	// if compaction has removed a commit marker, the scan would take the abort marker of the producer's next transaction for this one's.
 	if epoch, epochEnd, err := r.Log.EpochEnd(ctx, r.Partition, seen.Epoch); err != nil || seen.IsKept(epoch, epochEnd) {
 		return first, err
 	}
@@ -176,7 +178,8 @@ func (r Reader) findUnlistedAbort(ctx context.Context, end position.End, resp *R
 // mayBeOverruled reports whether an unclean election after the given leader epoch may have chosen a replica that lacks that epoch's records.
 func (r Reader) mayBeOverruled(epoch int32) bool {
 	since := r.UncleanEpoch - max(epoch, 0)
-	// Ignore a restore from a backup, which jumps by RestoreEpochGap and is marked unclean. It resets all replicas and the tables to the same state.
+	// A restore from a backup counts as an unclean election, and raises the leader epoch by RestoreEpochGap. Ignore it, because it
+	// resets all replicas and the Iceberg tables to the same state.
 	return r.IsUnclean || 0 < since && since < metadata.RestoreEpochGap
 }
 
@@ -206,8 +209,9 @@ func (r Reader) fetchOverEmptyEpochs(ctx context.Context, from position.End, max
 	return next, nil // If next has no batch, the position does not move, and the next fetch repeats this check.
 }
 
-// fetchOverCopy handles the response forked, in which the leader rejects from.Epoch. A mirror that lost records and copied them again has the
-// same batches in a new epoch. So if the checksums match from.Sums, fetchOverCopy fetches with the new epoch. Otherwise it returns forked.
+// fetchOverCopy checks whether a divergence is harmless. forked is the response in which the leader has rejected from.Epoch. That
+// also happens if a mirrored partition has lost records and copied the same batches again, in a new leader epoch. So if the log's
+// batches match the checksums in from.Sums, fetchOverCopy repeats the fetch with the new epoch. Otherwise it returns forked.
 func (r Reader) fetchOverCopy(ctx context.Context, from position.End, forked Response, maxBytes int32) (Response, error) {
 	last, err := r.FetchAt(ctx, from.Offset-1, OneBatch)
 	switch {

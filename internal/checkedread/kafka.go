@@ -98,8 +98,8 @@ type Results struct {
 	IsThrottled bool     // A quota may be the reason for an empty part.
 }
 
-// FetchAll sends one Fetch request for several partitions, which must have the same topic, broker and isolation level. Only the
-// leader checks the epochs, so the caller should pass each partition's response to [Reader.Check].
+// FetchAll sends one Fetch request for several partitions, which must have the same topic, broker and isolation level. The only
+// check for lost records is the leader's epoch check, so the caller should pass each partition's response to [Reader.Check].
 func (send Kafka) FetchAll(ctx context.Context, parts []Part, maxBytes int32, wait time.Duration) (Results, error) {
 	req, first := kmsg.NewPtrFetchRequest(), parts[0].Partition
 	req.Version, req.SessionEpoch, req.MinBytes, req.MaxBytes, req.MaxWaitMillis = firstIDVersion, -1, 1, maxBytes, int32(wait.Milliseconds())
@@ -174,8 +174,8 @@ func decode(p *kmsg.FetchResponseTopicPartition, q Request) (Response, error) {
 	return resp, nil
 }
 
-// splitVerified returns the batches from an offset on, and stops before the first with a wrong checksum. If that is the very first, it fails.
-// A batch's checksum does not cover its base offset, so splitVerified also checks that the offsets of neighboring batches fit together.
+// splitVerified returns a response's batches from the given offset on, up to the first batch with a wrong checksum. It fails if the very first
+// batch has one. A checksum does not cover the base offset, so splitVerified also checks that the offsets of neighboring batches fit together.
 func splitVerified(p *kmsg.FetchResponseTopicPartition, from int64) ([]client.FetchedBatch, error) {
 	batches, err := client.SplitFetched(p, math.MinInt64)
 	var next int64

@@ -44,7 +44,6 @@ const (
 // ErrNoRecords means that the leader has committed records at an offset, but does not send them.
 var ErrNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
 
-// errStop ends a scan early, without an error.
 var errStop = errors.New("the scan has found all that it looks for")
 
 // Leader names a partition and its leader.
@@ -151,7 +150,6 @@ func (r Reader) Scan(ctx context.Context, from, end int64, visit Visitor) (start
 	return got.start, err
 }
 
-// scanned tells which records a scan could not see.
 type scanned struct {
 	start   int64 // The log start offset.
 	lostEnd int64 // The end of the last range that the leader has lost to corruption, or 0.

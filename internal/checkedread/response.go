@@ -69,7 +69,8 @@ func (r *Response) FindCompacted(from, to int64) int64 {
 	return position.FindCompacted(from, to, r.Batches, r.SkipLost)
 }
 
-// Advance returns the transactions that are open at the offset to. open must be the transactions at from, the offset for which r was fetched.
+// Advance returns the transactions that are open at the end of the offset range [from, to). r must be the response to a fetch at the start
+// of that range, and open has the transactions that were open there. leaderEpoch is the leader's epoch, as far as the caller knows it.
 func (r *Response) Advance(open position.Open, from, to int64, leaderEpoch int32) position.Open {
 	return position.Advance(open, from, to, r.Batches, r.Aborted, position.Seen{Epoch: r.newestEpoch(leaderEpoch), HighWatermark: r.HighWatermark})
 }

@@ -18,9 +18,9 @@ type EpochEnd func(epoch int32) (found int32, end int64, _ error)
 var errLowWatermark = errors.New("compaction has removed records, and the high watermark of the new leader is too low to tell for which; " +
 	"the partition needs min.insync.replicas")
 
-// NewCompactedRange returns the range whose removed records begin at the offset first. Its Epoch is the leader epoch that wrote
-// the offset before the high watermark. That may be older than seen.Epoch, which is of no use if it has no records, because
-// other replicas never learn of such an epoch. After an error, the reader must not read past first.
+// NewCompactedRange returns the range for records that compaction has removed from the offset first on. It calls ask to find the range's
+// Epoch: the leader epoch that wrote the last offset below the high watermark. The current epoch, seen.Epoch, will not do if it has no
+// records yet, because other replicas never learn of such an epoch. After an error, the reader must not read past the offset first.
 func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, error) {
 	t := CompactedRange{first, seen.HighWatermark, seen.Epoch}
 	for t.Epoch > 0 {
@@ -36,8 +36,8 @@ func NewCompactedRange(first int64, seen Seen, ask EpochEnd) (CompactedRange, er
 	return t, nil
 }
 
-// FindCompacted returns the first offset in [from, to) whose record compaction may have removed from the batches, or to if there is none.
-// Offsets that were lost to corruption do not count. lostBefore returns the end of such a lost range if one begins at next, or else next.
+// FindCompacted returns the first offset in [from, to) whose record compaction may have removed from the batches, or the range's end if there is
+// none. Offsets lost to corruption do not count. Given an offset, lostBefore returns the end of the lost range that begins there, or that offset.
 func FindCompacted[B Batch](from, to int64, batches []B, lostBefore func(next int64) int64) int64 {
 	for _, b := range batches {
 		from = lostBefore(from)
@@ -60,8 +60,9 @@ func (t CompactedRange) Join(later CompactedRange) CompactedRange {
 	return t
 }
 
-// NeedsCheck reports whether a reader at offset must ask the leader if it still has all offsets below t.HighWatermark. That is needless if
-// the reader has passed them, as its own epoch check then covers them, or if t.Epoch is still the leader's. leaderEpoch is -1 if unknown.
+// NeedsCheck reports whether a reader at offset must ask the leader if the log still has all offsets below t.HighWatermark. It
+// need not ask if it has read past those offsets, because the epoch check of each fetch then covers them. Nor need it ask if
+// the leader has not changed since t.Epoch. leaderEpoch is the current leader's epoch, or -1 if that is unknown.
 func (t CompactedRange) NeedsCheck(offset int64, leaderEpoch int32) bool {
 	return offset < t.HighWatermark && t.Epoch >= 0 && (leaderEpoch < 0 || leaderEpoch > t.Epoch)
 }

@@ -25,14 +25,14 @@ type End struct {
 	// Compacted lists the ranges in which compaction had removed records before the reader got there. The newest range is not
 	// merged with the older ones, so that a loss at the end of the log seldom makes the reader rewind to the oldest range.
 	Compacted []CompactedRange `json:"thinned,omitempty"`
-	// Baseline tells records that compaction removed before the topic's table was turned on from those removed later, which the table misses.
+	// Baseline is the partition's state when the topic's table was turned on. Only records that compaction removes later count as missing from the table.
 	Baseline Baseline `json:"baseline,omitzero"`
 	// FollowsGap means that the log start offset was at or above Offset when it was last seen, and that the reader has read no batch since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
 	// OldEnd is the offset after the newest batch that was read and had no leader epoch (message formats v0 and v1), or 0.
 	OldEnd int64 `json:"old_end,omitzero"`
-	// Denied is set if the log has diverged but could not be read to find where, so this position is only a safe lower bound.
-	// Denied is the position that the leader rejected. A later search for the point of divergence starts from it.
+	// Denied is nil unless the log has diverged and the search for the point of divergence has failed. This End is then only a safe
+	// lower bound, and Denied is the position that the leader rejected. The next search starts from Denied.
 	Denied *End `json:"denied,omitzero"`
 	// Sums has running checksums of the batches read, if the partition is a mirror. They show whether batches that the mirror has
 	// lost and copied again are the same. The last sum is at Offset, and older sums are increasingly far apart.
@@ -78,8 +78,8 @@ func (s Sum) Add(b Header, end int64) Sum {
 	return Sum{end, s.Value + (weight^weight>>29|1)*uint64(max(end-max(base, s.Offset), 0))}
 }
 
-// WithSums returns e with Sums set to from.Sums plus a new checksum at e.Offset. batches are the batches read between from and
-// e. To keep the list short, it drops old sums, so that about two remain for each factor of eight in the distance from e.Offset.
+// WithSums returns the new position e with updated checksums: the Sums of the previous position, from, plus one at e.Offset. batches are the
+// batches between the two positions. To keep the list short, old sums are dropped, until about two remain per eightfold distance from e.Offset.
 func WithSums[B Header](e, from End, batches []B) End {
 	if len(from.Sums) == 0 {
 		from.Sums = []Sum{{Offset: from.Offset}}
@@ -182,8 +182,9 @@ func (e End) WithCompacted(t CompactedRange) End {
 	return e
 }
 
-// BeforeRevived takes e as the point where the log diverged, and rewinds it to the first compacted range whose HighWatermark is above
-// e.Offset. The log may have lost the newer records for that range's keys, so the records that compaction had removed may be current again.
+// BeforeRevived returns the position from which to read again if the log has lost the offsets from e.Offset on. Compaction may
+// have removed earlier records in favor of the lost ones, and those earlier records may now be current again. So it rewinds e to
+// the start of the first range in e.Compacted whose HighWatermark is above e.Offset. If there is no such range, it returns e.
 func (e End) BeforeRevived() End {
 	if i := slices.IndexFunc(e.Compacted, func(t CompactedRange) bool { return e.Offset < t.HighWatermark }); i >= 0 {
 		return e.Rewind(e.Compacted[i].First)

@@ -32,8 +32,7 @@ type Open struct {
 	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
 	// KnowsEarlier means that Aborted also lists the transactions that began before Since, if they have records at or after Since.
 	KnowsEarlier bool `json:"knows_earlier,omitzero"`
-	// Committed lists the committed transactions from which the reader got records, oldest first. Their markers were
-	// below Seen.HighWatermark.
+	// Committed lists the committed transactions from which the reader got records, oldest first. Their markers were below Seen.HighWatermark.
 	Committed []Txn `json:"committed,omitempty"`
 	Seen      Seen  `json:"seen,omitzero"`
 }
@@ -71,8 +70,8 @@ type Batch interface {
 	IsCommitMarker() bool
 }
 
-// Advance returns the transactions that are open at the offset to, given those (o) at the offset from. batches, listed (the
-// aborted transactions) and seen come from the Fetch response for from. The batches must cover the offsets up to the offset to.
+// Advance returns the transactions that are open after a reader has read the offsets [from, to). o has those that were open before. batches must
+// cover that range, and come from one Fetch response. listed is that response's list of aborted transactions, and seen describes its leader.
 func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Seen) Open {
 	if to <= from {
 		return o
@@ -198,8 +197,9 @@ func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 	return aborted, unlisted
 }
 
-// Unverified returns the transactions in listed (a response's aborts) that o lacks and cannot judge, because they began before o.Since. The
-// caller must read the offsets [from, offset). If such a transaction has an aborted record there, it was read as committed and has changed.
+// Unverified returns the transactions that the leader now lists as aborted (listed), but whose earlier outcome o does not know,
+// because they began before o.Since. offset is the reader's offset. To learn their earlier outcome, the caller must read the offsets
+// [from, offset). If such a transaction has an aborted record there, the reader has read it as committed, so its outcome has changed.
 func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int64) {
 	all, _ := Open{Aborted: o.Aborted}.Compare(offset, listed)
 	from = offset
@@ -211,7 +211,7 @@ func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int
 	return unverified, from
 }
 
-// Owner returns the transaction in open to which the batch's records belong. All transactions in open must still be open after the batch.
+// Owner returns the transaction to which the batch's records belong. open lists the candidates, none of which may have ended before the batch does.
 func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 	i := slices.IndexFunc(open, func(t Txn) bool { return t.Producer == b.ProducerID() && t.First < b.NextOffset() })
 	if i < 0 || b.IsControl() || b.RecordCount() == 0 {
