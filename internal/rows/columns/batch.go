@@ -208,7 +208,6 @@ func (b *Batch) Reset() {
 
 func (b *Batch) kafka() []Column { return b.columns[len(b.columns)-kafkaLeaves:] }
 
-// addEmpty adds an entry without a value (a null, or an empty list or map) to each Parquet column that belongs to the field.
 func (b *Batch) addEmpty(f *Field, repetition, definition uint8) {
 	for i := f.first; i < f.end; i++ {
 		b.columns[i].AddLevels(repetition, definition, 1)

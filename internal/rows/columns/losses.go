@@ -79,8 +79,8 @@ func (c *Converter) noteLosses(p *plan, t *typed.Type) {
 	}
 }
 
-// pathTo returns the path, such as address.zip, of the column that holds v.Items[item], or "" if no column does. The value of
-// the plan's first field is v.Items[i]. The path does not descend into a list or a map.
+// pathTo returns the path, such as address.zip, of the column that holds the decoded value v.Items[item], or "" if no column does. i is
+// the index in v.Items at which the values of p's fields begin. For a value inside a list or a map, the path ends at that list or map.
 func (p *plan) pathTo(v *typed.Values, i, item int) string {
 	for k := 0; k < len(p.parts) && i <= item; k, i = k+1, v.Next(i) {
 		switch part := &p.parts[k]; {

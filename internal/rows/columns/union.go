@@ -148,10 +148,10 @@ type fieldMatch struct {
 
 // match chooses a table column for each field of a record's struct. No two fields get the same column.
 //
-// A column's Sources are the keys and aliases of the fields that it has held, oldest first. A field must keep its column
-// however the table's schema grows. So a field whose key is in the Sources of a column of a fitting type is matched by that key
-// alone, and an existing column gains only names that no column of that type has. If the keys of two fields are in the Sources
-// of one column, the newer key gets the column, because the older name was reused for something else.
+// A field's key (typed.Field.Key) identifies it across registry schemas. A column's Sources are the keys and aliases of the fields
+// that it has held, oldest first. A field must keep its column however the table's schema grows. So if a column of a fitting type has
+// the field's key in its Sources, the field's aliases are ignored. And a column gains only Sources that no other column of that type
+// has. If one column has the keys of two fields, the newer key gets the column, because the older name was reused for something else.
 func match(columns []*Field, fields []typed.Field) []fieldMatch {
 	byKey, bySource := map[string]int{}, map[string][]*Field{}
 	for i, f := range fields {

@@ -16,8 +16,7 @@ const maxWidenedRowBytes, maxWidenedBytes = 256 << 20, 16 << 20
 // ErrTooLarge means that the rows would take too much memory in the wider schema. The caller should write them with their old schema.
 var ErrTooLarge = errors.New("the rows would take too much memory with the new columns")
 
-// Widen gives the batch a later schema of its table. The rows stay as they are, with nulls in the new columns.
-// After an error the batch is unchanged.
+// Widen gives the batch a later schema of its table. Existing rows get nulls in the new columns. After an error the batch is unchanged.
 func (b *Batch) Widen(s *Schema) error {
 	if s == b.schema {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 )
 
-// Merge writes the rows of the files, in order, as one Parquet file with the schema s. It combines consecutive row groups as
-// long as they take at most groupBytes of memory together. In addition it holds the row group that it is reading.
+// Merge writes the rows of the files, in order, as one Parquet file with the schema s. It combines consecutive row groups as long
+// as they take at most groupBytes of memory together. Besides those, Merge needs memory for the one row group that it is reading.
 func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info, error) {
 	w := NewWriter(out, s)
 	for err := range w.Copy(files, groupBytes) {

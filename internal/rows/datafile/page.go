@@ -116,7 +116,8 @@ func storeValues(f *columns.Field, data []byte) []byte {
 
 var errBadPage = errors.New("its levels or values are corrupt")
 
-// parsePage decodes a page that appendPage wrote and the caller has decompressed. It charges what it allocates to the budget memory.
+// parsePage decodes a page that appendPage wrote and the caller has decompressed. entries is the number of values and nulls in
+// the page. parsePage subtracts the bytes that it allocates from *memory, and fails if that budget is used up.
 func parsePage(page []byte, leaf columns.Leaf, entries int, memory *budget) (c columns.Column, _ error) {
 	repetitions, definitions := levelReader{left: entries}, levelReader{}
 	ok := true

@@ -45,7 +45,6 @@ func (f File) read(offset, length int64) ([]byte, error) {
 	return b, nil
 }
 
-// footer has the fields of a Parquet footer (format.FileMetaData) that [Read] needs.
 type footer struct {
 	Rows   int64                         `thrift:"3,required"`
 	Groups thrift.Slice[groupEntry]      `thrift:"4,required"`

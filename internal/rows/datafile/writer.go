@@ -135,7 +135,8 @@ func (w *Writer) Write(b *columns.Batch) error {
 	return w.err
 }
 
-// writeChunk writes one column of a row group. It stores its statistics in ch, and adds them to the file's totals t. It returns page for reuse.
+// writeChunk writes the column c of a row group. It stores the column's statistics in ch, and adds them to t, the column's
+// totals for the file. page is a buffer, which writeChunk returns for the next call.
 func (w *Writer) writeChunk(page []byte, leaf columns.Leaf, c *columns.Column, ch *chunk, t *total) []byte {
 	page, plainBytes, err := appendPage(page, leaf, c)
 	if err == nil && max(c.Entries, plainBytes, len(page)) > math.MaxInt32 {
