@@ -40,7 +40,6 @@ const (
 	tablePath      = namespacePath + "/tables/{table}"
 )
 
-// catalogError is an error in the format of the REST API.
 type catalogError struct {
 	Message string `json:"message"`
 	Type    string `json:"type"`
@@ -49,7 +48,6 @@ type catalogError struct {
 
 func (e *catalogError) Error() string { return e.Message }
 
-// catalogRequest is a request of a client that has logged in.
 type catalogRequest struct {
 	*service
 	http      *http.Request

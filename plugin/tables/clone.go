@@ -114,7 +114,8 @@ func (s *service) watchForClone() {
 // not pass such a warning on, or the warnings would never end.
 const relayed = "-relayed"
 
-// relayClone warns the other brokers that a copy of the cluster runs. A broker cannot notice that itself if its own twin is not running.
+// relayClone warns the other brokers that a copy of the cluster runs, through objects in the store whose keys begin with the
+// prefix stored. A broker notices only a copy of itself, so it needs this warning if the copied cluster runs without that broker.
 func (s *service) relayClone(stored string) {
 	ctx, cancel := context.WithTimeout(s.life, max(s.cloneRound(), 10*time.Second))
 	defer cancel()

@@ -115,8 +115,8 @@ func (s *service) checkFiles(ctx context.Context, topic string) error {
 	return err
 }
 
-// confirmHint makes sure that version-hint.text names the table's latest commit, or else clears t.Confirmed so that the flush
-// keeps waiting. The broker that made the commit may have died before it wrote that file, or may still wait for the object store.
+// confirmHint makes sure that version-hint.text names the table's latest commit, because the broker that made the commit may have died
+// or stalled before it wrote that file. If this fails, confirmHint clears t.Confirmed, so that `moldau tables flush` keeps waiting.
 func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 	h := s.journal.known()[t.ID]
 	if h == nil || len(t.Confirmed) == 0 || !s.mayPublish(h) || s.keeper.IsPublished(ctx, h) {

@@ -47,7 +47,8 @@ type partitionKey struct {
 	partition int32
 }
 
-// A wait records that a partition had all offsets under below at the time at. So the schemas of those records were registered before then.
+// A wait records that, at the time wait.at, a partition had all records up to the offset wait.below. So the schemas of those
+// records were registered before that time, and a registry that has caught up to that time must have them.
 type wait struct {
 	below       int64
 	leaderEpoch int32 // Another leader may have other records there.
@@ -115,8 +116,9 @@ func (s *schemaSource) readMirror(ctx context.Context, topic string, link config
 	return report
 }
 
-// awaitLocked returns an error while a missing schema may still reach the registry, so that the job retries the record later.
-// The waiting time covers all records that the partition has now, so many unknown ids delay a table no longer than a single one.
+// awaitLocked is called if the registry lacks the schema that a record needs. It returns an error while that schema may still arrive, as
+// through a mirror, so that the job retries the record later. If it returns nil, the schema counts as missing for good. One waiting
+// period covers all records that the partition has when the period begins, so many unknown ids delay a table no longer than a single one.
 func (s *schemaSource) awaitLocked(id schemaid.ID, by keeper.Use, r registryState) error {
 	if by.Stable == 0 || s.isOwn && r.source == "" {
 		return nil

@@ -84,7 +84,6 @@ func (s *service) readSource(m host.Metadata, name string, mode columns.Mode) (k
 	return source, ok
 }
 
-// source returns the topic's keeper.Source, or nil if t is nil.
 func (t *topic) source() *keeper.Source {
 	if t == nil {
 		return nil
@@ -172,7 +171,8 @@ func (f *feed) isDue(now time.Time) bool {
 	case f.err != nil:
 		return !now.Before(f.retryAt)
 	default:
-		// A record that just misses one job is committed when the next job ends. Start early by a job's duration, to do that within the interval.
+		// A record that just misses one job is committed only when the next job ends. So start that job early by the duration of the
+		// last job (f.took), which commits the record within the topic's commit interval.
 		return f.hasMore || since >= max(f.topic.interval-f.took, f.topic.interval/2)
 	}
 }
@@ -259,8 +259,8 @@ func (s *service) renewDroppedFeedsLocked() {
 	}
 }
 
-// forgetMadeTablesLocked removes the entries of s.mu.paused whose table has been created, because only the creation needs
-// their log start offsets. An earlier table of the topic that was already dropped does not count.
+// forgetMadeTablesLocked removes from s.mu.paused each topic whose table has been created by now. An entry there saves the log start
+// offsets, which only the creation needs. A table that was dropped before the entry's topic metadata was read does not count as created.
 func (s *service) forgetMadeTablesLocked() {
 	if len(s.mu.paused) == 0 {
 		return
@@ -338,8 +338,8 @@ func (s *service) startDueJobs() {
 	}
 }
 
-// handOverLocked makes the table's maintenance job write version-hint.text, if the last append of f has failed to and no
-// more will run. It reports whether the caller can forget f. h is the table, or nil.
+// handOverLocked is called for a topic's append state f, for which no more jobs will start. If the last job has failed to write
+// version-hint.text, it leaves that task to the maintenance job of the table h, which may be nil. It reports whether the caller can forget f.
 func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 	if f.isRunning || !f.isUnpublished || h == nil {
 		return !f.isRunning
@@ -418,7 +418,8 @@ func (s *service) pollForForks(f *feed, t *topic) {
 	f.isPolling = false
 }
 
-// checkAdoption returns an error if another cluster may use the table h, which may be nil. After a read-only restore, checkMayWrite reports instead.
+// checkAdoption returns an error if another cluster may use the table h, which may be nil. In a read-only test restore it
+// returns nil, because checkMayWrite already reports that such a cluster must not write.
 func (s *service) checkAdoption(h *plan.Head) error {
 	if h == nil || s.isDrill {
 		return nil

@@ -17,7 +17,7 @@ const (
 	// storeSilence is how long the object store may leave all requests unanswered before the status reports that. It is below
 	// commandTimeout, so that a command which times out can name the store as the cause.
 	storeSilence = 5 * time.Second
-	// largeUpload is the size in bytes from which an upload's progress counts as a response of the store, because the real one takes long.
+	// largeUpload is a size in bytes. From this size on, an upload's progress shows that the store is alive, because its response comes late.
 	largeUpload = 1 << 20
 )
 

@@ -67,8 +67,8 @@ type service struct {
 	wake    chan struct{}
 
 	appends, upkeeps, polls, threads semaphore
-	// The job of a lagging table must get a slot here before it waits for appends or threads. Otherwise all lagging tables
-	// could queue ahead of a table that is up to date.
+	// The job of a lagging table must get a slot in these semaphores before it waits for the semaphore s.appends or s.threads.
+	// Otherwise all lagging tables could queue there ahead of a table that is up to date.
 	behindAppends, behindThreads semaphore
 	commands, previews, loads    *slots.Pool
 
@@ -80,7 +80,8 @@ type service struct {
 		chores         map[string]*chore // By the id of the table.
 		// paused has, by topic, the state of tables that were turned off before they were created. It keeps their log start offsets.
 		paused map[string]*feed
-		// republished has, by table id, the value that foreignHints had when a rewrite of the table's version-hint.text was last scheduled.
+		// republished has, by table id, the value of s.foreignHints when this broker last scheduled a rewrite of the table's
+		// version-hint.text. If s.foreignHints is higher, another cluster may have overwritten that file since, so it is written again.
 		republished map[string]int32
 		// ended has the append states that were removed from feeds, but whose last job still runs or has not written version-hint.text.
 		ended []*feed
@@ -96,7 +97,7 @@ type service struct {
 	clones cloneWatch
 
 	inContactAt atomic.Pointer[time.Time] // See watchContact.
-	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until known, and zero if there is none and none is planned.
+	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until known, and zero if the backup neither has nor will keep one.
 	oldestRestorePoint atomic.Pointer[plan.RestorePoint]
 	// undone is the generation number of the newest restored cluster whose restore an operator has undone, or 0.
 	undone atomic.Int32

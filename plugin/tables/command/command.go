@@ -67,7 +67,6 @@ func askAnyBroker(ctx context.Context, cl *client.Client, q tablestate.Request) 
 	})
 }
 
-// readTopic returns the metadata of a topic, or a NotFoundError if the topic does not exist.
 func readTopic(ctx context.Context, cl *client.Client, name string) (t kmsg.MetadataResponseTopic, _ error) {
 	m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{name})
 	switch {

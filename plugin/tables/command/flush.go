@@ -17,7 +17,6 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// reportInterval is how often Flush.Wait tells its caller why it is still waiting.
 const reportInterval = 5 * time.Second
 
 // Flush is one run of `moldau tables flush`.
@@ -43,8 +42,7 @@ func BeginFlush(ctx context.Context, cl *client.Client, topic string) (*Flush, e
 }
 
 func (f *Flush) readWanted(ctx context.Context) error {
-	// Use the high watermarks. The last stable offsets may be too low, because a transaction's commit is acknowledged
-	// before its markers are written.
+	// Use the high watermarks. A last stable offset may be too low, because a transaction's commit is acknowledged before its markers are written.
 	ends, err := f.cl.ListEndOffsets(ctx, f.topic)
 	if err = cmp.Or(err, ends.Error()); err != nil {
 		return err

@@ -81,7 +81,7 @@ func DescribeForgotten(folders []string) (notes []string) {
 	return notes
 }
 
-// DescribePartialRows returns a note for the user about records that did not fit completely into the table's columns.
+// DescribePartialRows returns a note about records that did not fit the table's columns completely. records is its subject, such as "3 records".
 func DescribePartialRows(records string, warnings []string) string {
 	return strings.Join(append([]string{records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"}, warnings...), "\n  ")
 }

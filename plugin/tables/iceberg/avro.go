@@ -15,7 +15,6 @@ const (
 	syncMarker = "moldau.iceberg.2"
 )
 
-// encoder appends values in Avro's binary encoding.
 type encoder []byte
 
 // long writes an Avro long. Avro encodes an int, the index of a union's branch, and the length of a block in the same way.

@@ -95,8 +95,8 @@ func (m *Metadata) Encode() []byte {
 		whole.Snapshots = []Snapshot{} // Readers refuse null.
 	}
 	for i, s := range m.Snapshots {
-		// Query engines look up the snapshot for a given time in the snapshot log; DuckDB does so in each transaction. If the snapshot
-		// of that time has expired, they must get the next one, because the previous one lacks rows. So backdate the next one's entry.
+		// Query engines look up the snapshot for a given time in the snapshot log; DuckDB does so in each transaction. If the snapshot of that time
+		// has expired, they must get the following snapshot, because the preceding one lacks rows. So backdate a snapshot whose parent has expired.
 		since := s.TimestampMillis
 		if i == 0 && s.ParentID != 0 {
 			since = 1 // Before its first entry, a table is empty.

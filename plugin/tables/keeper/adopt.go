@@ -12,8 +12,6 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file decides which cluster owns a table after a restore from a backup: the original cluster or the restored one.
-
 // CheckAdoption returns an error if another cluster may still use a table, because each would delete the other's files.
 //
 // A restored cluster can stop the original one only through a backup store that both use. So a restored cluster must not take over

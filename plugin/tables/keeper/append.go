@@ -119,7 +119,7 @@ func explainRead(partition int32, offset int64, err error) error {
 
 func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(position.End)).Offset }
 
-// hasDiverged reports whether the leader has rejected the position that the table has committed, rather than one that only this job reached.
+// hasDiverged reports whether the leader has rejected the table's committed position. It is false if this job had already read past that position.
 func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !c.hasMoved() }
 
 // advance moves the cursor to an offset within a record batch, or to the end of that batch. epoch is the batch's leader epoch.
@@ -168,7 +168,6 @@ func (k *Keeper) appendUpTo(ctx context.Context, s *Source, maxBytes int64) (App
 	return a.result, err
 }
 
-// appending is the state of one attempt of Append.
 type appending struct {
 	*Keeper
 	source   *Source
@@ -266,9 +265,9 @@ func (a *appending) awaitRecords(ctx context.Context) {
 	}
 }
 
-// checkNewEnds returns an error if the position that the job has reached in a partition must not be committed. For
-// example, the leader rejects that position if the last batch has a corrupt leader epoch. After a commit, the table would
-// stop as diverged, and each `moldau tables resume` would add the same rows again.
+// checkNewEnds returns an error if the position that the job has reached in some partition must not be committed. For example, the
+// leader rejects that position if the last batch has a corrupt leader epoch. If the job committed it anyway, the table would stop as
+// diverged, and each `moldau tables resume` would add the same rows again. With an error, a.sound lists the unaffected partitions.
 func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	var sound []checkedread.Leader
 	for _, c := range a.cursors {
@@ -516,8 +515,8 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 	return a.rows.batch.Widen(wider)
 }
 
-// checkDescent returns plan.ErrTaken unless the table's schema equals or extends ofFiles, the schema of the files to
-// commit. If the cluster has lost the commit of ofFiles, a later schema may use the same column ids for other columns.
+// checkDescent returns plan.ErrTaken unless the table's schema equals or extends ofFiles, the schema of the Parquet files to commit.
+// If the cluster has lost the commit that introduced the files' schema, the table may use the same column ids for other columns.
 func checkDescent(t *plan.Table, ofFiles *columns.Schema) error {
 	current, err := columnsOf(t.Content)
 	if err == nil && columns.NewBatch(ofFiles).Widen(current) != nil {

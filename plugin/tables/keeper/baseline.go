@@ -14,8 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file records which records compaction removed before a table read them. Removals from before the table was turned on do not count.
-
 const (
 	sourceEndTimeout = 30 * time.Second
 	// maxSourceEndAge is how old a mirror's view of its source's end offset may be. An older view could make old records look new.
@@ -69,8 +67,8 @@ func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Lead
 	return 0, false
 }
 
-// learnSourceEnd adds the source's end offset to c.To.Baseline for a compacted mirror. That offset is missing if the
-// mirror was not copying when its table was turned on. After a failure, the next append tries again.
+// learnSourceEnd stores in c.To.Baseline the end offset of the remote partition, if the topic is a compacted mirror and that offset is still
+// unknown. It is unknown if the mirror was not copying when the topic's table was turned on. After a failure, the next append tries again.
 func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	if a.source.CompactingSource == "" || c.To.Baseline.HasSourceEnd {
 		return
@@ -80,8 +78,8 @@ func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	}
 }
 
-// noteCompacted adds to c.Gaps the offsets from the cursor up to next, if compaction has removed their records. It extends
-// the previous gap of that kind if it can, because removed and remaining records may alternate very often.
+// noteCompacted records in c.Gaps that compaction has removed the records from the cursor's offset up to the offset next, if they count
+// as missed (plan.Missed). It extends the last entry of c.Gaps if it can, because removed and remaining records may alternate very often.
 func (c *cursor) noteCompacted(f *checkedread.Response, next int64, isMirror bool) {
 	if next <= c.To.Offset {
 		return

@@ -32,7 +32,6 @@ var errConflict = errors.New("other brokers change the table all the time")
 // ErrNotPublished means that a commit has succeeded, but query engines that use no catalog do not see it yet. Call Publish to fix that.
 var ErrNotPublished = errors.New("version-hint.text is not up to date")
 
-// retry runs a call to the object store up to storeTries times, until it succeeds or fails permanently.
 func (k *Keeper) retry(ctx context.Context, call func() error) error {
 	for tries := 1; ; tries++ {
 		err := call()
@@ -192,7 +191,7 @@ func (k *Keeper) IsPublished(ctx context.Context, h *plan.Head) bool {
 	return err == nil && version == h.Version
 }
 
-// ErrNewerVersion means that the cluster has lost a table's latest commits, and that files of the state it still knows are already deleted.
+// ErrNewerVersion means that the cluster has lost a table's latest commits, and cannot continue from the older state, whose files are deleted.
 var ErrNewerVersion = errors.New("has a newer version than this cluster knows")
 
 // OvertakeCopies raises the table's version above that of every vN.metadata.json in the object store. The store has a

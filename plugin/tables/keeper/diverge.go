@@ -11,8 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// Diverge stops a table, and records where the logs of the partitions in forked have diverged from it. Retention soon deletes the
-// evidence, so Diverge works even if the object store is down or the table has already stopped. It returns nil if no log has diverged.
+// Diverge stops the table with the given id, and records the offset at which each partition in forked has diverged from the table.
+// It works even if the object store is down or the table has already stopped, because retention soon deletes the records that show
+// the divergence. It returns the error of ExplainDivergence if it has recorded a divergence, and nil if no partition has diverged.
 func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []checkedread.Leader) error {
 	h, err := k.headInAnyPlace(ctx, id)
 	var cursors []*cursor

@@ -97,7 +97,7 @@ func (s *spool) close() {
 	}
 }
 
-// upload writes a Parquet file to the object store, under a name that begins with h.Stamp(). It returns the file's data for a manifest.
+// upload writes a Parquet file to the object store, under a name that begins with h.Stamp(). It returns the file's description for a manifest.
 func (k *Keeper) upload(ctx context.Context, h *plan.Head, f spooled, o plan.Origin) (iceberg.DataFile, error) {
 	key := h.DataKey(o, f.sum)
 	out := iceberg.DataFile{Path: h.URL(key), Rows: f.info.Rows, Bytes: f.Size, SplitOffsets: f.info.SplitOffsets}

@@ -75,8 +75,9 @@ type Use struct {
 type Journal interface {
 	// Read returns the state of each table. The result is usually current, and callers must stay correct if it is not.
 	Read(context.Context) (plan.Heads, error)
-	// Write stores next as the state of the table id, or removes the table if next is nil. It does so only if check accepts the
-	// states directly before the write. After any error, even one from check, an internal earlier attempt may have stored next.
+	// Write stores next as the state of the table with the given id, or removes the table if next is nil. It first calls check with
+	// the states of all tables, and writes only if check returns nil and no other write comes in between. Write may retry, and call
+	// check again, for example after a lost response. So after any error, even one from check, an earlier try may have stored next.
 	Write(ctx context.Context, id string, next *plan.Head, check func(plan.Heads) error) error
 }
 
@@ -94,10 +95,9 @@ type Source struct {
 	CompactingSource string
 	// IsCold means that the next records of some partitions may have to come from tiered storage.
 	IsCold bool
-	// Queue, if not nil, waits for a slot and then calls the function. The job holds this slot while it waits for Keeper.Work and runs.
+	// Queue, if not nil, limits how many jobs of lagging tables wait for Keeper.Work at once. It calls the function when this job's turn has come.
 	Queue func(context.Context, func() error) error
-	// Newest, if not nil, returns the topic as this broker sees it now, or nil if its table is off. The settings may
-	// change while a job waits.
+	// Newest, if not nil, returns the topic as this broker sees it now, or nil if its table is off. The settings may change while a job waits.
 	Newest func() *Source
 	// Leaders has the partitions to read, each with its leader. Others has the partitions that other brokers lead and read.
 	Leaders, Others []checkedread.Leader
@@ -136,7 +136,7 @@ func (s *Source) RetentionOf(h *plan.Head) int64 {
 // settings returns the topic settings that decide how records become rows, in the form of plan.Head.Settings.
 func (s *Source) settings() string { return fmt.Sprint(s.Mode, " ", s.Context) }
 
-// makesSameRows reports whether now, which may be nil, is the same topic as s, with the same settings for reading and converting records.
+// makesSameRows reports whether its argument is the same topic as s, with the same settings for reading and converting records. nil gives false.
 func (s *Source) makesSameRows(now *Source) bool {
 	return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings() && now.IsMirror == s.IsMirror && now.IsUnclean == s.IsUnclean
 }

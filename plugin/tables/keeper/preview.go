@@ -9,7 +9,6 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// previewRecords is the most records that a preview converts.
 const previewRecords = 100
 
 // Preview shows the columns and rows that the newest records of a topic would give.

@@ -14,8 +14,7 @@ import (
 
 var recordLimits = columns.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
 
-// eachRecord calls use for each committed record of a batch whose offset is at least from, until use fails. use must not
-// keep the record after it returns.
+// eachRecord calls use for each committed record of a batch, from the given offset on, until a call fails. A record is valid only during its call.
 func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*columns.Record) error) error {
 	for r, err := range checkedread.Records(b, recordLimits, partition, from) {
 		if err != nil { // The checksum is right, so no repair helps.
@@ -37,7 +36,7 @@ type rowMaker struct {
 	converter *columns.Converter
 	batch     *columns.Batch
 	hasWaited bool // The last row has needed the registry or a commit.
-	// widen gives batch a schema with more columns. If another broker has committed a different new schema first, it uses that one.
+	// widen switches batch to the given schema, which has more columns, or to a different new schema if another broker has committed that first.
 	widen func(context.Context, *columns.Schema) error
 }
 

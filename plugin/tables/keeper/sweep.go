@@ -14,8 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// This file has the code that deletes a table's files, and CheckFiles, which detects that another program has deleted some.
-
 const (
 	listLimit = 1000
 	// maxDeletions is how many files are deleted in parallel. Each commit leaves five files behind, and many brokers commit to one table.
@@ -42,8 +40,8 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
 }
 
-// checkHoldIsOver returns an error unless the waiting time for deletions has passed since storeSince, by the object
-// store's clock. This second clock keeps a broker with a wrong clock from deleting files that a query or a backup needs.
+// checkHoldIsOver returns an error unless unused files have been kept long enough (plan.Policy.Hold). It measures by the object store's
+// clock, from storeSince, in Unix milliseconds. So a broker with a wrong clock cannot delete files that a query or a backup needs.
 func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
 	slack := k.Rules.Grace / 60 // Stores round their times.
 	now, err := k.storeTime(ctx, h)
@@ -54,8 +52,8 @@ func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince i
 	return err
 }
 
-// storeTime reads the object store's clock: it writes version-hint.text and returns the file's modification time. The
-// write also updates that file if it names an old version of the table, which the caller may be about to delete.
+// storeTime reads the object store's clock: it writes version-hint.text and returns that file's modification time. As a side
+// effect, version-hint.text then no longer names an old version of the table, whose files the caller may be about to delete.
 func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err error) {
 	if h.Dropped == nil {
 		err = k.publish(ctx, h, nil)
@@ -80,8 +78,8 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	return millis, err
 }
 
-// namedBy returns the keys of a metadata.json and of all files that its last snapshots use; snapshots says how many. It fails
-// if a manifest or a manifest list is unreadable. If dataBytes is not nil, it receives the sizes of the data files, by key.
+// namedBy returns the keys of the given metadata.json and of all files that its newest snapshots use. snapshots is the number of snapshots to
+// include. It fails if a manifest or a manifest list is unreadable. If dataBytes is not nil, namedBy fills it with the data files' sizes, by key.
 func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int, dataBytes map[string]int64) (map[string]bool, error) {
 	content, err := k.readMetadata(ctx, metadata)
 	if err != nil {
@@ -115,7 +113,6 @@ func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, s
 	return named, nil
 }
 
-// eachPage lists the table's files in the object store, and calls use with each page of keys.
 func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []string) error) error {
 	if err := k.eachPageOf(ctx, h.Folder()+"/data/", use); err != nil {
 		return err
@@ -240,7 +237,7 @@ func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.replace(ctx, h, h.Emptied(k.now()))
 }
 
-// disown is called instead of empty for a dropped table whose files must stay. It takes the same steps to forget the table, but deletes no file.
+// disown handles a dropped table whose files must stay, for the reason in why. It updates the table's state as Keeper.empty does, but deletes no file.
 func (k *Keeper) disown(ctx context.Context, h *plan.Head, why string, result *Tidied) error {
 	next := h.Emptied(k.now())
 	if next != nil {

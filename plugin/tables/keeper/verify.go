@@ -19,7 +19,6 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 )
 
-// maxProblems is how many problems a Report describes.
 const maxProblems = 20
 
 // Report is the result of Verify.
@@ -56,8 +55,9 @@ type Verification struct {
 	Progress func(files, bytes int64)
 }
 
-// Verify compares each row of a table's current snapshot with its record, and reads the topic again to find records without a row. It needs
-// one bit of memory for each offset, and of k only Store, Log, FetchSchema, NewFile and Sleep. An error means that it could not finish.
+// Verify compares each row of a table's current snapshot with its record, and reads the topic again to find records without a
+// row. Differences go into the Report; an error means that Verify could not finish. It needs one bit of memory for each offset.
+// It uses only the Keeper's fields Store, Log, FetchSchema, NewFile and Sleep.
 func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
 	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
 	v.report.GapOffsets, v.report.Forgotten, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Head.Forgotten, v.Source == nil
@@ -213,7 +213,6 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 	return nil
 }
 
-// compare compares rows of one partition, given by offset, with the topic's records at those offsets.
 func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]columns.Row) error {
 	offsets := slices.Sorted(maps.Keys(rows))
 	l, err := v.Source.leaderOf(partition)
@@ -284,8 +283,8 @@ func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row column
 	return nil
 }
 
-// checkEnd reports a problem if a partition's log has diverged from the table, and returns the last stable offset. Appends check
-// that too, but only while the table is turned on. Comparing rows is not enough, because lost records look like compacted ones.
+// checkEnd reports a problem if a partition's log has diverged from the table, and returns the last stable offset. Append jobs check that
+// too, but only while the table is turned on. Comparing rows with records would not show it, because lost records look like compacted ones.
 func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64, _ error) {
 	l, err := v.Source.leaderOf(partition)
 	if err != nil {
@@ -327,8 +326,9 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 // with the same keys. If there are more such records, Verify reports them as problems at once.
 const maxLackingKeys = 1 << 20
 
-// findMissingRowsIn reports the records below the offset end that have no row. The table may have read another replica, which was compacted
-// further. So in a compacted topic, a record needs no row if it is a tombstone, or if a later record below the offset stable has the same key.
+// findMissingRowsIn reports the partition's records below the offset end that have no row. stable is the partition's last stable
+// offset. In a compacted topic, the table may have been filled from a replica that had already removed more records than this
+// one. So there a record needs no row if it is a tombstone, or if a later record below the last stable offset has the same key.
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
 	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }

@@ -195,7 +195,6 @@ func (d *draft) addManifest(kind string, s *iceberg.Snapshot, entries []iceberg.
 	d.Manifests = append(d.Manifests, iceberg.Summarize(d.URL(o.Key), int64(len(o.Data)), s, entries))
 }
 
-// addSnapshot makes s the current snapshot. It updates the table's totals with the files that entries lists as added or deleted.
 func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []iceberg.Entry) {
 	var by [3]Totals
 	for _, e := range entries {
@@ -226,7 +225,8 @@ func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []ice
 	d.Content.Snapshots = append(d.Content.Snapshots, *s)
 }
 
-// A Fork says that a partition's log has diverged from the table: the leader rejected a fetch at From, and the two agree only up to Common.
+// A Fork says that a partition's log has diverged from the table. From is the table's position, which the leader with the epoch
+// LeaderEpoch has rejected. Common is the earlier position up to which the log and the table still agree.
 type Fork struct {
 	Partition, LeaderEpoch int32
 	From, Common           position.End
@@ -299,13 +299,15 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
-// versionGap is added to the N of vN.metadata.json after a restore, to skip the versions that the old cluster wrote after the backup.
-// Query engines try N+1 until a file is missing, so they must not reach those versions. Iceberg's Java library limits N to 31 bits.
+// versionGap is added to the N of vN.metadata.json after a restore, to skip the versions that the old cluster wrote after the
+// backup. Query engines find the newest version by trying N+1 until a file is missing, so the unused numbers keep them from
+// crossing between the two clusters' versions. Before you raise the gap, note that Iceberg's Java library limits N to 31 bits.
 const versionGap = 1_000_000
 
-// Adopt takes a table over for a cluster that was restored from a backup, and must be its first change. Head.Floors of the
-// old cluster stops rising, so the files that it wrote after the backup are never deleted as unused. Adopt also clears
-// Head.Marks, which delays all deletions of unused files, so that the restore can still be undone.
+// Adopt takes a table over for a cluster that was restored from a backup, and must be that cluster's first change to the table.
+// generation is the restored cluster's number, which is higher than the old cluster's. The old cluster's entry in Head.Floors
+// then stops rising, so the files that the old cluster wrote after the backup are never deleted as unused. Adopt also clears
+// Head.Marks, which delays all deletions of unused files, so that an operator can still undo the restore.
 func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	if generation <= t.Generation {
 		return nil, ErrTaken

@@ -7,8 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 )
 
-// Missed returns the part of the removed offsets [from, to) that counts as a gap in the table. Records that compaction removed before the
-// table was turned on (see b) do not count; if none counts, g.Compacted is 0. The leader has now compacted its log up to compactedEnd.
+// Missed takes offsets [from, to) whose records compaction has removed, and returns the part that the table must report as
+// missed. Records that were already removed when the table was turned on do not count; b describes the partition at that time.
+// compactedEnd is the offset up to which the leader has compacted its log by now. If no offset counts, g.Compacted is 0.
 func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g Gap) {
 	// Records can also be missing above compactedEnd, if this replica has copied a compacted log. They count as a gap if they were
 	// written after the table was turned on, that is from firstNew on. A mirror knows that offset only from its source's end offset.
@@ -24,8 +25,8 @@ func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g
 	return g
 }
 
-// These limit the lists in each position.End, to keep a Head small. A run is a range of offsets with one leader epoch.
-// maxRuns holds for each partition, and the other two for all partitions together. An entry of a list takes about 30 bytes.
+// These constants limit the lists in each position.End, to keep a Head small. maxRuns limits the leader epochs (End.Runs) of one partition.
+// maxRunsOfHead and maxAbortedOfHead limit the epochs and the transactions of all partitions together. An entry takes about 30 bytes.
 const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 
 // shrink shortens the lists in e to one partition's share of the limits for a whole Head. It joins the oldest leader

@@ -28,8 +28,8 @@ type Head struct {
 	Serial   int64 `json:"serial"`
 	Version  int64 `json:"version"`
 	Metadata Ref   `json:"metadata"`
-	// Generation is that of the cluster that wrote the head. A restore from a backup gives a cluster a higher generation.
-	// FirstVersion is the first Version that this generation wrote, or 0 if this generation created the table.
+	// Generation identifies the cluster that wrote this Head: each restore from a backup gives the restored cluster a higher number.
+	// FirstVersion is the first Version that this cluster generation wrote, or 0 if it created the table.
 	Generation   int32 `json:"generation,omitzero"`
 	FirstVersion int64 `json:"first_version,omitzero"`
 	// Backup is the id of the writing cluster's backup store, or "". A restore uses that store to tell the old cluster to stop.
@@ -59,7 +59,8 @@ type Head struct {
 	MarkedAt     int64 `json:"marked_at"`              // The time of the last mark, or of the creation.
 	MarkedSerial int64 `json:"marked_serial,omitzero"` // Equals Serial if only marks and sweeps have happened since the last mark.
 
-	// Floors has, by cluster generation, the lowest Serial that the name of a new file may contain. A commit rejects older files; see Mark.
+	// Floors keeps commits from adding old files, which may already be deleted as unused (see Mark). Each file's name contains the
+	// Generation and the Serial that its writer knew. A commit rejects the file if that Serial is below the entry for that Generation.
 	Floors map[int32]int64 `json:"floors,omitempty"`
 	Marks  []Mark          `json:"marks,omitempty"` // The oldest first.
 }
@@ -202,7 +203,6 @@ func (h *Head) Shared(partition int32) (end position.End, ok bool) {
 	return end, ok
 }
 
-// next returns a copy of the head with the next serial number. The caller may change the copy.
 func (h *Head) next() *Head {
 	n := *h
 	n.Serial++

@@ -39,8 +39,8 @@ func (t *Table) OpenManifests() []iceberg.Manifest {
 	return open[:min(len(open), maxRewrittenManifests)]
 }
 
-// window returns the length of the periods within which files are merged: only files first committed in the same period
-// are joined. Retention removes whole files, so a file that kept getting new rows would keep its old rows forever.
+// window returns a period in milliseconds. A merge joins only files whose rows were first committed in the same period. Without
+// that limit, a file could keep getting new rows, and would keep its old rows forever, because retention removes only whole files.
 func (p Policy) window() int64 {
 	if p.Retention < 0 {
 		return 1 << 62

@@ -26,7 +26,6 @@ const (
 	kindSealed   = ".sealed.avro" // A full manifest of large files. Only retention changes it.
 )
 
-// hashBytes is how many bytes of the SHA-256 of a file's content appear in the file's name.
 const hashBytes = 16
 
 // A Stamp begins a file's name. It identifies the newest state of the table (Head) that the broker knew when it wrote the file.
@@ -35,7 +34,7 @@ type Stamp struct {
 	Serial     int64
 }
 
-// Stamp returns the start of the names of new files. A commit may add these files to this state of the table, or to a later one.
+// Stamp returns the prefix for the names of the files that a broker writes while h is the newest state of the table that it knows.
 func (h *Head) Stamp() Stamp { return Stamp{h.Generation, h.Serial} }
 
 func (s Stamp) String() string { return fmt.Sprintf("%04d-%012d", s.Generation, s.Serial) }
@@ -131,7 +130,7 @@ func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
 	return h, h.HintKey() == key
 }
 
-// OwnerKey returns the key of the file that says which cluster has taken the table over at an operator's request. It has that cluster's Head.Backup.
+// OwnerKey returns the key of the owner file. It has the backup store id of the cluster that has taken the table over at an operator's request.
 func (h *Head) OwnerKey() string { return h.Folder() + "/metadata/moldau-owner.text" }
 
 func versionOfCopy(key string) (version int64, ok bool) {

@@ -15,8 +15,8 @@ func (t *Table) Expire(m Moment) *Commit { return t.begin(m).finish() }
 // maxSkewMillis is how far the timestamps in a table's metadata may be ahead of a broker's clock before the broker lowers them.
 const maxSkewMillis = 1000
 
-// setTimesBack moves snapshot timestamps before now, after a broker with a fast clock has written them. DuckDB ignores
-// snapshots with a future timestamp, so its queries would miss the new rows until that time.
+// setTimesBack lowers the snapshots' timestamps so that all lie in the past. It is needed after a broker with a fast clock has
+// committed. DuckDB ignores snapshots with a future timestamp, so its queries would miss the new rows until that time.
 func setTimesBack(m *iceberg.Metadata, now int64) {
 	m.LastUpdatedMillis = now - 1
 	for i := range slices.Backward(m.Snapshots) {
@@ -25,7 +25,6 @@ func setTimesBack(m *iceberg.Metadata, now int64) {
 	}
 }
 
-// expireSnapshots removes the snapshots that the rules do not keep, and the old schemas that no remaining snapshot uses.
 func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 	schemaBytes := map[int32]int{}
 	for _, s := range m.Schemas {

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A Mark is a saved state of a table, from which a later sweep learns which files it may delete. Making a mark raises
-// Head.Floors, so that commits reject all files that were written before it. If the saved state does not name such a file,
-// no later state can name it either. So the sweep may delete the file, however late it runs.
+// A Mark is a saved state of a table, from which a later cleanup (sweep) learns which files it may delete. Once a mark exists,
+// commits refuse to add files that were written before the mark; see Head.Floors. So if the saved state does not use such a
+// file, no later state can use it either, and the sweep may delete the file at any later time.
 type Mark struct {
 	At       int64 `json:"at"`
 	StoreAt  int64 `json:"store_at"` // The same moment, by the store's clock.
@@ -117,7 +117,8 @@ func (h *Head) TimeDrop(now, storeNow int64, generation int32) *Head {
 	return n
 }
 
-// Emptied records that a dropped table's files were deleted. After the second deletion it returns nil, and the caller removes the head.
+// Emptied returns the head that records the deletion of a dropped table's files. They are deleted twice, to catch uploads that
+// were still running. After the second time, Emptied returns nil, and the caller removes the table's state.
 func (h *Head) Emptied(now int64) *Head {
 	if h.Dropped.EmptiedAt != 0 {
 		return nil

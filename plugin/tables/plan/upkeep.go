@@ -13,8 +13,7 @@ type Rules struct {
 	// SealedFiles is how many large data files fill a manifest. Merges do not rewrite a full manifest.
 	SealedFiles int
 
-	// Upkeep keeps up to RecentSnapshots snapshots that are younger than Recent, and one snapshot per Step of those
-	// younger than History.
+	// A table keeps up to RecentSnapshots snapshots younger than Recent. Of the snapshots younger than History, it keeps one for each Step of time.
 	RecentSnapshots       int
 	Recent, Step, History int64
 
