@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Expected is a partition that the cluster metadata lists at the end of a backup round.
+// Expected is a partition that the cluster metadata lists when a backup round has read its offsets. The restore point must include it.
 type Expected struct {
 	ID          ID
 	Topic       string
@@ -23,7 +23,7 @@ type Note struct {
 	LeaderEpoch int32
 	// Start is the local log start offset, LogStart is Kafka's log start offset, and End is the high watermark.
 	Start, LogStart, End int64
-	// Stable is the last stable offset, read just before End. A restore may abort the transactions from there on.
+	// Stable is the last stable offset, read just before End. A restore may abort transactions that have records at or after this offset.
 	Stable  int64
 	Tiered  bool         `json:",omitzero"`
 	Epochs  []EpochStart `json:",omitempty"` // The leader epoch cache. For a tiered topic it also covers the offset Start-1.
@@ -44,7 +44,6 @@ type EpochStart struct {
 	Start int64
 }
 
-// epochAt returns the leader epoch of an offset, or -1.
 func (n *Note) epochAt(offset int64) int32 {
 	if i := sort.Search(len(n.Epochs), func(i int) bool { return n.Epochs[i].Start > offset }); i > 0 {
 		return n.Epochs[i-1].Epoch
@@ -60,12 +59,12 @@ type Compaction struct {
 
 // Cleaning describes the log cleaner's progress on a replica. It is zero if the log was never compacted.
 type Cleaning struct {
-	// Count changes whenever the cleaner removes batches, and is -1 while it does. Compare it only within a leader epoch.
+	// Count changes each time the log cleaner removes batches, and is -1 during a removal. Compare only counts from the same leader epoch.
 	Count int64
-	// The cleaner has not compacted any offset from Below on.
+	// Below is an offset. The log cleaner has compacted only records with lower offsets.
 	Below int64
-	// Removals is like Count, but counts only the removal of expired tombstones and transaction markers. All of these
-	// were below the offset RemovedBelow.
+	// Removals works like Count, but changes only when the log cleaner removes expired tombstones or transaction markers.
+	// All removed tombstones and markers had offsets below RemovedBelow.
 	Removals, RemovedBelow int64
 }
 
@@ -82,7 +81,7 @@ type Job struct {
 	Kind        JobKind
 }
 
-// JobKind says how the catalog uses the extents that a job uploads.
+// JobKind says whether the extents (ranges of batches) that a job uploads extend the partition's backup or replace existing extents.
 type JobKind int8
 
 // The kinds of jobs.
@@ -92,7 +91,7 @@ const (
 	Rebase                // They replace all of the partition's extents, once they reach the same end offset.
 )
 
-// Result is the outcome of a job. Its extents begin at Job.From and may end before Job.To. Apply sets their epochs.
+// Result is the outcome of an upload job. The uploaded extents begin at Job.From and may end before Job.To. Catalog.Apply sets Extent.Epoch.
 type Result struct {
 	Job      Job
 	Extents  []Extent
@@ -102,8 +101,8 @@ type Result struct {
 	Failure  string   // Why the log could not be read further.
 }
 
-// Catalog tracks the uploaded extents of all partitions, including those that no restore point lists yet. It is not
-// safe for concurrent use.
+// Catalog tracks which ranges of batches (extents) each partition has in the object store, including those that no
+// restore point lists yet. It is not safe for concurrent use.
 //
 // In each backup round, call Observe, then Jobs and Apply until no job is left, then RestorePoint.
 type Catalog struct {
@@ -112,7 +111,6 @@ type Catalog struct {
 	trouble string    // The first reason why the round cannot give a consistent restore point.
 }
 
-// partitionState is the catalog's state for one partition.
 type partitionState struct {
 	Partition // Its Extents, Unfinished and NeedsLater are unused, because main holds them.
 
@@ -124,14 +122,13 @@ type partitionState struct {
 	mergeFrom int64 // Merges must begin at this offset or later, because an earlier merge has failed.
 }
 
-// logCopy is the uploaded copy of one log.
 type logCopy struct {
 	extents    []Extent // Restore points share this array, so never modify an element or append in place.
 	unfinished bool
 	needsLater bool // See Partition.NeedsLater.
-	// tail holds already uploaded extents that follow a gap. They move to extents once the gap is uploaded.
+	// tail holds uploaded extents that begin beyond the end of the field extents. They move there once the offsets in between are uploaded.
 	tail []Extent
-	// leaderEpoch and cleaning describe the replica when this copy began, or last reached the high watermark.
+	// leaderEpoch and cleaning describe the partition's leader at the time when this copy began, or last caught up with the high watermark.
 	leaderEpoch int32
 	cleaning    Cleaning
 }
@@ -147,7 +144,7 @@ func New(from *RestorePoint) *Catalog {
 	return c
 }
 
-// FindMissingNote describes the first partition that has no note from its current leader, or returns "".
+// FindMissingNote returns a message about the first expected partition whose current leader has reported no offsets in notes, or "".
 func FindMissingNote(expected []Expected, notes map[ID]*Note) string {
 	for _, e := range expected {
 		switch n := notes[e.ID]; {
@@ -160,8 +157,8 @@ func FindMissingNote(expected []Expected, notes map[ID]*Note) string {
 	return ""
 }
 
-// Observe begins a backup round with the notes that the brokers took at the given time. If trouble is not empty, it
-// says why the notes may be inconsistent with each other.
+// Observe begins a backup round. expected lists the cluster's partitions, and notes holds the offsets that their leaders
+// read at the given time. If trouble is not empty, it says why those offsets may be inconsistent with each other.
 func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*Note, trouble string) {
 	old := c.states
 	c.states, c.noted, c.trouble = make(map[ID]*partitionState, len(expected)), noted, cmp.Or(trouble, FindMissingNote(expected, notes))
@@ -175,7 +172,8 @@ func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*No
 }
 
 func (t *partitionState) observe(n *Note) {
-	// A new leader may lack the records that let the old leader compact older values away. The backup then needs those values.
+	// Compaction on the old leader removed values because newer records replaced them. A new leader may lack those newer
+	// records. The old values are then current again, so the backup needs them.
 	mayUndoCleaning := n.Compaction != nil && n.LeaderEpoch != t.LeaderEpoch
 	if mayUndoCleaning && t.rebase != nil && t.rebase.needsLater {
 		t.rebase = nil
@@ -185,7 +183,7 @@ func (t *partitionState) observe(n *Note) {
 		tail = nil
 	}
 	t.note, t.LeaderEpoch, t.HighWatermark = n, n.LeaderEpoch, n.End
-	// After an unclean election or a power cut, the log may have other records at offsets that the backup has.
+	// Drop the last extents if the log no longer has their records. An unclean election or a power cut can replace records that were uploaded.
 	extents := t.main.extents
 	for len(extents) > 0 {
 		if last := extents[len(extents)-1]; last.End <= n.Start || last.End <= n.End && last.Epoch == n.epochAt(last.End-1) {
@@ -197,9 +195,9 @@ func (t *partitionState) observe(n *Note) {
 	if diverged {
 		t.rebase, t.mergeFrom = nil, 0
 	}
-	// A crash can move the log start offset back, which exposes records that may never have been uploaded. The backup
-	// must upload them, because a group whose commit was lost in the same crash will read them again. It must not treat
-	// them as tiered, because a later tiered upload may end their transactions differently.
+	// A crash can move the log start offset back, so that deleted records reappear, and the backup may never have uploaded them.
+	// It must upload them now, because a group that lost its offset commit in the same crash will read them again. It cannot
+	// rely on tiered storage for these records, because a later tiered upload may record other outcomes for their transactions.
 	isDeletionUndone := n.Start < t.LogStart
 	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater { // Keep the uploads, because any kill can cause this.
 		tail = extents[1:] // Drop the first extent, because its base offset may be inside a batch.
@@ -207,7 +205,7 @@ func (t *partitionState) observe(n *Note) {
 	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
-		// A new leader may have older records on its disk. The backup skips them, because they are already tiered.
+		// Never move Start back. A new leader may have older records on its disk, but tiered storage already has those.
 		t.Start = max(t.Start, n.Start)
 		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
 	}
@@ -263,14 +261,13 @@ func (t *partitionState) job(kind JobKind, from int64) Job {
 	return Job{ID: t.at.ID, Topic: t.at.Topic, LeaderEpoch: t.LeaderEpoch, From: from, To: to, Kind: kind}
 }
 
-// withNotes returns the partitions that have a note in this round, sorted by id.
 func (c *Catalog) withNotes() []*partitionState {
 	states := slices.DeleteFunc(slices.Collect(maps.Values(c.states)), func(t *partitionState) bool { return t.note == nil })
 	slices.SortFunc(states, func(a, b *partitionState) int { return a.at.ID.Compare(b.at.ID) })
 	return states
 }
 
-// Jobs returns the uploads that the round still needs, keyed by the broker that must run them.
+// Jobs returns the uploads that the backup still needs to reach this round's high watermarks, keyed by the id of the broker that must run them.
 func (c *Catalog) Jobs() map[int32][]Job {
 	jobs := map[int32][]Job{}
 	for _, t := range c.withNotes() {
@@ -285,7 +282,8 @@ func (c *Catalog) Jobs() map[int32][]Job {
 	return jobs
 }
 
-// GiveUp cancels a broker's remaining jobs of this round. If uploads were due, the restore point is inconsistent.
+// GiveUp cancels a broker's remaining jobs of this backup round. If records remain to be uploaded, the restore point
+// becomes inconsistent, with the parameter why as the reason.
 func (c *Catalog) GiveUp(node int32, why string) {
 	for _, t := range c.states {
 		if t.at.Leader == node && t.note != nil {
@@ -335,16 +333,17 @@ func (t *partitionState) applyAppend(r Result) (trouble string) {
 	return ""
 }
 
-// hasCleanerPassed reports whether the cleaner has compacted beyond the noted last stable offset. It may then have removed
-// a value whose replacement is not committed in this restore point. The topic may have become compacted after the note.
+// hasCleanerPassed reports whether the log cleaner has, since n was taken, compacted beyond the last stable offset in n. It may then have removed
+// a value whose replacement is not committed in this restore point. n.Compaction is nil if compaction was enabled only after n was taken.
 func (r Result) hasCleanerPassed(n *Note) bool {
 	isUnchanged := n.Compaction != nil && r.Cleaning.isUnchangedSince(n.Compaction.Cleaning)
 	return !isUnchanged && r.Cleaning.Below > n.Stable
 }
 
-// extend appends the extents of a result. It returns false if the cleaner may have removed a tombstone or a transaction
-// marker in their range, because the copy would then keep the deleted key or the aborted records forever. It compares
-// the cleaner's counters and not timestamps, because delete.retention.ms may have changed.
+// extend appends the extents that a job has uploaded to the copy. It returns false, and the caller must discard the copy,
+// if the log has diverged from the copy, or if the log cleaner may have removed a tombstone or a transaction marker from
+// the job's offsets. Without that record, the copy would keep a deleted key or aborted records forever. extend detects a
+// removal by the cleaner's counters and not by timestamps, because delete.retention.ms may have changed.
 func (c *logCopy) extend(n *Note, r Result) bool {
 	if len(r.Extents) == 0 {
 		return true
@@ -366,7 +365,7 @@ func (c *logCopy) extend(n *Note, r Result) bool {
 	return true
 }
 
-// RestorePoint returns the catalog's current state. The caller must set the name and the metadata.
+// RestorePoint returns a restore point that lists the extents uploaded so far. The caller must set its Name and its Metadata.
 func (c *Catalog) RestorePoint() *RestorePoint {
 	point := &RestorePoint{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.states))}
 	for id, t := range c.states {

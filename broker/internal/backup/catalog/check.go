@@ -15,7 +15,7 @@ import (
 
 // This file validates restore points, because the store is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
 
-// memoryFor returns the memory limit for decoding an object of the given size. Real ones need up to 40 times their size.
+// memoryFor returns how many bytes of memory the decoding of a stored restore point may use. Real ones need up to 40 times their stored size.
 func memoryFor(storedBytes int64) int64 { return 8<<20 + 100*storedBytes }
 
 // valueBytes estimates the memory of one decoded JSON object or array element, without its text.
@@ -76,12 +76,12 @@ func (m *memoryMeter) Write(text []byte) (int, error) {
 // maxOffset keeps sums of offsets from overflowing. At a billion records a second, a partition reaches it in 146 years.
 const maxOffset = 1 << 62
 
-// maxPackBytes is S3's limit for one upload. A real pack exceeds Limits.PackBytes by at most one batch, under 2 GiB.
+// maxPackBytes is S3's limit for one upload. A real pack is smaller: it exceeds Limits.PackBytes by at most one batch, which is under 2 GiB.
 const maxPackBytes = 5 << 30
 
 var packPattern = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
 
-// check validates each name and number of an object by itself. Apply checks that the extents are contiguous.
+// check verifies that each name and number in a decoded restore point is in its valid range. Object.Apply checks that the extents have no gaps.
 func (o *Object) check() error {
 	isOffset := func(n int64) bool { return 0 <= n && n <= maxOffset }
 	switch m := o.Metadata; {

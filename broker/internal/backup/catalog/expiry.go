@@ -16,12 +16,13 @@ type Retention struct {
 	WeeklyMs int64 `json:"weekly_ms,omitzero"`
 }
 
-// of returns the retention of a daily or weekly restore point, and 0 for an ordinary one.
+// of returns how many milliseconds a daily or weekly restore point is kept. It returns 0 for any other restore point.
 func (r Retention) of(k Keep) int64 {
 	return map[Keep]int64{Daily: r.DailyMs, Weekly: max(r.DailyMs, r.WeeklyMs)}[k]
 }
 
-// Due returns Daily or Weekly if such a restore point is due at this age, and the age with its next due times advanced.
+// Due returns Daily or Weekly if such a restore point is due at the age a, and otherwise "". It also returns a copy
+// of a in which the due times that have passed are moved to the next day or week. dayMs is the length of a day.
 func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
 	next := func(due, every int64) int64 { return due + ((a.RanMs-due)/every+1)*every } // A delay does not shift the schedule.
 	var keep Keep
@@ -42,11 +43,13 @@ type Expiry struct {
 	Spared map[Name]bool
 }
 
-// Expire decides which restore points have expired. head is the caller's newest restore point, and ranMs is the age of
-// the backup. read loads a full restore point, or returns nil if it is unreadable. [Sweep] has an example.
+// Expire decides which restore points in l have expired. head is the caller's newest restore point; Expire ignores later ones.
+// ranMs is the backup's current Age.RanMs. The parameter own is the retention that the calling cluster is configured with. The
+// function read loads a full restore point, or returns nil if that restore point is unreadable. [Sweep] has an example.
 //
-// Restore points of older generations stay until the current generation has one that is older than its retention. They
-// also stay for the retention that is stored in them, because the restored cluster may have lost that setting.
+// A restore point from before a restore (an older generation) expires only if both of these hold. First, the calling
+// cluster has stored a restore point that is now older than own.Ms. Second, the retention stored in the old restore
+// point has passed. The second rule exists because the restored cluster may have lost that setting.
 func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *RestorePoint) Expiry {
 	e := Expiry{Spared: map[Name]bool{}}
 	var newestOld Name   // The newest full restore point of this generation that is older than the retention.
@@ -82,8 +85,8 @@ func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *R
 	return e
 }
 
-// Covers reports whether c needs all the tiered offsets that a later restore point needs. If not, the later one must be
-// stored in full, because tiered storage checks only full restore points before it deletes segments.
+// Covers reports whether c needs every offset in tiered storage that the given later restore point needs. If not, the caller must store
+// the later restore point in full and not as a diff, because tiered storage checks only full restore points before it deletes segments.
 func (c *RestorePoint) Covers(later *RestorePoint) bool {
 	for id, p := range later.Partitions {
 		if was := c.Partitions[id]; p.Tiered && (!was.Tiered || p.LogStart < was.LogStart) {
@@ -93,7 +96,7 @@ func (c *RestorePoint) Covers(later *RestorePoint) bool {
 	return true
 }
 
-// HasRecordsMissingFrom reports whether c holds records that the cluster had deleted by the later restore point.
+// HasRecordsMissingFrom reports whether c holds records that the cluster deleted before it took the given later restore point.
 func (c *RestorePoint) HasRecordsMissingFrom(later *RestorePoint) bool {
 	for id, was := range c.Partitions {
 		if p, ok := later.Partitions[id]; !ok || p.LogStart > was.LogStart && !was.LeftOut || was.Tiered && !p.Tiered {

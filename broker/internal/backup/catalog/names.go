@@ -16,10 +16,11 @@ const (
 	PacksFolder  = "backup/packs/"
 )
 
-// A Stamp begins an object's name and orders the objects. A pack's stamp is never newer than a restore point that uses it.
+// A Stamp is the start of the name of a restore point or a pack (an object with record batches), and puts these
+// objects in order. The stamp of a pack is never newer than the stamp of a restore point that uses the pack.
 type Stamp struct {
 	Generation int32 // 0 for the original cluster. Each restore begins a higher generation.
-	// Ms strictly increases. It is the Unix time, or the previous stamp plus 1 if the clock is behind that stamp.
+	// Ms is the Unix time in milliseconds, or the previous Ms plus 1 if the clock is behind. So it increases with each restore point.
 	Ms int64
 }
 
@@ -30,14 +31,13 @@ func (s Stamp) Compare(o Stamp) int {
 
 const stampTime = "20060102T150405.000Z"
 
-// String returns a text whose order is that of Compare.
+// String formats the stamp so that the texts sort in the same order as Compare sorts the stamps.
 func (s Stamp) String() string {
 	return fmt.Sprintf("%04d-%s", s.Generation, time.UnixMilli(s.Ms).UTC().Format(stampTime))
 }
 
 var stampPattern = regexp.MustCompile(`^(\d{4})-(\d{8}T\d{6}\.\d{3}Z)-(.+)$`)
 
-// parseStamp splits the name of a restore point or a pack.
 func parseStamp(name string) (s Stamp, rest string, ok bool) {
 	m := stampPattern.FindStringSubmatch(name)
 	if m == nil {
@@ -63,7 +63,7 @@ type Name struct {
 	Full bool
 	// Keep is Daily or Weekly if the restore point has a longer retention. It is then consistent and full.
 	Keep Keep
-	// AheadMs is the stamp minus the broker's clock, which is positive after a clock was set back. Under a second it is 0.
+	// AheadMs is Stamp.Ms minus the broker's time when it took the restore point, or 0 if under a second. It is positive if a clock was set back.
 	AheadMs int64
 }
 
@@ -190,7 +190,7 @@ func (l Listing) Newest(fits func(Name) bool) (Name, bool) {
 // Last returns the newest restore point of any kind.
 func (l Listing) Last() (Name, bool) { return l.Newest(func(Name) bool { return true }) }
 
-// ChainEnds returns the restore points that are not the parent of a diff, oldest first. Their chains cover the listing.
+// ChainEnds returns the last restore point of each chain, oldest first. A chain is a full restore point and the diffs that build on it.
 func (l Listing) ChainEnds() (ends []Name) {
 	open := map[[2]int32]bool{}
 	for _, n := range slices.Backward(l.Points) {
@@ -204,8 +204,8 @@ func (l Listing) ChainEnds() (ends []Name) {
 	return ends
 }
 
-// Chain returns the objects needed to load a restore point: a full one, then each diff up to the given one. It does not
-// detect missing objects; Object.Apply does.
+// Chain returns the names of the objects needed to load point: the full restore point that it builds on, then each
+// diff up to point itself. Chain does not detect that an object is missing from the listing; Object.Apply does.
 func (l Listing) Chain(point Name) []Name {
 	var chain []Name
 	for _, n := range l.Points {
@@ -226,7 +226,7 @@ type RestoreNote struct {
 	StartOver bool   // The restore ran with --start-over.
 }
 
-// Encode returns one line with the fields and their checksum.
+// Encode returns the stored form of the note: one line of text with the two fields and a checksum.
 func (n RestoreNote) Encode() []byte {
 	fields := fmt.Appendf(nil, "%s %t", n.ClusterID, n.StartOver)
 	return fmt.Appendf(fields, " %08x\n", Checksum(fields))

@@ -2,5 +2,5 @@ package catalog
 
 // Release 0.1.0 stored restore points without Age, Retention and IntervalMs, and without Tiered and TieredEpoch of their partitions.
 
-// NamesTieredNeeds reports whether c lists the tiered offsets that it needs. It is false if release 0.1.0 stored c.
+// NamesTieredNeeds reports whether c lists the offsets that a restore would need from tiered storage. Restore points of release 0.1.0 do not.
 func (c *RestorePoint) NamesTieredNeeds() bool { return c.Retention != Retention{} }

@@ -53,7 +53,7 @@ func (id ID) Compare(other ID) int {
 	return cmp.Or(bytes.Compare(id.Topic[:], other.Topic[:]), cmp.Compare(id.Index, other.Index))
 }
 
-// An Extent is a byte range of a pack. It holds one partition's batches from the offset Base up to the offset End.
+// An Extent locates one partition's batches, from the offset Base up to End, inside a pack: a stored object with batches of many partitions.
 type Extent struct {
 	Base     int64  `json:"base"` // The first batch begins below Base if the log start offset was inside that batch.
 	End      int64  `json:"end"`
@@ -81,21 +81,21 @@ func SizeOf(extents []Extent) (n int64) {
 //
 // Invariants: each extent begins where the previous one ends, and the first extent contains Start.
 type Partition struct {
-	// Start is the first offset that a restore writes to the disks. LogStart is lower if the topic is tiered.
+	// Start is the first offset that a restore writes to disk. LogStart is Kafka's log start offset; tiered storage has the offsets between them.
 	Start    int64 `json:"start"`
 	LogStart int64 `json:"log_start"`
-	// HighWatermark is the last one that the partition's leader reported. In a consistent restore point it equals End.
+	// HighWatermark is the latest high watermark that the partition's leader reported. In a consistent restore point it equals End().
 	HighWatermark int64 `json:"high_watermark"`
 	LeaderEpoch   int32 `json:"leader_epoch"`
-	// Unfinished is true until the extents have reached the high watermark for the first time.
+	// Unfinished is true until the upload of this partition has caught up with the high watermark for the first time.
 	Unfinished bool `json:"unfinished,omitzero"`
-	// NeedsLater is true if compaction may have removed values from the extents whose replacements are not uploaded yet.
+	// NeedsLater is true if the extents may lack values that compaction removed, and the newer records with those keys are not uploaded yet.
 	NeedsLater bool `json:"needs_later,omitzero"`
-	// Tiered is true if tiered storage holds, or may soon hold, the records below Start. TieredEpoch then is the leader epoch
-	// of the offset Start-1, or -1. A restore uses it to reject other records that an unclean election put at those offsets.
+	// Tiered is true if tiered storage holds, or may soon hold, the records below Start. TieredEpoch is then the leader epoch of the offset
+	// Start-1, or -1. A restore compares this epoch, so that it rejects tiered records that an unclean election has put at the same offsets.
 	Tiered      bool  `json:"tiered,omitzero"`
 	TieredEpoch int32 `json:"tiered_epoch,omitzero"`
-	// LeftOut is true if the settings exclude the topic. The partition is then empty at its high watermark.
+	// LeftOut is true if the settings exclude the topic from the backup. A restore then creates an empty log that begins at HighWatermark.
 	LeftOut bool     `json:"left_out,omitzero"`
 	Extents []Extent `json:"extents,omitempty"`
 }
@@ -135,7 +135,7 @@ type RestorePoint struct {
 	Trouble    string
 	Metadata   *Metadata
 	Partitions map[ID]Partition
-	// Pending lists the packs of unfinished uploads. A sweep keeps them, because a later restore point may use them.
+	// Pending names the packs (objects with batches) of unfinished uploads. They must not be deleted, because a later restore point may use them.
 	Pending []string
 }
 
@@ -175,13 +175,14 @@ type Object struct {
 	Pending    []string      `json:"pending,omitempty"`
 }
 
-// A change replaces a partition in a diff. The new extents are the parent's extents[Keep[0]:Keep[1]], then its own.
+// A change is a partition's entry in an Object. The partition's extents are its extents[Keep[0]:Keep[1]] in the
+// parent restore point, followed by the Extents of the change.
 type change struct {
 	Partition
 	Keep [2]int `json:"keep,omitzero"`
 }
 
-// Encode returns the stored bytes of a restore point. parent must be nil if and only if c.Name.Full is true.
+// Encode returns the bytes to store for c: a diff against parent, or all of c if parent is nil. parent must be nil exactly if c.Name.Full is true.
 func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 	o := Object{
 		Version: formatVersion, Name: c.Name.String(), Time: c.Time.UTC(), Trouble: c.Trouble, Partitions: map[ID]change{}, Pending: c.Pending,
@@ -213,7 +214,7 @@ func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 	return stored
 }
 
-// compress returns the stored form of an object, and the memory that CheckSize will count for it.
+// compress returns o as gzipped JSON, and CheckSize's estimate of the bytes of memory needed to decode it.
 func (o *Object) compress(level int) (stored []byte, needs int64) {
 	var out bytes.Buffer
 	zip, _ := gzip.NewWriterLevel(&out, level) // It fails only for an invalid level.

@@ -2,8 +2,8 @@ package catalog
 
 import "slices"
 
-// A Sweep decides which restore points and packs to delete. It reads only full restore points, because a diff can use a
-// pack only if its full restore point lists that pack, or if the pack's stamp lies between their two stamps.
+// A Sweep decides which restore points and packs (objects with record batches) to delete. It need not read the diffs. A diff uses only
+// packs that the full restore point before it lists, and packs whose stamp lies between the stamps of that full restore point and the diff.
 //
 // Example: the backup has run for 30 hours, the retention is 24 hours, and daily restore points stay for a week.
 //
@@ -21,7 +21,7 @@ import "slices"
 //  3. The caller passes A, C and E to [Sweep.Keep], which keeps P1, P3, P4 and P5.
 //  4. [Sweep.IsGarbage] is true only for P2. The caller deletes B before P2, so a crash breaks no restore point.
 type Sweep struct {
-	// Expired lists the restore points to delete, in order. Each diff precedes its parent, so no diff is left without one.
+	// Expired lists the restore points in the order in which to delete them. A diff precedes its parent, so that no stored diff lacks its parent.
 	Expired []Name
 	// Full are the full restore points that stay. Pass each of them to Keep before asking IsGarbage.
 	Full []Name
@@ -38,7 +38,7 @@ func NewSweep(l Listing, e Expiry) *Sweep {
 	last := map[writer]Stamp{} // For each writer, the newest kept diff whose full restore point the loop has not reached.
 	for _, n := range slices.Backward(l.Points) {
 		w := writer{n.Generation, n.Node}
-		// Keep the restore point that a recent restore uses, because the restore may still run or be repeated.
+		// Keep the restore point from which a recent restore began, because that restore may still be running, or may be repeated.
 		restoring := slices.ContainsFunc(l.Restores, func(r RestoreMarker) bool { return r.From == n && r.Generation > s.floor.Generation })
 		if _, needed := last[w]; !needed {
 			if n.Compare(s.floor) < 0 && !e.Spared[n] && !restoring {

@@ -18,8 +18,8 @@ type Limits struct {
 // partition that receives less than 400 KB/s has small extents, and is uploaded again to merge them every five minutes.
 var DefaultLimits = Limits{PackBytes: 16 << 20, SmallExtents: 32}
 
-// Upkeep returns the merge and rebase jobs, keyed by broker. Run them after the round has stored its restore point. Their
-// results belong to the next one, because they may reflect compaction that happened after this round read its offsets.
+// Upkeep returns the jobs that replace uploaded extents by fewer or smaller ones (Merge and Rebase), keyed by broker id. Run them only after
+// the round has stored its restore point, because their results may reflect compaction that happened after the round read its offsets.
 func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 	jobs := map[int32][]Job{}
 	for _, t := range c.withNotes() {
@@ -44,7 +44,7 @@ func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 	return jobs
 }
 
-// needsRebase reports whether uploading a compacted log again would halve its bytes, or greatly reduce its extents.
+// needsRebase reports whether a new upload of a compacted log would halve the size of its backup, or greatly reduce the number of its extents.
 func (t *partitionState) needsRebase(l Limits) bool {
 	if t.note.Compaction == nil {
 		return false
@@ -66,7 +66,7 @@ func (t *partitionState) applyRebase(r Result) {
 	}
 }
 
-// mergeIsDue reports whether the partition's last extents should be merged, and from which offset.
+// mergeIsDue reports whether the partition's last extents are small and should be uploaded again together. The result from is their first offset.
 func (t *partitionState) mergeIsDue(l Limits) (from int64, due bool) {
 	floor := max(t.note.Start, t.mergeFrom)
 	if t.note.Compaction != nil {
@@ -86,7 +86,7 @@ func (t *partitionState) mergeIsDue(l Limits) (from int64, due bool) {
 	if len(small) < l.SmallExtents {
 		return 0, false
 	}
-	// Merge an extent only if the result is at least five times its size, so that no byte is uploaded many times.
+	// Begin at the first extent that is at most a fifth of the merged result, so that repeated merges do not upload the same bytes many times.
 	for _, e := range small[:len(small)-1] {
 		if rest -= e.Size; 4*e.Size <= rest {
 			return e.Base, true
@@ -101,7 +101,7 @@ func (t *partitionState) applyMerge(r Result) {
 	if i < 0 || !complete && r.Failure == "" {
 		return // The upload did not finish. The next round tries again.
 	}
-	// Keep the old extents if the new ones may differ, because the backup may hold the only copy of a batch.
+	// Keep the old extents if the merged ones may lack a batch, because the backup may hold the only copy of that batch.
 	if !complete || SizeOf(r.Extents) != SizeOf(t.main.extents[i:]) || t.note.Compaction != nil && r.Job.From < r.Cleaning.Below {
 		t.mergeFrom = t.end()
 		return
@@ -109,10 +109,10 @@ func (t *partitionState) applyMerge(r Result) {
 	t.main.extents = slices.Concat(t.main.extents[:i], r.Extents)
 }
 
-// Inventory is a listing of the packs.
+// Inventory lists the packs (objects with record batches) that the object store has.
 type Inventory struct {
 	Sizes map[string]int64 // In bytes, by name.
-	// Stored is the result of Catalog.Packs just before the listing. Only these can count as lost; others may be newer.
+	// Stored is what Catalog.Packs returned just before the listing. Only these packs can count as lost, because the listing may miss newer ones.
 	Stored map[string]bool
 }
 
@@ -126,8 +126,8 @@ func (c *Catalog) Packs() map[string]bool {
 	return packs
 }
 
-// DropLost removes each partition's extents from the first one whose pack is missing or too short, so that the next
-// round uploads those offsets again. It returns the names of the lost packs that it found.
+// DropLost finds each partition's first extent whose pack is missing from inv or too short. It removes that extent and all
+// later ones, so that the next backup round uploads those offsets again. It returns the names of the lost packs that it found.
 func (c *Catalog) DropLost(inv Inventory) []string {
 	lost := map[string]bool{}
 	isLost := func(e Extent) bool { return inv.Sizes[e.Pack] < e.Position+e.Size && inv.Stored[e.Pack] }
@@ -146,8 +146,8 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 	return slices.Sorted(maps.Keys(lost))
 }
 
-// Sparse returns the used extents of packs that are more than half unused, keyed by pack. Together they fill about one
-// pack at most. It skips packs with the stamp young or a later one, because merges will soon replace most of those.
+// Sparse chooses packs of which the backup uses less than half, and returns their used extents, keyed by pack name. These extents fill about
+// one new pack at most. Sparse skips packs whose stamp is not older than the parameter young, because merges will soon replace most of those.
 func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Extent {
 	point := c.RestorePoint()
 	live, chosen, total := point.Packs(), map[string][]Extent{}, int64(0)
@@ -172,7 +172,7 @@ func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Exte
 	return chosen
 }
 
-// Move replaces extents by their copies in another pack.
+// Move makes the catalog refer to extents that were copied to another pack. The map copies leads from each old extent to its copy.
 func (c *Catalog) Move(copies map[Extent]Extent) {
 	isCopied := func(e Extent) bool { return copies[e] != Extent{} }
 	for _, t := range c.states {
