@@ -26,19 +26,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Config is what an Agent and a Leader need. All fields are required, unless they say otherwise.
+// Config holds the settings and dependencies of an Agent and a Leader. Each field is required, unless its comment says otherwise.
 type Config struct {
 	NodeID              int32
 	Store               objectstore.Store
 	Interval, Retention time.Duration // moldau.backup.interval.ms and moldau.backup.retention.ms.
 	// DailyRetention and WeeklyRetention are 0 if disabled. Day is the time between two daily restore points.
 	DailyRetention, WeeklyRetention, Day time.Duration
-	// IsLeftOut reports whether the settings exclude a topic. It may be nil.
+	// IsLeftOut reports whether the settings exclude a topic from the backup. It may be nil.
 	IsLeftOut func(topic string) bool
 	// WallClock supplies the times that restore points show to users. Expiry does not depend on it.
 	WallClock func() time.Time
 	Limits    catalog.Limits
-	// Parallel limits the concurrent calls to the store. A broker holds up to Parallel+1 packs in memory.
+	// Parallel limits the concurrent calls to the store. A broker holds up to Parallel+1 packs (objects with record batches) in memory.
 	Parallel int
 	Logger   *slog.Logger
 	Metrics  *Metrics
@@ -64,17 +64,17 @@ type Cluster interface {
 	HasController() bool
 	// Voters returns the voters of a dynamic quorum, or nil if controller.quorum.voters lists them.
 	Voters() []metadata.VoterNode
-	// Call passes a request to Agent.ServeStep of a broker, which may be this one.
+	// Call sends a request to the given broker, which may be this one, and returns the result of that broker's Agent.ServeStep.
 	Call(ctx context.Context, node int32, request []byte) (reply []byte, err error)
 }
 
 // TransactionsTopic is not backed up, because a restore ends all transactions and fences their producers.
 const TransactionsTopic = "__transaction_state"
 
-// holdLimit is the longest time that a round may delay transaction markers. It usually needs a few milliseconds.
+// holdLimit is the longest time that the backup may delay transaction markers while it reads offsets. It usually needs a few milliseconds.
 const holdLimit = time.Second
 
-// A step is a request from the backup leader to a broker's agent. The package comment explains the first five.
+// A step is the kind of a request from the backup leader to a broker. The first five read the offsets for a restore point; see doc.go.
 type step string
 
 const (
@@ -88,8 +88,8 @@ const (
 	stepAnnounce step = "announce"
 )
 
-// stepOf returns the step in which brokers read a topic's high watermarks. Group offsets come before records, and
-// records before schemas, so that a restore point contains everything that its contents refer to.
+// stepOf returns the step of a backup round in which brokers read a topic's high watermarks. They read the topics with group offsets first,
+// then ordinary topics, then _schemas. So a restore point has the records for each committed offset, and the schema for each record.
 func stepOf(topic string) step {
 	switch topic {
 	case "__consumer_offsets", "__share_group_state", config.TablesTopic:
@@ -131,7 +131,7 @@ type Agent struct {
 	cfg     Config
 	started time.Time
 
-	// round is the state of the current backup round. Each step holds the lock, so that steps cannot overlap.
+	// round is this broker's state for the restore point that is being taken. Each step locks it, so that steps cannot overlap.
 	round struct {
 		sync.Mutex
 		id    uint64
@@ -147,7 +147,7 @@ type Agent struct {
 	}
 }
 
-// pendingNote is a partition's note that the current round is still filling in.
+// pendingNote holds the offsets that the current backup round has read so far from a replica that this broker leads.
 type pendingNote struct {
 	*catalog.Note
 	replica *replica.Partition
@@ -190,7 +190,8 @@ func encode(message any) []byte {
 	return data
 }
 
-// note runs one of the five steps that read offsets. After an error the round may continue, but its result is inconsistent.
+// note runs one of the five steps in which this broker reads the offsets for a restore point. After an error the
+// backup leader may continue with the next step, but the restore point is inconsistent.
 func (a *Agent) note(ctx context.Context, q request) (r reply, err error) {
 	if !a.round.TryLock() { // Steps overlap only if two brokers act as the backup leader.
 		return r, errRival
@@ -228,8 +229,8 @@ func (a *Agent) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, holdLimit)
 	defer cancel()
 	for _, n := range a.round.notes {
-		// A coordinator that is still loading may find transactions with only some of their markers. Wait until it has
-		// begun to send the rest, because the hold would otherwise delay them.
+		// A transaction coordinator that is still loading may find transactions with only some of their markers. Wait until it
+		// has begun to send the missing markers, because the next step (stepHold) delays all markers that are not under way yet.
 		if n.replica.Topic() == TransactionsTopic {
 			if err := a.cfg.Transactions.AwaitShard(ctx, n.ID.Index); err != nil {
 				return fmt.Errorf("the coordinator of %s-%d is not ready: %w", TransactionsTopic, n.ID.Index, err)
@@ -239,8 +240,8 @@ func (a *Agent) begin(ctx context.Context) error {
 	return nil
 }
 
-// newNote records a partition's state, except for its end offset. It reads the start offset before the round reads the
-// group offsets, because a client may delete records as soon as it has committed them.
+// newNote reads a partition's state for a restore point, except for its end offset. The start offset must be read now,
+// before the groups' committed offsets, because a client may delete records as soon as it has committed their offsets.
 func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	log := p.Log()
 	n := &catalog.Note{ID: catalog.ID{Topic: p.ID().TopicID, Index: p.Index()}, LeaderEpoch: epoch, End: -1}
@@ -281,7 +282,6 @@ func (a *Agent) hold(ctx context.Context) error {
 	return nil
 }
 
-// noteEnds records the high watermarks of the topics that belong to the given step.
 func (a *Agent) noteEnds(s step) {
 	for _, n := range a.round.notes {
 		if stepOf(n.replica.Topic()) == s {
@@ -310,8 +310,8 @@ func (a *Agent) finish() (r reply, err error) {
 		}
 		r.Notes = append(r.Notes, n.Note)
 	}
-	// The backup leader waits for this metadata offset before it checks the notes' leader epochs. So it detects every
-	// change of a partition's leader during the round.
+	// The backup leader waits until its own metadata reaches this offset, and then compares the leader epochs in r.Notes
+	// with that metadata. So it detects every partition whose leader changed while the brokers read the offsets.
 	r.MetadataOffset = a.cfg.Cluster.Image().Offset
 	if !a.cfg.Cluster.HasController() {
 		err = errors.New("it has no active controller, so it may not know the current leaders")

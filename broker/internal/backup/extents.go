@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A Piece is one extent that ReadLogs has read, with its data or its error.
+// A Piece is an extent (a range of one log's batches in the backup) that ReadLogs has read, with its data or its error.
 type Piece struct {
 	catalog.Extent
 	Log  int    // The index of the log.
@@ -25,12 +25,12 @@ type Piece struct {
 const (
 	// windowBytes is the approximate size of a window, the group of pieces that ReadLogs yields at once.
 	windowBytes = 64 << 20
-	// Extents at most maxGapBytes apart are read in one request, because a second request would take as long as the gap.
+	// maxGapBytes is the largest gap between two extents that one request reads. A second request would take as long as reading such a gap.
 	maxGapBytes = 1 << 20
 )
 
-// ReadLogs reads the extents of many logs with about one request for each pack. It yields the pieces in windows, reads
-// one window ahead, and keeps each log's pieces in offset order.
+// ReadLogs downloads the extents of many logs, with about one request for each stored object (pack). It yields them in
+// groups of about windowBytes, and downloads the next group meanwhile. The pieces of each log arrive in offset order.
 func (r Reader) ReadLogs(ctx context.Context, logs [][]catalog.Extent) iter.Seq[[]Piece] {
 	return func(yield func([]Piece) bool) {
 		read := func(ctx context.Context, window []Piece) ([]Piece, error) { return r.readWindow(ctx, window), nil }
@@ -42,8 +42,8 @@ func (r Reader) ReadLogs(ctx context.Context, logs [][]catalog.Extent) iter.Seq[
 	}
 }
 
-// planWindows splits the extents into windows, ordered by pack name, which is by upload time. An extent that has moved
-// to a newer pack is scheduled earlier, so that each log stays in offset order.
+// planWindows splits the extents into groups (windows) of about limit bytes, in the order in which their packs were uploaded. If an
+// extent is in a newer pack than a later extent of the same log, it is read with the older pack, so that each log stays in offset order.
 func planWindows(logs [][]catalog.Extent, limit int64) (windows [][]Piece) {
 	type planned struct {
 		Piece
@@ -74,13 +74,12 @@ func planWindows(logs [][]catalog.Extent, limit int64) (windows [][]Piece) {
 	return windows
 }
 
-// span is a range of a pack that one request reads.
 type span struct {
 	from, to int64
 	pieces   []*Piece
 }
 
-// readWindow reads the pieces of a window. It fills a copy, so that the planned windows do not keep the data in memory.
+// readWindow downloads the given pieces. It returns them in a new slice, so that the caller's list of windows does not keep the data in memory.
 func (r Reader) readWindow(ctx context.Context, window []Piece) []Piece {
 	window = slices.Clone(window)
 	sorted := make([]*Piece, len(window))
@@ -111,7 +110,7 @@ func (r Reader) readWindow(ctx context.Context, window []Piece) []Piece {
 	return window
 }
 
-// readSpan fills the pieces of a span. A missing or corrupt pack sets Piece.Err; any other error is returned.
+// readSpan downloads the pieces of s with one request. If the object is missing or corrupt, it sets Piece.Err. It returns any other error.
 func (r Reader) readSpan(ctx context.Context, s *span) error {
 	var data []byte
 	err := r.Retry(ctx, func() (err error) {
@@ -145,7 +144,7 @@ func isAboutObject(err error) bool {
 	return errors.Is(err, catalog.ErrCorrupt) || errors.Is(err, objectstore.ErrRange) || errors.Is(err, objectstore.ErrNotFound)
 }
 
-// ReadExtent returns the checked batches of an extent.
+// ReadExtent downloads the batches of an extent and verifies their checksums, unless r.Known already has the batches.
 func (r Reader) ReadExtent(ctx context.Context, e catalog.Extent) (data []byte, err error) {
 	if data, ok := r.Known[e]; ok || e.Size == 0 {
 		return data, nil
@@ -159,7 +158,7 @@ func (r Reader) ReadExtent(ctx context.Context, e catalog.Extent) (data []byte, 
 	return data, err
 }
 
-// ReadExtents returns the checked batches of each extent, in order, and ends after an error.
+// ReadExtents yields the batches of each extent in order, after verifying their checksums. It stops after the first error.
 func (r Reader) ReadExtents(ctx context.Context, extents []catalog.Extent) iter.Seq2[[]byte, error] {
 	return inOrder(ctx, extents, r.Parallel, r.ReadExtent)
 }

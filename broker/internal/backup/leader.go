@@ -30,7 +30,7 @@ const UploadTimeout = 10 * time.Minute
 // maxDiffs limits the number of diffs after a full restore point, because a restore must read them all.
 const maxDiffs = 360
 
-// Leader runs the backup rounds while this broker is the live broker with the lowest id. It is not safe for concurrent use.
+// Leader takes a restore point in each backup interval while this broker is the live broker with the lowest id. It is not safe for concurrent use.
 type Leader struct {
 	cfg  Config
 	term *term // Nil until this broker has loaded the store as the backup leader.
@@ -43,7 +43,7 @@ type Leader struct {
 
 	// lost is set when objects of the newest restore point disappear, and cleared by the next consistent restore point.
 	lost bool
-	// metRival is true if a round has failed because another broker also stored a restore point. Losing the role resets it.
+	// metRival is true if a round has failed because another broker also stored a restore point. It is reset when this broker stops leading.
 	metRival bool
 
 	warnedTiered map[kafkaid.ID]bool // The tiered topics for which leaveOut has logged its warning.
@@ -53,26 +53,25 @@ type Leader struct {
 	sweeper  sweeper
 }
 
-// term is the leader's cached view of the store. The leader discards it when another broker stores a restore point.
+// term is what the backup leader remembers about the object store. The leader discards it when another broker stores a restore point.
 type term struct {
 	*catalog.Catalog
 	// head is the newest restore point that this leader has seen or tried to store. The next one gets a later stamp.
 	head catalog.Name
-	// last is the restore point named head, if this leader stored it. If last is nil, the next restore point is a full one.
+	// last is the restore point that head names, if this leader stored it. If it is nil, the next restore point is stored in full, not as a diff.
 	last *catalog.RestorePoint
 	full *catalog.RestorePoint // The full restore point at the start of last's chain of diffs.
-	// chain names the objects of the restore point that was last stored or loaded. As long as they exist, no sweep
-	// deletes the packs that the catalog uses.
+	// chain names the restore point that was last stored or loaded, and the earlier ones that it builds on as a diff. As
+	// long as these objects exist, no cleanup deletes the uploaded batches that Catalog refers to.
 	chain    []catalog.Name
 	metadata *catalog.Metadata
 	offset   int64 // The metadata offset at the last call of setMetadata.
 
-	// age is the age of the backup at the time aged. noted is when this round read the offsets. Both times are monotonic.
+	// age is how long the backup had run at the time in the field aged. noted is when this round read the offsets. Both times are monotonic.
 	age         catalog.Age
 	aged, noted time.Time
 }
 
-// ageAt returns the age of the backup at a reading of the monotonic clock.
 func (t *term) ageAt(at time.Time) catalog.Age {
 	age := t.age
 	age.RanMs += at.Sub(t.aged).Milliseconds()
@@ -84,7 +83,7 @@ func NewLeader(cfg Config) *Leader {
 	return &Leader{cfg: cfg, warnedTiered: map[kafkaid.ID]bool{}, probedEpochs: map[int32]int64{}}
 }
 
-// Run runs one backup round in each interval until ctx is done. Before it returns, it waits for a running sweep.
+// Run takes one restore point in each backup interval until ctx is done. It then waits for the background deletion of expired objects.
 func (l *Leader) Run(ctx context.Context) {
 	defer l.sweeper.done.Wait()
 	for {
@@ -98,8 +97,8 @@ func (l *Leader) Run(ctx context.Context) {
 	}
 }
 
-// Round takes a restore point if this broker is the backup leader, and announces the result to all brokers. It reports
-// whether the store now has a restore point that matches the catalog.
+// Round takes a restore point if this broker is the backup leader, and announces the result to all brokers. It
+// returns true if it stored a restore point, consistent or not, or if nothing has changed since the last one.
 func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
 		l.term, l.metRival, l.failing = nil, false, time.Time{}
@@ -110,8 +109,8 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 		l.failing = time.Now()
 	}
 	trouble, err := l.takeRestorePoint(ctx)
-	// Retry at once the first time that another broker has stored a restore point, because that is normal at startup
-	// and after a change of the backup leader. If it happens again, report it.
+	// It is normal at startup and after a change of the backup leader that another broker has stored a restore point. So
+	// retry at once the first time. If it happens again, report the error.
 	if errors.Is(err, errRivalPoint) && !l.metRival {
 		l.metRival = true
 		trouble, err = l.takeRestorePoint(ctx)
@@ -128,7 +127,8 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 	return err == nil
 }
 
-// takeRestorePoint runs a round. trouble says why the restore point is inconsistent. err means that the round did not finish.
+// takeRestorePoint reads the offsets of all partitions, uploads the new records, and stores a restore point. trouble
+// says why that restore point is inconsistent, or is empty. An error means that this work did not finish.
 func (l *Leader) takeRestorePoint(ctx context.Context) (trouble string, err error) {
 	if l.term == nil {
 		if err := l.load(ctx); err != nil {
@@ -163,12 +163,12 @@ func (l *Leader) takeRestorePoint(ctx context.Context) (trouble string, err erro
 	return l.save(ctx)
 }
 
-// nextStamp returns the stamp of the next restore point, whose offsets were noted at the given time.
+// nextStamp returns the stamp that begins the next restore point's name. The parameter noted is when the brokers read the offsets for it.
 func (t *term) nextStamp(noted time.Time) catalog.Stamp {
 	return catalog.Stamp{Generation: t.head.Generation, Ms: max(noted.UnixMilli(), t.head.Ms+1)}
 }
 
-// upload has each broker work on its jobs for about the given time, and applies the results.
+// upload sends each broker its jobs, lets it work for about budget, and adds the results to the catalog. New objects are named with stamp.
 func (l *Leader) upload(ctx context.Context, jobs map[int32][]catalog.Job, stamp catalog.Stamp, budget time.Duration) {
 	nodes := slices.Sorted(maps.Keys(jobs))
 	replies, trouble := l.callAll(ctx, UploadTimeout, nodes, func(node int32) request {
@@ -185,7 +185,7 @@ func (l *Leader) upload(ctx context.Context, jobs map[int32][]catalog.Job, stamp
 	}
 }
 
-// setMetadata takes a snapshot of the cluster metadata. If nothing changed, it keeps the old one, so that a diff omits it.
+// setMetadata puts a snapshot of im into t.metadata. It keeps the old pointer if nothing changed, so that a diff can omit the metadata.
 func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
 	voters := cluster.Voters()
 	sameVoters := t.metadata != nil && reflect.DeepEqual(voters, t.metadata.Voters)
@@ -201,7 +201,7 @@ func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
 	}
 }
 
-// load begins a term from the newest readable restore point of this cluster's generation.
+// load sets l.term from the store, so that the backup continues from the newest readable restore point that this cluster has stored.
 func (l *Leader) load(ctx context.Context) error {
 	r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
 	listing, err := r.List(ctx, "")
@@ -217,7 +217,7 @@ func (l *Leader) load(ctx context.Context) error {
 		return errNotTakenOver
 	}
 	if err := checkGeneration(owner, generation); err != nil {
-		// A new cluster on empty disks also has generation 0. Detect it, because the advice to undo the restore is wrong for it.
+		// A new cluster on empty disks has generation 0, like the cluster that a restore replaced. It must not get err's advice to undo the restore.
 		if newest, ok := listing.Last(); ok && l.Replaced() == nil {
 			if point, unread := r.Load(ctx, listing, newest); unread == nil && isOfOtherCluster(point, l.cfg.Cluster.Image()) {
 				return errOtherCluster
@@ -264,8 +264,8 @@ func (l *Leader) load(ctx context.Context) error {
 	return nil
 }
 
-// inheritAge returns the backup age of an older generation's restore point, which the restored cluster continues. If
-// that object is unreadable, the age starts at zero, which only delays expiry.
+// inheritAge returns how long the backup had run at the named restore point from before a restore. The restored cluster
+// counts on from that age. If the restore point is unreadable, the age starts at zero, which only delays expiry.
 func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, error) {
 	o, err := r.readObject(ctx, name)
 	switch {
@@ -284,9 +284,9 @@ var errOtherCluster = errors.New("the store has the backup of an earlier cluster
 var errNotTakenOver = errors.New("this cluster was restored from another store, and the store of moldau.remote.url has the backup of an older " +
 	"generation, which may still run; name the store from which it was restored, or another prefix")
 
-// isOfOtherCluster reports whether a restore point has topics, but shares no topic and no disk with this cluster. Nodes
-// that start on empty disks after a disaster may get the old cluster id. Their backup must not run, because it would
-// expire the only copy of the old records.
+// isOfOtherCluster reports whether a restore point has topics, but shares no topic id and no log directory id with
+// the cluster of im. The cluster id cannot tell, because nodes that start on empty disks after a disaster may get the
+// old one. Such a cluster must not run a backup, because that would expire the only copy of the old records.
 func isOfOtherCluster(point *catalog.RestorePoint, im *controller.Image) bool {
 	for id := range point.Partitions {
 		if _, ok := im.TopicByID(id.Topic); ok {
@@ -312,7 +312,7 @@ func (e *ReplacedError) Error() string {
 		"stop this cluster, or keep it with: moldau restore undo %[1]d", e.Newest, e.Ours)
 }
 
-// Replaced returns an error if this leader has stopped because the cluster was restored elsewhere. Any goroutine may call it.
+// Replaced returns an error if the backup has stopped because the cluster was restored elsewhere, or else nil. Any goroutine may call it.
 func (l *Leader) Replaced() *ReplacedError { return l.replaced.Load() }
 
 func checkGeneration(newest, ours int32) error {
@@ -322,7 +322,7 @@ func checkGeneration(newest, ours int32) error {
 	return nil
 }
 
-// save stores the catalog as a new restore point, unless nothing has changed since the last one.
+// save stores the uploaded state as a restore point, unless nothing has changed. trouble says why it is inconsistent or lacks tiered records.
 func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	if err := l.checkStore(ctx); err != nil { // Check even if idle, because the reported age relies on the last restore point.
 		return "", err
@@ -340,7 +340,7 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	}
 	mustBeFull := t.last == nil || point.Name.Keep != "" || !t.full.Covers(point)
 	fullIsDue := mustBeFull || point.Age.RanMs-t.full.Age.RanMs > l.cfg.sweepInterval().Milliseconds()
-	// Even an idle cluster stores another full restore point after a deletion, or the deleted records would never expire.
+	// After records were deleted, even an idle cluster stores another full restore point. Otherwise the backup would keep those records forever.
 	if mustBeFull || !point.SameAs(t.last) || point.Name.Consistent && !t.last.Name.Consistent || fullIsDue && t.full.HasRecordsMissingFrom(point) {
 		parent := t.last
 		if fullIsDue || len(t.chain) >= maxDiffs {
@@ -356,7 +356,7 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 		t.chain = append(t.chain, point.Name)
 		t.last, t.age.NextDailyMs, t.age.NextWeeklyMs = point, point.Age.NextDailyMs, point.Age.NextWeeklyMs
 	}
-	// If tiered records are missing, the name still says consistent, but the restore point does not reset the reported age.
+	// If tiered records are missing from the store, a restore would lose them. So do not report the backup as up to date, even if it is consistent.
 	if point.Name.Consistent && l.tieredLoss == "" {
 		l.consistentAt, l.lost = t.noted, false
 	}
@@ -365,8 +365,8 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 
 var errRivalPoint = errors.New("has also stored a restore point; if this repeats, a copy of this cluster is running from cloned disks")
 
-// checkStore lists the store once, and ends the term if another writer has added a restore point or deleted one of the
-// current chain. In either case, packs that the catalog uses may be gone.
+// checkStore fails if another broker has added a restore point, or if an object of this leader's latest restore point is
+// gone. In both cases uploaded batches may have been deleted, so it clears l.term, and the leader then loads the store again.
 func (l *Leader) checkStore(ctx context.Context) error {
 	t := l.term
 	from := t.head
@@ -395,13 +395,13 @@ func (l *Leader) checkStore(ctx context.Context) error {
 	return err
 }
 
-// onLoss reports the backup's age as unknown. It also makes sweeps run sooner, because they detect further lost packs.
+// onLoss handles lost or corrupt objects. It marks the backup's age as unknown, and has the store listed more often, to find further losses.
 func (l *Leader) onLoss() {
 	l.consistentAt, l.lost, l.sweeper.shortInterval = time.Time{}, true, l.cfg.Interval
 }
 
-// announce sends the backup's status to all brokers. It logs a failure only once the backup is late, because a leader
-// change, compaction or retention can fail any single round.
+// announce sends the backup's status to all brokers. trouble says why this round gave no consistent restore point, or is empty.
+// announce logs it only once the backup is late, because a leader change, compaction or retention can make any single round fail.
 func (l *Leader) announce(ctx context.Context, trouble string) {
 	s := backupstate.State{Age: time.Since(l.consistentAt), Known: !l.consistentAt.IsZero(), Trouble: trouble}
 	isLate := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // Not s.Age, which a new leader may not know.

@@ -21,7 +21,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 }
 
-// RegisterAge adds the age of the backup to the metrics.
+// RegisterAge registers a gauge with the age of the newest consistent restore point.
 func (a *Agent) RegisterAge(reg prometheus.Registerer) {
 	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "moldau_backup_age_seconds",

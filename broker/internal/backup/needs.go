@@ -16,10 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// Needs tells tiered storage which records it must keep because restore points refer to them. That includes restore
-// points of every generation, even if this cluster's backup is off. It reads the store only after a query.
+// Needs tells tiered storage which records it must keep because restore points refer to them. All restore points in the store count, even
+// those from before a restore, and even if this cluster's backup is off. Needs reads the store only after a call of Lowest or MayNeedTopic.
 //
-// Any goroutine may query it. Calls to Refresh must not overlap.
+// Any goroutine may call these two methods. Calls to Refresh must not overlap.
 type Needs struct {
 	reader     Reader
 	generation func() int32
@@ -48,8 +48,8 @@ func NewNeeds(store objectstore.Store, retention time.Duration, generation func(
 	return &Needs{reader: Reader{Store: store, Tries: 1}, generation: generation, logger: logger, settleTime: (&Config{Retention: retention}).sweepInterval()}
 }
 
-// answer returns the last listing if it is late enough to include all rounds that began before since. Otherwise it
-// requests a new listing and returns nil.
+// answer returns the result of the last listing of the store, if that listing is recent enough to include every
+// restore point begun before the given time. Otherwise it asks Refresh for a new listing and returns nil.
 func (n *Needs) answer(since time.Time) *needed {
 	if k := n.known.Load(); k != nil && k.listed.Sub(since) >= n.settleTime {
 		return k
@@ -58,7 +58,8 @@ func (n *Needs) answer(since time.Time) *needed {
 	return nil
 }
 
-// Lowest returns the lowest tiered offset of a partition that a restore point needs; see tiering.Options.Needed.
+// Lowest returns the lowest tiered offset of a partition that a restore point needs, or math.MaxInt64 if there is
+// none. ok is false until the answer covers all restore points that were begun before the given time.
 func (n *Needs) Lowest(topicID kafkaid.ID, partition int32, since time.Time) (lowest int64, ok bool) {
 	k := n.answer(since)
 	if k == nil || k.all {
@@ -97,7 +98,7 @@ func (n *Needs) Run(ctx context.Context) {
 // idleListing is the pause between listings if the backup is off, and retryListing is the pause after an error.
 const idleListing, retryListing = 5 * time.Minute, 10 * time.Second
 
-// Refresh lists the restore points if a query is waiting and the pause after the last listing is over.
+// Refresh lists the restore points in the store, if Lowest or MayNeedTopic has asked for that and the pause after the last listing is over.
 func (n *Needs) Refresh(ctx context.Context) {
 	began := time.Now()
 	if began.Before(n.next) || !n.wanted.Swap(false) {
@@ -136,7 +137,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Permit no deletion if a restored cluster owns the store, because it serves the same tiered objects.
+	// Permit no deletion if a newer cluster was restored from this backup, because that cluster serves the same tiered objects.
 	newest, err := remote.NewestGeneration(ctx, n.reader.Store)
 	if err != nil {
 		return nil, err

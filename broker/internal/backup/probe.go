@@ -10,9 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// probeStores checks that newly started brokers use the same store as the leader, by having them read a new object. The
-// same URL can lead elsewhere, for example if a volume is not mounted. A broker joins the rounds only after it passes.
-// trouble says why a broker failed the check, and err is a failure of the leader's own store.
+// probeStores checks that newly started brokers use the same store as the backup leader: it writes an object and asks them
+// to read it. The same URL can lead elsewhere, for example if a volume is not mounted. A broker takes part in the backup
+// only after it passes. trouble says why a broker failed the check, and err is a failure of the leader's own store.
 func (l *Leader) probeStores(ctx context.Context) (trouble string, err error) {
 	var nodes []int32
 	epochs := map[int32]int64{}
@@ -24,7 +24,7 @@ func (l *Leader) probeStores(ctx context.Context) (trouble string, err error) {
 	if len(nodes) == 0 {
 		return "", nil
 	}
-	// Name the probe like a pack, so that a sweep deletes it if this broker crashes.
+	// Name the test object like an object with batches (a pack), so that the cleanup of unused packs deletes it if this broker crashes.
 	key := catalog.PacksFolder + catalog.PackName(l.term.head.Stamp, l.cfg.NodeID, l.cfg.Random())
 	if err := l.cfg.put(ctx, key, nil); err != nil {
 		return "", err
@@ -47,7 +47,6 @@ func (l *Leader) sharesStore(node int32, epoch int64) bool {
 	return node == l.cfg.NodeID || ok && probed == epoch
 }
 
-// findProbe returns an error unless this broker's store has the leader's probe.
 func (a *Agent) findProbe(ctx context.Context, key string) error {
 	_, err := objectstore.GetAll(ctx, a.cfg.Store, key)
 	if errors.Is(err, objectstore.ErrNotFound) {

@@ -17,10 +17,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// stepTimeout is how long the backup leader waits for a broker to answer a step. It exceeds every wait within a step.
+// stepTimeout is how long the backup leader waits for a broker's reply. It exceeds holdLimit, the longest that a broker waits before replying.
 const stepTimeout = holdLimit + time.Second
 
-// observation holds the offsets and the metadata that the five steps of a backup round have collected.
+// observation holds the offsets and the cluster metadata that the backup leader has collected for one restore point.
 type observation struct {
 	at, wall   time.Time // By the monotonic clock, and by Config.WallClock.
 	image      *controller.Image
@@ -35,7 +35,6 @@ func leaderOf(im *controller.Image) int32 {
 	return append(liveBrokers(im), -1)[0]
 }
 
-// liveBrokers returns the ids of the brokers that may lead partitions, in order.
 func liveBrokers(im *controller.Image) (ids []int32) {
 	for b := range im.Brokers() {
 		if !b.Fenced {
@@ -45,7 +44,8 @@ func liveBrokers(im *controller.Image) (ids []int32) {
 	return ids
 }
 
-// observe runs the five steps on all live brokers that share the store. unshared says why a broker failed probeStores.
+// observe has the live brokers read the offsets for a restore point, in the five steps that doc.go describes. It skips brokers that
+// have not passed probeStores, which makes the restore point inconsistent. unshared is the reason that probeStores gave, or is empty.
 func (l *Leader) observe(ctx context.Context, unshared string) observation {
 	m := observation{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
 	var nodes []int32
@@ -98,8 +98,8 @@ func (l *Leader) observe(ctx context.Context, unshared string) observation {
 // destructiveSettings are the topic settings whose change can delete records, or stop a mirror or a table.
 var destructiveSettings = []string{config.RetentionMs, config.RetentionBytes, config.CleanupPolicy, config.Mirror, config.Table}
 
-// findNewDefault returns the name of a broker-level default of destructiveSettings that differs between a and b, or "".
-// It checks only the brokers that have dynamic settings in a.
+// findNewDefault returns the name of a dynamic broker setting that differs between a and b and is the default for one of
+// destructiveSettings, or "". It checks only the brokers that have dynamic settings in a, so call it in both directions.
 func findNewDefault(a, b *controller.Image) string {
 	for r := range a.ConfigResources() {
 		if r.Kind != controller.KindBroker {
@@ -117,8 +117,9 @@ func findNewDefault(a, b *controller.Image) string {
 	return ""
 }
 
-// findLateChange describes a topic deletion or a change of destructiveSettings during the round, or returns "". The restore
-// point would include that change but could miss the last commits of the topic's readers, which cannot read the records again.
+// findLateChange returns a message if a topic was deleted, or one of destructiveSettings changed, between the two images, or
+// else "". Such a change makes the restore point inconsistent. The restore point would include the change, but could miss the
+// last offset commits of the topic's consumers. After a restore, those consumers would need records that the change has removed.
 func findLateChange(before, after *controller.Image) string {
 	if before == after {
 		return ""
@@ -140,8 +141,8 @@ func findLateChange(before, after *controller.Image) string {
 	return ""
 }
 
-// leaveOut empties the notes of a topic that the settings exclude. It never excludes a tiered topic, because a restored
-// cluster would treat its tiered records as deleted. It never excludes an internal topic, because services need their state.
+// leaveOut changes notes so that the backup skips the records of t, if the settings exclude that topic. It never skips a tiered topic, because
+// a restored cluster would treat the tiered records as deleted. It never skips an internal topic, because services keep their state there.
 func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Note) {
 	if l.cfg.IsLeftOut == nil || stepOf(t.Name) != stepRecords || t.Name == TransactionsTopic || config.IsJournalTopic(t.Name) || !l.cfg.IsLeftOut(t.Name) {
 		return
@@ -158,7 +159,7 @@ func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Not
 	}
 }
 
-// callAll sends requests to several brokers in parallel. It returns the replies that arrived, and the first failure.
+// callAll sends the request to(node) to each node in parallel. It returns the replies that arrived, and a message about the first failure or "".
 func (l *Leader) callAll(ctx context.Context, timeout time.Duration, nodes []int32, to func(node int32) request) (map[int32]reply, string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -26,7 +26,6 @@ type Reader struct {
 	Known map[catalog.Extent][]byte
 }
 
-// isFinal reports whether an error is permanent, so that a retry cannot help.
 func isFinal(err error) bool {
 	return objectstore.IsFinal(err) || errors.Is(err, catalog.ErrNewerFormat)
 }
@@ -82,7 +81,7 @@ func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error)
 	return l, err
 }
 
-// Load reads a restore point. For a diff, it also reads and applies the earlier objects of its chain.
+// Load reads a restore point. If it is stored as a diff, Load also reads the earlier restore points that the diff builds on.
 func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) (last *catalog.RestorePoint, err error) {
 	for point, err := range r.Walk(ctx, l, name) {
 		if last = point; err != nil {
@@ -92,7 +91,7 @@ func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) 
 	return last, nil
 }
 
-// Walk yields each restore point in the chain of name, from the full one to name. Each is valid only until the next.
+// Walk yields the full restore point that name builds on, then the state after each diff up to name. Each step invalidates the previous value.
 func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) iter.Seq2[*catalog.RestorePoint, error] {
 	return func(yield func(*catalog.RestorePoint, error) bool) {
 		chain := l.Chain(name)
@@ -163,8 +162,8 @@ type Garbage struct {
 	PackSizes map[string]int64
 }
 
-// FindGarbage returns the expired restore points, and the packs that no other restore point uses. It is safe while the
-// cluster runs, because new packs have stamps that the sweep keeps.
+// FindGarbage returns the expired restore points, and the packs (objects with batches) that no remaining restore point
+// uses. It is safe while the cluster runs, because it never returns a pack that is newer than the restore point e.Floor.
 func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Expiry) (g Garbage, err error) {
 	sweep := catalog.NewSweep(l, e)
 	for _, name := range sweep.Full {
@@ -190,7 +189,7 @@ func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Ex
 	return g, err
 }
 
-// Delete deletes garbage. If it is interrupted, each restore point that is left can still be restored.
+// Delete deletes the objects that g lists. If it is interrupted, each restore point that is left can still be restored.
 func (r Reader) Delete(ctx context.Context, g Garbage) error {
 	remove := func(ctx context.Context, key string) (struct{}, error) {
 		return struct{}{}, r.Retry(ctx, func() error { return r.Store.Delete(ctx, key) })

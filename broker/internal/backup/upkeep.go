@@ -16,7 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
-// sweepInterval returns the time between sweeps, and between full restore points. Deletion can be late by twice this time.
+// sweepInterval returns the time between two cleanups of expired objects (sweeps), which is also the time between
+// full restore points. An object can outlive its retention by twice this time.
 func (c *Config) sweepInterval() time.Duration { return min(c.Retention/4, time.Hour) }
 
 func (c *Config) retention() catalog.Retention {
@@ -34,7 +35,7 @@ type sweeper struct {
 	corrupt       atomic.Pointer[catalog.Name] // A corrupt object that the sweep found in the current chain of diffs.
 }
 
-// sweptPacks is the listing of packs that a sweep hands to the leader. It is valid only in the term that began the sweep.
+// sweptPacks lists the packs that the background cleanup found in the store. It is valid only while Leader.term equals the field term.
 type sweptPacks struct {
 	catalog.Inventory
 	term    *term
@@ -42,10 +43,11 @@ type sweptPacks struct {
 	checked bool          // The leader has checked this listing for lost packs.
 }
 
-// runUpkeep merges extents until the deadline, repacks sparse packs, and starts a sweep if one is due.
+// runUpkeep tidies the backup between two restore points. It merges small extents until the given time, and copies the used
+// parts of mostly unused packs to a new pack. If a cleanup of expired objects is due, it starts one in the background.
 func (l *Leader) runUpkeep(ctx context.Context, until time.Time) {
 	t := l.term
-	// Stamp the new packs like the last restore point, so that sweeps keep them until the next one lists them.
+	// Give the new packs the stamp of the last restore point, so that no cleanup deletes them before the next restore point lists them.
 	if jobs := t.Upkeep(l.cfg.Limits); len(jobs) > 0 {
 		l.upload(ctx, jobs, t.head.Stamp, time.Until(until))
 	}
@@ -82,7 +84,7 @@ func (l *Leader) runUpkeep(ctx context.Context, until time.Time) {
 	})
 }
 
-// abandonCorruptChain makes the next restore point a full one if a sweep found a corrupt object in the current chain.
+// abandonCorruptChain makes the next restore point a full one, if the cleanup found corruption in an object that a diff would build on.
 func (l *Leader) abandonCorruptChain() {
 	if name := l.sweeper.corrupt.Swap(nil); name != nil && slices.Contains(l.term.chain, *name) {
 		l.cfg.Logger.Error("a restore point is corrupt, so those that depend on it cannot be restored; storing a new full restore point",
@@ -92,7 +94,6 @@ func (l *Leader) abandonCorruptChain() {
 	}
 }
 
-// findExpired returns the objects to delete, given the leader's newest restore point and the age of the backup.
 func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, age catalog.Age) (Garbage, error) {
 	listing, err := r.List(ctx, "")
 	if err = cmp.Or(err, checkGeneration(listing.Generation(), head.Generation)); err != nil {
@@ -112,7 +113,8 @@ func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, a
 	return r.FindGarbage(ctx, listing, expiry)
 }
 
-// useInventory schedules new uploads for lost packs, and repacks some mostly unused packs. It reports whether work remains.
+// useInventory acts on a listing of the store's packs. It has the records of lost packs uploaded again, and copies the used
+// parts of some mostly unused packs to a new pack. It returns true if the caller should call it again with the same listing.
 func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool) {
 	t := l.term
 	if found.term != t {
@@ -139,8 +141,8 @@ func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool
 	return err == nil
 }
 
-// repack copies extents from their packs into a new one. It reads the store and not the disks, because compaction and
-// retention may have changed those.
+// repack copies the extents in sparse, which is keyed by pack name, into one new pack. It reads them from the store, because compaction and
+// retention may have changed the logs on disk. If a pack is corrupt, repack only sets its size in found to 0, so that it counts as lost.
 func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent, found *sweptPacks) error {
 	name := catalog.PackName(l.term.head.Stamp, l.cfg.NodeID, l.cfg.Random())
 	var data []byte

@@ -15,10 +15,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// keepDeletionsFor is how long the cleaner keeps tombstones for an unfinished job, so that a later request can resume it.
+// keepDeletionsFor is how long the log cleaner keeps tombstones after an unfinished upload, so that a later request can resume the upload.
 const keepDeletionsFor = 5 * time.Minute
 
-// packer reads the batches of jobs into packs, and uploads each pack as soon as it is full.
+// packer collects the batches of several upload jobs in shared objects (packs), and uploads each pack as soon as it is full.
 type packer struct {
 	cfg   *Config
 	ctx   context.Context
@@ -34,7 +34,7 @@ type packer struct {
 	failure atomic.Pointer[error]
 }
 
-// upload runs jobs until the request's time budget ends. If the store fails, the results still list the stored extents.
+// upload runs the jobs of q until q.Budget is used up. If a write to the store fails, the results still list the extents that were stored.
 func (a *Agent) upload(ctx context.Context, q request) ([]catalog.Result, error) {
 	p := &packer{cfg: &a.cfg, ctx: ctx, stamp: q.Stamp, until: time.Now().Add(q.Budget), slots: make(chan struct{}, a.cfg.Parallel)}
 	var results []catalog.Result
@@ -79,7 +79,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 		}
 		open = catalog.Extent{Base: open.End, End: open.End}
 	}
-	// Keep the cleaner from removing tombstones, because that would restart an upload that spans several jobs.
+	// Keep the log cleaner from removing tombstones, because a removal would force an upload that spans several jobs to start again.
 	kept := replica.Deletions().KeepUntil(p.until.Add(keepDeletionsFor + 2*p.cfg.Interval))
 	ok, err := reads.ForEachCommittedBatch(replica, job.LeaderEpoch, job.From, job.To, func(b batch.Batch) bool {
 		if b.NextOffset() > job.To {
@@ -138,7 +138,7 @@ func (p *packer) closePack() {
 	})
 }
 
-// put stores an object with up to three attempts. If all fail, the next round repeats the work.
+// put stores an object with up to three attempts. More are not needed, because the backup repeats failed work in its next interval.
 func (c *Config) put(ctx context.Context, key string, data []byte) error {
 	err := storeCalls(3).Do(ctx, func() error { return objectstore.PutBytes(ctx, c.Store, key, data) })
 	if err == nil {
@@ -147,7 +147,6 @@ func (c *Config) put(ctx context.Context, key string, data []byte) error {
 	return err
 }
 
-// storeCalls returns the retry policy for calls to the store, with the given total number of attempts.
 func storeCalls(tries int) retry.Policy {
 	policy := objectstore.Retries(tries)
 	policy.IsFinal = isFinal
