@@ -29,8 +29,8 @@ func (r *nodeRestore) mustCheckOldCluster() bool {
 	return !r.ReadOnly && !r.TakeOver && r.generation > r.listing.Generation()
 }
 
-// checkOwnStore fails if the node's moldau.remote.url differs from --from and is already in use. That store may belong
-// to a running cluster, which the restore would not detect, because it checks only the store of --from.
+// checkOwnStore fails if the node's moldau.remote.url differs from --from and names a store that a cluster has used. That
+// cluster may still run, and the restore would not notice, because it looks for a running cluster only in the store of --from.
 func (r *nodeRestore) checkOwnStore(ctx context.Context) error {
 	url := r.settings.Remote.URL
 	if r.ReadOnly || !r.settings.Roles.Broker || url == "" || cmp.Or(r.From, url) == url {
@@ -77,14 +77,15 @@ type search struct {
 
 const (
 	defaultInterval = 10 * time.Second // The default of moldau.backup.interval.ms.
-	// maxInterval limits the wait, because the interval is read from the untrusted store.
+	// maxInterval caps the backup interval that a restore point states. The store is untrusted, and the interval decides how long to wait.
 	maxInterval = time.Hour
 	askTimeout  = 2 * time.Second
 	// maxAsked limits the number of connections, because the addresses are read from the untrusted store.
 	maxAsked = 4 * parallel
 )
 
-// findSignOfLife describes evidence that a cluster of the generation from, or a later one, is running. "" means none.
+// findSignOfLife returns a message if a cluster that uses the store still runs, or else "". It contacts the brokers, and watches the
+// store for new restore points. It ignores clusters whose generation (the number that each restore raises) is below the parameter from.
 func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) {
 	name, _ := s.listing.Last()
 	last, im, err := s.load(ctx, name)
@@ -109,7 +110,7 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 		if err != nil {
 			return "", err
 		}
-		// Ignore later generations, because other nodes of this same restore may already be running.
+		// Ignore generations that were not in the store at first, because other nodes of this same restore may already be running.
 		if n, ok := now.Newest(func(n catalog.Name) bool { return from <= n.Generation && n.Generation <= newest && !known[n] }); ok {
 			return fmt.Sprintf("it has just written the restore point %v", n), nil
 		}
@@ -117,7 +118,8 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 	return s.askBrokers(ctx, from, last, im) // Ask again, because old nodes may have started during the wait.
 }
 
-// watchTime returns how long to watch the store: 2.5 times the gap between a busy cluster's restore points. last may be nil.
+// watchTime returns how long to watch the store for a new restore point: 2.5 times the time between two restore
+// points of a busy cluster. The parameter last is the store's newest restore point, or nil.
 func (s search) watchTime(last *catalog.RestorePoint) time.Duration {
 	interval := cmp.Or(s.interval, defaultInterval)
 	if last != nil && last.IntervalMs > 0 { // Release 0.1.0 did not store it.
@@ -129,7 +131,10 @@ func (s search) watchTime(last *catalog.RestorePoint) time.Duration {
 	return (min(max(interval, time.Second), maxInterval) * 5 / 2).Round(100 * time.Millisecond)
 }
 
-// askBrokers contacts the brokers that the restore point last lists, and describes one that answers. last and im may be nil.
+// askBrokers contacts the brokers in im, and returns a message that names one that answers, or "" if none does. The
+// parameter last is the store's newest restore point, and im is its metadata; im is nil if that restore point is
+// corrupt. askBrokers looks for two clusters at those addresses: the cluster that stored the restore point, unless
+// its generation is below the parameter from, and the newest cluster that was restored afterwards, if any.
 func (s search) askBrokers(ctx context.Context, from int32, last *catalog.RestorePoint, im *controller.Image) (string, error) {
 	if im == nil {
 		return "", nil
@@ -167,7 +172,6 @@ func (s search) askBrokers(ctx context.Context, from int32, last *catalog.Restor
 	return sign, err
 }
 
-// A brokerAddress is an endpoint at which a broker of the given cluster may be listening.
 type brokerAddress struct {
 	clusterID string
 	broker    int32
@@ -181,7 +185,8 @@ func (a *reachableError) Error() string {
 	return fmt.Sprintf("its broker %d is reachable at %s:%d", a.broker, a.at.Host, a.at.Port)
 }
 
-// isReachable sends ApiVersions, which needs no login, and fails unless the cluster id and the node id match (KIP-1242).
+// isReachable reports whether the broker q answers ApiVersions. That request needs no login, and a broker with
+// another cluster id or node id rejects it (KIP-1242).
 func (s search) isReachable(ctx context.Context, q brokerAddress) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -191,8 +196,8 @@ func (s search) isReachable(ctx context.Context, q brokerAddress) bool {
 	}
 	if q.at.Protocol == 1 || q.at.Protocol == 3 { // SSL and SASL_SSL.
 		o.Credentials = func(peer.Endpoint) (peer.Credentials, error) {
-			// The old CA may be lost. Skipping the check is safe: the request has no secret, and a forged reply only
-			// stops the command.
+			// Do not verify the certificate, because the old CA may be lost. That is safe: the request has no secret, and a
+			// forged reply can only make the restore or undo refuse to run.
 			unchecked := &tls.Config{ServerName: q.at.Host, InsecureSkipVerify: true} //nolint:gosec // See above.
 			return peer.Credentials{TLS: unchecked, OnRejected: func(error) {}}, nil
 		}

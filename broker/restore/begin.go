@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// checkCanFinish detects problems now that would otherwise stop the restore after it has fenced the old cluster.
+// checkCanFinish looks for problems that would make the restore fail later, when it has already stopped the old cluster's backup.
 func (r *nodeRestore) checkCanFinish(p *plan) error {
 	if r.unreadable != nil && r.settings.Roles.Broker {
 		return r.unreadable
@@ -52,7 +52,6 @@ func (r *nodeRestore) checkDirectory(d *directory) error {
 	return errors.Join(err, reader.Close())
 }
 
-// missingDirectories returns those of path and its parents that do not exist, the deepest first.
 func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		if _, err := r.fs.Stat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -63,8 +62,8 @@ func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 	return missing
 }
 
-// begin records the unfinished restore on disk, and then stores the marker that stops the old cluster's backup, which
-// could otherwise delete the restore point. The disk comes first, because begin can undo those changes after an error.
+// begin creates the data directories and a file that marks the restore as unfinished. It then stores the restore marker, an object that stops
+// the old cluster's backup, which could otherwise delete the restore point. The files come first, because begin can remove them after an error.
 func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	text, err := json.Marshal(attempt{r.point.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers, r.mayHaveVoted})
 	if err != nil {
@@ -100,7 +99,7 @@ func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	return r.mark(ctx, -1)
 }
 
-// checkNamesDifferInMoreThanCase returns an error if a case-insensitive directory cannot hold the replicas planned for it.
+// checkNamesDifferInMoreThanCase fails if two replicas planned for d have names that differ only in case. Call it if d ignores case.
 func (p *plan) checkNamesDifferInMoreThanCase(d *directory) error {
 	byLowerName := map[string]string{}
 	for _, r := range p.replicas {
@@ -116,8 +115,8 @@ func (p *plan) checkNamesDifferInMoreThanCase(d *directory) error {
 	return nil
 }
 
-// makeWritable durably creates a directory with its missing parents, and tries to write a file there. That file also
-// shows whether the file system ignores case.
+// makeWritable durably creates dir, and checks that it can write a file there. The parameter missing lists the
+// directories on the path that do not exist yet. The test file also shows whether the file system ignores case.
 func (r *nodeRestore) makeWritable(dir string, missing []string) (ignoresCase bool, err error) {
 	if err := r.fs.MkdirAll(dir, vfs.DirMode); err != nil {
 		return false, err

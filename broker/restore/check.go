@@ -21,7 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file validates a restore point's metadata, because the store is not trusted and the replay assumes valid records.
+// This file validates a restore point's metadata records, because the store is not trusted and the controller's code assumes valid records.
 
 // checkRecord rejects a metadata record that a controller would never write to a snapshot.
 func checkRecord(value []byte) error {
@@ -60,7 +60,7 @@ func checkRecord(value []byte) error {
 	return nil
 }
 
-// canRead reports whether a broker can parse a setting's value. It ignores ranges, because an older Kafka may allow more.
+// canRead reports whether a broker can parse a setting's value. It accepts a value out of range, because an older Kafka may have allowed it.
 func canRead(d *config.SettingDefinition, value string) bool {
 	if d.Name == config.CompressionType {
 		_, err := d.NormalizeValue(value)
@@ -69,7 +69,6 @@ func canRead(d *config.SettingDefinition, value string) bool {
 	return d.CanParse(value)
 }
 
-// checkImage rejects metadata that no running cluster could have had.
 func checkImage(im *controller.Image) error {
 	if im.MetadataVersion() == 0 {
 		return errors.New("it has no metadata.version")
@@ -97,7 +96,6 @@ func (r *nodeRestore) checkRoomForGaps(context.Context) error {
 	return nil
 }
 
-// checkTopicSettings fails if a topic's settings are invalid, so that its log could not be created.
 func (r *nodeRestore) checkTopicSettings(context.Context) error {
 	configOf := (&settings.Live{Settings: r.settings}).TopicConfigs(r.old)
 	for t := range r.old.Topics() {
@@ -109,7 +107,7 @@ func (r *nodeRestore) checkTopicSettings(context.Context) error {
 	return nil
 }
 
-// checkDynamicSettings fails if the restored dynamic settings would prevent startup, because only a running node can fix them.
+// checkDynamicSettings fails if the restored dynamic settings would keep the node from starting. Only a running node could correct them.
 func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 	w := dynamic.Watcher{NodeID: r.settings.NodeID, Static: r.settings.Static, Logger: slog.New(slog.DiscardHandler)}
 	if err := w.CheckAtStart(p.image); err != nil {
@@ -118,7 +116,8 @@ func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 	return nil
 }
 
-// checkPacks fails if a pack is missing or too short. It also checks the other nodes' packs, so that all nodes fail alike.
+// checkPacks fails if a stored object with batches (a pack) of the restore point is missing or too short. It also
+// checks the packs that only other nodes need, so that the restore fails on all nodes or on none.
 func (r *nodeRestore) checkPacks(ctx context.Context) error {
 	if r.SkipCorrupt {
 		return nil

@@ -22,7 +22,7 @@ type Collection struct {
 	Keep time.Duration // How far back a restore must be able to go.
 	// DailyAndWeekly also deletes the daily and weekly restore points that are older than Keep.
 	DailyAndWeekly bool
-	// Apply must be true to change anything.
+	// Apply makes CollectGarbage delete the objects. If it is false, CollectGarbage only reports them.
 	Apply bool
 }
 
@@ -84,7 +84,6 @@ func (s *source) checkClock(ctx context.Context) error {
 	return err
 }
 
-// topicFolder summarizes the objects of one topic in tiered storage.
 type topicFolder struct {
 	objects, sizeBytes int64
 	written            time.Time
@@ -120,7 +119,7 @@ func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// listTopicFolders returns the folders of the tiered topics that are not marked as deleted, by their prefix.
+// listTopicFolders summarizes each topic's folder in tiered storage, keyed by the folder's prefix. It omits topics that are marked as deleted.
 func (s *source) listTopicFolders(ctx context.Context) (map[string]topicFolder, error) {
 	objects, err := s.ListObjects(ctx, remote.TopicsFolder, "")
 	if err != nil {

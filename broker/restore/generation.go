@@ -13,15 +13,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// This file chooses the generation of a restored node, and records it in the store. The package comment has an example,
-// and docs/internals/adr/0025-generations.md has the rules.
+// This file chooses a restored node's generation, the number that each restore raises to fence the old cluster, and
+// records it in the store. The package comment has an example, and docs/internals/adr/0025-generations.md has the rules.
 
-// idOfGeneration returns the cluster id that this restore has in the given generation.
+// idOfGeneration returns the cluster id that the restored cluster gets if this restore uses the given generation number.
 func (r *nodeRestore) idOfGeneration(generation int32) string {
 	return lineage.NewID(r.clusterID, generation, r.ReadOnly, fmt.Sprint(r.point.Name, r.Brokers))
 }
 
-// readNote returns the content of the restore marker that began a generation, or the zero value if there is none.
+// readNote reads the object (restore marker) with which a restore began the given generation. It returns the zero value if l lists none.
 func (s *source) readNote(ctx context.Context, l catalog.Listing, generation int32) (note catalog.RestoreNote, err error) {
 	i := slices.IndexFunc(l.Restores, func(r catalog.RestoreMarker) bool { return r.Generation == generation && r.Node < 0 })
 	if i < 0 {
@@ -69,13 +69,15 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 		return last, err
 	}
 	note, err := r.readNote(ctx, r.listing, last.generation)
-	// With --start-over, join only a restore that also used --start-over and has not run. Any other is the one being abandoned.
+	// --start-over abandons the earlier restore. So with that flag, join only a restore that also had the flag and whose cluster has not run yet.
 	last.isOurs = note.ClusterID == r.idOfGeneration(last.generation) && (!r.StartOver || note.StartOver && !last.hasRun)
 	return last, err
 }
 
-// hasJoinedEmpty reports whether a restore point of the restored cluster shows that this node registered there, as it
-// does if it starts with empty disks. If the node is also a broker, its registration as a controller does not count.
+// hasJoinedEmpty reports whether this node has joined the restored cluster without being restored, which means that it
+// started with empty disks. The parameter name is a restore point of that cluster. The caller knows that the node
+// finished no restore, so a registration of the node in that restore point's metadata proves such a start. For a broker,
+// only the broker registration counts, and only if the broker has replaced the registration that the restore wrote.
 func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
 	_, im, err := r.load(ctx, name)
 	if err != nil {
@@ -89,7 +91,7 @@ func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bo
 	return isController, nil
 }
 
-// chooseGeneration takes the generation of a matching restore that other nodes have begun, or else the next unused one.
+// chooseGeneration sets r.generation and r.newID. If other nodes have begun the same restore, it uses their generation, or else a new one.
 func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
 	if r.ReadOnly { // A read-only restore stores no marker, so all nodes derive the number from the restore point.
 		r.generation = r.point.Name.Generation + 1
@@ -146,7 +148,8 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	return next, nil
 }
 
-// mark stores a restore marker. It records that the given node has finished, or, if node is -1, that the restore has begun.
+// mark stores a restore marker, the object that stops the old cluster's backup and tells the other nodes about this
+// restore. The marker says that the given node has finished or, if node is -1, that the restore has begun.
 func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 	if r.ReadOnly {
 		return nil

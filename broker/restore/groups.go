@@ -13,8 +13,8 @@ import (
 
 const offsetsTopic = "__consumer_offsets"
 
-// GroupOffsets returns the groups' committed offsets for the topic in its restore point, by group and partition. It
-// caps them at the partition's end. It reads all of __consumer_offsets. Call it at most once.
+// GroupOffsets returns the offsets that groups had committed for the topic at the restore point, by group and partition. It
+// lowers an offset that is beyond the partition's end to that end. It reads all of __consumer_offsets. Call it at most once.
 func (t *Topic) GroupOffsets(ctx context.Context) (map[string]map[int32]int64, error) {
 	groups := map[string]map[int32]int64{}
 	if t.commits == nil {
@@ -32,7 +32,7 @@ func (t *Topic) GroupOffsets(ctx context.Context) (map[string]map[int32]int64, e
 	return groups, nil
 }
 
-// replayCommit applies a record of __consumer_offsets to groups, if it is about an offset in this topic.
+// replayCommit updates groups if r, a record of __consumer_offsets, commits or deletes an offset of the topic t.
 func (t *Topic) replayCommit(groups map[string]map[int32]int64, r *batch.Record) error {
 	const lastOffsetKeyType = 1 // The other types describe groups and their members.
 	if len(r.Key) < 2 || binary.BigEndian.Uint16(r.Key) > lastOffsetKeyType {

@@ -25,14 +25,13 @@ type layout struct {
 	brokers []int32 // The new brokers' ids, sorted. If empty, all replicas stay where they were.
 	// successors maps an old broker's id to the id of the broker that takes its replicas, which may be the same.
 	successors map[int32]int32
-	// registered maps a new broker's id to the old registration that it inherits, if any.
+	// registered maps the id of a broker in the restored cluster to the registration of the old broker whose place it takes, if any.
 	registered map[int32]*controller.Broker
 	load       map[int32]int64    // The total weight of each new broker's replicas.
 	dropped    map[int32][]string // The dynamic settings that are not restored, by old broker id.
 	shrunk     int                // The number of partitions whose replication factor was reduced.
 }
 
-// brokersWithReplicas returns the sorted ids of the brokers that have at least one replica.
 func brokersWithReplicas(im *controller.Image) []int32 {
 	ids := map[int32]bool{}
 	for t := range im.Topics() {
@@ -90,7 +89,7 @@ func (l *layout) weight(id catalog.ID) int64 {
 	return catalog.SizeOf(l.point.Partitions[id].Extents) + 1<<20
 }
 
-// placeBroker moves a broker's registration to its successor. It returns false if the restored cluster drops the broker.
+// placeBroker gives a registration the id of the broker that takes over its replicas. It returns false if the restore drops the registration.
 func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
 	successor, ok := l.successors[b.BrokerID]
 	if ok {
@@ -102,8 +101,8 @@ func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
 // keepsSetting reports whether the restored cluster keeps a dynamic setting. It drops the settings of removed brokers.
 // It also drops a broker's listener, security and disk settings, because the broker may now run on another machine.
 func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
-	// Drop the internal records of where mirrors restarted and of which topics wait for brokers, because the restore
-	// replaces the logs and the assignments that they describe.
+	// Two kinds of internal state are stored as settings: where mirrored partitions restarted, and since when a topic waits
+	// for more brokers. Drop both, because the restore replaces the logs and the replica assignments that they describe.
 	if r := (controller.ConfigResource{Kind: controller.ConfigResourceType(c.ResourceType), Name: c.ResourceName}); r.HasRestarts() || r.HasCreationTime() {
 		return false
 	}
@@ -154,7 +153,7 @@ func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
 	p.Replicas, p.Directories, p.AddingReplicas, p.RemovingReplicas = replicas, dirs, nil, nil
 }
 
-// chooseBroker returns the least loaded broker without a replica of the partition. It prefers racks that have no replica.
+// chooseBroker picks a broker for one more replica of a partition. It prefers the rack with the fewest of its replicas, then the lowest load.
 func (l *layout) chooseBroker(replicas []int32) int32 {
 	neighbours := func(id int32) (n int) {
 		for _, other := range replicas {
@@ -170,7 +169,8 @@ func (l *layout) chooseBroker(replicas []int32) int32 {
 	})
 }
 
-// chooseDirectory assigns a replica to one of the broker's registered log directories. restorePartition explains why.
+// chooseDirectory picks one of the broker's registered log directories for a new replica, or returns the zero id. A
+// broker that starts without being restored lacks that directory, so the controller does not elect its empty replica.
 func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id kafkaid.ID) {
 	if b := l.registered[broker]; b != nil && len(b.Dirs) > 0 {
 		return b.Dirs[(uint32(p.TopicID[0])+uint32(p.PartitionID))%uint32(len(b.Dirs))]
@@ -186,8 +186,8 @@ func (r *nodeRestore) neededBrokers() []int32 {
 	return brokersWithReplicas(r.old)
 }
 
-// isAlone reports whether this node is the whole restored cluster. The settings alone cannot tell, because the only
-// controller of a larger cluster also lists no other node.
+// isAlone reports whether this node is the whole restored cluster. It also checks the brokers of the backup, because
+// the settings of the only controller of a larger cluster name no other node, just like those of a single node.
 func (r *nodeRestore) isAlone() bool {
 	s, brokers := r.settings, slices.Clone(r.neededBrokers())
 	if len(r.Brokers) == 0 && r.hasOnlyVoterAgain() {
@@ -198,7 +198,7 @@ func (r *nodeRestore) isAlone() bool {
 	return s.IsSingleNode() && s.Roles.Broker && !slices.ContainsFunc(brokers, func(id int32) bool { return id != s.NodeID })
 }
 
-// hasOnlyVoterAgain reports whether this node has a controller listener, and the restore point lists no other controller.
+// hasOnlyVoterAgain reports whether this node has a controller listener, and the restore point lists no controller besides this node.
 func (r *nodeRestore) hasOnlyVoterAgain() bool {
 	s := r.settings
 	return len(s.ControllerListeners) > 0 && len(r.point.Metadata.Voters) <= 1 &&
@@ -227,7 +227,7 @@ func (r *nodeRestore) checkBrokers(context.Context) error {
 	return nil
 }
 
-// checkVoters fails if the node must take the quorum's voters from the restore point, and they do not match the new nodes.
+// checkVoters fails if the controller quorum is dynamic, so that its voters come from the restore point, and they do not match the new nodes.
 func (r *nodeRestore) checkVoters(context.Context) error {
 	s, voters := r.settings, r.point.Metadata.Voters
 	if s.IsSingleNode() || len(s.Quorum.Voters) > 0 {

@@ -15,19 +15,20 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// A lifetime is the range of one generation's restore points that contain a topic. A topic name has several lifetimes
-// if the topic was deleted and created again.
+// A lifetime is the range of one cluster's restore points that contain one topic id. A topic name has several
+// lifetimes if the topic was deleted and created again, or if the cluster was restored.
 type lifetime struct {
 	id    kafkaid.ID
 	first catalog.Name // The first restore point that contains the topic.
-	// last is the last consistent restore point with the topic's records, and chosen is the last that matches the
-	// user's Choice. Either may be zero.
+	// The field last is the newest consistent restore point that has the topic's records. chosen is the newest restore
+	// point that has them and matches the user's Choice. Either is zero if there is no such restore point.
 	last, chosen catalog.Name
 	partitions   int
 	offsets      int64 // The number of offsets that the topic has in last.
 }
 
-// findLifetimes returns the lifetimes of a topic name, oldest first. It reads all restore points, to find short-lived topics.
+// findLifetimes returns the range of restore points of each topic that has had the given name, oldest first. It reads all restore
+// points, because a topic may have existed only briefly. In each result, the field chosen is the newest restore point that matches c.
 func (s *source) findLifetimes(ctx context.Context, c Choice, name string, out io.Writer) (lifetimes []*lifetime, err error) {
 	wanted, _ := s.choose(c)
 	for _, end := range s.listing.ChainEnds() {
@@ -60,8 +61,8 @@ func (s *source) findLifetimes(ctx context.Context, c Choice, name string, out i
 	return lifetimes, nil
 }
 
-// extendLifetime adds a restore point that contains the topic t to its lifetime. Restore points may arrive out of
-// order, because two brokers may have written them at the same time.
+// extendLifetime records in lifetimes that point contains the topic t, and returns the updated slice. The parameter fits says whether point
+// matches the user's Choice. The calls need not be in time order, because two brokers may have written restore points at the same time.
 func extendLifetime(lifetimes []*lifetime, point *catalog.RestorePoint, t *controller.Topic, fits bool) []*lifetime {
 	n := point.Name
 	i := slices.IndexFunc(lifetimes, func(l *lifetime) bool { return l.id == t.ID && l.first.Generation == n.Generation })
@@ -108,8 +109,8 @@ func (s *source) printLifetimes(out io.Writer, lifetimes []*lifetime) {
 	_ = table.Flush() // Like the rest of the report, ignore write errors.
 }
 
-// chooseLifetime returns the newest restore point that matches c and contains the topic. If several topics have had
-// that name, it fails unless c has a time.
+// chooseLifetime returns the newest restore point that matches c and contains the named topic. If several topics have
+// had that name, it prints them, and fails unless c.At is set.
 func (s *source) chooseLifetime(ctx context.Context, c Choice, name string, out io.Writer) (catalog.Name, error) {
 	lifetimes, err := s.findLifetimes(ctx, c, name, out)
 	if err != nil {

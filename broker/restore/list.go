@@ -16,8 +16,8 @@ import (
 // newestListed is how many of the newest restore points List always prints.
 const newestListed = 60
 
-// List prints the available restore points, oldest first, without downloading them. Unless all is true, it prints only
-// a sample of the consistent ones: the newest, the daily and weekly ones, and the last of each hour.
+// List prints the available restore points, oldest first, without downloading them. Unless the parameter all is true, it prints
+// only a sample of the consistent ones: the oldest, the most recent ones, the daily and weekly ones, and the last of each hour.
 func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {

@@ -26,7 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// write fills the data directories. It writes the first directory's meta.properties last, because that file lets the node start.
+// write fills the data directories. Its final write is the meta.properties of the first directory, because that file lets the node start.
 func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 	done := newProgress(r.out, "restored", p.sizeBytes)
 	w := &logWriter{nodeRestore: r, plan: p, progress: done}
@@ -66,7 +66,6 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 	return errors.Join(r.fs.Remove(r.unfinishedPath()), r.fs.SyncDir(r.settings.Dir))
 }
 
-// logWriter writes the logs of a plan.
 type logWriter struct {
 	*nodeRestore
 	plan     *plan
@@ -79,7 +78,6 @@ func (w *logWriter) configOf(topic string) logstore.Config {
 	return live.TopicConfigs(w.plan.image)(topic).Log
 }
 
-// workers is how many logs are written at once.
 const workers = 4
 
 // writeLogs writes all replicas. It marks the directories as cleanly shut down, so that the controller trusts the replicas.
@@ -117,7 +115,6 @@ func (w *logWriter) writeLogs(ctx context.Context) (err error) {
 	return w.forEachLog(ctx, all, func(_ context.Context, i int, p replica) error { return w.endLog(logs[i], p) })
 }
 
-// forEachLog calls do for the replicas of the plan that have the given indexes.
 func (w *logWriter) forEachLog(ctx context.Context, indexes []int, do func(context.Context, int, replica) error) error {
 	return forEach(ctx, indexes, workers, func(ctx context.Context, i int) error {
 		p := w.plan.replicas[i]
@@ -128,7 +125,7 @@ func (w *logWriter) forEachLog(ctx context.Context, indexes []int, do func(conte
 	})
 }
 
-// appendExtents fills all logs together, so that it downloads each pack, which spans many partitions, only once.
+// appendExtents appends missing[i] to each logs[i]. It fills all logs together, so that it downloads an object with many partitions only once.
 func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, missing [][]catalog.Extent) error {
 	for window := range w.ReadLogs(ctx, missing) {
 		byLog := map[int][]backup.Piece{}
@@ -157,8 +154,8 @@ const corruptionAdvice = "Or add --skip-corrupt, which discards the records of t
 	"corruption. If the corruption is in new records, an older restore point (--at) loses less; after a restore " +
 	"has begun, that needs empty directories and --start-over"
 
-// appendPiece appends an extent to a log. If the extent is lost and SkipCorrupt is set, it discards the log up to the
-// extent's end. It leaves no gap, because a gap could hide a tombstone or an abort marker.
+// appendPiece appends downloaded batches to a log. If they are missing or corrupt and SkipCorrupt is set, it empties the log, which then
+// continues after them. It does not keep the earlier records, because the lost batches could hold a tombstone or an abort marker for those.
 func (w *logWriter) appendPiece(log *logstore.Log, p replica, piece backup.Piece) error {
 	switch {
 	case piece.Err == nil:
@@ -183,7 +180,7 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 	}
 	missing := d.sizeBytes
 	for _, log := range store.Logs() {
-		// Rewrite a compacted log after an unclean stop, because lost batches would look like gaps from compaction.
+		// Empty a corrupt log. After an unclean stop, also empty a compacted log, because lost batches would look like gaps from compaction.
 		if _, clean := store.WasCleanShutdown(); !clean && log.Config().Compact || log.Corruption() != nil {
 			err = errors.Join(err, log.TruncateFully(0))
 		}
@@ -195,7 +192,7 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 	return err
 }
 
-// openLog returns the log of a replica, and the extents that it lacks.
+// openLog opens or creates the log of a replica. The result missing lists the ranges of batches that the caller must still append.
 func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replica) (_ *logstore.Log, missing []catalog.Extent, err error) {
 	log, ok := store.Log(p.topic.Name, p.index)
 	if !ok {
@@ -245,8 +242,8 @@ func appendBatches(log *logstore.Log, data []byte) error {
 	return nil
 }
 
-// endLog aborts the open transactions and moves the high watermark to the log's end. It appends the same bytes on every
-// replica, because they depend only on the restore point.
+// endLog aborts the open transactions and moves the high watermark to the log's end. All replicas of the partition
+// get the same bytes, because the appended batches depend only on the restore point.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 	if log.EndOffset() < p.End() { // Pad with an empty batch, because groups may have committed these offsets.
 		epoch := p.TieredEpoch
@@ -278,7 +275,6 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 	return nil
 }
 
-// forEach calls do for all items, n at a time, and stops at the first error.
 func forEach[T any](ctx context.Context, items []T, n int, do func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

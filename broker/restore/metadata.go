@@ -15,14 +15,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Surviving clients and nodes remember epochs and ids that the old cluster assigned after the restore point. A restore
-// adds these gaps once per generation, so that the restored cluster's numbers are higher.
+// Surviving clients and nodes remember epochs and ids that the old cluster assigned after the restore point. A restore adds these
+// amounts to the numbers in the restore point, once for each generation since then, so that the restored cluster's numbers are higher.
 const (
 	// epochGap raises the leader epochs, so that clients accept the new leaders and consumers detect the truncation (KIP-320).
 	epochGap = metadata.RestoreEpochGap
 	// producerIDGap keeps a new producer from reusing an old producer's id, which could make its batches look like duplicates.
 	producerIDGap = 1_000_000_000
-	// offsetGap advances the metadata log's offsets, because broker epochs are such offsets.
+	// offsetGap raises the metadata log's offsets. A broker epoch is such an offset, so new broker epochs exceed those of the old cluster.
 	offsetGap = 1_000_000_000
 )
 
@@ -56,7 +56,7 @@ type replica struct {
 	dir   *directory
 }
 
-// gaps returns the restored cluster's generation minus that of the restore point, which is how often to add each gap.
+// gaps returns how many times the restore adds epochGap, producerIDGap and offsetGap: once for each generation since the restore point.
 func (r *nodeRestore) gaps() int32 { return r.generation - r.point.Name.Generation }
 
 func (r *nodeRestore) plan() (*plan, error) {
@@ -109,7 +109,7 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 	return slices.Concat(records, []metadata.Record{ids}, restored.Records()), nil
 }
 
-// pauseMirror pauses a mirrored topic, because the mirror could copy again the deletion that the restore is meant to undo.
+// pauseMirror pauses the mirror if c makes a topic a mirror. Otherwise the mirror could repeat a deletion that the restore is meant to undo.
 func pauseMirror(c *metadata.ConfigRecord) {
 	if controller.ConfigResourceType(c.ResourceType) == controller.KindTopic && c.Name == config.Mirror && c.Value != nil {
 		if link := config.ParseMirrorLink(*c.Value); link.IsSet() {
@@ -119,7 +119,6 @@ func pauseMirror(c *metadata.ConfigRecord) {
 	}
 }
 
-// describeMirrors tells the operator which mirrors the restore pauses, and how to resume them.
 func (r *nodeRestore) describeMirrors() {
 	sources := map[string]bool{}
 	for t := range r.old.Topics() {
@@ -133,8 +132,8 @@ func (r *nodeRestore) describeMirrors() {
 	}
 }
 
-// warnOfLaterMirrors warns of topics that became mirrors after the restore point, for example in a failover. The
-// restore makes them writable again, so both clusters would accept writes.
+// warnOfLaterMirrors warns of topics that became mirrors of another cluster after the restore point, for example in a failover.
+// The restore makes these topics writable again, so both the restored cluster and the other cluster would accept writes.
 func (r *nodeRestore) warnOfLaterMirrors(ctx context.Context) {
 	newest, _ := r.listing.Last()
 	if newest == r.point.Name {
@@ -162,8 +161,8 @@ func mirrorLinkOf(im *controller.Image, topic string) config.MirrorLink {
 	return config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, topic)[config.Mirror])
 }
 
-// restorePartition raises a partition's epochs and leaves it without a leader. It keeps the replicas' directory ids. A
-// broker that starts without being restored lacks those directories, so the controller does not elect it.
+// restorePartition raises a partition's epochs and leaves it without a leader. It keeps the replicas' directory ids, because a
+// broker that starts without being restored lacks those directories, and so the controller does not elect its empty replicas.
 func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	for i, dir := range p.Directories {
 		if r.SingleNode || dir == controller.LostDirID() {
@@ -180,7 +179,7 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	}
 }
 
-// planDirectories reuses the directory ids that the metadata lists for this node. Additional directories get new ids.
+// planDirectories sets p.dirs, p.voters and p.brokerEpoch. It reuses this node's directory ids from the metadata, and creates any further ids.
 func (r *nodeRestore) planDirectories(p *plan) {
 	s, own := r.settings, &directory{path: r.settings.Dir}
 	if !r.isAlone() && (s.IsSingleNode() || len(s.Quorum.Voters) == 0) { // A dynamic quorum keeps the restore point's voters.

@@ -27,13 +27,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// lostNodesAdvice tells an operator who has lost only some nodes how to recover without a restore.
 const lostNodesAdvice = "If only some nodes are lost, do not restore: start them with empty data directories. " +
 	"With a dynamic quorum, then also run moldau cluster replace."
 
-// Options says what Node restores.
+// Options holds the options of the function Node, which restores one node from a backup.
 type Options struct {
-	// Node is the configuration with which the node will run. Only its settings, directory, cluster id and file system count.
+	// Node is the configuration with which the restored node will run. The restore reads it, but does not start the node.
 	Node broker.Config
 	// From is the URL of the store with the backup. Default: the node's moldau.remote.url.
 	From string
@@ -44,14 +43,14 @@ type Options struct {
 	Brokers []int32
 	// ReadOnly makes a test restore: neither the restore nor the restored cluster ever writes to the store.
 	ReadOnly bool
-	// StartOver abandons an earlier restore. It is needed to change the restore point before the restored cluster has
-	// run, and to restore a node from the same restore point again.
+	// StartOver abandons an earlier restore. It is needed in two cases: to choose another restore point while the cluster
+	// of the earlier restore has not run yet, and to restore a node from the same restore point a second time.
 	StartOver bool
 	// TakeOver skips the check that the old cluster has stopped.
 	TakeOver bool
-	// SkipCorrupt discards a partition's records up to and including its last corrupt or missing ones, instead of failing.
+	// SkipCorrupt makes the restore continue if records are corrupt or missing. The partition then loses those records and all earlier ones.
 	SkipCorrupt bool
-	// Apply must be true to change anything.
+	// Apply makes Node perform the restore. If it is false, Node only prints what it would do.
 	Apply bool
 }
 
@@ -68,7 +67,6 @@ type attempt struct {
 	MayHaveVoted         bool    `json:",omitzero"`
 }
 
-// nodeRestore holds the state of one call of Node.
 type nodeRestore struct {
 	Options
 	*source
@@ -245,7 +243,6 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 	return nil
 }
 
-// preview says what the restore will do, and what is lost.
 func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	r.describe(r.out, r.point, r.old)
 	fmt.Fprintf(r.out, "Node %d will hold %s (%s).\n", r.settings.NodeID, units.Count(len(p.replicas), "replica"), units.FormatBytes(p.sizeBytes))
@@ -278,7 +275,8 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	}
 }
 
-// listKnownLosses prints the topics and offsets that the restore loses, judging by the generation's newest restore point.
+// listKnownLosses prints the topics and offsets that the restore loses. To find them, it compares the chosen restore
+// point with the newest restore point of the same cluster.
 func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	const listed = 20
 	later, im := r.point, r.old
@@ -310,7 +308,7 @@ func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	}
 }
 
-// describeUsers names the users whose passwords in the settings differ from the backup, and replace it at the first start.
+// describeUsers prints the users whose password in the node's settings differs from the backup. The settings win when the node first starts.
 func (r *nodeRestore) describeUsers() {
 	if names, err := userlist.ChangedByRestore(r.old, r.settings.Security.Users); err != nil {
 		fmt.Fprintf(r.out, "WARNING: %s: %v\n", config.FirstUsers, err)

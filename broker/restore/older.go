@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// historyOfFirstRelease adjusts h for a restore point of release 0.1.0. That release did not store the leader epoch of
-// the tiered records, and it deleted tiered segments even if restore points needed them.
+// historyOfFirstRelease adjusts h, the tiered offsets that a restore point needs, for a restore point that release 0.1.0 stored. That
+// release did not store the leader epoch of the tiered records, and it deleted tiered segments even if restore points needed them.
 func (t tieredPart) historyOfFirstRelease(ctx context.Context, h remote.History) (remote.History, error) {
 	h.Epoch = -1
 	err := t.Retry(ctx, func() error {

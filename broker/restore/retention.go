@@ -58,7 +58,7 @@ func (r *nodeRestore) isAllBefore(ctx context.Context, id catalog.ID, limitMs in
 	if newest >= limitMs {
 		return false
 	}
-	// Ignore an unreadable manifest here, because the preview reports it separately.
+	// Also check the tiered segments. Ignore an error in reading their list (the manifest), because the restore's preview reports it separately.
 	if t, err := r.openTiered(ctx, r.point.Name.Generation, id, log); err == nil && t.start < t.end {
 		for _, e := range append(t.within(t.manifest.Pages), t.within(t.manifest.Entries)...) {
 			newest = max(newest, cmp.Or(max(e.MaxTimestampMs, 0), pointMs))

@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// smallExtentBytes is the size below which a request's latency exceeds its transfer time.
+	// smallExtentBytes is the size below which a download spends more time on the request's latency than on the transfer.
 	smallExtentBytes = 1 << 20
-	// keptExtentBytes bounds the memory of smallExtents.
+	// keptExtentBytes limits the total size of the batches that a smallExtents caches.
 	keptExtentBytes = 64 << 20
 )
 
-// smallExtents prefetches the small extents of consecutive partitions together. A topic restore copies one partition at
-// a time, so each small extent would otherwise cost a request. It is safe for concurrent use.
+// smallExtents downloads and caches the small ranges of batches (extents) of several partitions at once. A topic restore
+// copies one partition at a time, so each small extent would otherwise cost a request. It is safe for concurrent use.
 type smallExtents struct {
 	sync.Mutex     // Held during the download, so that concurrent callers do not repeat it.
 	from, end  int // The range of partitions whose extents are in known.

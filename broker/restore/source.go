@@ -27,7 +27,6 @@ type Choice struct {
 	AllowInconsistent bool
 }
 
-// accepts reports whether a restore point fits a choice.
 func (s *source) accepts(c Choice, n catalog.Name) bool {
 	if c.RestorePoint != "" {
 		return n.String() == c.RestorePoint
@@ -43,7 +42,7 @@ type source struct {
 	times     map[catalog.Name]time.Time // From Listing.Times, which corrects for wrong clocks.
 }
 
-// tries is enough attempts to retry a call to the store for about a minute. parallel limits concurrent small reads.
+// tries is the number of attempts for a call to the store, which last about a minute in total. parallel limits concurrent small reads.
 const tries, parallel = 12, 16
 
 var errUnusedStore = fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)
@@ -64,7 +63,6 @@ func openSource(ctx context.Context, store objectstore.Store) (s *source, err er
 	return s, err
 }
 
-// choose returns the name of the newest restore point that fits.
 func (s *source) choose(c Choice) (catalog.Name, error) {
 	name, ok := s.listing.Newest(func(n catalog.Name) bool { return s.accepts(c, n) })
 	points := s.listing.Points
@@ -81,7 +79,6 @@ func (s *source) choose(c Choice) (catalog.Name, error) {
 	return name, errors.New("the store has no consistent restore point for that time; --allow-inconsistent accepts one in which transactions may be incomplete")
 }
 
-// load reads a restore point and its metadata.
 func (s *source) load(ctx context.Context, name catalog.Name) (*catalog.RestorePoint, *controller.Image, error) {
 	point, err := s.Load(ctx, s.listing, name)
 	if errors.Is(err, catalog.ErrCorrupt) {
@@ -111,7 +108,6 @@ func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
 	return im, nil
 }
 
-// describe prints the time, size and warnings of a restore point.
 func (s *source) describe(out io.Writer, point *catalog.RestorePoint, im *controller.Image) {
 	var size int64
 	for _, p := range point.Partitions {
@@ -151,7 +147,7 @@ func idOf(t *controller.Topic, p *controller.Partition) catalog.ID {
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// readerFor returns a reader for the extents. The larger they are, the fewer it reads in parallel, to limit its memory.
+// readerFor returns a reader for the extents. To limit memory, the reader downloads fewer of them in parallel if the largest one is large.
 func (s *source) readerFor(extents []catalog.Extent) backup.Reader {
 	r, largest := s.Reader, int64(1)
 	for _, e := range extents {

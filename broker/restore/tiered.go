@@ -22,7 +22,7 @@ import (
 // A restore point holds only the records that were on the brokers' disks. Older records stay in tiered storage, and the
 // restored leader takes over their manifest, which lists the tiered segments.
 
-// tieredPart is the range of a partition's offsets, between LogStart and Start, that tiered storage still has.
+// tieredPart is the range of a partition's offsets that a restore takes from tiered storage, because the backup itself begins after them.
 type tieredPart struct {
 	*source
 	folder     remote.Folder
@@ -30,7 +30,8 @@ type tieredPart struct {
 	manifest   *manifest.Manifest
 }
 
-// openTiered finds the manifest that lists the tiered records of p, a partition in a restore point of the given generation.
+// openTiered finds the records of p that tiered storage still has, and the manifest that lists their segments. p is a
+// partition of a restore point, and generation is the generation of that restore point.
 func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID, p catalog.Partition) (t tieredPart, err error) {
 	t = tieredPart{source: s, folder: remote.FolderOf(s.Store, id.Topic, id.Index), start: p.Start, end: p.Start}
 	if p.LogStart == p.Start {
@@ -53,8 +54,8 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	return t, err
 }
 
-// hasLeaderClaimed reports whether a leader of the given generation has written tiered storage metadata for a partition
-// of the restore point. That proves that the restored cluster has run.
+// hasLeaderClaimed reports whether a partition leader in the restored cluster of the given generation has written
+// tiered storage metadata for any partition of point. Such metadata proves that the restored cluster has run.
 func (s *source) hasLeaderClaimed(ctx context.Context, point *catalog.RestorePoint, generation int32) (bool, error) {
 	var claimed atomic.Bool
 	err := forEach(ctx, slices.Collect(maps.Keys(point.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
@@ -70,14 +71,13 @@ func (s *source) hasLeaderClaimed(ctx context.Context, point *catalog.RestorePoi
 	return claimed.Load(), err
 }
 
-// describeLoss returns the message for tiered offsets in [from, start) that are no longer in the store.
 func describeLoss(topic string, partition int32, from, start int64) string {
 	return fmt.Sprintf("LOST: the offsets %d to %d of %s-%d, because these tiered records are no longer in the store.", from, start-1, topic, partition)
 }
 
-// listTieredLosses prints and returns a line for each partition of a restore point that has lost tiered records. It
-// reads only the manifests, because the segments may be terabytes. If missing is not nil, it also checks that the
-// listed segments exist, and adds those that do not to missing.
+// listTieredLosses prints and returns a line for each partition of point whose oldest records are no longer in tiered
+// storage. It reads only the lists of segments (manifests), because the segments may be terabytes. If the parameter missing
+// is not nil, it also checks that each listed segment exists with the right size, and records the failures in that parameter.
 func (s *source) listTieredLosses(ctx context.Context, point *catalog.RestorePoint, im *controller.Image, out io.Writer, missing *findings) (losses []string, err error) {
 	type item struct {
 		id          catalog.ID
@@ -109,7 +109,7 @@ func (s *source) listTieredLosses(ctx context.Context, point *catalog.RestorePoi
 	return losses, err
 }
 
-// entries returns the manifest entries of the tiered segments that end after the offset from.
+// entries returns the manifest entries of the tiered segments in t that hold the given offset or later ones.
 func (t tieredPart) entries(ctx context.Context, from int64) (entries []manifest.Entry, err error) {
 	err = t.Retry(ctx, func() error {
 		entries = nil
@@ -124,7 +124,7 @@ func (t tieredPart) entries(ctx context.Context, from int64) (entries []manifest
 	return entries, err
 }
 
-// forEachBlock reads the tiered segments in blocks, from the block with the offset from on, until visit returns false.
+// forEachBlock passes the tiered batches to visit, block by block, until visit returns false. It begins with the block of the given offset.
 func (t tieredPart) forEachBlock(ctx context.Context, from int64, visit func([]byte) bool) error {
 	entries, err := t.entries(ctx, from)
 	if err != nil {
@@ -161,7 +161,7 @@ func batchesBelow(data []byte, end int64) []byte {
 	}
 }
 
-// beginLog prepares a log to continue at p.Start, the first offset in the backup's packs.
+// beginLog prepares a log so that the batches of the backup, which begin at p.Start, can be appended. Earlier records are tiered or deleted.
 func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) error {
 	if p.Start == 0 {
 		return nil
@@ -187,14 +187,15 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	return w.beginAfter(ctx, log, p, t)
 }
 
-// maySkip reports whether the restore continues after an error, so that one bad tiered object does not block the whole cluster.
+// maySkip reports whether the restore may continue although reading a tiered object failed with err. One bad object must not block the cluster.
 func (w *logWriter) maySkip(ctx context.Context, err error) bool {
 	return classifyObjectError(err) != "" || err != nil && w.SkipCorrupt && ctx.Err() == nil
 }
 
-// diskStart returns the first offset that the restore writes to the local log, which is normally t.end. But if a leader
-// elected after the restore point uploaded the last segment, that segment may list aborts that happened later. The local
-// log then also gets that segment and those of the open transactions, so that the restored leader uploads them again.
+// diskStart returns the first offset that the restore writes to the local log. That is normally t.end, the end of the tiered records.
+// pointEpoch is the partition's leader epoch in the restore point. If a leader with a higher epoch uploaded the last tiered segment,
+// that segment may list aborts from after the restore point. diskStart then returns the start of that segment, or of an earlier
+// segment in which a transaction begins that is still open at t.end, so that the restored leader uploads those segments again.
 func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, error) {
 	if t.manifest == nil {
 		return t.end, nil
@@ -217,7 +218,7 @@ func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, err
 	return max(entries[0].Base, t.start), nil
 }
 
-// copyTiered starts the local log at the offset from, and fills it from tiered storage up to t.end.
+// copyTiered empties the local log, and fills it with the records in tiered storage between the given offset and t.end.
 func (w *logWriter) copyTiered(ctx context.Context, log *logstore.Log, p replica, t tieredPart, from int64) error {
 	below := t
 	below.end, below.manifest = from, t.manifest.Clone()
@@ -237,8 +238,8 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 	if t.start == t.end {
 		return log.TruncateFully(t.end)
 	}
-	// Restore the producer state only for open transactions, which endLog may have to abort. Other producers are fenced
-	// or begin a new sequence.
+	// Restore the state only of producers with an open transaction, because endLog may have to abort that transaction.
+	// All other producers are fenced or begin a new sequence.
 	open, err := t.folder.OpenTxnsAt(ctx, t.manifest, t.end, w.Retry)
 	if w.maySkip(ctx, err) {
 		w.progress.printf("WARNING: the restore cannot tell which transactions of %s-%d are open at offset %d: %v\n", p.topic.Name, p.index, t.end, err)
@@ -255,9 +256,9 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 	return log.ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.manifest.Epochs), producer.EncodeSnapshot(open))
 }
 
-// reopenLateAborts removes from the manifest the aborts whose markers come after the tiered records, and treats those
-// transactions as open, because the abort may have happened after the restore point. If the restored log has the abort,
-// its leader adds it to the manifest again.
+// reopenLateAborts adds transactions to the list of those open at t.end, and returns the list. It adds those that the tiered manifest
+// lists as aborted by a marker beyond the tiered records, and removes these aborts from the manifest, because they may have happened
+// after the restore point. If the restored log has the abort marker, the partition's leader adds the abort to the manifest again.
 func (t tieredPart) reopenLateAborts(open []producer.SnapshotEntry) []producer.SnapshotEntry {
 	for _, a := range t.manifest.TakeLateAbortsFrom(t.end) {
 		if i := slices.IndexFunc(open, func(p producer.SnapshotEntry) bool { return p.ProducerID == a.ProducerID }); i >= 0 {

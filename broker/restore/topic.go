@@ -42,8 +42,8 @@ type Topic struct {
 	commits *Topic
 }
 
-// OpenTopic opens a topic in the newest restore point that matches c and contains it, so it also finds deleted topics.
-// If several topics have had this name, it prints them, and fails unless c has a time or a restore point.
+// OpenTopic opens the named topic in the newest restore point that matches c and contains the topic, so it also finds deleted topics.
+// If several topics have had this name, c must have a time or name a restore point; otherwise OpenTopic prints those topics and fails.
 func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name string, out io.Writer) (*Topic, error) {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -71,7 +71,7 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 	return found, found.openManifests(ctx)
 }
 
-// newTopic returns a topic whose records can be read after openManifests.
+// newTopic returns a reader for the topic t in a restore point. Call openManifests before reading records.
 func (s *source) newTopic(point *catalog.RestorePoint, im *controller.Image, t *controller.Topic) *Topic {
 	found := &Topic{
 		RestorePoint: point.Name.String(), Time: s.times[point.Name], Consistent: point.Name.Consistent, Partitions: int32(len(t.Partitions)),
@@ -108,7 +108,7 @@ func (t *Topic) openManifests(ctx context.Context) error {
 	return nil
 }
 
-// batches returns the batches of a partition that end above an offset.
+// batches yields the batches of a partition in order, from tiered storage and then from the backup. It skips those before the given offset.
 func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.Seq2[batch.Batch, error] {
 	return func(yield func(batch.Batch, error) bool) {
 		log, more := t.logs[partition], true
@@ -145,7 +145,7 @@ func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.S
 	}
 }
 
-// uncommitted returns the first offset of each aborted or unfinished transaction at or after the offset from.
+// uncommitted scans a partition, starting at the given offset, and returns the first offset of each aborted or unfinished transaction.
 func (t *Topic) uncommitted(ctx context.Context, partition int32, from int64) (map[int64]bool, error) {
 	firsts, open := map[int64]bool{}, map[int64]int64{}
 	for b, err := range t.batches(ctx, partition, from) {

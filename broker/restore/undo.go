@@ -17,20 +17,20 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
 )
 
-// UndoOptions says what Undo does.
+// UndoOptions holds the options of Undo. Generation is the number that the restore to be reverted gave to its cluster.
 type UndoOptions struct {
 	Generation int32
-	// Apply must be true to change anything.
+	// Apply makes Undo revert the restore. If it is false, Undo only prints what it would do.
 	Apply bool
 	// DialFunc connects to the brokers of the restored cluster, to see whether they run. Default: the real network.
 	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// quarantineFolder is the prefix to which Undo moves the objects of an undone generation.
+// quarantineFolder is the key prefix to which Undo moves the restore points and other metadata objects of the restored cluster.
 const quarantineFolder = "undone/objects/"
 
-// Undo reverts the newest restore, so that the previous cluster can use the store again. It fences the restored generation,
-// and moves that generation's metadata objects to quarantineFolder. If it is interrupted, the next call resumes.
+// Undo reverts the newest restore, so that the previous cluster can use the store again. It bars the restored cluster from the store, and
+// moves that cluster's restore points and tiered storage metadata to quarantineFolder. If Undo is interrupted, the next call resumes.
 func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -94,7 +94,6 @@ func (s *source) checkCanUndo(generation int32) error {
 	return nil
 }
 
-// describeNextOwner prints which generation will own the store after the undo.
 func (s *source) describeNextOwner(undone int32, out io.Writer) {
 	rest := catalog.Listing{
 		Points:   slices.DeleteFunc(slices.Clone(s.listing.Points), func(n catalog.Name) bool { return n.Generation == undone }),
@@ -110,9 +109,9 @@ func (s *source) describeNextOwner(undone int32, out io.Writer) {
 	}
 }
 
-// warnOfUnprotectedRecords warns if the older cluster's last restore points may have expired, because they protected
-// its tiered records from deletion. That is possible only if its newest remaining one is daily or weekly.
-// listDeletedRecords cannot detect such a loss for a deleted topic, whose manifests are gone.
+// warnOfUnprotectedRecords warns that the restored cluster may have deleted tiered records of the older cluster. The older cluster's
+// last restore points protect those records, but may have expired if its newest remaining restore point is a daily or weekly one.
+// listDeletedRecords cannot detect such a loss if the whole topic was deleted, because its tiered storage manifests are then gone.
 func (s *source) warnOfUnprotectedRecords(undone int32, out io.Writer) {
 	if last, _ := s.listing.Newest(func(n catalog.Name) bool { return n.Generation < undone }); last.Keep != "" {
 		fmt.Fprintf(out, "WARNING: the last restore points of the older cluster may have expired, because its newest is "+
@@ -122,7 +121,6 @@ func (s *source) warnOfUnprotectedRecords(undone int32, out io.Writer) {
 	}
 }
 
-// listUndone returns the generations that were undone.
 func (s *source) listUndone(ctx context.Context) (generations []int32, err error) {
 	keys, err := s.listKeys(ctx, objectstore.UndoneFolder)
 	for _, key := range keys {
@@ -155,8 +153,8 @@ func (s *source) keysOfGeneration(generation int32) (points, marks []string) {
 	return points, marks
 }
 
-// listManifests returns the keys of a generation's tiered storage manifests and claims. It lists all topics' folders,
-// because a topic may be in no restore point.
+// listManifests returns the keys of the tiered storage metadata (manifests and claims) that the cluster of the given
+// generation has written. It lists the folders of all topics, because a topic may be in no restore point.
 func (s *source) listManifests(ctx context.Context, generation int32) ([]string, error) {
 	keys, err := s.listKeys(ctx, remote.TopicsFolder)
 	return slices.DeleteFunc(keys, func(key string) bool {
@@ -165,10 +163,10 @@ func (s *source) listManifests(ctx context.Context, generation int32) ([]string,
 	}), err
 }
 
-// partitionPrefix returns the partition's folder for the key of a tiered storage manifest.
 func partitionPrefix(key string) string { return path.Dir(path.Dir(key)) + "/" }
 
-// listDeletedRecords prints the tiered offsets that the older cluster still expects, but the given generation has deleted.
+// listDeletedRecords prints the tiered offsets that the older cluster still expects, but that the restored cluster has
+// deleted. generation is the restored cluster's generation, and manifests holds the keys of its tiered storage metadata.
 func (s *source) listDeletedRecords(ctx context.Context, manifests []string, generation int32, out io.Writer) {
 	var prefixes []string
 	for _, key := range manifests {

@@ -47,7 +47,7 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 	done, found := newProgress(out, "checked", total), new(findings)
 	for window := range s.ReadLogs(ctx, logs) {
 		for _, p := range window {
-			// Only the first batch of a log may begin below its extent.
+			// A batch may begin before the offset p.Base only in a log's first extent, because the log start offset can be inside a batch.
 			if b, _, err := batch.ParseStoredHeader(p.Data); err == nil && b.BaseOffset() < p.Base && p.Base > logs[p.Log][0].Base {
 				p.Err = cmp.Or(p.Err, catalog.ErrCorrupt)
 			}
@@ -82,8 +82,8 @@ func (s *source) verifyTiered(ctx context.Context, point *catalog.RestorePoint, 
 	return err
 }
 
-// findMissing reports the manifest's segments that are missing from the store or have the wrong size. It lists the
-// store after reading the manifest, because a leader uploads a segment before the manifest that lists it.
+// findMissing records in the parameter found the tiered segments of t that are missing from the store or have the wrong size. It lists
+// the store after reading the list of segments (the manifest), because a leader uploads a segment before the manifest that names it.
 func (t tieredPart) findMissing(ctx context.Context, partition string, found *findings) error {
 	holds := func(e manifest.Entry) string {
 		return fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition)
@@ -129,7 +129,8 @@ type findings struct {
 	byKey map[string][]string
 }
 
-// add records err if it means that the object is missing or corrupt, and returns any other error. holds names the offsets.
+// add records the object with the given key if err means that the object is missing or corrupt, and returns any other
+// error. The parameter holds describes the offsets in the object, for the report.
 func (f *findings) add(key, holds string, err error) error {
 	if kind := classifyObjectError(err); kind != "" {
 		f.note(key+" is "+kind, holds)
@@ -138,7 +139,6 @@ func (f *findings) add(key, holds string, err error) error {
 	return err
 }
 
-// classifyObjectError returns "missing" or "corrupt" if err means that an object is, and otherwise "".
 func classifyObjectError(err error) string {
 	switch {
 	case errors.Is(err, objectstore.ErrKey):
@@ -159,7 +159,7 @@ func (f *findings) note(key, holds string) {
 	f.byKey[key] = append(f.byKey[key], holds)
 }
 
-// print prints a line for each object, and returns their number.
+// print prints a line for each missing or corrupt object, and returns the number of these objects.
 func (f *findings) print(out io.Writer) int {
 	for _, key := range slices.Sorted(maps.Keys(f.byKey)) {
 		fmt.Fprintf(out, "%s: %s", key, slices.Min(f.byKey[key]))
