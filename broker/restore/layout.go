@@ -227,7 +227,7 @@ func (r *nodeRestore) checkBrokers(context.Context) error {
 	return nil
 }
 
-// checkVoters fails if the controller quorum is dynamic, so that its voters come from the restore point, and they do not match the new nodes.
+// checkVoters fails if the voters in the restore point do not match the new nodes. Only a dynamic quorum takes its voters from there.
 func (r *nodeRestore) checkVoters(context.Context) error {
 	s, voters := r.settings, r.point.Metadata.Voters
 	if s.IsSingleNode() || len(s.Quorum.Voters) > 0 {

@@ -296,8 +296,8 @@ func (c *command) warnOfPromotedInput(converted []string) {
 		"no promotion notices that, so reset its offsets")
 }
 
-// awaitVerdicts waits until the leader of each partition has compared its log with the source's. Only then can `moldau mirror status`
-// have shown the operator which records to save before the topics are deleted and copied again.
+// awaitVerdicts waits until the leader of each partition has compared its log with the source's. A recopy deletes the local
+// topics, and must not do so while it is unknown whether they have records that the source lacks.
 func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		reports, err := c.serveLeaders(ctx)

@@ -214,7 +214,8 @@ func (r *runner) noteOwnID(w plan.World) error {
 	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs})
 }
 
-// noteReports stores the findings in the leaders' reports for future leaders, and corrects the reports by what earlier leaders have found.
+// noteReports stores what the partitions' leaders have reported, such as a divergence from the source, because a later leader would not
+// know it. It also adds to each report what earlier leaders of the partition have reported.
 func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	if err := r.noteMirrors(w); err != nil {
 		return err

@@ -194,7 +194,7 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	case newest == nil:
 		c.note("--allow-inconsistent has no effect, because this coordinator has not read any offsets at the source")
 	default:
-		c.note("WARNING: the groups get their offsets of %s, capped at the log end offsets; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
+		c.note("WARNING: the groups get their offsets of %s, capped at the last stable offsets; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
 		if !c.Apply {
 			break
 		}

@@ -38,9 +38,9 @@
 //
 //  8. The table ends at 180 in epoch 4. An unclean election makes broker C the leader. C has epoch 4 only up to offset
 //     160, and writes other records from there on.
-//  9. C's job fetches from 180 with epoch 4, and gets a fork at 160. A transaction that began at 155 was open there,
+//  9. C's job fetches from 180 with epoch 4, and learns that the log has diverged at 160. A transaction that began at 155 was open there,
 //     and may get the other outcome now. So the table and the log agree only below 155.
 //  10. C stores 155 in Head.Diverged. The table stops, and keeps all its rows.
 //  11. An operator runs `moldau tables resume`. The end goes back to 155, and the head lists the offsets 155 to 179
-//     as a fork, because each of them may now get a second row.
+//     as a rewritten range (a fork), because each of them may now get a second row.
 package keeper

@@ -21,8 +21,8 @@ import (
 // The store may still complete a failed upload of a note at any later time, which would replace a newer state with an older
 // one. So a run never reuses the key of a failed upload. Its next key sorts after that key, and before the keys of later runs.
 //
-// One race remains: a Parquet file may arrive after another run has written _SUCCESS. The run that uploaded the file then
-// deletes it. If that run dies first, the next run deletes the file.
+// One race remains: a Parquet file may arrive after another run has written _SUCCESS, which marks the export as finished. Readers would
+// see its rows twice, so the run that uploaded the file deletes it. If that run dies first, the next run deletes the file.
 
 var errTakenOver = errors.New("another run has taken this export over")
 

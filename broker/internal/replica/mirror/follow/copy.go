@@ -108,7 +108,8 @@ func (p *Partition) refuseBatch(offset int64, why error) Effects {
 }
 
 // SuspectsGap reports whether one more empty response would count as proof that the source has compacted the next offsets away. If so, the
-// caller must first check whether the source has a batch at its last offset, and set Response.IsHeldBack.
+// caller must first fetch the source's last offset. A batch there shows that the source only delays its records, so the caller sets
+// Response.IsHeldBack, and the count of empty responses starts again.
 func (p *Partition) SuspectsGap() bool { return p.emptyFetches+1 >= emptyFetchesForGap }
 
 // isGapAtEnd reports whether compaction has removed all batches up to the source's high watermark. A broker also answers empty while
