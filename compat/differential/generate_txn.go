@@ -95,9 +95,11 @@ func (g *requestGenerator) generateInitProducerID(name, transactional string, ti
 }
 
 func (g *requestGenerator) generateRandomInitProducerID() {
-	switch {
-	case g.oneInNChance(10):
+	if g.oneInNChance(10) {
 		g.generateInitProducerID("x0", "!", 0)
+		return
+	}
+	switch {
 	case g.oneInNChance(10):
 		g.generateInitProducerID("x0", "x0", pickRandom(g, int32(-1), 1_000_000_000, 1))
 	case g.oneInNChance(3):
