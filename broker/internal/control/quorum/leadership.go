@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -66,8 +65,8 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 			err = errNotLeader
 			return
 		}
-		if l.seenEnd.Load() < l.votersEnd { // A voter change shifted the offsets, which records may embed.
-			err = &coordinator.AppendRejectedError{Err: errors.New("the voters changed while the controller made these records")}
+		if l.seenEnd.Load() < l.votersEnd { // A voter change shifted the offsets, which records may embed. ErrLoading makes callers try again.
+			err = &coordinator.AppendRejectedError{Err: fmt.Errorf("the voters changed while the controller made these records: %w", coordinator.ErrLoading)}
 			return
 		}
 		base = n.log.EndOffset()
