@@ -1,105 +1,100 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/leadercheck"
 )
 
-// ErrOldLeader is wrapped by the error of CheckLeaderEpochs for a leader that was replaced, or a new partition.
-var ErrOldLeader = errors.New("if this persists, a broker is isolated from its cluster; use the address of another broker")
-
-// CheckLeaderEpochs makes sure that no broker knows another partition or a later leader epoch than those given. -1 fits any. A leader that is
-// cut off from the controller goes on answering, with an old end. A broker that does not answer within two seconds is left out.
-func (cl *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs map[int32]int32) error {
-	first, err := cl.ReadMetadata(ctx, AnyBroker, []string{topic})
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	views, _ := AskBrokers(LiveBrokers(first), func(id int32) (*kmsg.MetadataResponse, error) { return cl.ReadMetadata(ctx, id, []string{topic}) })
-	views[AnyBroker] = first
-	for _, view := range views {
-		for _, t := range view.Topics {
-			for _, p := range t.Partitions {
-				if epoch, has := epochs[p.Partition]; !has {
-					return fmt.Errorf("%s has got the partition %d: %w", topic, p.Partition, ErrOldLeader)
-				} else if 0 <= epoch && epoch < p.LeaderEpoch {
-					return fmt.Errorf("%s-%d has got another leader: %w", topic, p.Partition, ErrOldLeader)
-				}
-			}
-		}
-	}
-	return nil
+// SendTo sends a request to one broker. It is a leadercheck.Send.
+func (cl *Client) SendTo(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
+	return SendToBroker[kmsg.Response](ctx, cl, broker, req)
 }
 
-// ConfirmedOffset returns the offset of a partition for Earliest or Latest, from a leader that passes CheckLeaderEpochs and has at
-// least the leader epoch known, which may be -1. Ask it before you blame a log for a loss.
-func (cl *Client) ConfirmedOffset(ctx context.Context, at TopicPartition, which int64, known int32) (offset int64, _ error) {
+// ConfirmLeaders returns nil if the metadata t is still true: its leaders pass leadercheck.Confirm, and know of no further
+// partition. It skips the partitions that have no leader. Call it after reading from the leaders.
+func (cl *Client) ConfirmLeaders(ctx context.Context, t kmsg.MetadataResponseTopic) error {
+	var claims []leadercheck.Claim
+	var leaders []int32
+	for _, p := range t.Partitions {
+		if p.Leader >= 0 {
+			claims, leaders = append(claims, leadercheck.ClaimOf(*t.Topic, p)), append(leaders, p.Leader)
+		}
+	}
+	_, failures := AskBrokers(leaders, func(id int32) (*kmsg.MetadataResponse, error) {
+		view, err := cl.ReadMetadata(ctx, id, []string{*t.Topic})
+		if err == nil && len(view.Topics) == 1 && len(view.Topics[0].Partitions) > len(t.Partitions) {
+			err = fmt.Errorf("%s has got more partitions; %w", *t.Topic, leadercheck.ErrUnconfirmed)
+		}
+		return view, err
+	})
+	for _, id := range leaders {
+		if failures[id] != nil {
+			return failures[id]
+		}
+	}
+	return cmp.Or(leadercheck.Confirm(ctx, cl.SendTo, claims...)...)
+}
+
+// Bounds are the offsets of a partition, as reported by a confirmed leader.
+type Bounds struct {
+	Start, Stable, HighWatermark int64
+	// LeaderEpoch is the epoch of that leader, or -1 if the cluster is older than Kafka 2.1.
+	LeaderEpoch int32
+}
+
+// ConfirmedBounds returns the offsets of a topic's partitions, from leaders that pass ConfirmLeaders. If only is not negative,
+// it asks just for that partition. It tries again while leaders change, up to the client's timeout.
+func (cl *Client) ConfirmedBounds(ctx context.Context, topic string, only int32) (map[int32]*Bounds, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	m, err := cl.ReadMetadata(ctx, AnyBroker, []string{at.Topic})
-	if err != nil {
-		return 0, err
-	}
-	asked, epochs := &TieredOffsets{TopicPartition: at, Leader: -1}, map[int32]int32{}
-	for _, t := range m.Topics {
-		for _, p := range t.Partitions {
-			if epochs[p.Partition] = -1; p.Partition == at.Partition {
-				asked.Leader, asked.LeaderEpoch, epochs[p.Partition] = p.Leader, p.LeaderEpoch, p.LeaderEpoch
-			}
-		}
-	}
-	switch {
-	case asked.Leader < 0:
-		return 0, fmt.Errorf("%v: %w", at, kerr.LeaderNotAvailable)
-	case 0 <= asked.LeaderEpoch && asked.LeaderEpoch < known && len(m.Brokers) > 1: // The only broker has a disk from a snapshot.
-		return 0, fmt.Errorf("%v has had a newer leader: %w; or the disks of the cluster come from snapshots, and have lost records", at, ErrOldLeader)
-	}
-	q := offsetQuestion{asked: map[int32][]*TieredOffsets{asked.Leader: {asked}}, replica: -1, timestamp: which, set: func(_ *TieredOffsets, found int64) { offset = found }}
-	if err := cl.askOffsets(ctx, asked.Leader, q); err != nil {
-		return 0, err
-	}
-	return offset, cl.CheckLeaderEpochs(ctx, at.Topic, epochs)
-}
-
-// ConfirmedEnds returns the high watermark and the last stable offset of each partition of a topic, from leaders that pass
-// CheckLeaderEpochs. It asks again while leaders change, up to the client's timeout.
-func (cl *Client) ConfirmedEnds(ctx context.Context, topic string) (highs, stables map[int32]int64, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout) // Also for the requests.
-	defer cancel()
 	mayPass := func(err error) bool {
-		return errors.Is(err, ErrOldLeader) || kerr.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded) || cl.isFailoverError(err)
+		return errors.Is(err, leadercheck.ErrUnconfirmed) || kerr.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded) || cl.isFailoverError(err)
 	}
-	highs, stables = map[int32]int64{}, map[int32]int64{}
-	return highs, stables, cl.retryWhile(ctx, mayPass, func() error {
+	all := map[int32]*Bounds{}
+	return all, cl.retryWhile(ctx, mayPass, func() error {
 		m, err := cl.ReadMetadata(ctx, AnyBroker, []string{topic})
 		if err != nil {
 			return err
 		}
-		asked, epochs := map[int32][]*TieredOffsets{}, map[int32]int32{}
-		for _, t := range m.Topics {
-			for _, p := range t.Partitions {
-				o := &TieredOffsets{TopicPartition: TopicPartition{topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch}
-				if p.Leader < 0 {
-					return fmt.Errorf("%v: %w", o.TopicPartition, kerr.LeaderNotAvailable)
-				}
-				asked[p.Leader], epochs[p.Partition] = append(asked[p.Leader], o), p.LeaderEpoch
+		if len(m.Topics) != 1 {
+			return fmt.Errorf("%s: %w", topic, kerr.UnknownTopicOrPartition)
+		}
+		t, asked := m.Topics[0], map[int32][]*TieredOffsets{}
+		t.Topic = &topic
+		clear(all)
+		for i, p := range t.Partitions {
+			o := &TieredOffsets{TopicPartition: TopicPartition{topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch}
+			switch {
+			case only >= 0 && p.Partition != only:
+				t.Partitions[i].Leader = -1 // ConfirmLeaders then skips it.
+			case p.Leader < 0:
+				return fmt.Errorf("%v: %w", o.TopicPartition, kerr.LeaderNotAvailable)
+			default:
+				asked[p.Leader], all[p.Partition] = append(asked[p.Leader], o), &Bounds{LeaderEpoch: p.LeaderEpoch}
 			}
 		}
+		if len(all) == 0 {
+			return fmt.Errorf("%s: %w", topic, cmp.Or[error](kerr.ErrorForCode(t.ErrorCode), kerr.UnknownTopicOrPartition))
+		}
 		for broker := range asked {
-			for isolation, ends := range []map[int32]int64{highs, stables} {
-				set := func(o *TieredOffsets, end int64) { ends[o.Partition] = end }
-				if err := cl.askOffsets(ctx, broker, offsetQuestion{asked: asked, replica: -1, isolation: int8(isolation), timestamp: Latest, set: set}); err != nil {
+			for _, q := range []offsetQuestion{
+				{timestamp: Latest, set: func(o *TieredOffsets, offset int64) { all[o.Partition].HighWatermark = offset }},
+				{timestamp: Latest, isolation: 1, set: func(o *TieredOffsets, offset int64) { all[o.Partition].Stable = offset }},
+				{timestamp: Earliest, set: func(o *TieredOffsets, offset int64) { all[o.Partition].Start = offset }},
+			} {
+				q.asked, q.replica = asked, -1
+				if err := cl.askOffsets(ctx, broker, q); err != nil {
 					return err
 				}
 			}
 		}
-		return cl.CheckLeaderEpochs(ctx, topic, epochs)
+		return cl.ConfirmLeaders(ctx, t)
 	})
 }

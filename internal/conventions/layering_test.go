@@ -47,6 +47,7 @@ var allowedImports = map[string][]string{
 	"internal/grouprecord": {"internal/testkit/formattest"},
 	"internal/host":        {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
 	"internal/httpserver":  {"internal/slots", "protocol"},
+	"internal/leadercheck": {},
 	"internal/lineage":     {"protocol"},
 	"internal/listen":      {},
 	"internal/objectstore": {"logstore/vfs", "protocol"},
@@ -90,7 +91,7 @@ var (
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/fileurl", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
+	"internal/fileurl", "internal/leadercheck", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
 	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire", "protocol/kafkaid",
 }
 

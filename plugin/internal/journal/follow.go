@@ -226,7 +226,7 @@ func (r *reader[S]) restart(why EventKind) {
 }
 
 func (r *reader[S]) readFromLeader(ctx context.Context, p Partition) error {
-	hw, err := r.topic.listOffset(ctx, p, p.Leader, asConsumer, latestOffset)
+	hw, err := r.topic.listOffset(ctx, p, latestOffset)
 	if err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (r *reader[S]) readFromLeader(ctx context.Context, p Partition) error {
 }
 
 func (r *reader[S]) skipToLogStart(ctx context.Context, p Partition) error {
-	start, err := r.topic.listOffset(ctx, p, p.Leader, asConsumer, earliestOffset)
+	start, err := r.topic.listOffset(ctx, p, earliestOffset)
 	if err != nil {
 		return err
 	}

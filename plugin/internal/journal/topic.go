@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/host"
+	"github.com/moldau-broker/moldau/internal/leadercheck"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -117,17 +118,19 @@ func (t *Topic) locate(ctx context.Context) (Partition, error) {
 	return Partition{found.TopicID, true, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR}, nil
 }
 
-// The timestamps and the replica ids of ListOffsets that have a special meaning.
 const (
+	// latestOffset and earliestOffset are the timestamps with which ListOffsets asks for the end and the start of a log.
 	latestOffset, earliestOffset = -1, -2
-	asConsumer, asDebugger       = -1, -2 // A follower answers only a debugger.
+	// asConsumer is the replica id of a client that is not a broker.
+	asConsumer = -1
 )
 
-func (t *Topic) listOffset(ctx context.Context, p Partition, to, replicaID int32, timestamp int64) (int64, error) {
-	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: replicaID, Topics: []kmsg.ListOffsetsRequestTopic{
+// listOffset asks the leader for latestOffset or earliestOffset.
+func (t *Topic) listOffset(ctx context.Context, p Partition, timestamp int64) (int64, error) {
+	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: asConsumer, Topics: []kmsg.ListOffsetsRequestTopic{
 		{Topic: t.Name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.Epoch, Timestamp: timestamp}}},
 	}}
-	resp, err := Send[*kmsg.ListOffsetsResponse](ctx, t.Cluster, to, AskTimeout, req)
+	resp, err := Send[*kmsg.ListOffsetsResponse](ctx, t.Cluster, p.Leader, AskTimeout, req)
 	if err != nil {
 		return 0, err
 	}
@@ -138,38 +141,13 @@ func (t *Topic) listOffset(ctx context.Context, p Partition, to, replicaID int32
 	return found.Offset, t.ErrorOf(found.ErrorCode, nil)
 }
 
-// ConfirmLeader returns nil if half of the replicas know of no newer leader. A leader that is cut off does not
-// know that it was replaced, and gives an old high watermark. With three replicas and min.insync.Replicas=2, a
-// newer leader can commit only with both others, so one of them is proof.
-//
-// It is not enough to ask the in-sync replicas, because old metadata may list only the leader.
+// ConfirmLeader returns nil if the other replicas confirm that p.Leader still leads the partition. Call it after reading
+// the high watermark, because a replaced leader reports an old one.
 func (t *Topic) ConfirmLeader(ctx context.Context, p Partition) error {
-	answers, asked := make(chan error, len(p.Replicas)), 0
-	for _, id := range p.Replicas {
-		if id != p.Leader {
-			asked++
-			go func() {
-				// Let a slow answer arrive, because canceling the request would close the connection.
-				_, err := t.listOffset(context.WithoutCancel(ctx), p, id, asDebugger, latestOffset)
-				answers <- err
-			}()
-		}
+	send := func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
+		return Send[kmsg.Response](ctx, t.Cluster, to, AskTimeout, req)
 	}
-	missing := max((len(p.Replicas)+1)/2, min(len(p.ISR), 2)) - 1 // The leader has confirmed itself.
-	for ; missing > 0; asked-- {
-		var err error
-		select {
-		case err = <-answers:
-		case <-ctx.Done():
-			err, asked = errors.New("they do not respond"), 0
-		}
-		if err == nil || errors.Is(err, kerr.UnknownLeaderEpoch) {
-			missing--
-		} else if asked <= missing || errors.Is(err, kerr.FencedLeaderEpoch) {
-			return fmt.Errorf("the other replicas do not confirm that broker %d is the leader: %w", p.Leader, err)
-		}
-	}
-	return nil
+	return leadercheck.Confirm(ctx, send, leadercheck.Claim{Topic: t.Name, Leader: p.Leader, Epoch: p.Epoch, Replicas: p.Replicas, ISR: p.ISR})[0]
 }
 
 // errDiverged means that the leader lacks records that were read before.

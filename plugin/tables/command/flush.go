@@ -33,26 +33,12 @@ func BeginFlush(ctx context.Context, cl *client.Client, topic string) (*Flush, e
 		return nil, err
 	}
 	f := &Flush{cl: cl, topic: topic, topicID: kafkaid.ID(t.TopicID).String()}
-	for tries := 1; ; tries++ { // A leader may change just now.
-		if err = f.readWanted(ctx); !errors.Is(err, client.ErrOldLeader) || tries == 3 || retry.Sleep(ctx, pause) != nil {
-			break
-		}
+	bounds, err := cl.ConfirmedBounds(ctx, topic, -1)
+	// Use the high watermarks. A last stable offset may be too low, because a transaction's commit is acknowledged before its markers are written.
+	for p, b := range bounds {
+		f.wanted = append(f.wanted, tablestate.End{Partition: p, Offset: b.HighWatermark, LeaderEpoch: b.LeaderEpoch})
 	}
 	return f, err
-}
-
-func (f *Flush) readWanted(ctx context.Context) error {
-	// Use the high watermarks. A last stable offset may be too low, because a transaction's commit is acknowledged before its markers are written.
-	ends, err := f.cl.ListEndOffsets(ctx, f.topic)
-	if err = cmp.Or(err, ends.Error()); err != nil {
-		return err
-	}
-	epochs := map[int32]int32{}
-	f.wanted = nil
-	for p, end := range ends[f.topic] {
-		f.wanted, epochs[p] = append(f.wanted, tablestate.End{Partition: p, Offset: end.Offset, LeaderEpoch: end.LeaderEpoch}), end.LeaderEpoch
-	}
-	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
 }
 
 // Wait asks the brokers to commit to the table now, and waits until it has reached the offsets that BeginFlush saved. It fails

@@ -65,13 +65,12 @@ func describeVerification(ctx context.Context, cl *client.Client, t Table) (keep
 		return v, err
 	}
 	v.Source = &keeper.Source{Topic: t.Topic, TopicID: topic.TopicID}
-	epochs := map[int32]int32{}
 	for _, p := range topic.Partitions {
-		if epochs[p.Partition] = -1; p.Leader >= 0 {
-			v.Source.Leaders, epochs[p.Partition] = append(v.Source.Leaders, checkedread.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1}), p.LeaderEpoch
+		if p.Leader >= 0 {
+			v.Source.Leaders = append(v.Source.Leaders, checkedread.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1})
 		}
 	}
-	if err := cl.CheckLeaderEpochs(ctx, t.Topic, epochs); err != nil { // With a replaced leader, a correct table would seem to have extra rows.
+	if err := cl.ConfirmLeaders(ctx, topic); err != nil { // With a replaced leader, a correct table would seem to have extra rows.
 		return v, err
 	}
 	resource := client.TopicResource(t.Topic)

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/leadercheck"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -595,21 +596,27 @@ func TestAnEndBehindAForkIsNotConfirmed(t *testing.T) {
 func TestOldLeaderEpochIsNoticed(t *testing.T) {
 	run(t, 3, "", func(c *cluster) {
 		c.createTopic("t", 1)
-		epochs := func() map[int32]int32 {
-			ends, err := c.admin.ListEndOffsets(c.ctx(), "t")
-			c.must(errors.Join(err, ends.Error()))
-			return map[int32]int32{0: ends["t"][0].LeaderEpoch}
+		describe := func() kmsg.MetadataResponseTopic {
+			m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
+			c.must(err)
+			return m.Topics[0]
 		}
 		c.produce("t", 0, "a")
-		old := epochs()
-		c.must(c.admin.CheckLeaderEpochs(c.ctx(), "t", old))
-		if err := c.admin.CheckLeaderEpochs(c.ctx(), "t", nil); !errors.Is(err, client.ErrOldLeader) {
+		old := describe()
+		c.must(c.admin.ConfirmLeaders(c.ctx(), old))
+		_, err := c.admin.CreatePartitions(c.ctx(), 1, "t")
+		c.must(err)
+		time.Sleep(time.Second)
+		if err := c.admin.ConfirmLeaders(c.ctx(), old); !errors.Is(err, leadercheck.ErrUnconfirmed) {
 			t.Errorf("with a partition too few: %v", err)
 		}
-		c.must(c.Stop(c.leader("t", 0)))
+		old, leader := describe(), c.leader("t", 0)
+		c.must(c.Stop(leader))
 		c.produce("t", 0, "b")
-		c.await(func() error { return c.admin.CheckLeaderEpochs(c.ctx(), "t", epochs()) })
-		if err := c.admin.CheckLeaderEpochs(c.ctx(), "t", old); !errors.Is(err, client.ErrOldLeader) {
+		c.await(func() error { return c.admin.ConfirmLeaders(c.ctx(), describe()) })
+		c.must(c.Restart(leader))
+		time.Sleep(10 * time.Second)
+		if err := c.admin.ConfirmLeaders(c.ctx(), old); !errors.Is(err, leadercheck.ErrUnconfirmed) {
 			t.Errorf("the old epoch gives %v", err)
 		}
 	})

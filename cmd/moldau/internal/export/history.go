@@ -84,23 +84,29 @@ func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	if c.reader == nil {
 		return nil
 	}
-	end, err := f.cl.ConfirmedOffset(ctx, f.nameOf(c), client.Latest, max(c.reader.epoch, c.reader.leaderEpoch))
-	if err == nil && end >= 0 && end < c.end {
-		return explainFork(end)
+	b, err := confirmedBounds(ctx, f.cl, f.topic, c.partition)
+	if err == nil && b.HighWatermark >= 0 && b.HighWatermark < c.end {
+		return explainFork(b.HighWatermark)
 	}
 	return err
 }
 
+// confirmedBounds returns the offsets of one partition, from a broker that is proven to be its leader.
+func confirmedBounds(ctx context.Context, cl *client.Client, topic string, partition int32) (*client.Bounds, error) {
+	all, err := cl.ConfirmedBounds(ctx, topic, partition)
+	return all[partition], err
+}
+
 // explainLowerStart returns the error for a log whose start offset has gone down. The offsets that came back may hold other records now.
 func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
-	switch start, err := f.cl.ConfirmedOffset(ctx, f.nameOf(c), client.Earliest, c.leaderEpoch); {
+	switch b, err := confirmedBounds(ctx, f.cl, f.topic, c.partition); {
 	case err != nil:
 		return err
-	case start >= c.next: // The response came from a replaced leader, which learns of a deletion later.
+	case b.Start >= c.next: // The response came from a replaced leader, which learns of a deletion later.
 		return errors.New("the response came from a follower that still has deleted records")
 	default:
 		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean "+
-			"election or a power failure; the offsets between may have new records, so %w", start, c.next, errForked)}
+			"election or a power failure; the offsets between may have new records, so %w", b.Start, c.next, errForked)}
 	}
 }
 

@@ -125,15 +125,15 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 // findEnds returns the high watermark and the last stable offset of each partition. It makes sure that each broker it asks is
 // still the leader, because a former leader that is cut off from the cluster reports old values.
 func (s *State) findEnds(ctx context.Context, cl *client.Client) (highs, stables []int64, _ error) {
-	highOf, stableOf, err := cl.ConfirmedEnds(ctx, s.Topic)
+	bounds, err := cl.ConfirmedBounds(ctx, s.Topic, -1)
 	if err != nil {
 		return nil, nil, fmt.Errorf("finding the ends of the partitions: %w", err)
 	}
 	for i := range int32(len(s.Partitions)) {
-		if _, has := highOf[i]; !has {
+		if bounds[i] == nil {
 			return nil, nil, fmt.Errorf("finding the end of partition %d: %w", i, kerr.UnknownTopicOrPartition)
 		}
-		highs, stables = append(highs, highOf[i]), append(stables, stableOf[i])
+		highs, stables = append(highs, bounds[i].HighWatermark), append(stables, bounds[i].Stable)
 	}
 	return highs, stables, nil
 }
@@ -155,14 +155,11 @@ func (p Partition) explainBounds(first, high int64) error {
 // confirmBounds is called after explainBounds has failed. It repeats that check with offsets from a broker that is verified to be the
 // leader, because a former leader reports old offsets. It always returns an error, which is permanent only if the check fails again.
 func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partition) error {
-	at := client.TopicPartition{Topic: s.Topic, Partition: p.Partition}
-	known := max(p.Epoch, p.Compacted.Epoch)
-	high, highErr := cl.ConfirmedOffset(ctx, at, client.Latest, known)
-	first, firstErr := cl.ConfirmedOffset(ctx, at, client.Earliest, known)
-	if err := cmp.Or(firstErr, highErr); err != nil {
+	b, err := confirmedBounds(ctx, cl, s.Topic, p.Partition)
+	if err != nil {
 		return fmt.Errorf("partition %d does not continue the export of --after; the cluster may have lost records, but its leader cannot confirm that, so try again: %w", p.Partition, err)
 	}
-	return cmp.Or(p.explainBounds(first, high), fmt.Errorf("a replaced leader has responded for partition %d; try again", p.Partition))
+	return cmp.Or(p.explainBounds(b.Start, b.HighWatermark), fmt.Errorf("a replaced leader has responded for partition %d; try again", p.Partition))
 }
 
 // findLacksSince returns the value for [State.LacksSince]: a time after which all records beyond the export's end offsets were written. previous
