@@ -27,6 +27,8 @@ func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozen(t, "metadata-topic-creation", 1, fmt.Appendln(nil, c.ResourceType, c.ResourceName, c.Name, *c.Value), nil)
 	formattest.CheckFrozen(t, "metadata-min-isr-notes", 1, fmt.Appendln(nil, chosenResource, chosenKey, assumedKey), nil)
 	formattest.CheckFrozen(t, "mirror-link", 1, []byte(formattest.Filled[config.MirrorLink]().String()), nil)
+	truncations := metadata.Truncations{formattest.Filled[metadata.Truncation]()}
+	formattest.CheckFrozen(t, "metadata-truncations", 1, fmt.Appendf(nil, "%d %x\n", tagged.Truncations, truncations.Bytes()), nil)
 	tags := fmt.Appendln(nil, tagged.CleanEpochs, tagged.Lossless, tagged.LossEpoch, tagged.MirrorOrigin, tagged.ShareInitOffset)
 	formattest.CheckFrozen(t, "stored-tags", 1, tags, nil)
 }

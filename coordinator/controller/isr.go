@@ -72,6 +72,12 @@ func (s *Shard) validateAndBuildISRChange(broker int32, t *Topic, rp *kmsg.Alter
 		}
 		r.LossEpoch = epoch
 	}
+	if told, _ := logreport.LeaderTruncation.Get(&rp.UnknownTags); told.IsValid() && p.truncations.NewestEpoch() < told.Epoch && told.Epoch <= p.LeaderEpoch {
+		if r == nil {
+			r = metadata.NewPartitionChangeRecord(t.ID, p.ID)
+		}
+		r.Truncations = metadata.Truncations{told}
+	}
 	after := p
 	if r != nil {
 		var err error

@@ -200,7 +200,7 @@ func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) er
 		Directories: dirs, ELR: nilIfEmpty(r.ELR), LastKnownELR: nilIfEmpty(r.LastKnownELR),
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
 		Recovering: r.LeaderRecoveryState == metadata.Recovering, isLossless: r.Lossless, uncleanEpoch: r.LeaderEpoch - r.CleanEpochs,
-		lossEpoch: r.LossEpoch,
+		lossEpoch: r.LossEpoch, truncations: r.Truncations,
 	}
 	p.shareLists(t)
 	mr.setPartition(t, p)
@@ -272,6 +272,9 @@ func (p *Partition) copyAndApplyChange(r *metadata.PartitionChangeRecord) (*Part
 	}
 	if n.Recovering {
 		n.uncleanEpoch = n.LeaderEpoch
+	}
+	for _, t := range r.Truncations {
+		n.truncations = n.truncations.With(t)
 	}
 	n.lossEpoch = max(n.lossEpoch, r.LossEpoch)
 	if r.Leader >= 0 && n.Recovering && !r.Lossless && !p.MayBeComplete(r.Leader) {

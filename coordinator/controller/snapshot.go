@@ -13,7 +13,7 @@ import (
 // SnapshotRecords lists the records that rebuild the given cluster metadata from an empty state, in
 // Kafka's order: metadata.version, other features, nodes, topics with their partitions, settings,
 // quotas, producer ids, security. Each part is sorted by name or id, so that all nodes write the
-// same bytes, unless they differ in Partition.LastUncleanEpoch or Partition.LossEpoch.
+// same bytes, unless they differ in a partition's LastUncleanEpoch, LossEpoch or Truncations.
 func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 	return func(yield func(coordinator.Record) bool) {
 		for r := range im.state.snapshotRecords() {
@@ -123,7 +123,7 @@ func (s *clusterState) partitionRecord(topic kafkaid.ID, p *Partition) *metadata
 		PartitionID: p.ID, TopicID: topic,
 		Replicas: p.Replicas, ISR: p.ISR, RemovingReplicas: p.Removing, AddingReplicas: p.Adding,
 		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, CleanEpochs: p.LeaderEpoch - p.uncleanEpoch,
-		LossEpoch: p.lossEpoch,
+		LossEpoch: p.lossEpoch, Truncations: p.truncations,
 	}
 	if p.Recovering {
 		r.LeaderRecoveryState, r.Lossless = metadata.Recovering, p.isLossless

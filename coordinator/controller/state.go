@@ -42,6 +42,7 @@ type Partition struct {
 	// uncleanEpoch can differ between nodes; see LastUncleanEpoch.
 	uncleanEpoch int32
 	lossEpoch    int32
+	truncations  metadata.Truncations
 }
 
 // IsLossless reports whether the last election was unclean only by its form, because the controller has seen that the
@@ -56,6 +57,10 @@ func (p *Partition) LastUncleanEpoch() int32 { return p.uncleanEpoch }
 // to be complete, or has reported a loss itself. Unlike LastUncleanEpoch, it is never a guess. A snapshot of Apache Kafka
 // forgets it.
 func (p *Partition) LossEpoch() int32 { return p.lossEpoch }
+
+// Truncations returns where the partition may have lost committed records, as its leaders have reported it. A snapshot of
+// Apache Kafka or of Moldau 0.3.0 forgets them.
+func (p *Partition) Truncations() metadata.Truncations { return p.truncations }
 
 // MayBeComplete reports whether a replica has had all committed records when it last ran, as far as the metadata knows.
 func (p *Partition) MayBeComplete(id int32) bool {

@@ -39,6 +39,7 @@ const (
 	CleanEpochs       = 0x4d43 // PartitionRecord of the metadata log.
 	Lossless          = 0x4d4c // PartitionRecord and PartitionChangeRecord of the metadata log.
 	LossEpoch         = 0x4d45 // A partition of AlterPartition, and the same two records; package logreport.
+	Truncations       = 0x4d58 // As LossEpoch, and a partition in the response to a Fetch that has this tag without a value; metadata.Truncations.
 	MarkerAttempt     = 0x4d41 // A topic of a marker in WriteTxnMarkers; package marker.
 	ShareInitOffset   = 0x4d49 // A partition of ReadShareGroupState and WriteShareGroupState, and the snapshot of its state.
 	UsedStore         = 0x4d55 // DescribeCluster; a broker asks whether another one already uses its object store.

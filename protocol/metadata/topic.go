@@ -71,6 +71,8 @@ type PartitionRecord struct {
 	CleanEpochs int32 `json:",omitzero"`
 	Lossless    bool  `json:",omitzero"` // As in PartitionChangeRecord.
 	LossEpoch   int32 `json:",omitzero"` // As in PartitionChangeRecord.
+	// Truncations lists where the partition may have lost committed records. The field is Moldau's own.
+	Truncations Truncations `json:",omitempty"`
 }
 
 // RecordType implements Record.
@@ -94,6 +96,7 @@ func (r *PartitionRecord) fields(c *wire.Codec) {
 		wire.Tag(tagged.CleanEpochs, r.CleanEpochs != 0, func() { c.Int32(&r.CleanEpochs) }),
 		wire.Tag(tagged.LossEpoch, r.LossEpoch != 0, func() { c.Int32(&r.LossEpoch) }),
 		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
+		wire.Tag(tagged.Truncations, len(r.Truncations) > 0, func() { r.Truncations.fields(c) }),
 	)
 }
 
@@ -118,6 +121,8 @@ type PartitionChangeRecord struct {
 	Lossless bool `json:",omitzero"`
 	// LossEpoch is a leader epoch whose leader may have lacked committed records, or 0. The field is Moldau's own.
 	LossEpoch int32 `json:",omitzero"`
+	// Truncations are added to those of the partition. The field is Moldau's own.
+	Truncations Truncations `json:",omitempty"`
 }
 
 // NewPartitionChangeRecord returns a record without any change yet.
@@ -155,6 +160,7 @@ func (r *PartitionChangeRecord) fields(c *wire.Codec) {
 		wire.Tag(8, r.Directories != nil, func() { c.NullableUUIDs(&r.Directories) }).Since(1),
 		wire.Tag(tagged.LossEpoch, r.LossEpoch != 0, func() { c.Int32(&r.LossEpoch) }),
 		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
+		wire.Tag(tagged.Truncations, len(r.Truncations) > 0, func() { r.Truncations.fields(c) }),
 	)
 }
 

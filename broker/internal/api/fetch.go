@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged"
@@ -433,6 +434,15 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 			copied, err = res.Span.CopyAndRelease()
 		}
 		res.Span, f.copied = logstore.NewMemorySpan(copied, q.Offset), f.copied+len(copied)
+	}
+	if _, isAsked := tagged.Find(&f.req.UnknownTags, tagged.Truncations); isAsked {
+		// Get them after the read, so that they are at least as new as the records. A new leader notes its own truncation a
+		// moment after it has taken the role. Until then the client must try again.
+		if v := r.partition.LeaderAndISR(); v.Role == state.Leader && r.partition.Condition().LeadsAfterLoss {
+			res.Span.Release()
+			err = kerr.NotLeaderForPartition
+		}
+		r.out.truncations = reads.Truncations(r.partition).Bytes()
 	}
 	if err != nil {
 		r.out.code = f.errorCodeForVersion(err)

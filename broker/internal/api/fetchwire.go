@@ -46,6 +46,7 @@ type fetchPartitionResult struct {
 	writeAgeMs    int64                   // See tagged.WriteAge.
 	losses        []logstore.CorruptRange // See tagged.Losses.
 	compacted     []logstore.CorruptRange // See tagged.Compacted.
+	truncations   []byte                  // See tagged.Truncations. Nil if the client has not asked for them.
 	records       rpc.FileRange           // Nil if there are no records.
 }
 
@@ -182,7 +183,7 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.writeAgeMs > 0 {
 		n++
 	}
-	n += min(len(p.epochs), 1) + min(len(p.losses), 1) + min(len(p.compacted), 1)
+	n += min(len(p.epochs), 1) + min(len(p.losses), 1) + min(len(p.compacted), 1) + min(len(p.truncations), 1)
 	w.writeUvarint(n)
 	if p.diverging != nil {
 		w.beginTaggedField(0, 4+8+1)
@@ -211,6 +212,10 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.writeAgeMs > 0 {
 		w.beginTaggedField(tagged.WriteAge, 8)
 		w.writeInt64(p.writeAgeMs)
+	}
+	if len(p.truncations) > 0 {
+		w.beginTaggedField(tagged.Truncations, len(p.truncations))
+		w.b = append(w.b, p.truncations...)
 	}
 }
 

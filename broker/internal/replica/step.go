@@ -78,7 +78,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		if m := p.mirror.Load(); m != nil {
 			_ = m.restartLocked(now) // The next append or Manager.Refresh tries again.
 		}
-		p.beginLeaderEpochLocked(now)
+		p.beginLeaderEpochLocked(now, eff.AssignEpoch)
 		p.abortSourceTxnsLocked(now)
 	}
 	if what&changedRole != 0 && p.config.Load().Mirror.IsSet() {
@@ -177,10 +177,10 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 }
 
 // beginLeaderEpochLocked runs before the first append of a leader epoch.
-func (p *Partition) beginLeaderEpochLocked(now time.Time) {
+func (p *Partition) beginLeaderEpochLocked(now time.Time, epoch int32) {
 	afterLoss := p.Condition().LeadsAfterLoss
 	if afterLoss {
-		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset(), AtEpochStart: true})
+		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset(), AtEpochStart: true, Truncation: p.describeTruncation(epoch)})
 	}
 	p.txns.inheritLocked(afterLoss)
 	if len(p.log.OpenTransactions()) == 0 { // Otherwise the next startup must treat them as uncertain again. An idle log may never append.

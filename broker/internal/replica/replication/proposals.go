@@ -185,6 +185,9 @@ func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPa
 		if b.LossEpoch > 0 {
 			logreport.LossEpoch.Put(&rp.UnknownTags, b.LossEpoch)
 		}
+		if b.Truncation != nil {
+			logreport.LeaderTruncation.Put(&rp.UnknownTags, *b.Truncation)
+		}
 		for _, m := range b.ISR {
 			member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 			member.BrokerID, member.BrokerEpoch = m.ID, m.BrokerEpoch

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // Condition says what may be wrong with a replica's log. The zero value is a whole log. The faults overlap: a corrupt
@@ -22,6 +23,11 @@ type Condition struct {
 	LastLoss *Loss
 	// StoredLossEpoch is the first leader epoch after the last loss that the metadata knows, or 0.
 	StoredLossEpoch int32
+	// StoredTruncations are the truncations that the metadata knows, or nil if it knows none.
+	StoredTruncations *metadata.Truncations
+	// Truncation describes the log at the start of the last epoch that this replica has led after a possible loss. It is nil
+	// if there was no such epoch since the broker started.
+	Truncation *metadata.Truncation
 
 	// IsCorrupt is true while the log has a corrupt range.
 	IsCorrupt bool
@@ -126,6 +132,8 @@ type LossNoticed struct {
 	End int64
 	// AtEpochStart is true if the caller acts on Condition.LeadsAfterLoss. It is false after a salvage.
 	AtEpochStart bool
+	// Truncation describes the log at the start of the epoch. It is nil after a salvage.
+	Truncation *metadata.Truncation
 }
 
 func (LogOpened) isEvent()         {}
@@ -140,6 +148,11 @@ func (s *ReplicaStateMachine) onLogOpened(ev LogOpened) Effects {
 func (s *ReplicaStateMachine) onAssignmentChanged(ev AssignmentChanged) Effects {
 	c, node, was, next := &s.cond, s.node, ev.Was, ev.Next
 	c.StoredLossEpoch = next.LossEpoch()
+	if stored := next.Truncations(); len(stored) == 0 {
+		c.StoredTruncations = nil
+	} else if c.StoredTruncations == nil || !slices.Equal(*c.StoredTruncations, stored) {
+		c.StoredTruncations = new(stored)
+	}
 	if len(next.Replicas) > 1 {
 		c.HasAllAborts = false
 	}
@@ -186,7 +199,14 @@ func (s *ReplicaStateMachine) onLossNoticed(ev LossNoticed) Effects {
 	if ev.AtEpochStart {
 		s.cond.LeadsAfterLoss = false
 	}
-	if s.role == Leader && epoch > s.cond.StoredLossEpoch {
+	if t := ev.Truncation; t != nil {
+		previous, stored := s.cond.Truncation, s.cond.StoredTruncations
+		if s.cond.isLossUntold && previous != nil && (stored == nil || stored.NewestEpoch() < previous.Epoch) {
+			t = new(previous.Join(*t)) // A proposal has room for one truncation, and the previous one is not stored yet.
+		}
+		s.cond.Truncation = t
+	}
+	if s.role == Leader && (epoch > s.cond.StoredLossEpoch || ev.Truncation != nil) {
 		s.lossEpoch, s.cond.isLossUntold = epoch, true
 		eff.View = true
 		s.tellLoss(&eff)
@@ -198,5 +218,5 @@ func (s *ReplicaStateMachine) onLossNoticed(ev LossNoticed) Effects {
 // controller or still must tell it. The faults of the old files end. The caller then passes the metadata again.
 func (s *ReplicaStateMachine) TakeOver(old *ReplicaStateMachine) {
 	s.known, s.confirmedEpoch, s.isNewCopy, s.lossEpoch = old.known, old.known.LeaderEpoch, old.isNewCopy, old.lossEpoch
-	s.cond = Condition{mayBeShort: old.cond.mayBeShort, loss: old.cond.loss, isLossUntold: old.cond.isLossUntold}
+	s.cond = Condition{mayBeShort: old.cond.mayBeShort, loss: old.cond.loss, isLossUntold: old.cond.isLossUntold, Truncation: old.cond.Truncation}
 }

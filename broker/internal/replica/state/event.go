@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // Event is an input of ReplicaStateMachine.Step: one of the types in this file.
@@ -333,7 +334,8 @@ type ISRProposal struct {
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	ISR            []ISRMember
-	LossEpoch      int32 // See logreport.LossEpoch. It is 0 if this replica has noticed no loss.
+	LossEpoch      int32                // See logreport.LossEpoch. It is 0 if this replica has noticed no loss.
+	Truncation     *metadata.Truncation // See Condition.Truncation.
 }
 
 // ISRMember is a replica of a proposed ISR.

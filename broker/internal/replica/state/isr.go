@@ -134,7 +134,7 @@ func (s *ReplicaStateMachine) proposeISR(isr []int32, adds int32, eff *Effects) 
 		PartitionEpoch: s.known.PartitionEpoch,
 		// Always repeat the loss epoch, because an Apache Kafka controller accepts the field but does not
 		// store it.
-		LossEpoch: s.lossEpoch,
+		LossEpoch: s.lossEpoch, Truncation: s.cond.Truncation,
 	}}
 	for _, id := range isr {
 		m := ISRMember{ID: id, BrokerEpoch: -1}
@@ -165,7 +165,7 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 		if ev.LeaderEpoch != s.known.LeaderEpoch || ev.PartitionEpoch < s.known.PartitionEpoch {
 			return newEmptyEffects()
 		}
-		if s.pending.LossEpoch == s.lossEpoch {
+		if s.pending.LossEpoch == s.lossEpoch && s.pending.Truncation == s.cond.Truncation {
 			s.cond.isLossUntold = false
 		}
 		s.pending = nil

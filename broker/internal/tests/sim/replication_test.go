@@ -201,6 +201,9 @@ func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 	}
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
 	logreport.LossEpoch.Put(&rp.UnknownTags, change.LossEpoch)
+	if change.Truncation != nil {
+		logreport.LeaderTruncation.Put(&rp.UnknownTags, *change.Truncation)
+	}
 	for _, m := range change.ISR {
 		if isr := r.LeaderAndISR().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
 			p.w.onJoin(partitionIndexOf(r), p.id, m.ID)
