@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -34,6 +35,7 @@ type consumerGroupUpdate struct {
 	replies []coordinator.Reply
 	timers  []coordinator.TimerUpdate
 	sends   []any
+	causes  []Cause // Why the update rebalances the group.
 	// hashedAt is the version of the cluster metadata at which the subscribed topics were last
 	// checked for changes. queueRecordsRepliesAndTimers copies this value to the group.
 	hashedAt int64
@@ -113,6 +115,9 @@ func (ch *consumerGroupUpdate) queueRecordsRepliesAndTimers() {
 	s.eff.Replies = append(s.eff.Replies, ch.replies...)
 	s.eff.Timers = append(s.eff.Timers, ch.timers...)
 	s.eff.Sends = append(s.eff.Sends, ch.sends...)
+	for _, cause := range ch.causes {
+		s.reportRebalance(cause)
+	}
 	g, before := ch.g, ch.g.memory
 	g.memory.hashedAt = ch.hashedAt
 	if len(ch.sends) > 0 {
@@ -132,7 +137,8 @@ func (ch *consumerGroupUpdate) queueRecordsRepliesAndTimers() {
 // updateMember stores a member's updated metadata, such as its subscription. If the update affects
 // the assignment, the group gets a new epoch and a new target assignment.
 func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq ClientRequest) *APIError {
-	changed := ch.now.members[m.id] == nil || !was.hasSameMetadata(m)
+	isNew, epoch := ch.now.members[m.id] == nil, ch.now.epoch
+	changed := isNew || !was.hasSameMetadata(m)
 	if changed && !ch.hasMemoryFor(m) {
 		return NewAPIError(kerr.GroupMaxSizeReached, "The subscriptions of the consumer group have reached their limit of %d bytes.", maxGroupBytes)
 	}
@@ -152,6 +158,17 @@ func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq ClientReq
 	ch.dropRegexIfUnused(ch.oldPattern)
 	ch.maybeRequestRegexResolution(rq)
 	ch.maybeBumpGroupEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.preferredAssignor(ch.defaultAssignor()) != assignor)
+	switch {
+	case isNew:
+		ch.causes = append(ch.causes, m.asCause(ch.g.id, activity.MemberJoined, ReasonJoined))
+	case ch.now.epoch == epoch:
+	case ch.newSubscription:
+		ch.causes = append(ch.causes, m.asCause(ch.g.id, activity.GroupChanged, ReasonSubscription))
+	case ch.now.preferredAssignor(ch.defaultAssignor()) != assignor:
+		ch.causes = append(ch.causes, m.asCause(ch.g.id, activity.GroupChanged, "a member changed the group's assignor"))
+	default:
+		ch.causes = append(ch.causes, Cause{Group: ch.g.id, Kind: activity.GroupChanged, Reason: ReasonTopics})
+	}
 	ch.computeTargetAssignment()
 	return nil
 }

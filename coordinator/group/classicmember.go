@@ -299,7 +299,7 @@ func (s *Shard) handleClassicLeaveInConsumerGroup(g *group, leaving []kmsg.Leave
 		codes = append(codes, code)
 	}
 	if len(gone) > 0 {
-		s.fenceMembers(g, gone...)
+		s.fenceMembers(g, ReasonLeft, gone...)
 	}
 	return codes
 }

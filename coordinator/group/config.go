@@ -45,6 +45,8 @@ type Config struct {
 	// NewTypes creates the plugins that implement additional group types, such as share groups and
 	// streams groups. Each shard gets its own plugins. Default: no plugins.
 	NewTypes func() []ProtocolPlugin
+	// ReportsRebalances makes the shard send an activity.Event for each cause of a rebalance. Default false.
+	ReportsRebalances bool
 	// Logger logs what happens to groups. Default: nothing is logged.
 	Logger *slog.Logger
 }

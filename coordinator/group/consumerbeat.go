@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // APIError is the error code and message of a rejected request. The message uses Kafka's
@@ -252,12 +253,15 @@ func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, res
 		return nil
 	}
 	s.cfg.Logger.Info("member left", slog.String("group", g.id), slog.String("member", m.id))
-	s.fenceMembers(g, m)
+	s.fenceMembers(g, ReasonLeft, m)
 	return nil
 }
 
 // fenceMembers removes members from a consumer group and releases their partitions.
-func (s *Shard) fenceMembers(g *group, members ...*consumerMember) {
+func (s *Shard) fenceMembers(g *group, reason string, members ...*consumerMember) {
+	for _, m := range members {
+		s.reportRebalance(m.asCause(g.id, activity.MemberRemoved, reason))
+	}
 	ch := s.newConsumerGroupUpdate(g)
 	if ch.shouldDowngradeToClassic(0, members...) {
 		ch.downgradeToClassic("the last member of the consumer protocol is gone", members...)
@@ -294,7 +298,7 @@ const fenceRetry = 500 * time.Millisecond
 func (s *Shard) onConsumerSessionTimeout(g *group, id string) {
 	if m := g.consumers.members[id]; m != nil {
 		s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
-		s.fenceMembers(g, m)
+		s.fenceMembers(g, ReasonExpired, m)
 	}
 }
 
@@ -304,7 +308,7 @@ func (s *Shard) onRevocationTimeout(g *group, id string) {
 	if m := g.consumers.members[id]; m != nil && m.state == unrevoked {
 		s.cfg.Logger.Info("member did not revoke its partitions in time", slog.String("group", g.id),
 			slog.String("member", id), slog.Int("epoch", int(m.epoch)))
-		s.fenceMembers(g, m)
+		s.fenceMembers(g, ReasonNotRevoked, m)
 	}
 }
 
@@ -314,7 +318,7 @@ func (s *Shard) onJoinOrSyncTimeout(g *group, id string) {
 	delete(g.memory.toldToJoin, id)
 	if m := g.consumers.members[id]; m != nil {
 		s.cfg.Logger.Info("member did not join or sync in time", slog.String("group", g.id), slog.String("member", id))
-		s.fenceMembers(g, m)
+		s.fenceMembers(g, reasonLate, m)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // JoinGroup versions in which the coordinator's behavior changes. The other versions only change
@@ -200,14 +201,16 @@ func (s *Shard) addMemberAndRebalance(t coordinator.RequestID, rq ClientRequest,
 	}
 	g.addMember(m, req.ProtocolType)
 	s.setTimer(timerKey{sessionTimer, g.id, id}, s.cfg.NewMemberJoinTimeout)
-	s.startRebalanceOrCompleteJoin(g, "a new member joined"+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
+	reason := ReasonJoined + formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason)
+	s.reportRebalance(m.asCause(g.id, activity.MemberJoined, reason))
+	s.startRebalanceOrCompleteJoin(g, reason)
 }
 
 // updateMemberAndRebalance updates a member that joins again and starts a rebalance.
 func (s *Shard) updateMemberAndRebalance(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, reason string) {
 	g.updateMember(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
 	s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
-	s.startRebalanceOrCompleteJoin(g, reason+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
+	s.rebalanceAfterChange(g, m, reason+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
 // storeWaitingJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup
@@ -240,12 +243,12 @@ func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroup
 		return
 	case g.state == stable:
 		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
-		s.startRebalanceOrCompleteJoin(g, "a static member changed the group's protocol")
+		s.rebalanceAfterChange(g, m, "a static member changed the group's protocol")
 	case g.state == completing:
 		// Start a new rebalance, because the leader may be computing an assignment for the old
 		// member id.
 		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
-		s.prepareRebalance(g, "a static member was replaced while the assignment was awaited")
+		s.rebalanceAfterChange(g, m, "a static member was replaced while the assignment was awaited")
 	default:
 		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
 		s.completeJoinIfAllJoined(g)

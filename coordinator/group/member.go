@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 const (
@@ -69,7 +70,7 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 		if codes != nil {
 			code = codes[i]
 		} else if g != nil {
-			code = s.removeLeavingMember(g, l)
+			code = s.removeLeavingMember(g, l, req.Version)
 		}
 		left = left || code == 0
 		if req.Version < leaveBatchVersion {
@@ -86,7 +87,7 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 	}
 	switch g.state {
 	case stable, completing:
-		s.startRebalanceOrCompleteJoin(g, "a member left"+formatJoinOrLeaveReason(req.Version, leaveReasonVersion, leaving[0].Reason))
+		s.startRebalanceOrCompleteJoin(g, ReasonLeft+formatJoinOrLeaveReason(req.Version, leaveReasonVersion, leaving[0].Reason))
 	case preparing:
 		s.completeJoinIfAllJoined(g)
 	}
@@ -94,7 +95,7 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 
 // removeLeavingMember removes one member that a LeaveGroup request lists. It returns the error code
 // for that member.
-func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) int16 {
+func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember, version int16) int16 {
 	id := l.MemberID
 	switch {
 	case id == "" && l.InstanceID == nil:
@@ -111,6 +112,7 @@ func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) in
 		}
 	}
 	if m := g.byID[id]; m != nil {
+		s.reportRebalance(m.asCause(g.id, activity.MemberRemoved, ReasonLeft+formatJoinOrLeaveReason(version, leaveReasonVersion, l.Reason)))
 		s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
 		s.failWaitingSync(m, kerr.UnknownMemberID.Code)
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // startRebalanceOrCompleteJoin starts a rebalance after a member joined, left or changed. If a
@@ -78,6 +80,7 @@ func (s *Shard) completeJoinPhase(g *group) {
 	s.cancelTimer(timerKey{kind: joinTimer, group: g.id})
 	for _, m := range slices.Clone(g.members) {
 		if !m.join.isWaiting() && m.instance == nil {
+			s.reportRebalance(m.asCause(g.id, activity.MemberRemoved, reasonLate))
 			g.removeMember(m.id)
 			s.cancelTimer(timerKey{sessionTimer, g.id, m.id})
 			s.cfg.Logger.Info("member did not join in time", slog.String("group", g.id), slog.String("member", m.id))
@@ -130,12 +133,13 @@ func (s *Shard) onSessionTimeout(g *group, id string) {
 		return
 	}
 	s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
+	s.reportRebalance(m.asCause(g.id, activity.MemberRemoved, ReasonExpired))
 	s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
 	s.failWaitingSync(m, kerr.UnknownMemberID.Code)
 	g.removeMember(id)
 	switch {
 	case g.state == stable || g.state == completing:
-		s.startRebalanceOrCompleteJoin(g, "a member's session expired")
+		s.startRebalanceOrCompleteJoin(g, ReasonExpired)
 	case g.state == preparing && g.haveAllMembersJoined():
 		s.completeJoinPhase(g)
 	}

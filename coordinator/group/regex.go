@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/internal/pattern"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // regexPause is the minimum time between two lookups of the topics that match a group's
@@ -186,6 +187,9 @@ func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexRes
 	// Force maybeBumpGroupEpoch to recompute the hash of the subscribed topics, because the topics that
 	// match a new regex were not known until now.
 	ch.hashedAt = 0
-	ch.maybeBumpGroupEpoch(differs)
+	epoch := ch.now.epoch
+	if ch.maybeBumpGroupEpoch(differs); ch.now.epoch != epoch {
+		ch.causes = append(ch.causes, Cause{Group: g.id, Kind: activity.GroupChanged, Reason: "the topics that match a subscribed pattern changed"})
+	}
 	ch.queueRecordsRepliesAndTimers()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -287,7 +288,9 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 			s.resetSessionTimer(g, mem)
 		}
 		if len(g.members) > s.cfg.MaxSize { // MaxSize was lowered after the members joined.
-			s.prepareRebalance(g, "the group is larger than group.max.size")
+			const reason = "the group is larger than group.max.size"
+			s.reportRebalance(Cause{Group: g.id, Kind: activity.GroupChanged, Reason: reason})
+			s.prepareRebalance(g, reason)
 		}
 	}
 	for _, typ := range s.types {

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // syncNamesProtocol is the first SyncGroup version in which the request must include the
@@ -103,7 +104,7 @@ func (s *Shard) storeSyncGroupAssignment(g *group, req *kmsg.SyncGroupRequest) {
 			m.sync = w
 		}
 		s.clearAssignmentAndFailSyncs(g, code)
-		s.startRebalanceOrCompleteJoin(g, "the assignment could not be written")
+		s.rebalanceAfterChange(g, nil, "the assignment could not be written")
 	}
 }
 
@@ -126,6 +127,7 @@ func (s *Shard) onSyncTimeout(g *group) {
 	}
 	late := sortedKeys(g.pendingSync)
 	for _, id := range late {
+		s.reportRebalance(g.byID[id].asCause(g.id, activity.MemberRemoved, reasonLate))
 		g.removeMember(id)
 		s.cancelTimer(timerKey{sessionTimer, g.id, id})
 	}

@@ -28,6 +28,8 @@ const (
 	TwoLeaders           Entry = "The quorum has two leaders"
 	GroupAhead           Entry = "A consumer group is ahead of its partition"
 	OpenTransaction      Entry = "A transaction stays open"
+	RecordsRejected      Entry = "Records of a producer are rejected"
+	RepeatedRebalances   Entry = "A group rebalances again and again"
 	NoCoordinator        Entry = "A coordinator does not respond"
 	TooManyGroups        Entry = "There are too many groups or transactional IDs"
 	BackupLate           Entry = "The backup is late"

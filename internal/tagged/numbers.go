@@ -8,6 +8,7 @@ const (
 	NodeState         = 0x4d48 // DescribeCluster; package nodestate.
 	Traffic           = 0x4d54 // DescribeCluster; package traffic.
 	Tables            = 0x4d49 // DescribeCluster; package tablestate.
+	Activity          = 0x4d41 // DescribeCluster; package activity.
 	MirrorReport      = 0x4d52 // DescribeCluster; package mirrorstate.
 	MirrorCommand     = 0x4d4d // DescribeCluster; package mirrorstate.
 	MirrorOrigin      = 0x4d4f // OffsetFetch, and the record of an offset; package offsetcopy.

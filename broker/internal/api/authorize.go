@@ -26,6 +26,7 @@ func newACLAccessRequest(c *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourc
 func (e *HandlerEnv) IsAuthorized(conn *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	allowed := e.isAuthorizedNoAudit(conn, op, kind, name)
 	if !allowed {
+		conn.Notes.AddDenial(op, kind, name)
 		e.Authorizer.LogDenial(newACLAccessRequest(conn, op, kind), name)
 	}
 	return allowed

@@ -95,6 +95,9 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 	if _, asked := UsedStoreField.Get(&req.UnknownTags); asked && env.UsedStore != nil && env.hasClusterActionPermission(call.Conn) {
 		UsedStoreField.Put(&resp.UnknownTags, env.UsedStore())
 	}
+	if err := env.serveActivity(call, req, resp); err != nil {
+		return nil, err
+	}
 	env.servePluginFields(ctx, call.Conn, req, resp)
 	im := env.Image()
 	resp.ClusterID, resp.ControllerID = im.ClusterID, env.controllerIDForClients(env.liveBrokers(call.Conn, im))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
@@ -87,6 +88,8 @@ type HandlerEnv struct {
 	// Requests counts the error codes in responses. Nil counts nothing.
 	Requests *instrument.RequestMetrics
 
+	// Recorder knows what the clients of this broker did. If it is nil, queries for that get no answer.
+	Recorder *recorder.Recorder
 	// ScrubMetadata starts the scrub of this node's metadata log. It may be nil.
 	ScrubMetadata func()
 	// Report returns the troubles of this node, and of those of the given voters that answer. It may be nil.

@@ -84,10 +84,13 @@ func decodeForwardedResponse(call *rpc.Request, answer rpc.Response) (kmsg.Respo
 // applyQuotasToForwardedResponse applies the client's quotas to the response of a forwarded request. This
 // broker must do the throttling, because the client is not connected to the controller.
 func (e *HandlerEnv) applyQuotasToForwardedResponse(call *rpc.Request, answer rpc.Response) (rpc.Response, error) {
+	resp, err := decodeForwardedResponse(call, answer)
 	if call.Meter == nil {
+		if err == nil {
+			answer.Outcome = call.Notes().OutcomeOf(resp)
+		}
 		return answer, nil
 	}
-	resp, err := decodeForwardedResponse(call, answer)
 	if err != nil {
 		return rpc.Response{}, err
 	}

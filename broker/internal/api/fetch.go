@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
@@ -121,6 +122,7 @@ type partitionFetchState struct {
 	topic     *controller.Topic  // Nil if the topic does not exist.
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchPartitionResult
+	cause     error // Why the read has failed, or nil.
 	span      logstore.BatchSpan
 	backlog   reads.Backlog
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
@@ -445,7 +447,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 		r.out.truncations = reads.Truncations(r.partition).Bytes()
 	}
 	if err != nil {
-		r.out.code = f.errorCodeForVersion(err)
+		r.out.code, r.cause = f.errorCodeForVersion(err), err
 		if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
 			r.out.highWatermark, r.out.logStart = moved.HighWatermark, moved.LogStart
 		}
@@ -514,12 +516,17 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Re
 		}
 	}
 	resp.parts = slices.Grow(resp.parts, included)
+	var outcome recorder.Outcome
+	isTraced := f.call.Notes().IsTraced()
 	for i := range f.reads {
 		if r := &f.reads[i]; r.included {
 			f.addLeaderHint(r)
 			resp.parts = append(resp.parts, r.out)
 			bytes += r.out.recordsSize()
 			f.env.Requests.CountError(f.call.Key, r.out.code)
+			if r.out.code != 0 || isTraced {
+				outcome = outcome.Add(r.recordedResult())
+			}
 			if r.partition != nil {
 				r.partition.Traffic().CountFetch(r.span.Len(), f.isFromFollower())
 				if f.isFromFollower() {
@@ -528,7 +535,9 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Re
 			}
 		}
 	}
-	f.env.Requests.CountError(f.call.Key, errorCode)
+	if f.env.Requests.CountError(f.call.Key, errorCode); errorCode != 0 {
+		outcome = outcome.Add(recorder.Result{Code: errorCode})
+	}
 	throttle := f.call.Meter.ChargeFetch(bytes)
 	// Report a throttle time even if the quota has recovered since the read. Without one, the client could
 	// take the empty response for a gap at the end of the log.
@@ -549,7 +558,7 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Re
 	endResponseFrame(out, records)
 	giveBack := f.env.bufferReleaseFunc(buf)
 	timing := instrument.RequestTiming{Waited: f.waited, WaitMeasured: true, FromFollower: f.isFromFollower()}
-	return rpc.Response{Parts: insertFileRanges(out, cuts), Throttle: throttle, Timing: timing, Release: func() {
+	return rpc.Response{Parts: insertFileRanges(out, cuts), Throttle: throttle, Timing: timing, Outcome: outcome, Release: func() {
 		f.releaseRecords()
 		if giveBack != nil {
 			giveBack()

@@ -201,6 +201,9 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 	err := m.env.Topics.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		return m.env.sendToControllerOnBehalfOfClient(ctx, m.call, req)
 	})
+	if err == nil {
+		m.call.Notes().AddCreatedTopic(name)
+	}
 	switch {
 	case errors.Is(err, kerr.InvalidTopicException):
 		return kerr.InvalidTopicException

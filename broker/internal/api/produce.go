@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -90,6 +91,7 @@ type produceOperation struct {
 	caughtUp      func() error                             // Waits for current metadata; nil until mayTrustDuplicate first needs it.
 	waiting       []uncommittedBatch
 	throttle      time.Duration
+	outcome       recorder.Outcome
 }
 
 // appendBatches appends the request's batches to their partitions. It starts while the request is
@@ -224,8 +226,12 @@ func (p *produceOperation) appendBatchesOfNextTopic(ctx context.Context, r *prod
 		}
 		part := producePartitionResult{index, newProduceErrorResult(cmp.Or(p.refusal, refusal))}
 		part.message = p.because
+		var cause error
 		if part.code == 0 {
-			p.appendToPartition(ctx, topic, &part, records)
+			cause = p.appendToPartition(ctx, topic, &part, records)
+		}
+		if part.code != 0 || p.call.Notes().IsTraced() {
+			p.addToOutcome(t.name, &part, len(records), cause)
 		}
 		p.q.parts = append(p.q.parts, part)
 	}
@@ -276,40 +282,40 @@ func (p *produceOperation) lookupTopic(t *produceRequestTopic) (*controller.Topi
 }
 
 // appendToPartition appends the batch for one partition and stores the result in part. With acks=all, it also
-// adds the batch to p.waiting.
-func (p *produceOperation) appendToPartition(ctx context.Context, topic *controller.Topic, part *producePartitionResult, records []byte) {
+// adds the batch to p.waiting. If it rejects the batch, it may return an error that says more than the code in part.
+func (p *produceOperation) appendToPartition(ctx context.Context, topic *controller.Topic, part *producePartitionResult, records []byte) (cause error) {
 	refuse := func(c int16) { part.produceResult = newProduceErrorResult(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
 		refuse(kerr.UnknownTopicOrPartition.Code)
-		return
+		return errNoSuchPartition
 	}
 	if err := p.q.checkRecords(records); err != nil {
 		refuse(errorCodeOf(err))
-		return
+		return err
 	}
 	switch {
 	case p.q.acks < -1 || p.q.acks > 1:
 		refuse(kerr.InvalidRequiredAcks.Code)
-		return
+		return nil
 	case config.IsCoordinatorTopic(topic.Name) && p.call.ClientIDOrEmpty() != adminClient:
 		refuse(kerr.InvalidTopicException.Code)
-		return
+		return errInternalTopic
 	// Plug-ins write to their state topics with conditional appends. An ordinary batch probably comes from a
 	// misconfigured producer, which no ACL may be there to stop.
 	case config.IsJournalTopic(topic.Name) && !hasAppendCondition(records):
 		refuse(kerr.InvalidTopicException.Code)
-		return
+		return errInternalTopic
 	}
 	r, err := p.localReplica(topic, part.index)
 	if err != nil {
 		refuse(errorCodeOf(err))
-		return
+		return err
 	}
 	var guard producer.VerificationGuard
 	if e := p.txnPartitions[topicPartition{topic.Name, part.index}]; e != nil {
 		if e.code != 0 {
 			part.produceResult = newTxnVerificationErrorResult(e.code, txnVerificationModeForVersion(p.q.version, produceAbortable, produceAdd))
-			return
+			return nil
 		}
 		guard = e.guard
 	}
@@ -322,16 +328,17 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 	})
 	if err != nil {
 		part.produceResult = newRejectedBatchProduceResult(err, r)
-		return
+		return err
 	}
 	if a.Duplicate && batch.Batch(records).IsTransactional() && !p.mayTrustDuplicate(ctx) {
 		refuse(kerr.RequestTimedOut.Code)
-		return
+		return nil
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
 	if p.q.acks == -1 {
 		p.waiting = append(p.waiting, uncommittedBatch{r, len(p.q.parts), a})
 	}
+	return nil
 }
 
 // adminClient is the client id of Kafka's admin clients. Only they may produce to

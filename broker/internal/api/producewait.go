@@ -37,7 +37,7 @@ func (p *produceOperation) canSkipResultMemoryReservation() bool {
 // copy is needed because the connection reuses p.call for its next request.
 func (p *produceOperation) copyForDelayedResponse() *produceOperation {
 	call := &rpc.Request{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
-	return &produceOperation{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}
+	return &produceOperation{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting, outcome: p.outcome}
 }
 
 // waitUntilBatchesCommitted waits until all batches are committed, or until the timeout of the request, and
@@ -55,6 +55,7 @@ func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) rpc.Re
 	for _, w := range p.waiting {
 		if err := w.replica.WaitUntilCommitted(ctx, w.batch); err != nil {
 			p.q.parts[w.part].code = errorCodeOf(err)
+			p.addToOutcome(w.replica.Topic(), &p.q.parts[w.part], 0, err)
 			p.image = p.env.Image() // Refresh the metadata, because the leader may have changed during the wait.
 		}
 	}
@@ -67,6 +68,6 @@ func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) rpc.Re
 	}
 	p.addLeaderHints()
 	response := p.buildResponse()
-	response.Timing = timing
+	response.Timing, response.Outcome = timing, p.outcome
 	return response
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -127,6 +128,7 @@ func decodeRequest(call *rpc.Request) (req kmsg.Request, err error) {
 	if call.Retain != nil {
 		call.Retain(totalMemoryBytes(req))
 	}
+	call.Notes().AddRequest(req)
 	return req, nil
 }
 
@@ -135,7 +137,10 @@ func decodeRequest(call *rpc.Request) (req kmsg.Request, err error) {
 func (e *HandlerEnv) serializeResponse(call *rpc.Request, version int16, resp kmsg.Response) (rpc.Response, error) {
 	resp.SetVersion(version)
 	throttle := call.Meter.Throttle(resp)
-	e.Requests.CountResponseErrors(resp)
+	var outcome recorder.Outcome
+	if e.Requests.CountResponseErrors(resp) || call.Notes().IsTraced() {
+		outcome = call.Notes().OutcomeOf(resp)
+	}
 	buf := e.Buffers.Get(protocol.SmallBuffer)
 	header := beginResponseFrame(buf.B[:0], call, version)
 	out := resp.AppendTo(header)
@@ -148,7 +153,7 @@ func (e *HandlerEnv) serializeResponse(call *rpc.Request, version int16, resp km
 		return rpc.Response{}, fmt.Errorf("the response to %s has a string of more than %d bytes", kmsg.NameForKey(call.Key), maxStringBytes)
 	}
 	endResponseFrame(out, 0)
-	return rpc.Response{Parts: []rpc.Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}, nil
+	return rpc.Response{Parts: []rpc.Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle, Outcome: outcome}, nil
 }
 
 // bufferReleaseFunc returns a function for rpc.Response.Release that returns a buffer to the pool.

@@ -108,7 +108,7 @@ func (c *shareFetchOperation) encodeFetchResponse() rpc.Response {
 	w.writeEmptyTaggedFields()
 	endResponseFrame(w.b, recordBytes)
 	releaseBuffer := c.env.bufferReleaseFunc(buf)
-	return rpc.Response{Parts: insertFileRanges(w.b, fileRanges), Throttle: throttle, Release: func() {
+	return rpc.Response{Parts: insertFileRanges(w.b, fileRanges), Throttle: throttle, Outcome: c.outcomeOf(topics), Release: func() {
 		for _, f := range c.fetched {
 			f.Records.Release()
 		}

@@ -144,7 +144,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 	b.coordinators = shards.New(shards.Options{
 		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas.Manager,
 		NewBrokers: b.newBrokers, BrokerEpoch: b.epoch, Ready: n.ready, Logger: n.Logger, Metrics: n.Metrics,
-		Now: n.Harness.coordinatorClock(), Seed: n.Harness.Seed,
+		Now: n.Harness.coordinatorClock(), Seed: n.Harness.Seed, Recorder: n.recorder,
 		NewestConnection: func() uint64 {
 			if srv := b.server.Load(); srv != nil { // The coordinators start before the server.
 				return srv.NewestConnection()
@@ -185,7 +185,7 @@ func (b *brokerRole) createHandlers(context.Context) error {
 	if b.mirrors.isOn() {
 		e.Mirrors = b.mirrors
 	}
-	e.Tables = n.services.tablesHandler()
+	e.Tables, e.Recorder = n.services.tablesHandler(), n.recorder
 	b.env = e
 	b.backup.create(b)
 	return nil
@@ -206,7 +206,7 @@ func (b *brokerRole) createServer(context.Context) (err error) {
 	if b.connLimits, err = settings.NewConnLimits(n.Settings); err != nil {
 		return err
 	}
-	srv, err := n.listeners.newClientServer(handler, b.env.Buffers, b.connLimits.ConnLimits, n.quotas)
+	srv, err := n.listeners.newClientServer(handler, b.env.Buffers, b.connLimits.ConnLimits, n.quotas, n.recorder)
 	b.server.Store(srv)
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
@@ -27,6 +28,8 @@ type Harness struct {
 	MountAdmin func(http.Handler)
 	// Wrap, if not nil, is middleware around the handler of client requests.
 	Wrap func(server.Handler) server.Handler
+	// Story, if not nil, gets all requests of clients and all rebalances.
+	Story *recorder.Story
 	// Remote, if not nil, replaces the store that moldau.remote.url names. The setting is still needed.
 	Remote objectstore.Store
 	// OnCreate, if not nil, gets the node before it runs.

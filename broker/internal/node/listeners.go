@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security"
@@ -89,8 +90,9 @@ func (ls *listeners) serverListener(l settings.Listener, controller bool) server
 }
 
 // newClientServer returns the server of the client listeners. It accepts no connection until clientListeners.open.
-func (ls *listeners) newClientServer(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, quotas *quota.Manager) (*server.Server, error) {
+func (ls *listeners) newClientServer(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, quotas *quota.Manager, rec *recorder.Recorder) (*server.Server, error) {
 	cfg := ls.serverConfig(h, buffers, limits, false)
+	cfg.Recorder = rec
 	cfg.Quotas, cfg.Limits.Produce, cfg.QueuedBytes = quotas, ls.settings.Network.MaxRequestBytes, ls.settings.Network.QueuedBytes
 	return ls.newServer(cfg)
 }

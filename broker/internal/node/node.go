@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
@@ -77,6 +78,7 @@ type Node struct {
 	remote    objectstore.Store // Nil without moldau.remote.url, and on a node that is only a controller.
 	storeUse  storeUse
 
+	recorder         *recorder.Recorder
 	quotas           *quota.Manager
 	images           *control.Images
 	live             *settings.Live
@@ -108,6 +110,7 @@ func New(o Options) *Node {
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: func() admin.Health { return checkHealth(n) }}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
+	n.recorder = n.newRecorder()
 	n.broker, n.services = &brokerRole{node: n}, &services{node: n}
 	if o.Harness.OnCreate != nil {
 		o.Harness.OnCreate(n)

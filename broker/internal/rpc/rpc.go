@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/internal/tagged/login"
@@ -49,6 +50,8 @@ type Conn struct {
 	HasHeartbeats bool
 	// HasAPIVersions is set once the client has got a successful ApiVersions response on this connection.
 	HasAPIVersions bool
+	// Notes collects what the recorder needs to know about the current request. It is nil if nothing is recorded.
+	Notes *recorder.Notes
 }
 
 // Host returns the address of the client without its port, as Kafka shows it.
@@ -153,6 +156,14 @@ type BodyStream interface {
 	RemainingFrameBytes() int
 }
 
+// Notes returns Conn.Notes, or nil for a request without a connection.
+func (c *Request) Notes() *recorder.Notes {
+	if c.Conn == nil {
+		return nil
+	}
+	return c.Conn.Notes
+}
+
 // ClientIDOrEmpty returns the client id. Like Kafka, it returns an empty string if the id is null.
 func (c *Request) ClientIDOrEmpty() string {
 	if c.ClientID == nil {
@@ -179,6 +190,8 @@ type Response struct {
 	LoginError error
 	// Timing records how long each phase of the request took, for the request metrics.
 	Timing instrument.RequestTiming
+	// Outcome tells the recorder the errors in the response. For a traced request it also has the successes.
+	Outcome recorder.Outcome
 	// Later is set if the request has been executed but its response is not ready yet. The other
 	// fields are then unused. Later blocks until the response is ready and returns it. Later may run
 	// on another goroutine while the connection serves further Produce requests.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
@@ -33,6 +34,8 @@ type Config struct {
 	Listen  func(network, address string) (net.Listener, error)
 	Logger  *slog.Logger
 	Metrics *Metrics
+	// Recorder gets the requests of all connections. Default: nothing is recorded.
+	Recorder *recorder.Recorder
 	// Buffers is the buffer pool that the server shares with the handler. The default is a new
 	// pool.
 	Buffers *protocol.BufferPool

@@ -46,6 +46,8 @@ type conn struct {
 	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
 	counted  bool                    // True if Server.unread tracks the response being written.
 
+	record recordState
+
 	preAuth       *preAuthEntry // Nil once the client has authenticated.
 	chargedBuffer int           // The largest read buffer for which Server.preAuth has been charged.
 
@@ -73,6 +75,7 @@ func (c *conn) serve() {
 	c.room = c.reserveResponseMemory
 	c.memory.arriving.of, c.memory.building.of = c.server.arriving, c.server.building
 	c.ctx = handlerContext{Context: ctx, watch: &c.watch}
+	c.beginRecording()
 	defer c.close()
 	defer c.recoverPanic()
 
@@ -93,6 +96,7 @@ func (c *conn) serve() {
 	if cause := context.Cause(ctx); errors.Is(cause, errLoginTimeout) || errors.Is(cause, errEvicted) {
 		err = cause
 	}
+	c.recordCloseReason(err)
 	c.logCloseReason(err)
 }
 
@@ -115,7 +119,7 @@ func (c *conn) serveNextRequest() error {
 	}
 	c.chargePreAuth(responseBytes)
 	c.yieldCPUIfUnauthenticated()
-	answer, err := c.handleRequest(size)
+	answer, err := c.handleAndRecordRequest(size)
 	if err != nil {
 		return err
 	}
@@ -281,6 +285,7 @@ func (c *conn) close() {
 	}
 	c.server.cfg.Buffers.Put(c.out.held)
 	c.server.unread.untrack(c) // Needed only if a panic skipped the normal cleanup.
+	c.record.counts.Close()
 	c.server.removeConn(c)
 }
 

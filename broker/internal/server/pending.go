@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
@@ -32,7 +33,7 @@ func (c *conn) respondAsync(complete func(context.Context) rpc.Response, handler
 	}
 	done := make(chan struct{})
 	c.pending = append(c.pending, done)
-	key, received := c.call.Key, c.call.Received
+	key, received, sender := c.call.Key, c.call.Received, c.record.counts.Sender()
 	awaitTurn := func() {
 		if before != nil {
 			<-before
@@ -43,6 +44,9 @@ func (c *conn) respondAsync(complete func(context.Context) rpc.Response, handler
 		defer awaitTurn() // Even after a panic, the next response must wait for all earlier responses.
 		defer c.recoverAsyncResponsePanic()
 		answer := complete(c.life)
+		if len(answer.Outcome) > 0 {
+			c.server.cfg.Recorder.Record(recorder.Request{Sender: sender, Key: key, Received: received}, answer.Outcome)
+		}
 		requests := c.server.cfg.Metrics.Requests
 		answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = handlerBegan, requests.TimeSinceIfEnabled(received)
 		awaitTurn()

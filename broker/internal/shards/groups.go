@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
@@ -14,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -25,6 +27,7 @@ type Groups struct {
 
 	shareState *stateclient.Client
 	offsets    offsetLister
+	recorder   *recorder.Recorder
 
 	deletions struct {
 		sync.Mutex
@@ -45,11 +48,11 @@ func newGroups(o Options) *Groups {
 		return o.Images.Newest().GroupSettings(groupID, s.NodeID, s.Static).DurationFromMillis(name)
 	}
 	cfg := s.Groups.Shard
-	cfg.Logger = o.Logger
+	cfg.Logger, cfg.ReportsRebalances = o.Logger, true
 	cfg.NewTypes = func() []group.ProtocolPlugin {
 		return []group.ProtocolPlugin{sharegroup.New(shareGroups), streams.New(s.Values)}
 	}
-	g := &Groups{lookups: make(chan struct{}, maxLookups), offsets: offsetLister{s.NodeID, o.Replicas, o.NewBrokers()}}
+	g := &Groups{recorder: o.Recorder, lookups: make(chan struct{}, maxLookups), offsets: offsetLister{s.NodeID, o.Replicas, o.NewBrokers()}}
 	g.deletions.pending = make(map[int32][]*controller.Topic)
 	g.host = newHost(o, s.Groups.Topic, s.CoordinatorMemory(), coordinator.Options{
 		Name: "group", Now: o.Now, Seed: o.Seed, Metrics: coordinator.NewMetrics(o.Metrics, "group"),
@@ -60,12 +63,14 @@ func newGroups(o Options) *Groups {
 }
 
 // handleMessageFromShard starts the work that a group coordinator shard requests: it initializes share
-// group state, resolves subscription patterns or finds log start offsets. It does not block.
+// group state, records a rebalance, resolves subscription patterns or finds log start offsets. It does not block.
 func (g *Groups) handleMessageFromShard(partition, _ int32, message any) {
 	switch message := message.(type) {
 	case sharegroup.InitializeShareStateRequest:
 		// Ignore errors, because the shard repeats this request on a later heartbeat of the group.
 		g.work.Go(func() { _, _ = g.shareState.InitializeStates(g.ctx, message) })
+	case activity.Event:
+		g.recorder.RecordRebalance(message)
 	case group.ResolveRegexRequest:
 		g.resolveTopicPatterns(partition, message)
 	case group.LogStartsRequest:

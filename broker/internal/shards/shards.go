@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/moldau-broker/moldau/broker/internal/control"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
@@ -34,6 +35,7 @@ type Options struct {
 	Ready       <-chan struct{}
 	Logger      *slog.Logger
 	Metrics     prometheus.Registerer
+	Recorder    *recorder.Recorder // Gets the causes of rebalances.
 	// NewestConnection returns the highest id of a client's connection so far.
 	NewestConnection func() uint64
 

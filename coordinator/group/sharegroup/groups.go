@@ -208,7 +208,7 @@ func (gs *Manager) resetSessionTimer(c group.PluginContext, groupID, memberID st
 func (gs *Manager) OnTimer(c group.PluginContext, key any) {
 	k := key.(sessionTimerKey)
 	c.Logger().Info("member's session expired", slog.String("group", k.group), slog.String("member", k.member))
-	gs.groups[k.group].removeMember(c, k.member)
+	gs.groups[k.group].removeMember(c, k.member, group.ReasonExpired)
 }
 
 // OnLoaded implements group.ProtocolPlugin.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // Special member epochs in a heartbeat.
@@ -45,7 +46,7 @@ func (gs *Manager) handleHeartbeat(c group.PluginContext, rq group.ClientRequest
 	resp := &kmsg.ShareGroupHeartbeatResponse{MemberID: &req.MemberID, MemberEpoch: epochLeaves}
 	if req.MemberEpoch == epochLeaves {
 		c.Logger().Info("member left", slog.String("group", g.id), slog.String("member", req.MemberID))
-		g.removeMember(c, req.MemberID)
+		g.removeMember(c, req.MemberID, group.ReasonLeft)
 		return resp
 	}
 	m := gs.updateMember(c, g, rq, req)
@@ -128,6 +129,14 @@ func (gs *Manager) updateMember(c group.PluginContext, g *shareGroup, rq group.C
 		next.members[id] = m
 		if gs.updateEpochAndAssignment(c, next, newSubscription) {
 			g.settledMetadataVersion = version
+		}
+		switch _, isKnown := g.members[id]; {
+		case !isKnown:
+			c.ReportRebalance(m.asCause(g.id, id, activity.MemberJoined, group.ReasonJoined))
+		case newSubscription:
+			c.ReportRebalance(m.asCause(g.id, id, activity.GroupChanged, group.ReasonSubscription))
+		case next.epoch != g.epoch:
+			c.ReportRebalance(group.Cause{Group: g.id, Kind: activity.GroupChanged, Reason: group.ReasonTopics})
 		}
 	}
 	if m.epoch != next.assignmentEpoch {
@@ -219,7 +228,8 @@ func (g *shareGroup) computeTargetAssignment(c group.PluginContext) {
 }
 
 // removeMember removes a member. The next heartbeat of another member computes a new assignment.
-func (g *shareGroup) removeMember(c group.PluginContext, id string) {
+func (g *shareGroup) removeMember(c group.PluginContext, id, reason string) {
+	c.ReportRebalance(g.members[id].asCause(g.id, id, activity.MemberRemoved, reason))
 	draft := g.cloneForUpdate()
 	delete(draft.members, id)
 	c.QueueRecords(memberTombstones(g.id, id)...)
@@ -228,4 +238,9 @@ func (g *shareGroup) removeMember(c group.PluginContext, id string) {
 		c.QueueRecords(encodeAssignmentEpochRecord(g.id, g.epoch+1, 0))
 	}
 	c.CancelTimer(sessionTimerKey{g.id, id})
+}
+
+// asCause describes the member with the given id as the cause of a rebalance.
+func (m member) asCause(groupID, id string, kind activity.Kind, reason string) group.Cause {
+	return group.Cause{Group: groupID, Kind: kind, Reason: reason, Member: id, ClientID: m.clientID, ClientHost: m.clientHost}
 }

@@ -81,7 +81,11 @@ func (c *Coordinator) OnTimer(call group.PluginContext, key any) {
 			u.updateTargetAssignment()
 		}
 	} else if m, ok := g.members[timer.member]; ok {
-		u.removeMember(m, string(timer.kind)+" timeout")
+		reason := group.ReasonExpired
+		if timer.kind == revocationTimer {
+			reason = group.ReasonNotRevoked
+		}
+		u.removeMember(m, reason)
 	}
 	u.applyAndQueueRecords()
 }

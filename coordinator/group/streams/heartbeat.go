@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 	"github.com/moldau-broker/moldau/internal/wire"
 )
 
@@ -78,7 +79,7 @@ func (c *Coordinator) leaveGroup(call group.PluginContext, req *kmsg.StreamsGrou
 	if req.MemberEpoch == epochTemporaryLeave {
 		u.suspendStaticMember(m)
 	} else {
-		u.removeMember(m, "leave request")
+		u.removeMember(m, group.ReasonLeft)
 	}
 	u.applyAndQueueRecords()
 	return nil
@@ -148,6 +149,14 @@ func (c *Coordinator) joinOrUpdateMember(call group.PluginContext, rq group.Clie
 	if configs := u.settings.assignmentConfigs(); u.needsNewEpoch || !maps.Equal(configs, u.assignmentConfigs) {
 		u.assignmentConfigs = configs
 		u.bumpGroupEpoch()
+		switch old, isKnown := g.members[m.id]; {
+		case !isKnown:
+			call.ReportRebalance(m.asCause(u.id, activity.MemberJoined, group.ReasonJoined))
+		case !reflect.DeepEqual(m.memberMetadata, old.memberMetadata):
+			call.ReportRebalance(m.asCause(u.id, activity.GroupChanged, "a member's metadata changed"))
+		default:
+			call.ReportRebalance(group.Cause{Group: u.id, Kind: activity.GroupChanged, Reason: "the topology's topics or the group's settings changed"})
+		}
 	}
 	if delay := u.settings.getDuration("initial.rebalance.delay.ms"); g.IsEmpty() && !u.inInitialDelay && delay > 0 {
 		u.inInitialDelay = true

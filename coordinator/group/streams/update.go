@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/internal/sticky"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // groupUpdate holds a working copy of a group, and the log records for the changes made to the
@@ -97,6 +98,7 @@ func (u *groupUpdate) writeMemberTombstones(id string) {
 // removed member's tasks.
 func (u *groupUpdate) removeMember(m member, reason string) {
 	u.call.Logger().Info("member was removed", slog.String("group", u.id), slog.String("member", m.id), slog.String("reason", reason))
+	u.call.ReportRebalance(m.asCause(u.id, activity.MemberRemoved, reason))
 	u.writeMemberTombstones(m.id)
 	u.bumpGroupEpoch()
 	if u.IsEmpty() {
@@ -223,4 +225,9 @@ func (u *groupUpdate) reconcileMember(m member, owned taskSet) member {
 		u.call.CancelTimer(timer)
 	}
 	return m
+}
+
+// asCause describes the member as the cause of a rebalance.
+func (m member) asCause(groupID string, kind activity.Kind, reason string) group.Cause {
+	return group.Cause{Group: groupID, Kind: kind, Reason: reason, Member: m.id, ClientID: m.clientID, ClientHost: m.clientHost}
 }
