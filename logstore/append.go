@@ -163,6 +163,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte, epochs ...EpochEnt
 			s.start = start
 			s.hw = logPosition{start, s.end.Segment, 0}
 		})
+		l.recordStartLocked()
 	}
 	return cmp.Or(err, l.Err())
 }
@@ -357,5 +358,6 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 	l.mu.Unlock()
 
 	l.publishLocked(func(s *logState) { s.end = end })
+	l.enqueueIfAlways()
 	l.requestFlushCheck()
 }

@@ -54,6 +54,9 @@ func (l *Log) applyLocked(e edit) error {
 	l.writer.touched = true
 	var swap *cleaner.Swap
 	if e.kind == compactionEdit {
+		if err := l.fenceLocked(); err != nil {
+			return err
+		}
 		if err := (sealer{l}).beginReplacement(e); err != nil {
 			return l.wrapIOError("write the journal", err)
 		}

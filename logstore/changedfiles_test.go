@@ -50,7 +50,7 @@ func restartAfter(t *testing.T, how ending, first, then Config, change func(disk
 	return l
 }
 
-func mustSucceed(t *testing.T, err error) {
+func mustSucceed(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

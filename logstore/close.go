@@ -38,7 +38,7 @@ func (s *Store) forEachLogParallel(what string, logs []*Log, do func(*Log) error
 	progress := s.newProgressLogger(what, &done, len(logs))
 	var failed sync.Once
 	var first error
-	err := forEachParallel(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
+	err := forEachParallel(context.Background(), s.syncThreads(), logs, func(l *Log) error {
 		defer progress()
 		if err := do(l); err != nil {
 			failed.Do(func() { first = err })

@@ -18,6 +18,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/internal/wal"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -38,9 +39,20 @@ var (
 //   - accept new appends.
 func TestCrashAtEverySync(t *testing.T) {
 	slow.Test(t)
+	crashRandomOps(t, SyncOptions{})
+}
+
+// TestCrashAtEachCallWithWAL is TestCrashAtEverySync for batches that rounds acknowledge. It also cuts the power before each call
+// that is no sync. No cut may count as a loss of commits.
+func TestCrashAtEachCallWithWAL(t *testing.T) {
+	slow.Test(t)
+	crashRandomOps(t, tinyWAL)
+}
+
+func crashRandomOps(t *testing.T, sync SyncOptions) {
 	for seed := *crashSeed; seed < *crashSeed+2; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			c := newCrashTester(t, seed)
+			c := newCrashTesterWith(t, seed, sync)
 			for i := range *crashOps {
 				c.op = fmt.Sprintf("seed %d, op %d", seed, i)
 				c.runRandomOp()
@@ -60,6 +72,7 @@ type crashTester struct {
 	disk  *vfs.MemFS
 	fs    *vfs.FaultFS
 	cfg   Config
+	sync  SyncOptions
 	store *Store
 	log   *Log
 	now   time.Time
@@ -69,13 +82,19 @@ type crashTester struct {
 	timelines [][]batch.Batch
 	acked     int64 // All offsets below this one were acknowledged.
 	start     int64 // The highest start offset that the log may have.
+	deleted   int64 // The durable start offset.
+	opening   bool  // The store is being opened after a clean stop.
 	cuts      int
 	op        string
 }
 
 func newCrashTester(t *testing.T, seed uint64) *crashTester {
+	return newCrashTesterWith(t, seed, SyncOptions{})
+}
+
+func newCrashTesterWith(t *testing.T, seed uint64, sync SyncOptions) *crashTester {
 	c := &crashTester{
-		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMemFS(), now: t0,
+		t: t, sync: sync, rng: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMemFS(), now: t0,
 		cfg: Config{
 			SegmentBytes: 900, IndexIntervalBytes: 150, FlushMessages: 1, Delete: true, RetentionBytes: 4000,
 			RetentionAge: -1, ProducerIDExpiry: math.MaxInt64, FileDeleteDelay: 3 * time.Second,
@@ -83,9 +102,28 @@ func newCrashTester(t *testing.T, seed uint64) *crashTester {
 		timelines: [][]batch.Batch{nil},
 	}
 	c.fs = vfs.NewFaultFS(c.disk)
-	c.fs.SetBeforeSyncHook(func(vfs.FileSystemCall) { c.checkPowerCuts() })
-	c.store, c.log = openLog(t, c.fs, c.cfg)
+	c.fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
+		if e.Op == vfs.OpSync || e.Op == vfs.OpSyncDir || sync.Mode == SyncAlways && e.IsMutation() {
+			c.checkPowerCuts()
+		}
+	})
+	c.open()
 	return c
+}
+
+func (c *crashTester) tryOpen(disk vfs.FS) (*Store, error) {
+	return tryOpenStoreWith(Options{Dir: dataDir, FS: disk, Sync: c.sync}, c.cfg)
+}
+
+func (c *crashTester) open() {
+	c.opening = c.store == nil || !wal.Exists(c.disk, dataDir)
+	s, err := c.tryOpen(c.fs)
+	c.must(err)
+	l, ok := s.Log("t", 0)
+	if !ok {
+		l = createLog(c.t, s, "t", 0, testID, c.cfg)
+	}
+	c.store, c.log, c.opening = s, l, false
 }
 
 // currentBatches returns the batches that the log has when no crash happens.
@@ -114,7 +152,7 @@ func (c *crashTester) runRandomOp() {
 		c.start = c.log.LocalStartOffset()
 	default:
 		closeStore(c.t, c.store)
-		c.store, c.log = openLog(c.t, c.fs, c.cfg)
+		c.open()
 	}
 }
 
@@ -128,13 +166,14 @@ func (c *crashTester) runMaintenance() {
 		c.fs.AddRule(vfs.FaultRule{Op: vfs.OpSyncDir, Skip: c.rng.IntN(3), Err: syscall.EIO})
 	}
 	err := c.store.RunMaintenance(c.now)
+	c.store.RunRound()
 	c.fs.ClearRules()
 	if !errors.Is(err, syscall.EIO) {
 		c.must(err)
 	}
 	if c.log.Err() != nil {
 		c.must(c.store.CloseWithoutFlush())
-		c.store, c.log = openLog(c.t, c.fs, c.cfg)
+		c.open()
 	}
 }
 
@@ -184,7 +223,12 @@ func (c *crashTester) append() {
 	if c.rng.IntN(4) == 0 || !a.FlushDue {
 		return
 	}
-	c.must(c.log.Flush())
+	if c.sync.Mode == SyncAlways {
+		c.must(c.log.WaitDurable(c.t.Context(), a.Last+1))
+		c.deleted = c.log.DurableStartOffset()
+	} else {
+		c.must(c.log.Flush())
+	}
 	c.acked = a.Last + 1
 	c.log.SetHighWatermark(c.acked)
 }
@@ -216,7 +260,7 @@ func (c *crashTester) checkPowerCuts() {
 		seed := c.rng.Uint64()
 		after := c.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode)
 		where := fmt.Sprintf("%s, power cut %d (%v)", c.op, c.cuts, mode)
-		s, err := tryOpenStore(after, c.cfg)
+		s, err := c.tryOpen(after)
 		if err != nil {
 			c.t.Fatalf("%s: %v", where, err)
 		}
@@ -232,6 +276,9 @@ func (c *crashTester) checkPowerCuts() {
 
 // checkRecoveredLog checks the log of a store that was opened after a power cut. It also appends to the log.
 func (c *crashTester) checkRecoveredLog(where string, s *Store) {
+	if c.sync.Mode == SyncAlways && !c.opening && s.MayHaveLostCommits() {
+		c.t.Fatalf("%s: it counts as a loss of commits", where)
+	}
 	l, ok := s.Log("t", 0)
 	if !ok {
 		if c.acked > c.start {
@@ -248,6 +295,9 @@ func (c *crashTester) checkRecoveredLog(where string, s *Store) {
 	}
 	if end := l.EndOffset(); end < c.acked {
 		c.t.Fatalf("%s: log ends at %d, %d was acknowledged", where, end, c.acked)
+	}
+	if l.LocalStartOffset() < c.deleted {
+		c.t.Fatalf("%s: log starts at %d, the start offset %d was durable", where, l.LocalStartOffset(), c.deleted)
 	}
 	if l.LocalStartOffset() > c.start && l.LocalStartOffset() > 0 {
 		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.LocalStartOffset(), c.start)
@@ -535,7 +585,17 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 // storage part of case ST03 in docs/evidence/cases.md (KAFKA-10471).
 func TestCrashWhileRecovering(t *testing.T) {
 	slow.Test(t)
-	c := newCrashTester(t, *crashSeed)
+	crashRecoveries(t, SyncOptions{})
+}
+
+// TestCrashWhileReplaying is TestCrashWhileRecovering with a write-ahead log.
+func TestCrashWhileReplaying(t *testing.T) {
+	slow.Test(t)
+	crashRecoveries(t, tinyWAL)
+}
+
+func crashRecoveries(t *testing.T, sync SyncOptions) {
+	c := newCrashTesterWith(t, *crashSeed, sync)
 	c.fs.SetBeforeCallHook(nil)
 	for i := range *crashOps {
 		c.op = fmt.Sprintf("op %d", i)
@@ -565,7 +625,7 @@ func (c *crashTester) crashDuringRecovery(first vfs.CrashMode) {
 			c.cuts++
 			where := fmt.Sprintf("%s, %v, %v %s in recovery, %v", c.op, first, e.Op, e.Path, mode)
 			after := disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), mode)
-			s, err := tryOpenStore(after, c.cfg)
+			s, err := c.tryOpen(after)
 			if err != nil {
 				c.t.Fatalf("%s: %v", where, err)
 			}
@@ -576,7 +636,7 @@ func (c *crashTester) crashDuringRecovery(first vfs.CrashMode) {
 			closeStore(c.t, s)
 		}
 	})
-	s, err := tryOpenStore(fs, c.cfg)
+	s, err := c.tryOpen(fs)
 	fs.SetBeforeCallHook(nil)
 	if err != nil {
 		c.t.Fatalf("%s, %v: %v", c.op, first, err)

@@ -117,14 +117,20 @@ func (p checkpointOffsets) mayBeUnsynced() bool { return p.hw == 0 && p.flushed 
 // delay neither the checkpoints nor a stop.
 const newLogsTime = 500 * time.Millisecond
 
+// needsCreationSync reports whether the maintenance must call syncCreation. With SyncAlways, a log with records needs no such call:
+// a replay can create it again, and the next checkpoint syncs it together with all others.
+func (l *Log) needsCreationSync() bool {
+	return l.sync.isNew.Load() && l.Err() == nil && (l.syncMode() != SyncAlways || l.Size() == 0)
+}
+
 // syncNewLogs calls syncCreation for as many logs as time allows.
 func (s *Store) syncNewLogs(logs []*Log) error {
-	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.sync.isNew.Load() || l.Err() != nil })
+	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.needsCreationSync() })
 	if len(logs) == 0 {
 		return nil
 	}
 	until := s.now().Add(newLogsTime)
-	return forEachParallel(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
+	return forEachParallel(context.Background(), s.syncThreads(), logs, func(l *Log) error {
 		if s.now().After(until) {
 			return nil
 		}
@@ -189,7 +195,7 @@ func (s *Store) strayIfExists(l *Log) error {
 	}
 	to := s.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
 	s.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", from), slog.String("to", to))
-	return s.dirAt(from).MoveTo(to)
+	return s.dirAt(from).MoveDurablyTo(to) // If a power cut undid this, a replay would find the old log in the place of the new one.
 }
 
 // SetTopicID sets the topic id of a log whose directory has none.

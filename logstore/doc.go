@@ -11,6 +11,9 @@
 // visible to readers. Append syncs only when it creates or rolls a segment, and then only in rare cases
 // or in a compacted log (create.go, roll.go). Flush syncs, and concurrent callers share one sync.
 //
+// With SyncAlways, a round makes the appends to all logs of a store durable together, and raises each Log.DurableOffset
+// (durable.go, rounds.go). It copies small appends to the write-ahead log, which Open replays after a crash (walreplay.go).
+//
 // View.Read finds the segment and the last index entry before the offset, and reads batch headers from
 // there. It returns a BatchSpan, which is a byte range of the segment file. The broker sends this
 // range with sendfile or from a mapping (BatchSpan.Mapped), or copies it with BatchSpan.ReadAt.
@@ -50,6 +53,7 @@
 //
 //	Store.retentionRun
 //	Log.writer
+//	the turn of the write-ahead log (syncer.turn)
 //	the turn to sync a log (diskSyncState.mu.running)
 //	snapshots.Files.syncing, Log.sync.epochs
 //	Store.pointsFile, then the lock of one checkpoint file
@@ -57,7 +61,7 @@
 //	the turns of the journal
 //	Log.sync.mu
 //	the locks of an quarantine.Shelf
-//	Log.mu, Store.mu
+//	Log.mu, Store.mu, syncer.mu
 //	the locks of a segment, then those of package logfiles, then those of package mmap
 //
 // # Crashes
@@ -106,7 +110,7 @@
 //	there is at least one segment, and base offsets strictly increase
 //	base offset of the first segment <= log start offset
 //	only the last segment is appended to
-//	flushed offset <= log end offset
+//	flushed offset <= durable offset <= log end offset
 //	leader epochs and their start offsets strictly increase
 //	start offset of each leader epoch <= log end offset
 //
@@ -119,6 +123,8 @@
 // All other work is in packages below internal. None of them can name a Log: each declares what it needs of one
 // (access.go), and one file here connects it.
 //
+//	wal        rounds.go      is the write-ahead log; walcheckpoint.go voids its entries
+//	replay     walreplay.go   writes those entries to their segments after a crash
 //	recovery   load.go        opens the segments after a stop or a crash, like Kafka's LogLoader
 //	snapshots  snapshots.go   keeps the producer snapshots, and replays batches for what they or the indexes lack
 //	verify     corruptranges.go       compares batches with their sums while the log is open

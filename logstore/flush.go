@@ -69,9 +69,15 @@ func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
 	if err := do(); err != nil {
 		return err
 	}
+	u.markDurable(upTo)
+	return nil
+}
+
+// markDurable records that the changes up to the given sequence number are durable.
+func (u *dirSyncTracker) markDurable(upTo int64) {
 	for {
 		if was := u.synced.Load(); was >= upTo || u.synced.CompareAndSwap(was, upTo) {
-			return nil
+			return
 		}
 	}
 }
@@ -191,21 +197,26 @@ func (l *Log) flushTo(target int64, kind flushKind) error {
 		l.sync.mu.running = false
 		close(l.sync.mu.done)
 		l.sync.mu.Unlock()
-		if errors.Is(err, fs.ErrNotExist) && l.closed.Load() {
-			return &ClosedError{l.Dir()} // Another goroutine deleted the log.
-		}
-		if errors.Is(err, errFlushNeedsSpace) {
-			return l.wrapIOError("flush", err) // No sync has failed.
-		}
 		if err != nil {
-			// Do not retry. The kernel may have dropped the data, and would report success for the next sync.
-			return l.markFailed(err)
+			return l.handleSyncError(err)
 		}
 		if end < target {
 			return nil // A truncation removed the records that were to be synced.
 		}
 	}
 	return nil
+}
+
+// handleSyncError turns an error during a sync of the log into the error that Flush describes.
+func (l *Log) handleSyncError(err error) error {
+	if errors.Is(err, fs.ErrNotExist) && l.closed.Load() {
+		return &ClosedError{l.Dir()} // Another goroutine deleted the log.
+	}
+	if errors.Is(err, errFlushNeedsSpace) {
+		return l.wrapIOError("flush", err) // No sync has failed.
+	}
+	// Do not retry. The kernel may have dropped the data, and would report success for the next sync.
+	return l.markFailed(err)
 }
 
 // syncAppendedRecords syncs the appended records and returns the offset up to which they are now durable.
@@ -276,14 +287,22 @@ func (l *Log) syncAuxiliaryFiles() error {
 	} else if err != nil {
 		return err
 	}
-	// A failed sync of the journal loses nothing, because the next one writes a new file.
-	if err := l.sync.announcements.syncIfNeeded(l.sync.announcements.changed.Load(), l.Store().journal.Sync); err != nil {
-		return fmt.Errorf("%w: %w", errFlushNeedsSpace, err)
+	if err := l.syncAnnouncements(); err != nil {
+		return err
 	}
 	if err := l.syncCreation(); err != nil {
 		return err
 	}
 	return l.syncDirectories()
+}
+
+// syncAnnouncements syncs the journal if it has an announcement of the log that is not durable.
+func (l *Log) syncAnnouncements() error {
+	// A failed sync of the journal loses nothing, because the next one writes a new file.
+	if err := l.sync.announcements.syncIfNeeded(l.sync.announcements.changed.Load(), l.Store().journal.SyncQuickly); err != nil {
+		return fmt.Errorf("%w: %w", errFlushNeedsSpace, err)
+	}
+	return nil
 }
 
 // syncDirectories syncs the partition's directory if files in it were created, renamed or removed
@@ -320,7 +339,7 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 	}
 }
 
-// rewindFlushedOffset lowers the flushed offset after a truncation. The caller must then run rewindCheckpoints.
+// rewindFlushedOffset lowers the flushed and the durable offset after a truncation. The caller must then run rewindCheckpoints.
 func (l *Log) rewindFlushedOffset(offset int64) {
 	l.sync.mu.Lock()
 	truncated, from := &l.sync.mu.truncated, l.writer.tail.Load()
@@ -329,6 +348,7 @@ func (l *Log) rewindFlushedOffset(offset int64) {
 	}
 	truncated.from, truncated.to = from, l.EndOffset()
 	l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))
+	l.durable.end.Store(min(l.durable.end.Load(), offset))
 	l.sync.mu.Unlock()
 	l.cleaning.Rewind(offset)
 	l.mu.Lock()
@@ -356,11 +376,12 @@ func (l *Log) isFlushIntervalExceeded(now time.Time) bool {
 	return !l.mu.dirtySince.IsZero() && now.Sub(l.mu.dirtySince) >= interval
 }
 
-// NeedsFlushByMessageCount reports whether at least Config.FlushMessages records are not synced.
+// NeedsFlushByMessageCount reports whether at least Config.FlushMessages records are not durable.
 func (l *Log) NeedsFlushByMessageCount() bool {
+	notDurable := l.EndOffset() - l.DurableOffset()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.unflushed >= l.config.Load().FlushMessages
+	return min(l.mu.unflushed, notDurable) >= l.config.Load().FlushMessages
 }
 
 // excludeSyncs waits for a running sync, and keeps others from starting until the result is called.

@@ -53,7 +53,7 @@ func TestFrozenFormats(t *testing.T) {
 	disk := vfs.NewMemFS()
 	j, _, err := journal.Open(disk, "/", false)
 	mustSucceed(t, err)
-	mustSucceed(t, errors.Join(j.Commit(&b), j.Close()))
+	mustSucceed(t, errors.Join(j.Commit(&b), j.SetHasWAL(true), j.Close())) // Without a write-ahead log, only the version differs.
 	file, err := vfs.ReadFile(disk, "/"+JournalFile)
 	mustSucceed(t, err)
 	formattest.CheckFrozen(t, "journal", int(binary.BigEndian.Uint32(file[8:])), bytes.TrimRight(file, "\x00"), func(sample []byte) error {

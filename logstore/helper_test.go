@@ -35,7 +35,12 @@ func openStore(t testing.TB, fs vfs.FS, cfg Config) *Store {
 }
 
 func tryOpenStore(fs vfs.FS, cfg Config) (*Store, error) {
-	s, err := Open(Options{Dir: dataDir, FS: fs, Rand: rand.New(rand.NewPCG(1, 2))})
+	return tryOpenStoreWith(Options{Dir: dataDir, FS: fs}, cfg)
+}
+
+func tryOpenStoreWith(o Options, cfg Config) (*Store, error) {
+	o.Rand = rand.New(rand.NewPCG(1, 2))
+	s, err := Open(o)
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 // An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
 	logs := s.takeDueLogs()
-	errs := []error{s.syncNewLogs(logs)}
+	errs := []error{s.syncNewLogs(logs), s.retryWAL()}
 	if s.upkeep.changed == nil {
 		s.upkeep.changed = map[*Log]struct{}{}
 	}
@@ -48,10 +48,14 @@ func (s *Store) RunMaintenance(now time.Time) error {
 		l.due.Store(false)
 		s.upkeep.changed[l] = struct{}{}
 		errs = append(errs, l.runPeriodicFlush(now))
-		if l.sync.isNew.Load() && l.Err() == nil {
+		if l.needsCreationSync() {
 			l.requestFlushCheck()
 		}
+		if l.needsRound() && l.Err() == nil {
+			l.RequestSync()
+		}
 	}
+	errs = append(errs, s.syncer.maintain(now))
 	every := func(interval time.Duration, last *time.Time, do func() error) {
 		if now.Sub(*last) < interval {
 			return
@@ -177,7 +181,11 @@ func ignoreClosedOrFailedLogError(err error) error {
 	return err
 }
 
-// runDueDeletions deletes the files and directories whose delay has expired.
+// deletionTime limits how long one maintenance begins deletions. Freeing large files keeps the disk and the file system's journal
+// busy, and commits wait behind that. The rest is left to the next maintenance.
+const deletionTime = 250 * time.Millisecond
+
+// runDueDeletions deletes the files and directories whose delay has expired, as far as deletionTime allows.
 func (s *Store) runDueDeletions(now time.Time) {
 	s.mu.Lock()
 	var due []pendingDeletion
@@ -189,8 +197,11 @@ func (s *Store) runDueDeletions(now time.Time) {
 		return true
 	})
 	s.mu.Unlock()
+	until := s.now().Add(deletionTime)
 	for _, d := range due {
-		if err := d.run(); errors.Is(err, errViewed) {
+		if s.now().After(until) {
+			s.scheduleDeletion(d.due, d.run)
+		} else if err := d.run(); errors.Is(err, errViewed) {
 			s.scheduleDeletion(d.due, d.run)
 		} else if err != nil {
 			s.logger.Warn("file not removed, the next start tries again", slog.String("dir", s.dir), slog.Any("err", err))
@@ -202,6 +213,14 @@ func (s *Store) runDueDeletions(now time.Time) {
 // waits for syncs, and file systems can combine concurrent syncs.
 const closeThreads = 8
 
+// syncThreads returns the number of logs that are synced in parallel. A simulation needs one after the other.
+func (s *Store) syncThreads() int {
+	if s.opt.Sync.Manual {
+		return 1
+	}
+	return max(s.opt.LoadThreads, closeThreads)
+}
+
 // Close flushes and closes all logs and writes the checkpoints. Finally it writes the clean
 // shutdown file with the broker epoch. After any failure it omits that file, so the next startup
 // checks the logs.
@@ -212,6 +231,7 @@ func (s *Store) Close(brokerEpoch int64) error {
 	if !s.markClosed() {
 		return nil
 	}
+	s.syncer.stop()
 	err := s.closeLogs()
 	switch {
 	case err != nil:
@@ -220,7 +240,7 @@ func (s *Store) Close(brokerEpoch int64) error {
 	case s.clean && !s.loadBegun:
 		err = s.writeCleanShutdown(brokerEpoch)
 	}
-	return errors.Join(err, s.journal.Close(), s.lock.Close())
+	return errors.Join(err, s.syncer.closeWAL(), s.journal.Close(), s.lock.Close())
 }
 
 // markCleanShutdown writes the checkpoints, then the clean shutdown file.
@@ -237,10 +257,13 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 }
 
 func (s *Store) writeCleanShutdown(brokerEpoch int64) error {
-	if err := cmp.Or(s.SetFact(cleanStop, nil), s.journal.SyncForShutdown()); err != nil {
+	if err := cmp.Or(s.syncer.emptyWAL(), s.SetFact(cleanStop, nil), s.journal.SyncForShutdown()); err != nil {
 		return err
 	}
-	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)
+	if err := checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch); err != nil {
+		return err
+	}
+	return s.removeWAL() // Only now, because until then the write-ahead log proves that a power cut has lost nothing.
 }
 
 func (s *Store) isLoaded() bool {
@@ -255,13 +278,14 @@ func (s *Store) CloseWithoutFlush() error {
 	if !s.markClosed() {
 		return nil
 	}
+	s.syncer.stop()
 	for _, l := range s.allLogs() {
 		l.writer.Lock()
 		l.closed.Store(true)
 		l.writer.Unlock()
 		l.closeIdleFiles()
 	}
-	return errors.Join(s.journal.Close(), s.lock.Close())
+	return errors.Join(s.syncer.closeWAL(), s.journal.Close(), s.lock.Close())
 }
 
 // markClosed marks the store as closed, and reports whether it was open.

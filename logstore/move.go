@@ -123,10 +123,13 @@ func (m *Move) Finish() (done bool, err error) {
 	if err := l.checkWritableLocked(); err != nil {
 		return false, err
 	}
-	defer l.excludeSyncs()()
 	if !m.begun || !l.jobs.isAlone(moveJob) || l.staleOr(m.from, nil) != nil {
 		return false, nil
 	}
+	if err := l.fenceLocked(); err != nil {
+		return false, err
+	}
+	defer l.excludeSyncs()()
 	l.writer.touched = true // The copies have other times.
 	sealer{l}.record()      // It also writes the buffered sums.
 	if err := m.copier.CopyRest(); err != nil {

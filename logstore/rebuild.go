@@ -45,6 +45,9 @@ func (f rebuildFolder) oldPath() string { return filepath.Join(f.path, "old") }
 func (f rebuildFolder) openStore() (*Store, error) {
 	o := f.home.opt
 	o.Dir, o.Sibling, o.Accept = filepath.Join(f.path, "new"), f.home, nil
+	if o.Sync.Mode == SyncAlways { // Nothing acknowledges the records of the copy before Rebuild.Sync.
+		o.Sync.Mode = SyncOnRequest
+	}
 	f.home.random.Lock()
 	o.Rand = rand.New(rand.NewPCG(f.home.random.Uint64(), f.home.random.Uint64()))
 	f.home.random.Unlock()
@@ -161,6 +164,9 @@ func (r *Rebuild) commit() error {
 	}
 	if l.Store() != home {
 		return ErrStale
+	}
+	if err := l.fenceLocked(); err != nil {
+		return err
 	}
 	defer l.excludeSyncs()()
 	l.closeIdleFiles()

@@ -206,9 +206,15 @@ func (s sealer) beginTruncation(drop []*segment.Segment, cut *segmentTruncation)
 	if s.isOff() {
 		return nil
 	}
-	l, b := s.log, s.begin()
+	l, dropsAll := s.log, len(drop) == len(s.log.state.Load().segments)
+	if dropsAll || cut != nil { // Otherwise only the empty segment of a failed append goes.
+		if err := l.fenceLocked(); err != nil {
+			return err
+		}
+	}
+	b := s.begin()
 	s.deleteSeals(b, drop)
-	if len(drop) == len(l.state.Load().segments) {
+	if dropsAll {
 		s.update(b, journal.Epochs, 0, nil)
 	} else if cut != nil {
 		s.addTruncation(b, cut)

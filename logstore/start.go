@@ -53,6 +53,7 @@ func (l *Log) recordStartLocked() {
 		update(journal.Tiered, t.Encode())
 	}
 	l.Store().journal.Apply(l.withTopicID(&b))
+	l.noteRecordedStart(start, b.IsEmpty())
 }
 
 // recordedStart returns the offset below which the records of a log were deleted on purpose, or 0.

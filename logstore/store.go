@@ -70,6 +70,8 @@ type Options struct {
 	ProducerExpiryInterval time.Duration
 	// Quarantine limits the records that truncations quarantine.
 	Quarantine quarantine.Limits
+	// Sync says how appends become durable.
+	Sync SyncOptions
 	// Clock limits the time by which records, tombstones and producers expire. Default: the caller's time is right.
 	Clock Clock
 	// SkippedSince is for tests that move the clock forward. It returns how much time the test has
@@ -95,6 +97,7 @@ func (o Options) withDefaults() Options {
 	if o.SkippedSince == nil {
 		o.SkippedSince = func(time.Time) time.Duration { return 0 }
 	}
+	o.Sync = o.Sync.withDefaults()
 	o.LoadThreads = orDefault(o.LoadThreads, 2)
 	o.MaxFiles = orDefault(o.MaxFiles, 8192)
 	o.HighWatermarkInterval = orDefault(o.HighWatermarkInterval, 5*time.Second)
@@ -121,6 +124,7 @@ type Store struct {
 	lock    io.Closer
 	shelf   *quarantine.Shelf
 	journal *journal.Journal
+	syncer  *syncer
 
 	meta           MetaProperties
 	formatted      bool
@@ -129,6 +133,8 @@ type Store struct {
 	hasRunBefore   bool // Moldau, and not only Apache Kafka, has used the directory.
 	hasLostJournal bool // The journal is missing or corrupt, although Moldau has used the directory last.
 	isAdopted      bool // The journal says nothing about the files of the logs; see openJournal.
+
+	mayHaveLostCommits bool // See MayHaveLostCommits.
 
 	brokerEpoch int64 // Saved by the last clean shutdown; -1 if unknown.
 	clean       bool
@@ -213,7 +219,7 @@ type MetaProperties struct {
 const lockName = ".lock"
 
 // Open opens and locks a data directory, and creates it if necessary. It reads meta.properties
-// and the checkpoints, and removes the clean shutdown file. It opens no log.
+// and the checkpoints, removes the clean shutdown file, and replays the write-ahead log. It opens no log.
 //
 // Errors are *DirLockedError, *DirNotWritableError and *FormatTooNewError.
 func Open(o Options) (*Store, error) {
@@ -223,7 +229,7 @@ func Open(o Options) (*Store, error) {
 	if o.Sibling != nil {
 		s.pool = o.Sibling.pool
 	}
-	s.random.Rand = o.Rand
+	s.random.Rand, s.syncer = o.Rand, newSyncer(s)
 	s.cleaner = cleaner.New(cleanedStore{s}, o.Logger, o.Rand)
 	s.mu.logs = make(map[partitionKey]*Log)
 	s.mu.failed = make(map[partitionKey]*logLoadFailure)
@@ -353,6 +359,13 @@ func (s *Store) readDataDirMetadata(hadNoLockFile bool) error {
 	if hasLostStarts && s.isAdopted {
 		s.logger.Error("the log start offsets are lost, so records that DeleteRecords has deleted may be served again; repeat those requests",
 			slog.String("dir", s.dir), runbook.RecordsCorrupt.Attr())
+	}
+	err = s.recoverWAL(kafkaHasRun)
+	if err == nil && s.clean && s.SyncMode() == SyncAlways { // Already now, so that a power cut during Load is known to be harmless.
+		err = s.startWAL()
+	}
+	if err != nil {
+		return errors.Join(err, s.syncer.closeWAL(), s.journal.Close())
 	}
 	return nil
 }
@@ -618,9 +631,15 @@ func (l *Log) closeAndRename(suffix string) error {
 	if l.closed.Load() {
 		return nil
 	}
+	if suffix == straySuffix && l.onDisk.Load() && l.syncMode() == SyncAlways {
+		_ = l.syncInPlace(nil) // A log that cannot be synced must give its name up all the same.
+	}
 	l.closed.Store(true)
 	if !l.onDisk.Load() {
 		return s.forgetLog(l.key())
+	}
+	if err := l.voidEntries(); err != nil {
+		return err
 	}
 	s.metrics.countRemovedBytes(l.Size())
 	l.closeIdleFiles()

@@ -77,6 +77,9 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 		}
 	}
 	s.deleteSideFiles(entries)
+	if err := s.applySyncMode(); err != nil {
+		return err
+	}
 	s.logger.Info("logs loaded", slog.String("dir", s.dir), slog.Int("logs", len(s.Logs())),
 		slog.Bool("clean", s.clean), slog.Int64("took_ms", s.now().Sub(began).Milliseconds()))
 	s.saveBootID()
@@ -136,11 +139,11 @@ func (s *Store) scanPartitionDirs(entries []fs.DirEntry) (found []partitionKey, 
 	return found, rebuilds, nil
 }
 
-// isIgnoredDir reports whether a directory belongs to Kafka's tiered storage or to the file
+// isIgnoredDir reports whether a directory belongs to the write-ahead log, to Kafka's tiered storage or to the file
 // system.
 func isIgnoredDir(name string) bool {
 	_, _, _, noPartition := parseDirName(name) // The name of a topic may begin with a dot, too.
-	return name == "remote-log-index-cache" || name == "lost+found" || strings.HasPrefix(name, ".") && noPartition != ""
+	return name == WALFolder || name == "remote-log-index-cache" || name == "lost+found" || strings.HasPrefix(name, ".") && noPartition != ""
 }
 
 // logLoadFailure is a log that Load could not open.

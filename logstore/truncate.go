@@ -235,7 +235,9 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	if err != nil {
 		return l.markFailed(err)
 	}
+	l.advanceDurableOffset(l.state.Load()) // An empty log has no record to lose.
 	if !l.onDisk.Load() {
+		l.rewindFlushedOffset(start)
 		if start == 0 {
 			return nil
 		}

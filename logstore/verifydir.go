@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/recovery"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/internal/verify"
+	"github.com/moldau-broker/moldau/logstore/internal/wal"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -49,7 +50,8 @@ type DirVerifier struct {
 	reader  *DirReader
 	clean   bool
 	points  map[partitionKey]checkpointOffsets
-	journal *journal.Journal // Nil if it says nothing about the files.
+	journal *journal.Journal             // Nil if it says nothing about the files.
+	logged  map[partitionKey][]wal.Entry // What the next startup replays from the write-ahead log.
 }
 
 // NewDirVerifier reads the checkpoints of a directory.
@@ -70,7 +72,31 @@ func NewDirVerifier(r *DirReader) *DirVerifier {
 			v.points[key] = p
 		}
 	}
+	v.readWAL()
 	return v
+}
+
+// readWAL checks the write-ahead log that a crash has left.
+func (v *DirVerifier) readWAL() {
+	path := filepath.Join(v.reader.dir, WALFolder)
+	if !v.reader.Has(WALFolder) {
+		return
+	}
+	contents, err := wal.Read(v.reader.fs, v.reader.dir)
+	if err != nil {
+		v.add(Unchecked, path, "%v", err)
+		return
+	}
+	defer contents.Close() //nolint:errcheck // It was only read.
+	if contents.Loss != nil {
+		v.add(Corrupt, path, "%v; after a power cut, the newest records of any partition may be lost", contents.Loss)
+	} else if len(contents.Logs) > 0 {
+		v.add(Note, path, "it has the newest records of %d partitions, and a start writes them to their segments", len(contents.Logs))
+	}
+	v.logged = map[partitionKey][]wal.Entry{}
+	for _, log := range contents.Logs {
+		v.logged[partitionKey{log.Topic, log.Partition}] = log.Entries
+	}
 }
 
 func (v *DirVerifier) add(severity Severity, path, format string, args ...any) {
@@ -122,7 +148,7 @@ func (v *DirVerifier) SizeBytes(d FoundDir) (size int64) {
 // the bytes of each intact batch, and its error ends the check and is returned.
 func (v *DirVerifier) Verify(d FoundDir, compacted bool, progress func(bytes int) error) error {
 	key := partitionKey{d.Topic, d.Partition}
-	p := partitionVerifier{DirVerifier: v, dir: filepath.Join(v.reader.dir, d.Name), points: v.points[key], progress: progress}
+	p := partitionVerifier{DirVerifier: v, dir: filepath.Join(v.reader.dir, d.Name), points: v.points[key], entries: v.logged[key], progress: progress}
 	var err error
 	if p.found, err = recovery.List(v.reader.fs, p.dir); err != nil {
 		v.add(Unchecked, p.dir, "%v", err)
@@ -150,6 +176,7 @@ type partitionVerifier struct {
 	found     recovery.Listing
 	seals     map[int64]segment.Seal
 	points    checkpointOffsets
+	entries   []wal.Entry // Those of the partition in the write-ahead log.
 	progress  func(bytes int) error
 	compacted bool
 	epochs    checkpoint.LeaderEpochList // Nil once they are known to be wrong.
@@ -203,7 +230,12 @@ func (p *partitionVerifier) verifySegment(i int) (stopped error) {
 		p.end = math.MaxInt64
 	}
 	for _, h := range report.CorruptRanges {
-		p.addCorruptRange(path, h)
+		isLogged := func(e wal.Entry) bool {
+			return e.Segment == base && e.Position <= h.Position && h.Position < e.End.Position
+		}
+		if !slices.ContainsFunc(p.entries, isLogged) { // Otherwise a start writes these batches again.
+			p.addCorruptRange(path, h)
+		}
 	}
 	if p.clean || next >= 0 && p.isSynced(next) { // Otherwise a start writes the indexes again.
 		for _, fault := range report.Faults {

@@ -98,6 +98,10 @@ func (r *Report) checkDirs(ctx context.Context, fsys vfs.FS, s *settings.Setting
 		r.Add(Note, KindOldFormat, "partition "+partition, "it begins with records in a format from before Kafka 0.11; they are served as they are, and compaction converts them", "")
 	}
 	if r.To.isKafka() {
+		for _, path := range d.Survey.Crashed {
+			r.Add(Stops, KindDirectory, path, "the node has not stopped cleanly, so acknowledged records may be only in "+logstore.WALFolder+", which Apache Kafka cannot read",
+				"start Moldau on this node, and stop it cleanly; do not delete that folder")
+		}
 		for _, path := range d.Survey.Strangers {
 			r.Add(Stops, KindDirectory, path, "Apache Kafka does not start if a data directory holds a folder that is no partition", "move it elsewhere")
 		}

@@ -18,7 +18,7 @@ var nameChangers = []string{
 	"logstore/internal/logfiles",
 	"logstore/vfs", "logstore/internal/journal", "internal/objectstore", "logstore/remote",
 	// These have the files that are directly in a data directory.
-	"logstore/internal/checkpoint",
+	"logstore/internal/checkpoint", "logstore/internal/wal",
 }
 
 // TestOnlyOnePackageRenamesTheFilesOfALog checks that all other code of the log store asks package logfiles.

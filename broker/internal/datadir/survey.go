@@ -25,6 +25,7 @@ type Survey struct {
 	// Only Preview fills in the rest, because that reads a file of each partition.
 	OldFormats []string // The partitions that begin with a message of format 0 or 1.
 	Strangers  []string // The paths of folders whose names are not those of partitions.
+	Crashed    []string // The data directories that have a write-ahead log, which only a clean stop removes.
 }
 
 // TieredReplica is a replica of a topic that Apache Kafka has tiered.
@@ -83,7 +84,9 @@ func (d *directory) survey() *Survey {
 	for _, o := range d.Set.Online() {
 		entries, _ := d.FS.ReadDir(o.Path) // inspect has just listed it.
 		for _, e := range entries {
-			if e.IsDir() && !accepted.MatchString(e.Name()) {
+			if e.Name() == logstore.WALFolder {
+				s.Crashed = append(s.Crashed, o.Path)
+			} else if e.IsDir() && !accepted.MatchString(e.Name()) {
 				s.Strangers = append(s.Strangers, filepath.Join(o.Path, e.Name()))
 			}
 		}

@@ -57,10 +57,14 @@ func (w *segmentWriter) writeBatch(r compact.CompactedBatch) error {
 			return err
 		}
 	}
-	if len(w.buf) >= cleanBufferBytes {
-		return w.flush()
+	sizeBytes := int64(len(w.buf))
+	if sizeBytes < cleanBufferBytes {
+		return nil
 	}
-	return nil
+	if err := w.flush(); err != nil {
+		return err
+	}
+	return cur.WriteBackEnd(sizeBytes) // One large sync at the end would delay the commits of all logs on this disk.
 }
 
 func (w *segmentWriter) startSegment() error {

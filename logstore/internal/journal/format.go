@@ -18,6 +18,8 @@ import (
 const (
 	magic   = "MOLDAUJL"
 	version = 1
+	// versionWithWAL has the same layout. It says that the data directory has a write-ahead log, and keeps out the releases that would ignore that.
+	versionWithWAL = 2
 
 	marksAt           = 16
 	markBytes         = 12
@@ -40,7 +42,7 @@ func encodeMark(synced int64) []byte {
 }
 
 // encodeFile returns a file with one record, without reserved space.
-func encodeFile(payload []byte) []byte {
+func encodeFile(payload []byte, version uint32) []byte {
 	record := encodeRecord(headerBytes, payload)
 	mark := encodeMark(int64(headerBytes + len(record)))
 	return slices.Concat(withChecksum(binary.BigEndian.AppendUint32([]byte(magic), version)), mark, mark, record)
@@ -89,13 +91,15 @@ func (e *VersionError) Error() string {
 	return fmt.Sprintf("the journal has version %d, and this release reads only up to version %d", e.Version, e.Max)
 }
 
+func versionOf(file []byte) uint32 { return binary.BigEndian.Uint32(file[len(magic):]) }
+
 // decodeFile returns the entries of a file and the position after its last valid record.
 func decodeFile(file []byte, mayHaveLostWrites bool) (entries table, end int, _ Condition, _ error) {
 	if len(file) < headerBytes || string(file[:len(magic)]) != magic || !endsWithChecksum(file[:marksAt]) {
 		return table{}, 0, Corrupt, nil
 	}
-	if v := binary.BigEndian.Uint32(file[len(magic):]); v != version {
-		return nil, 0, Corrupt, &VersionError{int(v), version}
+	if v := versionOf(file); v != version && v != versionWithWAL {
+		return nil, 0, Corrupt, &VersionError{int(v), versionWithWAL}
 	}
 	var synced uint64
 	for mark := range slices.Chunk(file[marksAt:headerBytes], markBytes) {

@@ -33,6 +33,7 @@ type Journal struct {
 	syncTurn turn
 	synced   int64 // The value of written that is durable.
 	marks    int   // The number of sync marks written.
+	hasWAL   bool  // See HasWAL.
 
 	// writeTurn orders writes. Its holder may read mu.entries without mu. It is never held during a sync.
 	writeTurn turn
@@ -82,7 +83,7 @@ func Open(fsys vfs.FS, dir string, mayHaveLostWrites bool) (*Journal, Condition,
 		return nil, condition, err
 	}
 	j.mu.entries, j.end, j.size = entries, int64(end), int64(len(data))
-	j.rewriteAt = rewriteThreshold(entries.estimateBytes())
+	j.rewriteAt, j.hasWAL = rewriteThreshold(entries.estimateBytes()), versionOf(data) == versionWithWAL
 	if condition == TornEnd { // Otherwise a record behind the torn one could become valid again.
 		_, err = j.file.WriteAt(make([]byte, j.size-j.end), j.end)
 	}
@@ -213,17 +214,53 @@ func reserve(f vfs.File, end, size int64) int64 {
 
 // Sync makes all applied batches durable. It does nothing if they are. After a failure, the next call writes a new
 // file, because the kernel may have dropped the unsynced data.
-func (j *Journal) Sync() error {
+func (j *Journal) Sync() error { return j.syncWritten(true) }
+
+// SyncQuickly is Sync for a caller that a producer waits for. It leaves the replacement of a file that has grown to the next Sync.
+func (j *Journal) SyncQuickly() error { return j.syncWritten(false) }
+
+func (j *Journal) syncWritten(mayShrink bool) error {
 	j.writeTurn.take()
-	wanted := j.written
+	wanted, mustShrink := j.written, mayShrink && j.file != nil && !j.closed && j.end >= j.rewriteAt
 	j.writeTurn.release()
 	j.syncTurn.take()
 	defer j.syncTurn.release()
-	if j.synced >= wanted {
+	if j.synced >= wanted && !mustShrink {
 		return nil
 	}
-	if err := j.sync(); err != nil {
+	if err := j.sync(mayShrink); err != nil {
 		return fmt.Errorf("sync the journal: %w", err)
+	}
+	return nil
+}
+
+// HasWAL reports whether the data directory must have a write-ahead log. The version of the file says so, and not an entry.
+func (j *Journal) HasWAL() bool {
+	j.syncTurn.take()
+	defer j.syncTurn.release()
+	return j.hasWAL
+}
+
+// SetHasWAL durably sets the result of HasWAL. A change replaces the file.
+func (j *Journal) SetHasWAL(has bool) error {
+	j.syncTurn.take()
+	defer j.syncTurn.release()
+	j.writeTurn.take()
+	written, closed := j.written, j.closed
+	j.writeTurn.release()
+	if j.hasWAL == has {
+		return nil
+	} else if closed {
+		return fs.ErrClosed
+	}
+	j.hasWAL = has
+	_, err := j.rewrite()
+	if err == nil {
+		err = j.finishSync(written, j.fs.SyncDir(filepath.Dir(j.path)))
+	}
+	if err != nil {
+		j.hasWAL = !has
+		return fmt.Errorf("change the version of the journal: %w", err)
 	}
 	return nil
 }
@@ -243,9 +280,9 @@ func (j *Journal) SyncForShutdown() error {
 }
 
 // sync is Sync for a caller that has syncTurn.
-func (j *Journal) sync() error {
+func (j *Journal) sync(mayShrink bool) error {
 	j.writeTurn.take()
-	written, end, isStale, hasGrown, closed := j.written, j.end, j.isStale, j.end >= j.rewriteAt, j.closed
+	written, end, isStale, hasGrown, closed := j.written, j.end, j.isStale, mayShrink && j.end >= j.rewriteAt, j.closed
 	j.writeTurn.release()
 	if closed {
 		return fs.ErrClosed
@@ -288,7 +325,11 @@ func (j *Journal) rewrite() (replaced bool, err error) {
 	j.meanwhile = new(Batch)
 	j.writeTurn.release()
 
-	data, tmp := encodeFile(snapshot), j.path+".tmp"
+	v := uint32(version)
+	if j.hasWAL {
+		v = versionWithWAL
+	}
+	data, tmp := encodeFile(snapshot, v), j.path+".tmp"
 	end, size := int64(len(data)), int64(0)
 	f, err := j.fs.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_RDWR, vfs.FileMode)
 	if err == nil {

@@ -199,8 +199,7 @@ func TestOnlyAPowerFailureTearsAnEarlierRecord(t *testing.T) {
 }
 
 func TestNewerVersionIsRejected(t *testing.T) {
-	file := encodeFile(nil)
-	copy(file, withChecksum(append([]byte(magic), 0, 0, 0, version+1)))
+	file := encodeFile(nil, versionWithWAL+1)
 	if _, _, _, err := decodeFile(file, false); !errors.As(err, new(*VersionError)) {
 		t.Errorf("got %v", err)
 	}

@@ -258,7 +258,7 @@ func (c *Copier) copyPass(maxBytes int64) (total int64, err error) {
 	return total, nil
 }
 
-// copyChunk copies the next n bytes of a file. It syncs the copy at its end, and also in between, because
+// copyChunk copies the next n bytes of a file. It syncs the copy at its end, and writes it to the disk in between, because
 // one long sync would delay the other writers of the disk.
 func (c *Copier) copyChunk(name string, f *fileState, n int64) (err error) {
 	c.buf = slices.Grow(c.buf[:0], int(n))[:n]
@@ -298,7 +298,7 @@ func (c *Copier) copyChunk(name string, f *fileState, n int64) (err error) {
 	if end := f.copied + n; end == f.source.SizeBytes || end/closeBytes != f.copied/closeBytes {
 		return to.Sync()
 	}
-	return nil
+	return vfs.WriteBack(to, f.copied, n)
 }
 
 // Check returns an error if another program has deleted or emptied a copy during the last pass. dir is where the copies are now.

@@ -21,8 +21,13 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	}
 	defer f.Unpin()
 	pos := s.size.Load()
-	if _, err := f.WriteAt(batches, pos); err != nil {
-		if truncateErr := f.Truncate(pos); truncateErr != nil {
+	if n, err := f.WriteAt(batches, pos); err != nil {
+		truncateErr := f.Truncate(pos)
+		// Without a sync, a power cut could bring a whole batch back. A replay of the write-ahead log would not overwrite it.
+		if truncateErr == nil && n >= batch.Batch(batches).Size() {
+			truncateErr = f.Sync()
+		}
+		if truncateErr != nil {
 			return &TornWriteError{Path: s.DataFilePath(), Position: pos, Write: err, TruncateErr: truncateErr}
 		}
 		return err

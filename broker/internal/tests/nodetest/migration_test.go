@@ -147,6 +147,7 @@ func TestCheckAndStartAgree(t *testing.T) {
 		"back, no data":         {to: "kafka", settings: map[string]string{"log.dirs": "/typo"}, want: "format it with kafka-storage"},
 		"back, small segments":  {to: "kafka", change: setting(controller.KindTopic, "last", "segment.bytes", "100000"), want: "stops setting topic last"},
 		"back, a stray folder":  {to: "kafka", change: writing("/data/last-0.bak/x", ""), want: "stops directory /data/last-0.bak"},
+		"back, after a crash":   {to: "kafka", change: writing("/data/moldau-wal/0", ""), want: "stops directory /data: the node has not stopped cleanly"},
 		"back, a higher level":  {to: "kafka-4.2", want: "stops feature the cluster: metadata.version is at level 33"},
 		"back, changing voters": {to: "kafka-3.8", want: "stops feature the cluster: kraft.version is at level 1"},
 	} {
