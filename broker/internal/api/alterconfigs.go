@@ -200,7 +200,8 @@ func (e *HandlerEnv) checkAlterConfigsResource(call *rpc.Request, r resourceConf
 }
 
 // authorizeDeadLetters demands Write on a group's dead-letter topic from a client that names the topic, or that lets the broker
-// copy records to it. The broker writes there on behalf of that client.
+// copy records to it. The broker writes there on behalf of that client. If the dead letters contain the records, the client
+// must also be allowed to read those. A group can subscribe to any topic later, so this takes Read on all topics.
 func (e *HandlerEnv) authorizeDeadLetters(conn *rpc.Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
 	isSet := func(o controller.ConfigAlteration) bool {
 		return o.Op != kmsg.IncrementalAlterConfigOpDelete && (o.Key == config.DeadLetterTopic || o.Key == config.DeadLetterCopy)
@@ -208,11 +209,29 @@ func (e *HandlerEnv) authorizeDeadLetters(conn *rpc.Conn, r resourceConfigChange
 	if r.kind != kmsg.ConfigResourceTypeGroupConfig || !slices.ContainsFunc(r.ops, isSet) {
 		return nil
 	}
-	topic := strings.TrimSpace(r.applyTo(e.Image().ResourceConfig(controller.KindGroup, r.name), replacesAll)[config.DeadLetterTopic])
-	if topic != "" && !e.mayAccessTopic(conn, kmsg.ACLOperationWrite, topic) {
+	next := r.applyTo(e.Image().ResourceConfig(controller.KindGroup, r.name), replacesAll)
+	switch topic := strings.TrimSpace(next[config.DeadLetterTopic]); {
+	case topic == "":
+	case !e.mayAccessTopic(conn, kmsg.ACLOperationWrite, topic):
 		return newConfigError(kerr.TopicAuthorizationFailed, "Changing the dead letters of a group requires WRITE permission on its dead-letter topic.")
+	case strings.EqualFold(strings.TrimSpace(next[config.DeadLetterCopy]), "true") && !e.mayReadAllTopics(conn):
+		return newConfigError(kerr.TopicAuthorizationFailed, "Copying records into dead letters requires READ permission on all topics, or ALTER permission on the cluster.")
 	}
 	return nil
+}
+
+// mayReadAllTopics reports whether the client may read each topic that exists or will be created. A client with Alter on the
+// cluster counts, too, because it can give itself any ACL.
+func (e *HandlerEnv) mayReadAllTopics(conn *rpc.Conn) bool {
+	if e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationAlter) {
+		return true
+	}
+	for t := range e.Image().Topics() { // A Deny ACL can exclude some topics from the wildcard.
+		if !config.IsJournalTopic(t.Name) && !e.mayAccessTopic(conn, kmsg.ACLOperationRead, t.Name) {
+			return false
+		}
+	}
+	return e.mayAccessTopic(conn, kmsg.ACLOperationRead, "*")
 }
 
 // checkBrokerConfigChange validates changes to broker configs. It rejects unknown operations and

@@ -376,6 +376,35 @@ var rightsOfConfigs = []authzCase{
 	},
 }
 
+// TestCopyingDeadLettersNeedsRead checks that nobody can have records copied to a dead-letter topic without a right to read them.
+func TestCopyingDeadLettersNeedsRead(t *testing.T) {
+	for name, tc := range map[string]struct {
+		copies, lacks string
+		want          *kerr.Error
+	}{
+		"Read on all topics":       {"true", "ALTER CLUSTER kafka-cluster", nil},
+		"Alter on the cluster":     {"true", "READ TOPIC *; READ TOPIC u", nil},
+		"only the existing topics": {"true", "ALTER CLUSTER kafka-cluster; READ TOPIC *", kerr.TopicAuthorizationFailed},
+		"one topic is denied":      {" TRUE", "ALTER CLUSTER kafka-cluster; READ TOPIC u", kerr.TopicAuthorizationFailed},
+		"only headers are written": {"false", "ALTER CLUSTER kafka-cluster; READ TOPIC *; READ TOPIC u", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := &recordingAuthorizer{grants: func(right string) bool { return !slices.Contains(splitPermissions(tc.lacks), right) }, asked: map[string]bool{}}
+			env := newStubbedEnv(t)
+			env.Authorizer = authorizeFunc(a.authorize)
+			req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+			req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: config.DeadLetterTopic, Value: new("t")}, {Name: config.DeadLetterCopy, Value: &tc.copies}},
+			}}
+			got := serveAndDecode(t, env, rawRequestOf(req)).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+			if err := kerr.TypedErrorForCode(got.ErrorCode); err != tc.want { //nolint:errorlint // The codes are compared.
+				t.Errorf("got %v, want %v", err, tc.want)
+			}
+		})
+	}
+}
+
 // someResources has a resource of each type that has configs.
 var someResources = []configResource{
 	{kmsg.ConfigResourceTypeGroupConfig, "g"},
