@@ -106,7 +106,8 @@ func (s *Store) forgetOtherTopic(key partitionKey, id kafkaid.ID) error {
 
 // forgetAbsentLogs removes the entries of logs that Load has not found. The entries of an unfinished move stay, because
 // its directory may be the only copy of the log. vanished has the logs whose directories were missing before Load renamed any.
-// They keep their topic id, so that the next startup does not take them for deleted; see ExpectedLogEnds.
+// They keep their topic id, so that the next startup does not take them for deleted; see ExpectedLogEnds. Those that are
+// too new for the checkpoints also keep their leader epochs.
 func (s *Store) forgetAbsentLogs(vanished map[partitionKey]checkpointOffsets) {
 	var b journal.Batch
 	for _, id := range s.journal.Logs() {
@@ -114,8 +115,18 @@ func (s *Store) forgetAbsentLogs(vanished map[partitionKey]checkpointOffsets) {
 		if id.Topic != metadataTopic && !isFuture && !s.Has(id.Topic, id.Partition) {
 			b.DeleteLog(id)
 			key := partitionKey{id.Topic, id.Partition}
-			if topicID, ok := s.journal.Get(key.topicIDKey()); ok && vanished[key] != (checkpointOffsets{}) {
-				b.Set(key.topicIDKey(), topicID)
+			points, isVanished := vanished[key]
+			keep := func(k journal.Key) {
+				if value, ok := s.journal.Get(k); ok {
+					b.Set(k, value)
+				}
+			}
+			if points != (checkpointOffsets{}) {
+				keep(key.topicIDKey())
+			} else if isVanished && s.journaledEnd(key) > 0 {
+				keep(key.topicIDKey())
+				keep(journal.Key{Log: id, Kind: journal.Epochs})
+				s.vanished = append(s.vanished, key)
 			}
 		}
 	}

@@ -57,7 +57,7 @@ func (s *Store) RecordStart(start Start) {
 // or the machine has not restarted since.
 func (s *Store) HasKeptAllWrites() bool { return s.clean || s.sameBoot }
 
-// ExpectedLogEnds returns the offset that each log must reach according to the checkpoints. A log that
+// ExpectedLogEnds returns the offset that each log must reach according to the checkpoints and the journal. A log that
 // is missing or shorter has lost records by something other than a crash. Call it before Load.
 func (s *Store) ExpectedLogEnds() map[PartitionDir]int64 {
 	ends := make(map[PartitionDir]int64, len(s.points))
@@ -73,6 +73,13 @@ func (s *Store) ExpectedLogEnds() map[PartitionDir]int64 {
 			end = max(end, p.hw)
 		}
 		ends[PartitionDir{key.topic, key.partition}] = end
+	}
+	for _, id := range s.journal.Logs() {
+		if key, dir := (partitionKey{id.Topic, id.Partition}), PartitionDir(id); ends[dir] == 0 {
+			if end := s.journaledEnd(key); end > 0 && s.lacksDirectory(key) {
+				ends[dir] = end
+			}
+		}
 	}
 	return ends
 }

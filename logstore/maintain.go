@@ -39,6 +39,7 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 //
 // An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
+	s.forgetVanishedLogs()
 	logs := s.takeDueLogs()
 	errs := []error{s.syncNewLogs(logs), s.retryWAL()}
 	if s.upkeep.changed == nil {

@@ -148,6 +148,8 @@ type Store struct {
 	points  map[partitionKey]checkpointOffsets
 	futures []Future // Set by Load.
 
+	vanished []partitionKey // See forgetVanishedLogs.
+
 	mu struct {
 		sync.Mutex // Never held during a system call.
 

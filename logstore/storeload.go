@@ -67,6 +67,10 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 		return err
 	}
 	vanished := maps.Clone(s.points)
+	for _, id := range s.journal.Logs() {
+		key := partitionKey{id.Topic, id.Partition}
+		vanished[key] = s.points[key]
+	}
 	for _, key := range found {
 		delete(vanished, key)
 	}

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -89,4 +90,43 @@ func TestOnlyCopyReturnsWithItsDisk(t *testing.T) {
 		cl.AddConsumeTopics("a")
 		consume(t, cl, 20)
 	})
+}
+
+// TestNewOnlyCopyWaitsForItsDirectory removes the directory of a partition that no checkpoint knows yet.
+func TestNewOnlyCopyWaitsForItsDirectory(t *testing.T) {
+	for name, returns := range map[string]bool{"the directory returns": true, "an operator accepts the loss": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk, settings := vfs.NewMemFS(), withDirs("/one")
+				kill := func(w *testBroker) {
+					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
+					w.shutdown()
+				}
+				w := startBroker(t, onBoot{disk, "same"}, settings)
+				w.addRecords("a", 0, 20)
+				kill(w)
+				mustSucceed(t, disk.Rename("/one/a-0", "/away"))
+				w = startBroker(t, onBoot{disk, "same"}, settings)
+				time.Sleep(2 * time.Second)
+				cl := w.client()
+				leader := leaderOf(t, kadm.NewClient(cl), "a")
+				if cl.Close(); leader != -1 {
+					w.expectRecords("a", 20) // A write-ahead log can bring the records back.
+					return
+				}
+				want := 0
+				if !returns {
+					w.acceptLoss("a")
+				}
+				kill(w)
+				if returns {
+					want = 20
+					mustSucceed(t, disk.Rename("/away", "/one/a-0"))
+				}
+				w = startBroker(t, onBoot{disk, "same"}, settings)
+				w.addRecords("a", want, want+5)
+				w.expectRecords("a", want+5)
+			})
+		})
+	}
 }
