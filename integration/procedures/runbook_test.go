@@ -105,7 +105,7 @@ func playNodeCannotWork(p *player) {
 	p.awaitOutput(func() (string, error) { return p.try(p.step("may-stop")) }, "")
 }
 
-// playMajorityGone first brings one node back, and then loses two disks. At last two empty voters begin another history.
+// playMajorityGone first brings one node back, and then loses two disks. At last all voters begin another history on empty disks.
 func playMajorityGone(p *player) {
 	p.startThree(p.pageFile())
 	p.fillOrders("")
@@ -156,17 +156,23 @@ func playMajorityGone(p *player) {
 	startAll("103", `102\n103\n$`)
 }
 
-// beginSecondHistory lets the nodes 2 and 3 elect a leader on formatted disks, and then meet node 1. All nodes are stopped
+// beginSecondHistory lets all nodes elect a leader on formatted disks. Then node 1 gets its disk back. All nodes are stopped
 // before and after it.
 func (p *player) beginSecondHistory() {
-	for i := 1; i <= 2; i++ {
-		p.must(os.RemoveAll(p.Nodes[i].DataDir))
+	first := p.Nodes[0].DataDir
+	away := filepath.Join(p.t.TempDir(), "away")
+	p.must(os.Rename(first, away))
+	for i, n := range p.Nodes {
+		p.must(os.RemoveAll(n.DataDir))
 		format, _, _ := strings.Cut(p.step("kafka-storage"), "\n")
-		p.run(format, "COPY="+p.Nodes[0].DataDir, "FILE="+p.Configs[i])
+		p.run(format, "COPY="+away, "FILE="+p.Configs[i])
 	}
-	p.startNodes(2, 3)
-	p.AwaitReady(p.t, 1)
-	p.AwaitReady(p.t, 2)
+	p.startNodes(1, 2, 3)
+	for i := range p.Nodes {
+		p.AwaitReady(p.t, i)
+	}
+	p.Nodes[0].Kill(p.t)
+	p.must(errors.Join(os.RemoveAll(first), os.Rename(away, first)))
 	p.startNodes(1)
 	cluster.Retry(p.t, "a node that stops", func(context.Context) error {
 		if !slices.ContainsFunc(p.Nodes, func(n *integration.MoldauBroker) bool {

@@ -48,6 +48,9 @@ func (p *Plane) warnNoQuorum() {
 			"majority is permanently lost, stop this node and copy the directory of the metadata log from the most "+
 			"recent controller",
 			others, slog.String("metadata_log", p.metadataLog.Dir()))
+	case st.End == 0 && p.settings.Roles.Controller:
+		p.log.Warn("no leader of the metadata quorum has been reached yet, and this controller has no metadata. A new cluster needs all of "+
+			"its controllers for the first startup, because a missing one may have the data of an existing cluster", others)
 	case p.hasMoved(st):
 		addresses := map[int32][]metadata.VoterEndpoint{}
 		for _, v := range st.Voters {

@@ -46,6 +46,8 @@ type cluster struct {
 	nodes   map[int32]*node
 	change  []func(*Options)
 	alone   atomic.Int32 // The id of the isolated node, or 0 if there is none.
+	// dropsTags makes the nodes ignore the tagged fields of a fetch, as Apache Kafka does.
+	dropsTags atomic.Bool
 }
 
 const listenerName = "CONTROLLER"
@@ -167,13 +169,13 @@ func (c *cluster) serve(n *node, address string) {
 			if err != nil {
 				return
 			}
-			go serveConn(ctx, conn, n.Node)
+			go c.serveConn(ctx, conn, n.Node)
 		}
 	}()
 }
 
 // serveConn serves the requests of one connection, like the broker's server.
-func serveConn(ctx context.Context, conn net.Conn, n *Node) {
+func (c *cluster) serveConn(ctx context.Context, conn net.Conn, n *Node) {
 	defer conn.Close()
 	for {
 		var size [4]byte
@@ -192,6 +194,9 @@ func serveConn(ctx context.Context, conn net.Conn, n *Node) {
 		req.SetVersion(h.Version)
 		if err := req.ReadFrom(body); err != nil {
 			return
+		}
+		if fetch, ok := req.(*kmsg.FetchRequest); ok && c.dropsTags.Load() {
+			fetch.UnknownTags = kmsg.Tags{}
 		}
 		var resp kmsg.Response
 		if h.Key == int16(kmsg.ApiVersions) {
@@ -290,8 +295,12 @@ func TestThreeVotersAndAnObserver(t *testing.T) {
 			t.Fatalf("one of three voters alone: %+v", st)
 		}
 		c.start(4, 3)
-		c.waitForLeader().commitLevels(t, 1, 2)
+		time.Sleep(5 * time.Second)
+		if st := c.nodes[3].Status(); st.Epoch > 0 {
+			t.Fatalf("two empty voters of three have begun an election: %+v", st)
+		}
 		c.start(2)
+		c.waitForLeader().commitLevels(t, 1, 2)
 		c.expectCommitted(1, 2)
 
 		for _, n := range c.nodes {
@@ -527,6 +536,17 @@ func TestSecondLeaderOfAnEpoch(t *testing.T) {
 	})
 }
 
+// beginLogWithoutNode3 lets the nodes 1 and 2 elect their first leader on new disks. They do not wait for node 3, and do not
+// stop when it fetches. The controllers of Apache Kafka behave like that.
+func (c *cluster) beginLogWithoutNode3() {
+	delete(c.disks, 1)
+	delete(c.disks, 2)
+	c.dropsTags.Store(true)
+	c.change = []func(*Options){func(o *Options) { o.Quorum.StaticVoters = o.Quorum.StaticVoters[:2] }}
+	c.start(1, 2)
+	c.change = nil
+}
+
 // TestSecondHistoryIsRefused lets two voters with new disks begin a log while the third is away. Whether the epochs and
 // offsets of the two logs fit or not, the third voter must stop and keep its records.
 func TestSecondHistoryIsRefused(t *testing.T) {
@@ -536,7 +556,7 @@ func TestSecondHistoryIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t)
-				c.start(1, 2)
+				c.beginLogWithoutNode3()
 				c.waitForLeader().commitLevels(t, 1)
 				c.start(3)
 				c.expectCommitted(1)
@@ -549,9 +569,7 @@ func TestSecondHistoryIsRefused(t *testing.T) {
 				}
 				c.kill(1)
 				c.kill(2)
-				delete(c.disks, 1)
-				delete(c.disks, 2)
-				c.start(1, 2)
+				c.beginLogWithoutNode3()
 				l := c.waitForLeader()
 				if l.Epoch() != epoch {
 					t.Fatalf("the first epochs of the two logs are %d and %d", epoch, l.Epoch())
@@ -570,6 +588,29 @@ func TestSecondHistoryIsRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestOnlyTheFirstLeaderHasARecord stops all voters before the first record has reached a follower.
+func TestOnlyTheFirstLeaderHasARecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1)
+		c.change = []func(*Options){func(o *Options) { // These two can vote, but cannot fetch.
+			o.Quorum.FirstElectionTimeout = time.Hour
+			o.Peers.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no route") }
+		}}
+		c.start(2, 3)
+		time.Sleep(time.Second)
+		if st := c.nodes[1].Status(); st.End == 0 || st.Committed > 0 {
+			t.Fatalf("the first leader has the status %+v", st)
+		}
+		for id := range c.nodes {
+			c.kill(id)
+		}
+		c.change = []func(*Options){func(o *Options) { o.OthersHaveLog = func() bool { return true } }}
+		c.start(1, 2, 3)
+		c.waitForLeader().commitLevels(t, 1)
+	})
 }
 
 // TestStartKnowsCommittedRecords lets the second log lack the epoch of the first log's records.
@@ -591,9 +632,7 @@ func TestStartKnowsCommittedRecords(t *testing.T) {
 		for id := range c.nodes {
 			c.kill(id)
 		}
-		delete(c.disks, 1)
-		delete(c.disks, 2)
-		c.start(1, 2)
+		c.beginLogWithoutNode3()
 		c.waitForLeader()
 		election := kraft.NoElection
 		election.Epoch = 10

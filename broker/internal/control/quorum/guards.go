@@ -20,7 +20,7 @@ import (
 // conflictFile is the name of a marker file that prevents the node from starting. A node writes this
 // file and stops if it has committed records that the leader lacks. After a restart, the node might
 // no longer know that these records were committed. It could then truncate its log and delete the
-// last copy of them.
+// last copy of them. A controller of a new cluster also writes the file if it learns of an earlier cluster (newcluster.go).
 const conflictFile = "quorum-conflict"
 
 // writeFatalErrorMarker writes the text of the given error to conflictFile. It returns that error,
@@ -29,8 +29,15 @@ func writeFatalErrorMarker(fsys vfs.FS, dir string, reason error) error {
 	return errors.Join(fmt.Errorf("%w; see %s", reason, runbook.MajorityGone.URL()), vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }
 
+// stopForConflict stops the node, and keeps it from starting again. It runs on the event loop.
+func (n *Node) stopForConflict(reason error) {
+	if n.failed == nil {
+		n.failed = writeFatalErrorMarker(n.opts.FS, n.log.Dir(), reason)
+	}
+}
+
 // checkNoFatalErrorMarker returns an error if the file quorum-conflict exists. A node writes this
-// file when it stops because the leader lacks committed records.
+// file when it stops because two metadata logs contradict each other.
 func checkNoFatalErrorMarker(fsys vfs.FS, dir string) error {
 	path := filepath.Join(dir, conflictFile)
 	reason, err := vfs.ReadFile(fsys, path)

@@ -3,7 +3,6 @@ package quorum
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
@@ -11,9 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A majority of the voters can begin a second metadata log with the same cluster id: their disks were replaced and
-// formatted, and the voter with the first log was away. Raft compares only offsets and epochs, which both logs use. So it
-// would truncate the first log, or continue it with the records of the second. This file keeps the first log.
+// The voters can begin a second metadata log with the same cluster id if they all start on empty disks. Raft compares
+// only offsets and epochs, which both logs use. So a node that still has the first log would truncate it, or continue it
+// with the records of the second. This file keeps the first log.
 
 // findCommittedOffset returns an offset below which the log is known to be committed, or 0. A controller appends records
 // only after the first batch of its epoch is committed.
@@ -54,9 +53,9 @@ func (n *Node) compareLogs(ctx context.Context, c *peer.Client, leader int32, re
 		n.hasComparedLogs.Store(answer.Diverging == nil) // The next records are this leader's.
 		return nil, nil
 	}
-	resp, in, err := n.roundTrip(ctx, c, &kraft.FetchRequest{
+	resp, in, err := n.roundTrip(ctx, c, n.wire.EncodeRequest(&kraft.FetchRequest{
 		Replica: kraft.ReplicaKey{ID: -1}, Epoch: req.Epoch, Offset: own.BaseOffset(), LastEpoch: epochBefore, HighWatermark: -1,
-	})
+	}))
 	r, ok := resp.(*kraft.FetchResponse)
 	switch {
 	case !ok:
@@ -75,13 +74,8 @@ func (n *Node) compareLogs(ctx context.Context, c *peer.Client, leader int32, re
 // header is nil if either is unknown.
 func (n *Node) readHeaderBefore(end int64) (header batch.Batch, epochBefore int32) {
 	start := n.log.LocalStartOffset()
-	if end <= start {
-		return nil, 0
-	}
-	for b, err := range n.log.Batches(end-1, end) {
-		if err == nil && (b.BaseOffset() > start || start == 0) {
-			return slices.Clone(b[:batch.HeaderLen]), max(n.log.EpochForOffset(b.BaseOffset()-1), 0)
-		}
+	if b := n.readHeaderAt(end - 1); b != nil && (b.BaseOffset() > start || start == 0) {
+		return b, max(n.log.EpochForOffset(b.BaseOffset()-1), 0)
 	}
 	return nil, 0
 }

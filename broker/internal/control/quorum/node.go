@@ -208,6 +208,10 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A node that has voted in the first election, and has never synced a record since, has lost nothing. It must go on
+	// voting. The winner may have the only record, and would then refuse its pre-vote to every empty node.
+	had, _ := readSyncedEnd(opts.FS, opts.Log.Dir()) // The next call reports an error.
+	hasKeptDisk := had == kraft.EpochEndOffset{} && stored.Voted.ID >= 0 && !stored.CatchingUp && !opts.LostRecords
 	log, synced, err := recordLossAtStart(opts, storedEnd, log, &stored)
 	if err != nil {
 		return nil, err
@@ -221,7 +225,7 @@ func Open(opts Options) (*Node, error) {
 	hadRecords := synced.mu.at.End > 0
 	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
 	// told apart, so the node must catch up before it votes.
-	if opts.Quorum.Controller && log.End == 0 && stored.Lost.End == 0 && (hadRecords || len(latestVoterSet(log, opts.Quorum)) != 1) {
+	if opts.Quorum.Controller && log.End == 0 && stored.Lost.End == 0 && !hasKeptDisk && (hadRecords || len(latestVoterSet(log, opts.Quorum)) != 1) {
 		stored.CatchingUp = true
 		// A node that once had records must not help to bootstrap a new, empty log, because the cluster would
 		// then start without its ACLs.

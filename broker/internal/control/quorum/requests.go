@@ -63,8 +63,12 @@ func (n *Node) preparePeerConnection(p kraft.Peer) (*peerConnection, context.Con
 // sendRaftRequest sends a request in the background and passes the response to the KRaft state machine.
 func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 	l, ctx := n.preparePeerConnection(s.To)
+	req := n.wire.EncodeRequest(s.Request)
+	if proof := n.proveHistory(s); proof != nil {
+		historyProofField.Put(&req.(*kmsg.FetchRequest).UnknownTags, *proof)
+	}
 	n.background.Go(func() {
-		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
+		resp, in, err := n.roundTrip(ctx, l.client, req)
 		var conflict error
 		if answer, ok := resp.(*kraft.FetchResponse); ok {
 			if conflict, err = n.compareLogs(ctx, l.client, s.To.ID, s.Request.(*kraft.FetchRequest), answer); err != nil {
@@ -83,8 +87,8 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 			theirs = askClusterID(ctx, l.client)
 		}
 		n.postToEventLoop(func() {
-			if conflict != nil && n.failed == nil {
-				n.failed = writeFatalErrorMarker(n.opts.FS, n.log.Dir(), conflict)
+			if conflict != nil {
+				n.stopForConflict(conflict)
 			}
 			n.checkClusterID(s.To, resp, theirs)
 			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: peer.IsRefused(err)}, in)
@@ -163,11 +167,10 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response, theirs strin
 }
 
 // roundTrip sends a request and reads the response. resp is nil if no usable response arrived.
-func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in fetchResponsePayload, err error) {
-	req := n.wire.EncodeRequest(r)
+func (n *Node) roundTrip(ctx context.Context, c *peer.Client, req kmsg.Request) (resp kraft.Response, in fetchResponsePayload, err error) {
 	req.SetVersion(versions[kmsg.Key(req.Key())])
 	oldest := int16(0)
-	if v, ok := r.(*kraft.VoteRequest); ok && v.PreVote {
+	if v, ok := req.(*kmsg.VoteRequest); ok && v.Topics[0].Partitions[0].PreVote {
 		oldest = preVoteVersion
 	}
 	raw, err := c.DoWithMinVersion(ctx, req, oldest)
@@ -230,6 +233,10 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 		return n.removeVoter(ctx, req), nil
 	case *kmsg.UpdateRaftVoterRequest:
 		return n.updateVoter(ctx, req), nil
+	case *kmsg.FetchRequest:
+		if err := n.checkEarlierHistory(ctx, req); err != nil {
+			return nil, err
+		}
 	}
 	r, refusal := n.wire.DecodeRequest(req)
 	if r == nil {

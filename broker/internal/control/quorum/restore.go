@@ -72,7 +72,7 @@ func (n *Node) restoreFrom(ctx context.Context, from int64) bool {
 	return slices.ContainsFunc(n.otherControllers(), func(at kraft.Endpoint) bool {
 		c := peer.NewClient(n.opts.Peers, peer.Endpoint{Listener: n.opts.Quorum.Listener, Host: at.Host, Port: int(at.Port)})
 		defer c.Close()
-		resp, in, _ := n.roundTrip(ctx, c, &kraft.FetchRequest{Replica: kraft.ReplicaKey{ID: restoreReplica}, Offset: from, HighWatermark: -1})
+		resp, in, _ := n.roundTrip(ctx, c, n.wire.EncodeRequest(&kraft.FetchRequest{Replica: kraft.ReplicaKey{ID: restoreReplica}, Offset: from, HighWatermark: -1}))
 		r, ok := resp.(*kraft.FetchResponse)
 		if !ok || r.Err != nil {
 			return false
@@ -93,7 +93,7 @@ func (n *Node) offer(ctx context.Context, from int64, find kraft.Event, in fetch
 func (n *Node) restoreSnapshot(ctx context.Context, c *peer.Client, from int64, id kraft.SnapshotID) bool {
 	var content []byte
 	for {
-		resp, in, _ := n.roundTrip(ctx, c, &kraft.FetchSnapshotRequest{Replica: kraft.ReplicaKey{ID: restoreReplica}, Snapshot: id, Position: int64(len(content))})
+		resp, in, _ := n.roundTrip(ctx, c, n.wire.EncodeRequest(&kraft.FetchSnapshotRequest{Replica: kraft.ReplicaKey{ID: restoreReplica}, Snapshot: id, Position: int64(len(content))}))
 		r, ok := resp.(*kraft.FetchSnapshotResponse)
 		if !ok || r.Err != nil || r.Bytes == 0 {
 			return false

@@ -50,12 +50,12 @@ func (n *testCluster) formatNode(id int, first offline.FirstVoters) error {
 
 const firstVoter = "1@node-1:9093:AAAAAAAAAAAAAAAAAAAB1A"
 
-// TestFormatWithFirstVoters checks that two formatted nodes become ready without node 3. Nodes with
-// empty directories would wait for node 3.
+// TestFormatWithFirstVoters checks that formatted nodes form a cluster. A standalone node does not wait for node 3, as
+// nodes with empty directories would.
 func TestFormatWithFirstVoters(t *testing.T) {
 	list := offline.FirstVoters{List: firstVoter + ",2@node-2:9093:AAAAAAAAAAAAAAAAAAAB2A,3@node-3:9093:AAAAAAAAAAAAAAAAAAAB3A"}
 	for name, firsts := range map[string][]offline.FirstVoters{
-		"two of three initial controllers":     {list, list},
+		"three initial controllers":            {list, list, list},
 		"a standalone node and one that joins": {{Standalone: true}, {}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -255,7 +255,7 @@ func TestDirectoryWithoutID(t *testing.T) {
 func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
-		n.cluster = givenClusterID
+		n.extra["controller.quorum.voters"] = "1@node-1:9093,2@node-2:9093"
 		n.extra["offsets.topic.replication.factor"] = "3"
 		n.launch(1, "broker,controller")
 		n.launch(2, "broker,controller")
@@ -269,7 +269,7 @@ func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 		if err := find(); !errors.Is(err, kerr.CoordinatorNotAvailable) {
 			t.Errorf("with two brokers: %v", err)
 		}
-		n.launch(3, "broker,controller")
+		n.launch(3, "broker")
 		n.awaitReady(3)
 		if err := find(); err != nil {
 			t.Errorf("with three brokers: %v", err)
@@ -315,8 +315,8 @@ func TestEmptyMajorityWaits(t *testing.T) {
 	})
 }
 
-// TestConflictOutlivesRestart checks that a broker exits if its controllers restart without their
-// logs, and that the broker then refuses to start again.
+// TestConflictOutlivesRestart checks that controllers that have restarted without their logs lose their majority when a
+// broker shows them the earlier log, and that they then refuse to start again.
 func TestConflictOutlivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
@@ -330,10 +330,24 @@ func TestConflictOutlivesRestart(t *testing.T) {
 			corruptMetadataFiles(t, n.disks[id], "deleted", "*.log")
 			mustSucceed(t, n.disks[id].Remove(syncedEndPath)) // With this file, they would not begin a new log.
 		}
-		n.launchThreeNodes("controller")
-		n.expectExitError(7, "lost records")
-		n.launch(7, "broker")
-		n.expectExitError(7, "lost records", "quorum-conflict")
+		for id := 1; id <= 3; id++ {
+			n.launch(id, "controller")
+		}
+		time.Sleep(30 * time.Second)
+		stopped := 0
+		for id := 1; id <= 3; id++ {
+			select {
+			case <-n.all[id].Done():
+				stopped++
+				n.expectExitError(id, "began on empty disks")
+				n.launch(id, "controller")
+				n.expectExitError(id, "began on empty disks", "quorum-conflict")
+			default:
+			}
+		}
+		if stopped < 2 {
+			t.Errorf("%d controllers have stopped", stopped)
+		}
 	})
 }
 

@@ -46,7 +46,7 @@ func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 func TestAutoCreateUsesSettingsOfInternalTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
-		n.cluster = givenClusterID
+		n.extra["controller.quorum.voters"] = "1@node-1:9093,2@node-2:9093"
 		for _, prefix := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
 			n.extra[prefix+".num.partitions"], n.extra[prefix+".replication.factor"] = "5", "2"
 		}

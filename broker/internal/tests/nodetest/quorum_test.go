@@ -37,7 +37,7 @@ type testCluster struct {
 	topics  []broker.Topic // Config.Topics of the nodes that start later.
 }
 
-// givenClusterID lets a majority of the voters form a cluster. Without a cluster id, they wait for all.
+// givenClusterID lets a node format its directory without asking the others.
 const givenClusterID = "firstClusterId00000000"
 
 // testNode is one running node of a test cluster.

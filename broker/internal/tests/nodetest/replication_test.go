@@ -29,8 +29,8 @@ func TestDefaultsHoldWhileBrokersStart(t *testing.T) {
 		first, later map[int]string
 		at           int
 	}{
-		"a voter starts later":  {map[int]string{1: both, 2: both}, map[int]string{3: both}, 1},
-		"dedicated controllers": {map[int]string{1: "controller", 2: "controller", 4: "broker"}, map[int]string{5: "broker", 6: "broker"}, 4},
+		"a broker starts later": {map[int]string{1: both, 2: both, 3: "controller"}, map[int]string{4: "broker"}, 1},
+		"dedicated controllers": {map[int]string{1: "controller", 2: "controller", 3: "controller", 4: "broker"}, map[int]string{5: "broker", 6: "broker"}, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -48,7 +49,80 @@ func TestEmptyMajorityWaitsForTheNodeWithData(t *testing.T) {
 	})
 }
 
-// TestSecondClusterStopsTheOnlyVoter gives the new nodes a cluster id, so that they do not wait for node 1.
+// TestEmptyMajorityWithAClusterIDWaits replaces the disks of two voters while the third is down.
+func TestEmptyMajorityWithAClusterIDWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.cluster = givenClusterID
+		n.launchThreeNodes("broker,controller")
+		for id := 1; id <= 3; id++ {
+			n.stopNode(id)
+		}
+		n.disks[2], n.disks[3] = nil, nil
+		n.launch(2, "broker,controller")
+		empty := n.launch(3, "broker,controller")
+		time.Sleep(10 * time.Second)
+		if empty.Waiting() == "" || !strings.Contains(empty.log.String(), "needs all of its controllers") {
+			t.Fatalf("the empty nodes serve, or do not say why they wait:\n%s", empty.log)
+		}
+	})
+}
+
+// TestBrokerStopsANewCluster starts the only controller on an empty disk, beside a broker with intact data.
+func TestBrokerStopsANewCluster(t *testing.T) {
+	for name, tc := range map[string]struct {
+		cluster     string
+		startsLater time.Duration // The broker keeps running if it is 0.
+		isStopped   bool
+	}{
+		"the broker runs":         {givenClusterID, 0, true},
+		"the broker starts later": {givenClusterID, time.Minute, true},
+		"no cluster id is set":    {"", time.Minute, true},
+		"the cluster is not new":  {givenClusterID, 25 * time.Hour, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !tc.isStopped {
+				slow.Test(t)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestCluster(t)
+				n.cluster, n.extra["controller.quorum.voters"] = tc.cluster, "1@node-1:9093"
+				n.launch(1, "controller")
+				n.launch(2, "broker")
+				n.awaitReady(1, 2)
+				n.createTopic(2, "a", 1, 1)
+				produce(t, n.client(2), "a", 0, 20)
+				if tc.startsLater > 0 {
+					n.stopNode(2)
+				}
+				n.stopNode(1)
+				time.Sleep(time.Second)
+				disk := n.disks[1]
+				n.disks[1] = nil
+				n.launch(1, "controller")
+				if time.Sleep(tc.startsLater); tc.startsLater > 0 {
+					n.launch(2, "broker")
+				}
+				if !tc.isStopped {
+					n.expectExitError(2, "the logs cannot belong to the same quorum")
+					return
+				}
+				n.expectExitError(1, "began on empty disks", "node 2", "earlier disks")
+				n.launch(1, "controller")
+				n.expectExitError(1, "began on empty disks", "quorum-conflict")
+				n.disks[1] = disk
+				n.launch(1, "controller")
+				n.awaitReady(1, 2)
+				n.createTopic(2, "b", 1, 1)
+				cl := n.client(2)
+				cl.AddConsumeTopics("a")
+				consume(t, cl, 20)
+			})
+		})
+	}
+}
+
+// TestSecondClusterStopsTheOnlyVoter gives the new nodes a list of voters without node 1.
 func TestSecondClusterStopsTheOnlyVoter(t *testing.T) {
 	for name, tc := range map[string]struct {
 		others   string
@@ -67,9 +141,10 @@ func TestSecondClusterStopsTheOnlyVoter(t *testing.T) {
 					n.launch(1, "broker,controller")
 					n.awaitReady(1)
 				}
-				n.cluster = tc.others
+				n.cluster, n.extra["controller.quorum.voters"] = tc.others, "2@node-2:9093,3@node-3:9093"
 				n.launch(2, "broker,controller")
 				n.launch(3, "broker,controller")
+				clear(n.extra)
 				if !tc.oldFirst {
 					n.awaitReady(2, 3)
 					n.cluster = givenClusterID

@@ -38,7 +38,7 @@
 //   - A leader that resigned because too few voters fetched waits for two election timeouts before it
 //     starts an election. Otherwise, a node that can send requests but cannot accept connections
 //     would be elected again and again.
-//   - The first election of a new quorum has a shorter timeout.
+//   - The first election of a new quorum has a shorter timeout, and needs the pre-votes of all voters.
 //   - A leader that learns of a newer epoch answers waiting fetches at once. Kafka's leader lets them
 //     time out unless it knows the new leader.
 //   - If the leader's port refuses connections, a follower starts an election without waiting for the

@@ -63,9 +63,9 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 	case r.Diverging != nil:
 		st.truncateLog(st.log.truncationOffset(*r.Diverging))
 	case r.Snapshot != nil:
-		if r.Snapshot.End < st.committedOffset() {
+		if r.Snapshot.End < st.CommittedOffset() {
 			st.eff.Fatal = fmt.Errorf("leader %d of the metadata quorum offers a snapshot up to offset %d, but this node has committed records up to %d: "+
-				"the leader has lost records", st.election.LeaderID, r.Snapshot.End, st.committedOffset())
+				"the leader has lost records", st.election.LeaderID, r.Snapshot.End, st.CommittedOffset())
 			return false
 		}
 		if f := &st.follower; f.snapshot == nil || *f.snapshot != *r.Snapshot {
@@ -130,16 +130,16 @@ func (st *eventHandler) resetFetchTimeout() {
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout+st.followerRank()*st.cfg.ElectionStagger)
 }
 
-// committedOffset is the offset below which this node must never remove a record.
-func (s *StateMachine) committedOffset() int64 {
+// CommittedOffset is the offset below which this node must never remove a record.
+func (s *StateMachine) CommittedOffset() int64 {
 	return max(s.hw, s.log.Newest.End, s.committedAtStart)
 }
 
 // truncateLog removes records that the leader does not have.
 func (st *eventHandler) truncateLog(to int64) {
-	if to < st.committedOffset() {
+	if to < st.CommittedOffset() {
 		st.eff.Fatal = fmt.Errorf("leader %d of the metadata quorum has other records than this node from offset %d on, but records up to %d are committed: "+
-			"the logs cannot belong to the same quorum, or the leader has lost records", st.election.LeaderID, to, st.committedOffset())
+			"the logs cannot belong to the same quorum, or the leader has lost records", st.election.LeaderID, to, st.CommittedOffset())
 		return
 	}
 	st.log.truncate(to)

@@ -112,7 +112,7 @@ func (s *StateMachine) isLeaderRemovedFromVoters() bool {
 // cannot get it with their shorter logs (Ongaro's thesis, section 4.2.2).
 func (s *StateMachine) mustFinishOwnRemoval() bool {
 	set := s.Voters()
-	if set.Offset < s.committedOffset() || s.isVoter() {
+	if set.Offset < s.CommittedOffset() || s.isVoter() {
 		return false
 	}
 	before := s.VotersAtOffset(set.Offset)

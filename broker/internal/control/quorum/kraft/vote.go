@@ -28,10 +28,20 @@ func (v *voteCounter) isElectionLost(majority, voters int) bool {
 	return voters-len(v.refused) < majority
 }
 
-// countVotes moves this node to its next role if a majority has voted for it. A Prospective node
+// votesNeeded returns how many voters must agree before this node takes its next role. That is a majority, but a node
+// with an empty log needs the pre-votes of all voters. A silent voter may have the log of an earlier cluster, and
+// the others may be empty only because they have lost their disks.
+func (s *StateMachine) votesNeeded() int {
+	if s.role == Prospective && s.log.End == 0 {
+		return len(s.Voters().Voters)
+	}
+	return s.majoritySize()
+}
+
+// countVotes moves this node to its next role if enough voters have voted for it. A Prospective node
 // becomes a Candidate, and a Candidate becomes the Leader.
 func (st *eventHandler) countVotes() {
-	if len(st.votes.granted) < st.majoritySize() {
+	if len(st.votes.granted) < st.votesNeeded() {
 		return
 	}
 	if st.role == Prospective {
