@@ -159,19 +159,29 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 			mustProduce(t, leader.partition(), strings.Repeat("x", 600_000))
 			for range 2 {
 				replicateOnce(t, leader, follower)
+				replicateOnce(t, leader, c.homes[2])
 			}
 		}
 		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 		for range 6 {
 			produce()
 		}
-		leader.corruptFourthRecord()
-		follower.corruptFourthRecord()
+		for _, h := range c.homes {
+			h.corruptFourthRecord()
+		}
 		offer := scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{Unanswered: []int32{3}}}
 		for range 3 {
 			time.Sleep(time.Hour)
 			repairOnce(t, leader, 3)
 			repairOnce(t, follower, 3)
+			leader.m.AcceptLosses([]scrubstate.Corruption{offer})
+			leader.storeLosses()
+		}
+		leader.wantRanges("while a replica is away", "moldau_replica_unreadable_offsets", offer)
+		offer.Salvage.Unanswered = nil
+		for range 2 {
+			repairOnce(t, c.homes[2])
+			repairOnce(t, leader)
 			leader.m.AcceptLosses([]scrubstate.Corruption{{Topic: "t", First: 2, Last: 2}, {Topic: "t", Partition: 1, Last: 9}})
 			leader.storeLosses()
 		}
@@ -182,7 +192,7 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 
 		leader.m.AcceptLosses([]scrubstate.Corruption{offer})
 		leader.storeLosses()
-		repairOnce(t, leader, 3)
+		repairOnce(t, leader)
 		leader.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Lost: true})
 		if repairOnce(t, follower, 3); !follower.partition().NeedsRebuild() {
 			t.Error("the follower does not rebuild")
@@ -193,7 +203,7 @@ func TestSalvageWaitsForTheOperator(t *testing.T) {
 	})
 }
 
-// A replica that was away during a salvage has records that the leader has given up. Its rebuild must not destroy them.
+// A replica that could not refill the leader may have records that the leader has given up. Its rebuild must not destroy them.
 func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 	for _, hasRoom := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -205,10 +215,15 @@ func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 				replicateOnce(t, leader, follower)
 			}
 			leader.corruptFourthRecord()
-			repairOnce(t, leader, 2, 3)
-			leader.m.AcceptLosses([]scrubstate.Corruption{{Topic: "t", First: 3, Last: 3}})
-			leader.storeLosses()
-			repairOnce(t, leader, 2, 3)
+			for range 2 {
+				if err := leader.m.NewRepair(leader.partition(), func(context.Context, *replica.Partition, repair.Request) repair.Response {
+					return repair.Response{Status: repair.Corrupt}
+				}).Run(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				leader.m.AcceptLosses([]scrubstate.Corruption{{Topic: "t", First: 3, Last: 3}})
+				leader.storeLosses()
+			}
 
 			follower.partition().Step(time.Now(), state.LogUnverified{})
 			r := follower.m.Rebuilder.NewRebuild(follower.partition(), copyFrom(t, leader))

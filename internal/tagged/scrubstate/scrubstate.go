@@ -68,7 +68,7 @@ type Corruption struct {
 
 // Salvage describes the salvage that a leader offers. It is the same for all corrupt ranges of a partition.
 type Salvage struct {
-	// Unanswered has the replicas that do not respond, and may have the records.
+	// Unanswered has the replicas that do not respond, and may have the records. No salvage is possible until they respond.
 	Unanswered []int32 `json:"unanswered,omitempty"`
 	// Different has the replicas that can read the offsets, but whose log differs there, for example by compaction.
 	Different []int32 `json:"different,omitempty"`

@@ -1,7 +1,8 @@
 // Package salvage gives up the corrupt ranges that no replica can repair. A salvage takes these steps:
 //
 //  1. A repair has failed, and the leader offers a salvage. The status shows the offer.
-//  2. An operator accepts it. In a cluster of one node, the broker does.
+//  2. An operator accepts it. In a cluster of one node, the broker does. That is possible only if all replicas have
+//     answered. A silent replica may have the records, and would serve them again if it were elected.
 //  3. The controller stores the ranges in the metadata, so that tables, exports and mirrors can tell them from compaction.
 //  4. The leader rewrites its segments. Its followers then find other bytes there, and rebuild.
 //
@@ -114,7 +115,7 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, r
 	s.mu.offers[p] = o
 	s.mu.Unlock()
 	switch {
-	case !o.isAccepted:
+	case !o.isAccepted, len(replicas.Silent) > 0:
 		return nil
 	case len(s.unstored(p, o)) == 0:
 		return s.rewrite(p, o)
@@ -125,7 +126,7 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, r
 }
 
 // AcceptLosses lets the leaders give up the given ranges of DescribeRanges. It ignores a partition that has other corrupt
-// ranges by now.
+// ranges by now, or a replica that does not answer.
 func (s *Salvager) AcceptLosses(accepted []scrubstate.Corruption) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,7 +136,7 @@ func (s *Salvager) AcceptLosses(accepted []scrubstate.Corruption) {
 				return d.Topic == p.Topic() && d.Partition == p.Index() && d.First <= h.From && h.To-1 <= d.Last
 			})
 		}
-		if o.deleteBefore == 0 && !slices.ContainsFunc(o.ranges, isLeftOut) {
+		if o.deleteBefore == 0 && len(o.replicas.Silent) == 0 && !slices.ContainsFunc(o.ranges, isLeftOut) {
 			o.isAccepted = true
 			s.mu.offers[p] = o
 		}
@@ -148,7 +149,7 @@ func (s *Salvager) UnstoredLosses() (losses []logreport.PartitionLoss) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p := range s.mu.offers {
-		if o, ok := s.offerOfLocked(p); ok && o.isAccepted {
+		if o, ok := s.offerOfLocked(p); ok && o.isAccepted && len(o.replicas.Silent) == 0 {
 			losses = append(losses, s.unstored(p, o)...)
 		}
 	}

@@ -119,7 +119,7 @@ func tabulateSalvages(offered []corruptRange) *table {
 			warnings = append(warnings, fmt.Sprintf("the outcome of a transaction is lost too, so all records before offset %d must be deleted", end))
 		}
 		for _, id := range c.Salvage.Unanswered {
-			warnings = append(warnings, fmt.Sprintf("broker %d does not respond, and may have the records", id))
+			warnings = append(warnings, fmt.Sprintf("broker %d does not respond, and may have the records; start it first", id))
 		}
 		for _, id := range c.Salvage.Different {
 			warnings = append(warnings, fmt.Sprintf("broker %d has other batches at these offsets, which it will move to its quarantine", id))
@@ -133,6 +133,11 @@ func tabulateSalvages(offered []corruptRange) *table {
 func (r *salvageRun) begin(ctx context.Context, cl *client.Client, offered []corruptRange) (begun []corruptRange, problems error) {
 	accepted, deletions := map[int32][]scrubstate.Corruption{}, map[client.TopicPartition]error{}
 	for _, c := range offered {
+		if ids := c.Salvage.Unanswered; len(ids) > 0 {
+			problems = errors.Join(problems, fmt.Errorf("%s: broker %d does not respond, and may have the offsets %d to %d; start it, with an empty disk if its own is lost",
+				c.name(), ids[0], c.First, c.Last))
+			continue
+		}
 		if c.Salvage.DeleteBefore == 0 {
 			begun, accepted[c.broker] = append(begun, c), append(accepted[c.broker], c.Corruption)
 			continue
