@@ -51,16 +51,18 @@ func (p *Partition) lastInSync(l reportedLog) (_ lineage, isKnown bool) {
 }
 
 // bestLog returns the log that has the most committed records. logs must not be empty. Among equal logs it prefers that of the
-// last leader, because that broker knows by itself whether anything is lost; see isLossless.
+// last leader, because that broker knows by itself whether anything is lost; see isLossless. Next it prefers the highest
+// log start offset, because a replica with all records may still have missed a deletion.
 func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 	logs = slices.Clone(logs)
 	slices.SortStableFunc(logs, func(a, b reportedLog) int { return p.lineageOf(b).compare(p.lineageOf(a)) })
 	best := logs[0]
+	hasLed := func(l reportedLog) bool { return l.broker == lastLeader && !l.Lacking }
 	// A log that lacks an epoch of the first choice may still agree with the second, so each choice is compared with all logs.
 	for {
 		i := slices.IndexFunc(logs, func(l reportedLog) bool {
 			// The log with the latest lineage may have lost its end, and another one may still have that end.
-			isBetter := l.End > best.End || !l.Corrupt && (best.Corrupt || l.broker == lastLeader && !l.Lacking)
+			isBetter := l.End > best.End || !l.Corrupt && (best.Corrupt || hasLed(l) || !hasLed(best) && l.Start > best.Start)
 			return l != best && isBetter && p.covers(l, best)
 		})
 		if i < 0 {

@@ -330,6 +330,17 @@ func TestRecoveryAmongEqualLogs(t *testing.T) {
 	}
 }
 
+// Broker 1 was away during a deletion, and the last leader has lost its disk.
+func TestRecoveryPrefersTheLogThatHasTheDeletion(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.stop(1, 2, 3)
+	c.restart(1, 2, 3)
+	c.report(1, logOf(5, 0, 0))
+	c.report(2, logOf(5, 0, 3), kept, func(r *logreport.Report) { r.Start = 3 })
+	c.report(3, logOf(2, 0, 0), lacking)
+	c.expectLeader(2, "after all reports")
+}
+
 func TestRecoveryWithVanishedLogs(t *testing.T) {
 	for name, tc := range map[string]struct {
 		minISR   string

@@ -221,7 +221,7 @@ func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *rpc.Req
 }
 
 // serveDeleteRecords serves DeleteRecords (21), versions 0 to 2. It advances the log start offset
-// of partitions. It responds with the new low watermark when all live replicas have advanced
+// of partitions. It responds with the new low watermark when the deletion is committed and all live replicas have advanced
 // their log start offset too, or when the request times out.
 func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond)

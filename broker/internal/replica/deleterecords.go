@@ -8,13 +8,13 @@ import (
 )
 
 // DeleteRecords deletes the records below the given offset; -1 means the high watermark. It waits
-// until all live replicas have deleted them, and returns the smallest log start offset of those
+// until all live and all in-sync replicas have deleted them, and returns the smallest log start offset of those
 // replicas. The deletion then survives a kill of any replica, and a power failure of the leader. The followers of a
 // topic with flush.messages=1 have synced it, too.
 //
-// It can return *OfflineError, *NotLeaderError, *PolicyViolationError, *OffsetError or ctx.Err().
-// After ctx.Err(), the leader has already deleted the records, and the other replicas will delete
-// them later.
+// It can return *OfflineError, *NotLeaderError, *PolicyViolationError, *OffsetError, *NotEnoughReplicasError or ctx.Err().
+// After the last two, the leader has already deleted the records, which frees a full disk. The other replicas will delete
+// them later, unless one of them is elected first.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWatermark int64, err error) {
 	p.owner.Lock()
 	if err := p.deleteRecordsLocked(&offset); err != nil {

@@ -67,7 +67,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		return false
 	}
 	c := p.Condition()
-	r.Dir, r.Kept, r.Whole = p.Dir().ID, p.keptAtStart, c.IsWhole()
+	r.Dir, r.Kept, r.Whole, r.Start = p.Dir().ID, p.keptAtStart, c.IsWhole(), p.log.StartOffset()
 	// Compaction sees only committed records, and its horizon is synced before the log has a gap. The high watermark is stored later.
 	compacted := min(p.log.Horizon().Values, p.log.EndOffset())
 	isUnverified := c.IsUnverifiedAt(p.log.EndOffset())

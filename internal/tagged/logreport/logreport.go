@@ -71,6 +71,8 @@ type Report struct {
 	// LeaderEpoch is the epoch without a leader. The log cannot change before the next one.
 	LeaderEpoch int32      `json:"leader_epoch"`
 	Dir         kafkaid.ID `json:"dir"` // The directory that has the log.
+	// Start is the log start offset. It shows which deletions the replica has.
+	Start int64 `json:"start,omitempty"`
 	// Kept says that the start of this process has found all that the process before it had written: that process has
 	// stopped cleanly, or the machine has not restarted.
 	Kept bool `json:"kept,omitempty"`

@@ -96,7 +96,7 @@ type CommitWaitRequested struct {
 }
 
 // LowWatermarkWaitRequested is the event for a DeleteRecords request. Step returns an
-// OffsetWaitResult once all live replicas have deleted the records below Offset.
+// OffsetWaitResult once the deletion of the records below Offset is committed, and all live replicas have it.
 type LowWatermarkWaitRequested struct {
 	Ticket WaiterID
 	Offset int64

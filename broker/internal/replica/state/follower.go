@@ -358,21 +358,21 @@ func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(now time.Time, eff
 	if s.cond.loss == lacking && s.end >= s.fetch.leaderHW && !s.cond.IsUnverified {
 		s.cond.loss = copied
 	}
-	// The log start offset must not pass the high watermark, because records above the high
-	// watermark may still be truncated.
-	if s.fetch.leaderStart > s.start && s.fetch.leaderStart <= s.hw {
-		s.start = s.fetch.leaderStart
-		eff.AdvanceStart = s.start
-	}
 	eff.Fetch = true
 }
 
-// adoptLeaderHighWatermark raises the follower's high watermark to the leader's.
+// adoptLeaderHighWatermark raises the follower's high watermark to the leader's, and then its log start offset.
 func (s *ReplicaStateMachine) adoptLeaderHighWatermark(eff *Effects) {
 	// Never lower the high watermark. A new leader may report a lower one, but still has all committed
 	// records.
 	if hw := min(s.fetch.leaderHW, s.highWatermarkUpperBound()); hw > s.hw {
 		s.hw = hw
 		eff.HighWatermark = hw
+	}
+	// The log start offset must not pass the high watermark, because records above the high
+	// watermark may still be truncated.
+	if s.fetch.leaderStart > s.start && s.fetch.leaderStart <= s.hw {
+		s.start = s.fetch.leaderStart
+		eff.AdvanceStart = s.start
 	}
 }

@@ -42,11 +42,14 @@ func (s *ReplicaStateMachine) isISREligible(p *FollowerProgress) bool {
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && p.BrokerEpoch == b.Epoch
 }
 
-// expandISR proposes adding a follower to the ISR if the follower has all committed records.
+// expandISR proposes adding a follower to the ISR if the follower has all committed records and deletions.
 func (s *ReplicaStateMachine) expandISR(p *FollowerProgress, eff *Effects) {
 	// Reaching the high watermark is not enough, because a new leader's high watermark can lag behind what the
 	// previous leader committed. Those records all lie below the start of this epoch.
 	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.isISREligible(p) || p.End < s.hw || p.End < s.epochStart {
+		return
+	}
+	if max(p.LogStart, 0) < s.start { // It adopts the start from the response, and reports it with its next fetch.
 		return
 	}
 	s.proposeISR(append(slices.Clone(s.isr), p.ID), p.ID, eff)

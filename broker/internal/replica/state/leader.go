@@ -304,13 +304,13 @@ func (s *ReplicaStateMachine) HasRecordedFetch(id int32, brokerEpoch, offset int
 	return i >= 0 && s.followers[i].HasEpoch && s.followers[i].BrokerEpoch == brokerEpoch && s.followers[i].End == offset
 }
 
-// LowWatermark returns the smallest log start offset of the live replicas. Every live replica
+// LowWatermark returns the smallest log start offset of the replicas that are live or in the maximal ISR. Each of them
 // has deleted the records below this offset.
 func (s *ReplicaStateMachine) LowWatermark() int64 {
 	low := s.start
 	for i := range s.followers {
 		p := &s.followers[i]
-		if b, ok := s.brokers.find(p.ID); ok && !b.Fenced {
+		if b, ok := s.brokers.find(p.ID); ok && !b.Fenced || s.isInMaximalISR(p.ID) {
 			low = min(low, p.LogStart)
 		}
 	}
@@ -328,8 +328,18 @@ func (s *ReplicaStateMachine) onLowWatermarkWaitRequested(ev LowWatermarkWaitReq
 	return eff
 }
 
+// completeLowWatermarkWaiters answers the deletions that are committed. A deletion is committed like a write: all
+// in-sync replicas have it, and they are at least min.insync.replicas. With fewer, the controller may still elect a replica
+// outside the ISR, which would serve the records again.
 func (s *ReplicaStateMachine) completeLowWatermarkWaiters(eff *Effects) {
 	if len(s.lowWaits) == 0 || s.role != Leader {
+		return
+	}
+	if len(s.isr) < s.minISR() {
+		err := &NotEnoughReplicasError{InSync: len(s.isr), Min: s.minISR(), Appended: true}
+		for _, w := range s.lowWaits.popAll() {
+			eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, Err: err, LowWatermark: -1})
+		}
 		return
 	}
 	low := s.LowWatermark()

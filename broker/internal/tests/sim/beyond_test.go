@@ -2,7 +2,6 @@ package sim
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"strconv"
 	"time"
@@ -279,9 +278,13 @@ func (p *process) deleteRecordsBelow(k partitionIndex, offset int64) {
 	r := p.replica(k)
 	p.w.bucket.deleted[k] = max(p.w.bucket.deleted[k], offset)
 	p.after(0, func() {
-		ended, cancel := context.WithCancel(p.ctx)
-		cancel()
-		_, _ = r.DeleteRecords(ended, offset) // Nobody waits for the followers.
+		var err error
+		p.runBlocking(func() { _, err = r.DeleteRecords(p.ctx, offset) }, func() {
+			if l := &p.w.history.parts[k]; err == nil {
+				p.w.countCoverage(deletionCommitted)
+				l.start = max(l.start, offset)
+			}
+		})
 	})
 }
 

@@ -52,6 +52,7 @@ type sequenceKey struct {
 // the high watermark on any node.
 type committedLog struct {
 	batches  map[int64]batch.Batch // By base offset.
+	start    int64                 // A client has been told that the records below this offset are deleted.
 	end      int64
 	openTxns map[int64]int16          // The producer epoch of each transaction without a marker, by producer id.
 	appended map[batchKey]batch.Batch // By any leader, also if they were never committed.
@@ -311,6 +312,14 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if !w.history.hasLoss {
 		p.checkKafkaCannotElect(k, log.EndOffset())
 		w.compareWithHistory(p, k, log)
+		p.checkHasDeletions(k, log)
+	}
+}
+
+// checkHasDeletions verifies that no leader serves records whose deletion was acknowledged.
+func (p *process) checkHasDeletions(k partitionIndex, log *logstore.Log) {
+	if start := p.w.history.parts[k].start; p.w.scope == withinModel && p.leads(k) && log.StartOffset() < start {
+		failInvariant("stable deletions", "node %d leads %s from offset %d on, but the records below %d are deleted", p.id, parts[k], log.StartOffset(), start)
 	}
 }
 

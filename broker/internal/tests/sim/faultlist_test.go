@@ -21,6 +21,9 @@ const (
 
 // tieredFaults need the seeds with tiered storage. Package bucketsim has the faults of the manifest's rules.
 var tieredFaults = []injectedBug{
+	{"a deletion is acknowledged below min.insync.replicas", []sourceEdit{
+		{stateDir + "leader.go", "if len(s.isr) < s.minISR() {", "if !FAULT && len(s.isr) < s.minISR() {"},
+	}},
 	{"a segment leaves the disk before its upload", []sourceEdit{
 		{"logstore/internal/tiered/manager.go", "!r.IsActive && r.End <= limit", "!r.IsActive && (r.End <= limit || FAULT && r.End <= l.HighWatermark())"},
 	}},

@@ -22,6 +22,7 @@ const faultSeeds = 200
 // so a fault that one seed in a hundred shows would often be missed. With these actions, about one in
 // ten or more shows it; -sim.all counts them.
 var aims = map[string]string{
+	"a deletion is acknowledged below min.insync.replicas":                          "delete alone",
 	"the winner of a recovery is not told that nothing is lost":                     "kill all",
 	"the permission to stop does not end when its holder is back":                   "stop",
 	"a follower does not notice that compaction has overtaken it":                   "kill,stop,isolate",

@@ -50,6 +50,7 @@ var tieredActions = map[coveragePoint]func(action){
 	"flaky store":    func(a action) { a.bucketFaults.flakyUntil = a.endTime() + 5*time.Second },
 	"slow store":     func(a action) { a.bucketFaults.slowUntil = a.endTime() + 5*time.Second },
 	"delete records": action.deleteRecords,
+	"delete alone":   action.deleteRecordsAlone,
 	"lose snapshots": action.loseSnapshots,
 }
 
@@ -60,9 +61,10 @@ const (
 	startedFromBucket coveragePoint = "a follower begins after the records in the bucket"
 	writerFenced      coveragePoint = "an old leader finds a newer claim"
 	objectsExpired    coveragePoint = "deleted records leave the bucket"
+	deletionCommitted coveragePoint = "a deletion is acknowledged"
 )
 
-var tieredSituations = []coveragePoint{readFromBucket, abortedInBucket, startedFromBucket, writerFenced, objectsExpired}
+var tieredSituations = []coveragePoint{readFromBucket, abortedInBucket, startedFromBucket, writerFenced, objectsExpired, deletionCommitted}
 
 func (w *simulation) makeTiered(topic string, c *replica.TopicConfig) {
 	if isTiered(w.seed) && (topic == parts[0] || topic == parts[1]) {
@@ -258,6 +260,29 @@ func (a action) deleteRecords() {
 	}
 	if a.replica(k) != nil {
 		a.deleteRecordsBelow(k, offset)
+	}
+}
+
+// deleteRecordsAlone deletes records while the followers are stopped. The leader then stops, and the followers return first.
+func (a action) deleteRecordsAlone() {
+	w, at := a.w, a.w.history.assigned[a.Part%dataParts]
+	onNode := func(id int32, delay time.Duration, do func(action)) {
+		w.schedule(nil, delay, func() {
+			b := action{a.operation, w.nodes[id-1].running, a.dice}
+			if b.ForMs = 3000; b.process != nil && b.admit(disturbance) {
+				do(b)
+			}
+		})
+	}
+	for i, id := range at.Replicas {
+		if id != at.Leader {
+			onNode(id, millis(400*i), action.stop)
+			continue
+		}
+		onNode(id, 2*time.Second, func(b action) {
+			b.deleteRecords()
+			b.after(millis(300), b.stop)
+		})
 	}
 }
 
