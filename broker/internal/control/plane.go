@@ -3,7 +3,8 @@
 // A Plane replicates the metadata log (package quorum) and runs the active controller while the node
 // leads. It publishes the metadata through Images, and its Controller sends requests to the active
 // controller, wherever that runs. Before the Plane exists, a Prober finds the cluster of an empty data
-// directory (package formation). A Membership keeps a broker registered (package lifecycle).
+// directory (package formation). A Membership keeps a broker registered (package lifecycle). A MetadataLease says
+// whether a broker may rely on its users and ACLs (package lease).
 //
 // The packages below this one decide. This package does their I/O and waits. Begin with plane.go.
 package control

@@ -45,6 +45,7 @@ type brokerRole struct {
 	repairs      *peer.Brokers
 	coordinators *shards.Coordinators
 	member       *control.Membership
+	lease        *control.MetadataLease
 	// peers has all connections to other brokers. The schema registry adds its own while images are being applied.
 	peers struct {
 		sync.Mutex
@@ -203,6 +204,9 @@ func (b *brokerRole) createServer(context.Context) (err error) {
 	if n.Harness.Wrap != nil {
 		handler = n.Harness.Wrap(handler)
 	}
+	b.lease = control.NewMetadataLease(n.control)
+	n.loops.Go(b.lease.Run)
+	handler = leasedHandler{handler, b.lease, n.security.Authorizer}
 	if b.connLimits, err = settings.NewConnLimits(n.Settings); err != nil {
 		return err
 	}

@@ -71,6 +71,9 @@ func (a *Authorizer) Allows(action acl.AccessRequest, name string) bool {
 	return decision == acl.Allowed || decision == acl.NoACLs && a.allowIfNoACL
 }
 
+// IsSuperUser reports whether a principal is in super.users, so that no ACL applies to it.
+func (a *Authorizer) IsSuperUser(principal string) bool { return a.superUsers[principal] }
+
 // AllowsAnyResource reports whether an action is allowed on at least one resource of its type.
 func (a *Authorizer) AllowsAnyResource(action acl.AccessRequest) bool {
 	im := a.image()

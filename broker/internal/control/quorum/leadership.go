@@ -24,6 +24,8 @@ var errNotLeader = fmt.Errorf("%w: this node does not lead the metadata quorum",
 // LeaderHandle is the handle through which this node appends to the metadata log while it is the
 // leader. It is valid for one epoch.
 type LeaderHandle struct {
+	begunAt time.Time // When the first record of the epoch was appended.
+
 	node  *Node
 	epoch int32
 	begin int64 // The offset of the epoch's first record.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/control/lease"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/logstore"
@@ -129,6 +130,9 @@ type Node struct {
 		fetchedAt time.Time
 		// ledUntil is the time of this node's last step as the leader.
 		ledUntil time.Time
+		// See Evidence for these two.
+		fetched   lease.Evidence
+		refusedAt map[kraft.Endpoint]time.Time
 	}
 }
 
@@ -249,7 +253,7 @@ func Open(opts Options) (*Node, error) {
 	if n.state.Role() != kraft.Leader && n.countKnownPeers() == 0 && !n.repairing {
 		return nil, &LogOwnerMismatchError{opts.Log.Dir(), opts.Quorum.Replica.ID}
 	}
-	n.mu.changed = make(chan struct{})
+	n.mu.changed, n.mu.refusedAt = make(chan struct{}), map[kraft.Endpoint]time.Time{}
 	n.mu.status = n.buildStatus()
 	return n, nil
 }
@@ -469,7 +473,7 @@ func (n *Node) persistElectionState() error {
 func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.EndOffset(), n.state.Epoch()
-		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base, predecessor: n.state.LastLeader()}
+		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base, begunAt: time.Now(), predecessor: n.state.LastLeader()}
 		if err := n.appendBatches(buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
 			return err
 		}

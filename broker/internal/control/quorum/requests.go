@@ -68,6 +68,7 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 		historyProofField.Put(&req.(*kmsg.FetchRequest).UnknownTags, *proof)
 	}
 	n.background.Go(func() {
+		sentAt := time.Now()
 		resp, in, err := n.roundTrip(ctx, l.client, req)
 		var conflict error
 		if answer, ok := resp.(*kraft.FetchResponse); ok {
@@ -82,6 +83,7 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 			n.opts.Logger.Debug("a controller did not respond", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
 		n.recordSuccessfulFetch(resp)
+		n.noteOutcome(s.To.Endpoint, sentAt, resp, peer.IsRefused(err))
 		var theirs string
 		if resp != nil && kraft.ErrorFromResponse(resp) == kerr.InconsistentClusterID {
 			theirs = askClusterID(ctx, l.client)
