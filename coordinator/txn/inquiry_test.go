@@ -185,7 +185,7 @@ func TestProducerIDsAreRetired(t *testing.T) {
 		"being committed":  "add a 100/0 t/0; end a 100/0 commit; loss; written a 100/1",
 		"after a failover": "loss; compacted",
 		// The log has a record from after the loss, so the next shard is not told of it.
-		"the next shard ends the commit": "add a 100/0 t/0 tv=0; init b; end a 100/0 commit v=3; loss; failover; written a 100/0",
+		"the next shard ends the commit": "add a 100/0 t/0; init b; end a 100/0 commit; loss; failover; written a 100/1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newLossyShard(t, commands)
@@ -195,6 +195,38 @@ func TestProducerIDsAreRetired(t *testing.T) {
 				if got := s.run(step[0]); got != step[1] {
 					t.Errorf("%s: %s, want %s", step[0], got, step[1])
 				}
+			}
+		})
+	}
+}
+
+// The log ends between the two records of a commit, and has lost the beginning of the producer's next transaction.
+func TestCommitIsNotRepeatedAfterALoss(t *testing.T) {
+	for name, tc := range map[string]struct {
+		commands  string
+		afterLoss bool
+		markers   int
+	}{
+		"one epoch for all transactions": {"add a 100/0 t/0 tv=0; end a 100/0 commit v=3", true, 0},
+		"nothing is lost":                {"add a 100/0 t/0 tv=0; end a 100/0 commit v=3", false, 1},
+		"an abort commits nothing":       {"add a 100/0 t/0 tv=0; end a 100/0 abort v=3", true, 1},
+		"an epoch for each transaction":  {"add a 100/0 t/0; end a 100/0 commit", true, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLossyShard(t, tc.commands)
+			eff := s.load(tc.afterLoss)
+			if s.apply(eff); len(eff.Sends) != tc.markers {
+				t.Fatalf("the shard sends %+v", eff.Sends)
+			} else if tc.markers > 0 {
+				return
+			}
+			// Only the first transaction of the epoch in a partition is certain to be the committed one.
+			open := OpenTxn{Topic: "t", LeaderEpoch: 3, ProducerID: 100}
+			first := open
+			first.BeginsEpoch = true
+			got := s.apply(s.Step(testCall, 1, Inquiry{Txns: []OpenTxn{open, first}, Binding: true}))
+			if diff := cmp.Diff([]Verdict{Abort, Commit}, got); diff != "" || !s.ids["a"].isRetired() {
+				t.Errorf("retired: %v; verdicts:\n%s", s.ids["a"].isRetired(), diff)
 			}
 		})
 	}

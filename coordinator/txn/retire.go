@@ -36,9 +36,6 @@ func (s *Shard) distrustAll() {
 
 // beginRetirement runs when the shard is loaded. afterLoss is true if the log may have lost records, and has no new one.
 func (s *Shard) beginRetirement(afterLoss bool) {
-	if afterLoss {
-		s.distrustAll()
-	}
 	if len(s.distrusted) == 0 {
 		return
 	}
@@ -57,9 +54,21 @@ func (s *Shard) retireDistrusted() {
 			return
 		}
 		written := len(s.eff.Records)
-		s.retire(s.lookupTxnState(id))
+		if e := s.lookupTxnState(id); e.written {
+			s.completeTxn(e)
+		} else {
+			s.retire(e)
+		}
 		size += estimateRecordsSize(s.eff.Records[written:])
 	}
+}
+
+// mayHaveCompleted reports whether a loaded shard must not send the markers of a prepared commit again. The lost records may have had
+// its completion and the beginning of a later transaction. Before KIP-890 both have the same epoch, so a marker would
+// commit the unfinished one. The partitions ask about their open transactions instead, and get a commit only with proof.
+func (s *Shard) mayHaveCompleted(e *transactionalIDState) bool {
+	_, isDistrusted := s.distrusted[e.id]
+	return isDistrusted && e.status == prepareCommit && e.clientVersion < epochBump
 }
 
 // retire retires a producer id, and aborts its open transaction.

@@ -310,8 +310,12 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 // OnLoaded implements coordinator.Shard.
 func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	s.resetStepState(call)
+	if call.AfterLoss {
+		s.distrustAll()
+	}
 	for _, e := range s.ids {
 		e.connections = connectionOrder{newest: s.newestBeforeLoad}
+		e.written = s.mayHaveCompleted(e)
 	}
 	s.resume()
 	s.beginRetirement(call.AfterLoss)
@@ -323,7 +327,7 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 func (s *Shard) resume() {
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		// The outcome is decided, but the log does not say which markers are written. Send them all again.
-		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
+		if e := s.ids[id]; e.isPreparingCommitOrAbort() && !e.written {
 			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest(s.cfg.Load))
 		}
 	}

@@ -68,7 +68,7 @@ type transactionalIDState struct {
 	// A coordinator failover loses the value. A retrying producer is then fenced, which is safe.
 	last int16
 	// written is true if all transaction markers are written, but appending the CompleteCommit or
-	// CompleteAbort record failed and must be retried.
+	// CompleteAbort record failed and must be retried. It is also true if they must not be sent; see mayHaveCompleted.
 	written bool
 	// history has the outcomes of earlier transactions. sawInit is true if it has all of the current epoch.
 	history history
