@@ -107,18 +107,19 @@ func (l *Log) SetSyncListener(listener func(error)) {
 // With SyncAlways, one round takes all logs of the store that have changed. So a caller with many logs should append to all of
 // them before its first call.
 func (l *Log) RequestSync() {
+	c := l.Store().syncer // Only once, because the log may move meanwhile.
 	switch l.syncMode() {
 	case SyncOnRequest:
 		l.durable.isRequested.Store(true)
-		l.enqueue()
+		l.enqueueIn(c)
 	case SyncAlways:
 		if l.hasUnsyncedChanges() {
-			l.enqueue()
+			l.enqueueIn(c)
 		}
 	case SyncAssumed:
 	}
 	if l.durable.isQueued.Load() {
-		l.Store().syncer.startRound()
+		c.startRound()
 	}
 }
 
@@ -143,8 +144,8 @@ func (l *Log) WaitDurable(ctx context.Context, end int64) error {
 			return *failure
 		}
 		l.RequestSync()
-		if c.runManualJobs(); isDone() {
-			break
+		if c.runManualJobs(); isDone() || l.Store().syncer != c { // After a move, the other store makes the progress.
+			continue
 		}
 		select {
 		case <-progress:
@@ -168,13 +169,13 @@ func (l *Log) needsRound() bool {
 // enqueueIfAlways makes a log that has changed part of the next round, if its store has SyncAlways. It starts no round.
 func (l *Log) enqueueIfAlways() {
 	if l.syncMode() == SyncAlways {
-		l.enqueue()
+		l.enqueueIn(l.Store().syncer)
 	}
 }
 
-func (l *Log) enqueue() {
+func (l *Log) enqueueIn(c *syncer) {
 	if !l.durable.isQueued.Load() && !l.durable.isQueued.Swap(true) {
-		l.Store().syncer.enqueue(l)
+		c.enqueue(l)
 	}
 }
 

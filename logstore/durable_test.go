@@ -62,6 +62,9 @@ func appendDurably(t testing.TB, value string, logs ...*Log) {
 func endAfterPowerCut(t testing.TB, disk *vfs.MemFS) int64 {
 	t.Helper()
 	if l, ok := openSynced(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), manualWAL).Log("t", 0); ok {
+		if corruption := l.Corruption(); corruption != nil {
+			t.Fatal(corruption)
+		}
 		return l.EndOffset()
 	}
 	return 0
@@ -424,4 +427,18 @@ func TestSlowDeletionsAreSpreadOverMaintenances(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The append has put the log into the queue of the old store, and has started no round there.
+func TestMovedLogGetsItsRoundsFromTheNewStore(t *testing.T) {
+	stores, err := openTwoStores(vfs.NewMemFS(), Config{})
+	mustSucceed(t, err)
+	f := fencedLog{Log: createLogs(t, stores[0], 1)[0]}
+	mustAppend(t, f.Log, plainBatch(1, t0, "before"))
+	mustSucceed(t, f.moveTo(stores[1]))
+	mustAppend(t, f.Log, plainBatch(1, t0, "after"))
+	f.RequestSync()
+	if stores[1].RunRound(); f.DurableOffset() != 2 {
+		t.Errorf("the log is durable up to %d, want 2", f.DurableOffset())
+	}
 }

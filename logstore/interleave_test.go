@@ -68,7 +68,21 @@ type scenario struct {
 	maxFiles     int // With few, most uses of a file open it by its name.
 	padding      int // Records before the others, which shift the borders of the segments.
 	segmentBytes int64
+	sync         SyncOptions
 	operations   []operation
+}
+
+// syncOperations run beside the others if the stores have write-ahead logs.
+var syncOperations = []operation{
+	{"run three rounds", "syncer", "", func(w *world) error {
+		return errors.Join(w.waitDurable(), w.waitDurable(), w.waitDurable())
+	}},
+	{"checkpoint", "checkpointer", "", func(w *world) error {
+		s := w.log().Store()
+		err := s.syncer.maintain(time.Now().Add(time.Hour))
+		s.RunRound()
+		return err
+	}},
 }
 
 func drawScenario(random *rand.Rand) scenario {
@@ -82,6 +96,10 @@ func drawScenario(random *rand.Rand) scenario {
 		if !busy && fits {
 			s.operations = append(s.operations, op)
 		}
+	}
+	if random.IntN(2) == 0 {
+		s.sync = SyncOptions{Mode: SyncAlways, Manual: true, DirectBytes: []int64{500, 1 << 20}[random.IntN(2)]}
+		s.operations = append(s.operations, syncOperations[:1+random.IntN(2)]...)
 	}
 	return s
 }
@@ -141,15 +159,15 @@ func (s scenario) shorten(t *testing.T, turns []turn, problem string) string {
 }
 
 func (s scenario) describe(turns []turn) string {
-	lines := []string{fmt.Sprintf("the log is %s, has segments of %d bytes and %d records of padding, and keeps %d files open",
-		s.kind, s.segmentBytes, s.padding, s.maxFiles)}
+	lines := []string{fmt.Sprintf("the log is %s, has segments of %d bytes and %d records of padding, keeps %d files open, and syncs as %+v",
+		s.kind, s.segmentBytes, s.padding, s.maxFiles, s.sync)}
 	for _, t := range turns {
 		lines = append(lines, fmt.Sprintf("%q passes %d points and %s", t.thread, t.stops, t.until))
 	}
 	return strings.Join(lines, "\n")
 }
 
-// TestInterleavings runs three to five operations on one log at the same time. A seed chooses them, and the points at
+// TestInterleavings runs three to five operations on one log at the same time, and in half of the seeds also rounds. A seed chooses them, and the points at
 // which they switch. The log must have the records of its model while they run, afterwards, after a power cut and after
 // a clean stop.
 func TestInterleavings(t *testing.T) {

@@ -191,7 +191,7 @@ func (m *Move) switchDirs() error {
 	if err := from.forgetLog(l.key()); err != nil { // The log is whole on the new disk, and a startup drops the entries of absent logs.
 		from.logger.Warn("journal not synced; the next write tries again", slog.String("dir", from.dir), slog.Any("err", err))
 	}
-	l.home.Store(m.to)
+	l.setStore(m.to)
 	m.to.due.add(l)
 	l.sync.dirMade.Store(0)
 	if err := cmp.Or(err, m.copier.Check(l.Dir())); err != nil {

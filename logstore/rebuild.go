@@ -80,7 +80,7 @@ func (f rebuildFolder) install(l *Log) error {
 		return err
 	}
 	from.drop(l)
-	l.home.Store(f.home)
+	l.setStore(f.home)
 	l.sync.dirMade.Store(0)
 	f.home.due.add(l)
 	return nil

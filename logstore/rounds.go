@@ -85,6 +85,7 @@ func (c *syncer) runRound(logs []*Log) (done []*Log) {
 			done = append(done, p.log)
 		}
 	}
+	clear(logs[len(done):])
 	clear(plans)
 	c.wal.plans = plans
 	return done
@@ -258,7 +259,7 @@ func (c *syncer) confirmIfIdleLocked() {
 	c.startLocked(func() []*Log {
 		c.takeTurn()
 		defer c.releaseTurn()
-		c.wal.frame, c.wal.plans = wal.Frame{}, nil // An idle store needs no buffers.
+		c.wal.frame.Clear()
 		// No acknowledgement depends on this frame. If its sync fails, the next frame fails, too.
 		_ = c.writeFrame()
 		c.mu.Lock()

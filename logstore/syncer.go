@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -114,7 +115,7 @@ func (c *syncer) callListeners(logs []*Log) {
 			(*listener)(nil)
 		}
 	}
-	clear(logs[:cap(logs)])
+	clear(logs)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cap(logs) > cap(c.mu.spare) {
@@ -146,6 +147,20 @@ func (c *syncer) enqueue(l *Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.queue = append(c.mu.queue, l)
+}
+
+// setStore makes the log belong to another store. If the log waits for a round, it gets one there.
+func (l *Log) setStore(to *Store) {
+	from := l.home.Swap(to).syncer
+	from.mu.Lock()
+	before := len(from.mu.queue)
+	from.mu.queue = slices.DeleteFunc(from.mu.queue, func(other *Log) bool { return other == l })
+	wasQueued := len(from.mu.queue) < before
+	from.mu.Unlock()
+	if wasQueued {
+		to.syncer.enqueue(l)
+		to.syncer.startRound()
+	}
 }
 
 // startRound starts a round, unless one is running. That one then starts the next when it ends.

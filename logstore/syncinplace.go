@@ -113,7 +113,8 @@ func (c *syncer) syncDirectly(l *Log) error {
 func (c *syncer) syncAllInPlace(logs []*Log) error {
 	s := c.store
 	if v, ok := s.lock.(vfs.VolumeSyncer); ok && len(logs) >= manyLogs {
-		if err := c.syncVolume(v, logs); err != nil {
+		var err error
+		if logs, err = c.syncVolume(v, logs); err != nil {
 			return err
 		}
 	}
@@ -131,17 +132,20 @@ func (c *syncer) syncAllInPlace(logs []*Log) error {
 	})
 }
 
-// syncVolume syncs logs in place with one sync of the file system. It leaves out those that are elsewhere, or that cannot be synced now.
-func (c *syncer) syncVolume(v vfs.VolumeSyncer, logs []*Log) error {
+// syncVolume syncs logs in place with one sync of the file system. It returns those that it has left out, because they are on another
+// file system or cannot be synced now.
+func (c *syncer) syncVolume(v vfs.VolumeSyncer, logs []*Log) (left []*Log, _ error) {
 	s := c.store
 	var syncs []inPlaceSync
 	for _, l := range logs {
 		if p := l.beginInPlaceSync(); l.checkOpen() == nil && l.postponed.Load() == nil && l.Store() == s && v.ContainsDir(l.Dir()) {
 			syncs = append(syncs, p)
+		} else {
+			left = append(left, l)
 		}
 	}
 	if s.journal.Sync() != nil { // It has the announcements.
-		return nil //nolint:nilerr // The caller syncs the logs one by one.
+		return logs, nil //nolint:nilerr // The caller syncs the logs one by one.
 	}
 	err := s.dirs.syncAndMarkDurable(v.SyncAll)
 	for _, p := range syncs {
@@ -154,5 +158,5 @@ func (c *syncer) syncVolume(v vfs.VolumeSyncer, logs []*Log) error {
 		}
 		p.finish()
 	}
-	return err
+	return left, err
 }

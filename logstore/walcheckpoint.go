@@ -49,6 +49,7 @@ func (c *syncer) checkpoint() error {
 	}
 	c.takeTurn()
 	defer c.releaseTurn()
+	c.wal.frame, c.wal.plans = wal.Frame{}, nil // The memory of one large round must not stay for good.
 	err := c.wal.writer.Release()
 	if errors.Is(err, wal.ErrFull) {
 		return c.clearWAL()

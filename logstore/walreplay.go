@@ -52,13 +52,13 @@ func (s *Store) recoverWAL(kafkaHasRun bool) error {
 	}
 	// Without a power cut, the segments have all records. Without the journal's entry, a crash has interrupted the creation or the removal.
 	if loss == nil || len(contents.Logs) == 0 && !(isExpected && s.mayHaveLostCommits) {
-		return wal.Remove(s.fs, s.dir)
+		return wal.Delete(s.fs, s.dir)
 	}
 	if s.mayHaveLostCommits || kafkaHasRun && !s.sameBoot {
 		s.logger.Error("the write-ahead log could not be replayed in full, so this replica may have lost acknowledged records",
 			slog.String("dir", s.dir), slog.Any("reason", loss), runbook.RecordsCorrupt.Attr())
 	}
-	return wal.SetAside(s.fs, s.dir) // The journal still expects it, so a startup after another crash knows of the loss, too.
+	return wal.Quarantine(s.fs, s.dir) // The journal still expects it, so a startup after another crash knows of the loss, too.
 }
 
 // replay writes the entries of the write-ahead log to their segments, durably. skipped says why it has left entries out, or is nil.
@@ -158,7 +158,7 @@ func (s *Store) startWAL() (err error) {
 			if err = s.journal.SetHasWAL(true); err == nil { // Before the first entry, because it keeps older releases out.
 				s.syncer.setWriter(w)
 			} else {
-				err = errors.Join(err, w.Close(), wal.Remove(s.fs, s.dir))
+				err = errors.Join(err, w.Close(), wal.Delete(s.fs, s.dir))
 			}
 		}
 	}
@@ -185,7 +185,7 @@ func (s *Store) removeWAL() error {
 	if err := s.journal.SetHasWAL(false); err != nil && !vfs.IsNoSpace(err) {
 		return err
 	}
-	return wal.Remove(s.fs, s.dir)
+	return wal.Delete(s.fs, s.dir)
 }
 
 // emptyWAL is for a shutdown that has synced all logs.

@@ -3,6 +3,7 @@ package logstore
 import (
 	"bytes"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -227,5 +228,43 @@ func TestCheckpointAndReplayOfManyLogs(t *testing.T) {
 	defer closeWithoutFlush(t, s)
 	if got, err := storedBatches(s); err != nil || len(got) != 2*manyLogs {
 		t.Errorf("the logs have %d batches, want %d: %v", len(got), 2*manyLogs, err)
+	}
+}
+
+// appendingVolume is a file system that can be synced at once. The logs get more records during that sync.
+type appendingVolume struct {
+	io.Closer
+
+	duringSync func()
+}
+
+func (appendingVolume) ContainsDir(string) bool { return true }
+func (v appendingVolume) SyncAll() error        { v.duringSync(); return nil }
+
+func TestCheckpointOfManyBusyLogsSyncsNoSingleLog(t *testing.T) {
+	faults := vfs.NewFaultFS(vfs.NewMemFS())
+	s := openSynced(t, faults, manualWAL)
+	logs := createLogs(t, s, manyLogs)
+	appendDurably(t, "value", logs...)
+	s.lock = appendingVolume{s.lock, func() { appendDurably(t, "value", logs...) }}
+	syncs := countSyncs(faults)
+	if runCheckpoint(t, s); syncs.Load() > 4 { // Those of one round, of the seals, and of the two frames that release the file.
+		t.Errorf("the checkpoint has made %d syncs besides that of the file system", syncs.Load())
+	}
+}
+
+// Only the journal has a leader epoch that begins in a gap. So the round must sync the journal, too.
+func TestGapAndItsEpochsSurvivePowerCut(t *testing.T) {
+	disk := vfs.NewMemFS()
+	l := createLogs(t, openSynced(t, disk, manualWAL), 1)[0]
+	appendDurably(t, "value", l)
+	b := plainBatch(1, t0, "after a gap")
+	b.SetBaseOffset(10)
+	b.SetLeaderEpoch(5)
+	mustSucceed(t, l.AppendAsFollower(t0, b, EpochEntry{Epoch: 3, Start: 4}, EpochEntry{Epoch: 5, Start: 8}))
+	mustSucceed(t, l.WaitDurable(t.Context(), 11))
+	after, _ := openSynced(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), manualWAL).Log("t", 0)
+	if after.EndOffset() != 11 || len(l.Epochs()) != 3 || !slices.Equal(after.Epochs(), l.Epochs()) {
+		t.Errorf("a power cut leaves the end %d and the epochs %v, want 11 and %v", after.EndOffset(), after.Epochs(), l.Epochs())
 	}
 }

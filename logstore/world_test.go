@@ -72,7 +72,7 @@ func newWorld(t *testing.T, s scenario) *world {
 	for range s.padding {
 		err = errors.Join(err, w.put(oldRecord, -1))
 	}
-	err = errors.Join(err, w.appendAndCommit(), w.appendAndCommit(), l.Flush(), w.appendAndCommit())
+	err = errors.Join(err, w.appendAndCommit(), w.appendAndCommit(), w.waitDurable(), w.appendAndCommit())
 	w.epoch++
 	err = errors.Join(err, w.transaction(tailRecord, tailRecord, false), w.put(tailRecord, -1), w.put(tailRecord, -1))
 	if s.kind == expiredLog {
@@ -95,7 +95,7 @@ func newWorld(t *testing.T, s scenario) *world {
 
 func (w *world) open(disk vfs.FS) (stores [2]*Store, err error) {
 	for i, dir := range []string{dataDir, "/other"} {
-		if stores[i], err = Open(Options{Dir: dir, FS: disk, Sibling: stores[0], LoadThreads: 1, MaxFiles: w.scenario.maxFiles}); err != nil {
+		if stores[i], err = Open(Options{Dir: dir, FS: disk, Sibling: stores[0], LoadThreads: 1, MaxFiles: w.scenario.maxFiles, Sync: w.scenario.sync}); err != nil {
 			return stores, err
 		}
 		if err := stores[i].Load(context.Background(), func(string, int32, kafkaid.ID) (Config, PartitionDirAction) { return w.cfg, KeepLog }); err != nil {
@@ -109,6 +109,16 @@ func (w *world) log() *Log { return w.current.Load() }
 
 // pause lets other threads run between two calls to the log.
 func (w *world) pause() { w.threads.stop(stopPoint{}) }
+
+// waitDurable makes all records durable. With a write-ahead log, their segments need not have them afterwards.
+func (w *world) waitDurable() error {
+	l := w.log()
+	if w.scenario.sync.Mode != SyncAlways {
+		return l.Flush()
+	}
+	defer w.pause()
+	return l.WaitDurable(context.Background(), l.EndOffset())
+}
 
 func (w *world) report(format string, args ...any) {
 	w.mu.Lock()

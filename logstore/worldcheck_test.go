@@ -137,7 +137,7 @@ func (w *world) checkAfterwards() {
 			w.report("a later repair fails: %v", err)
 		}
 	}
-	if err := errors.Join(w.appendAndCommit(), l.Flush()); err != nil {
+	if err := errors.Join(w.appendAndCommit(), w.waitDurable()); err != nil {
 		w.report("the log refuses writes: %v", err)
 	}
 	if start, local := l.StartOffsets(); start < local {

@@ -41,15 +41,15 @@ func (c *syncer) writeBackSlowly(logs []*Log, filledFor time.Duration) {
 		if l.closed.Load() || !seg.HasUnsyncedBatches() {
 			continue
 		}
+		if synced, _, _ := seg.Marks(); !seg.StartWriteBack(synced.Position, seg.Size()-synced.Position) {
+			return
+		}
 		if pause := total/time.Duration(len(logs))*time.Duration(i) - c.store.now().Sub(began); pause >= minWriteBackPause {
 			select {
 			case <-time.After(pause):
 			case <-c.stopped:
 				return
 			}
-		}
-		if synced, _, _ := seg.Marks(); !seg.StartWriteBack(synced.Position, seg.Size()-synced.Position) {
-			return
 		}
 	}
 }

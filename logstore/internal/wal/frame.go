@@ -3,7 +3,6 @@ package wal
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -134,7 +133,10 @@ func (f *Frame) addLogID(kind byte, log LogID) {
 // grow makes sure that the buffer has the header, and room for n more bytes.
 func (f *Frame) grow(n int) {
 	length := max(len(f.buf), frameHeaderBytes)
-	f.buf = slices.Grow(f.buf, length-len(f.buf)+n)[:length]
+	if length+n > cap(f.buf) { // It doubles, because the smaller steps of append would copy a large frame five times.
+		f.buf = append(make([]byte, 0, 2*(length+n)), f.buf...)
+	}
+	f.buf = f.buf[:length]
 }
 
 // encode returns the frame as whole blocks. It sets the length and the checksum in h.

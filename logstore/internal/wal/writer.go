@@ -14,7 +14,7 @@ import (
 // folder with such a name. That is intended, because Apache Kafka would not find the records that only the write-ahead log has.
 const FolderName = "moldau-wal"
 
-// KeptPrefix begins the names of the files that SetAside keeps in the data directory.
+// KeptPrefix begins the names of the files that Quarantine keeps in the data directory.
 const KeptPrefix = "damaged-wal-"
 
 var fileNames = [2]string{"0", "1"}
@@ -44,10 +44,10 @@ func Create(fsys vfs.FS, dataDir string, salt uint64) (_ *Writer, err error) {
 	w, folder := newWriter(salt), filepath.Join(dataDir, FolderName)
 	defer func() {
 		if err != nil {
-			err = errors.Join(fmt.Errorf("create the write-ahead log: %w", err), w.Close(), Remove(fsys, dataDir))
+			err = errors.Join(fmt.Errorf("create the write-ahead log: %w", err), w.Close(), Delete(fsys, dataDir))
 		}
 	}()
-	if err := Remove(fsys, dataDir); err != nil {
+	if err := Delete(fsys, dataDir); err != nil {
 		return nil, err
 	}
 	if err := fsys.MkdirAll(folder, vfs.DirMode); err != nil {
@@ -178,8 +178,8 @@ func Exists(fsys vfs.FS, dataDir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// Remove durably deletes the write-ahead log of a data directory, if there is one. No replay may need its entries.
-func Remove(fsys vfs.FS, dataDir string) error {
+// Delete durably deletes the write-ahead log of a data directory, if there is one. No replay may need its entries.
+func Delete(fsys vfs.FS, dataDir string) error {
 	if !Exists(fsys, dataDir) {
 		return nil
 	}
@@ -189,14 +189,14 @@ func Remove(fsys vfs.FS, dataDir string) error {
 	return fsys.SyncDir(dataDir)
 }
 
-// SetAside is Remove for a write-ahead log with entries that could not be replayed. Its files stay in the data directory, under
+// Quarantine is Delete for a write-ahead log with entries that could not be replayed. Its files stay in the data directory, under
 // names that begin with KeptPrefix. They replace those of an earlier call.
-func SetAside(fsys vfs.FS, dataDir string) error {
+func Quarantine(fsys vfs.FS, dataDir string) error {
 	for _, name := range fileNames {
 		err := fsys.Rename(filepath.Join(dataDir, FolderName, name), filepath.Join(dataDir, KeptPrefix+name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return Remove(fsys, dataDir)
+	return Delete(fsys, dataDir)
 }

@@ -34,7 +34,9 @@ func dumpLogCommand() *cobra.Command {
 		Long: "Print the contents of files of Moldau or Kafka: segments (.log), indexes (.index,\n" +
 			".timeindex, .txnindex) and metadata snapshots (.checkpoint). It decodes records of the\n" +
 			"metadata log, committed offsets, transactions and share group states. It hides the\n" +
-			"passwords and SCRAM keys of the metadata log. It needs no broker.",
+			"passwords and SCRAM keys of the metadata log. It needs no broker.\n\n" +
+			"After a power cut, the newest records may be only in the folder moldau-wal, which this\n" +
+			"command does not read. Start the node first, so that it writes them to their segments.",
 		Args: requireAtLeastOneArg("FILE"),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			var errs []error
