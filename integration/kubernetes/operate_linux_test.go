@@ -43,7 +43,8 @@ func TestScaling(t *testing.T) {
 func TestLosses(t *testing.T) {
 	n := newNamespace(t, "restricted")
 	n.play("Install")
-	l := n.startLedger("ledger", 3, n.insideAccessTo("moldau"))
+	const defaultReplicas = -1
+	l := n.startLedger("ledger", defaultReplicas, n.insideAccessTo("moldau"))
 	recovered := func(what string) {
 		n.awaitPods(3)
 		n.await("cluster status")
@@ -62,10 +63,12 @@ func TestLosses(t *testing.T) {
 	recovered("a lost pod")
 	kill("moldau-0 moldau-1 moldau-2")
 	recovered("the loss of all pods")
-	n.run("kubectl exec moldau-2 -- touch /var/lib/kafka/data/old")
-	n.play("Replace a volume", "POD=moldau-2")
-	recovered("a lost volume")
-	n.run("kubectl exec moldau-2 -- test ! -e /var/lib/kafka/data/old")
+	for _, pod := range []string{"moldau-0", "moldau-1", "moldau-2"} {
+		n.run("kubectl exec " + pod + " -- touch /var/lib/kafka/data/old")
+		n.play("Replace a volume", "POD="+pod)
+		recovered("the lost volume of " + pod)
+		n.run("kubectl exec " + pod + " -- test ! -e /var/lib/kafka/data/old")
+	}
 
 	// The guide says to stop the producers. The clients keep their password and the authority that they trust.
 	l.stop()
