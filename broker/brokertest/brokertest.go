@@ -48,6 +48,9 @@ func newClusterForTest(t testing.TB, cluster *testcluster.Cluster, startErr erro
 		t.Fatal(startErr)
 	}
 	t.Cleanup(func() {
+		if err := cluster.VerifyFaults(); err != nil && !t.Skipped() {
+			t.Errorf("%v", err)
+		}
 		if err := cluster.Close(); err != nil {
 			t.Errorf("the broker failed: %v", err)
 		}

@@ -12,13 +12,17 @@ import (
 
 // Record is a record of a topic.
 type Record struct {
-	Partition int32
+	Partition int32     // When writing, it can be PartitionByKey.
 	Offset    int64     // Ignored when writing.
 	Time      time.Time // Millisecond precision. When writing, zero means now.
 	// A nil Key or Value stands for null in Kafka's record format.
 	Key, Value []byte
 	Headers    []Header
 }
+
+// PartitionByKey, as the partition of a record to write, chooses the partition from the key, as Java's producer does. A
+// record without a key goes to partition 0.
+const PartitionByKey = testcluster.PartitionByKey
 
 // Header is a header of a record. Value is nil for null.
 type Header struct {
@@ -100,6 +104,23 @@ func (c *Cluster) CommittedRecords(topic string) []Record {
 	records, err := c.cluster.ReadRecords(c.t.Context(), testcluster.RecordQuery{Topic: topic, CommittedOnly: true})
 	c.failOnError(err)
 	return importRecords(records)
+}
+
+// DecodedRecords is like Records, but returns each key and value that has a schema id as JSON. The cluster needs
+// With(registry.Plugin()).
+func (c *Cluster) DecodedRecords(topic string) []Record {
+	c.t.Helper()
+	records, err := c.cluster.ReadRecords(c.t.Context(), testcluster.RecordQuery{Topic: topic, Decode: true})
+	c.failOnError(err)
+	return importRecords(records)
+}
+
+// Age makes the records that a topic has now look older by d: from now on, consumers and Records get them with earlier
+// timestamps. Use it to make a record in a retry topic due. Retention and searches by time still use the stored
+// timestamps, and so do snapshots.
+func (c *Cluster) Age(topic string, d time.Duration) {
+	c.t.Helper()
+	c.failOnError(c.cluster.Age(c.t.Context(), topic, d))
 }
 
 // Group returns the state of a group and its offsets.

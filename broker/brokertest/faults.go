@@ -82,6 +82,12 @@ func (c *Cluster) Advance(d time.Duration) {
 	c.failOnError(c.cluster.AdvanceClock(c.t.Context(), d))
 }
 
+// AdvanceKeepingGroups is like Advance, but no time passes for groups, so they keep their members and offsets.
+func (c *Cluster) AdvanceKeepingGroups(d time.Duration) {
+	c.t.Helper()
+	c.failOnError(c.cluster.AdvanceClockKeepingGroups(c.t.Context(), d))
+}
+
 // SetMaxVersions changes the highest API versions that the brokers support. It overrides the option
 // MaxVersions until the next Reset. It closes the client connections, so that clients ask for the
 // versions again.

@@ -220,7 +220,7 @@ func TestReset(t *testing.T) {
 			cl := client(t, mb, kgo.AllowAutoTopicCreation())
 			produce(t, cl, "orders", "a")
 			produce(t, cl, "others", "b")
-			hook := mb.On().Drop()
+			hook := mb.On().Optional().Drop()
 			mb.Isolate()
 			mb.Reset()
 			if got := topicValues(mb, "orders"); got != "seed" || mb.Addr() != addr {

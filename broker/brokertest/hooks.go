@@ -17,10 +17,12 @@ import (
 //
 // Hooks run in the order in which they were defined, and each one either answers the request or passes it on. Hooks do
 // not see the requests that nodes send to each other.
+//
+// A fault that has never fired fails the test at its end, unless its rule is Optional. All actions but Observe and Handle are faults.
 func (c *Cluster) On(keys ...kmsg.Key) Rule { return Rule{c.cluster.On(keys...)} }
 
-// Rule selects the requests that a hook intercepts; see [Cluster.On]. The conditions Times, Skip, Topic, Client, Node
-// and If return a narrower copy of the rule. The actions, such as Fail and Delay, install a hook and return it.
+// Rule selects the requests that a hook intercepts; see [Cluster.On]. The conditions, such as Times and
+// Topic, return a narrower copy of the rule. The actions, such as Fail and Delay, install a hook and return it.
 type Rule struct{ rule testcluster.Rule }
 
 // Times limits the hook to the next n requests. Default: no limit.
@@ -32,6 +34,18 @@ func (r Rule) Skip(n int) Rule { return Rule{r.rule.Skip(n)} }
 // Topic limits the hook to requests that contain this topic's name or id. If the hook's action is
 // Fail, only this topic fails, and the broker still processes the other topics of the request.
 func (r Rule) Topic(name string) Rule { return Rule{r.rule.Topic(name)} }
+
+// Partition limits the hook to requests that contain this partition. If the hook's action is Fail or FailAfter, only
+// this partition fails.
+func (r Rule) Partition(topic string, partition int32) Rule {
+	return Rule{r.rule.Partition(topic, partition)}
+}
+
+// Group limits the hook to requests that name this group.
+func (r Rule) Group(id string) Rule { return Rule{r.rule.Group(id)} }
+
+// Optional lets the test pass even if the fault never fires.
+func (r Rule) Optional() Rule { return Rule{r.rule.Optional()} }
 
 // Client limits the hook to the client with this client.id.
 func (r Rule) Client(id string) Rule { return Rule{r.rule.Client(id)} }
@@ -49,6 +63,10 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 // error code field of the response. The broker does not process the request. For a Produce
 // request with acks=0, Fail closes the connection instead.
 func (r Rule) Fail(code int16) *Hook { return &Hook{r.rule.Fail(code)} }
+
+// FailAfter is like Fail, but the broker first processes the request. For example, a producer that retries after
+// NOT_ENOUGH_REPLICAS_AFTER_APPEND then writes its records twice, unless it is idempotent.
+func (r Rule) FailAfter(code int16) *Hook { return &Hook{r.rule.FailAfter(code)} }
 
 // Delay waits before the broker processes the request. If the client disconnects or the broker
 // stops first, the request is dropped.

@@ -71,11 +71,13 @@ func TestHooks(t *testing.T) {
 			func(r result) bool { return r.err == nil && fails(r.resp) }, 1,
 		},
 		"another API": {
-			func(mb *brokertest.Cluster) *brokertest.Hook { return mb.On(kmsg.Produce, kmsg.Fetch).Fail(code) },
+			func(mb *brokertest.Cluster) *brokertest.Hook {
+				return mb.On(kmsg.Produce, kmsg.Fetch).Optional().Fail(code)
+			},
 			func(r result) bool { return r.err == nil && served(r.resp) }, 0,
 		},
 		"another client": {
-			func(mb *brokertest.Cluster) *brokertest.Hook { return mb.On().Client("them").Fail(code) },
+			func(mb *brokertest.Cluster) *brokertest.Hook { return mb.On().Client("them").Optional().Fail(code) },
 			func(r result) bool { return r.err == nil && served(r.resp) }, 0,
 		},
 		"this client": {
@@ -84,7 +86,7 @@ func TestHooks(t *testing.T) {
 		},
 		"not accepted": {
 			func(mb *brokertest.Cluster) *brokertest.Hook {
-				return mb.On(kmsg.Metadata).If(func(r *brokertest.Request) bool {
+				return mb.On(kmsg.Metadata).Optional().If(func(r *brokertest.Request) bool {
 					return len(r.Body.(*kmsg.MetadataRequest).Topics) > 1
 				}).Fail(code)
 			},
@@ -96,7 +98,7 @@ func TestHooks(t *testing.T) {
 		},
 		"removed": {
 			func(mb *brokertest.Cluster) *brokertest.Hook {
-				h := mb.On(kmsg.Metadata).Fail(code)
+				h := mb.On(kmsg.Metadata).Optional().Fail(code)
 				h.Remove()
 				return h
 			},

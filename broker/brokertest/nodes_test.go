@@ -104,8 +104,8 @@ func TestHooksOfNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 1))
 		leader := mb.Leader("orders", 0)
-		fetches := mb.On(kmsg.Fetch).Drop()
-		elsewhere := mb.On(kmsg.Produce).Node(leader%3 + 1).Drop()
+		fetches := mb.On(kmsg.Fetch).Optional().Drop()
+		elsewhere := mb.On(kmsg.Produce).Node(leader%3 + 1).Optional().Drop()
 		atLeader := mb.On(kmsg.Produce).Node(leader).Delay(time.Second)
 		produce(t, client(t, mb), "orders", "a")
 		if fetches.Count() != 0 || elsewhere.Count() != 0 || atLeader.Count() != 1 {

@@ -8,7 +8,8 @@ import (
 
 // Reset returns the cluster to its state after Start, so that tests can share the cluster. It
 // removes the hooks, ends network partitions and restarts all nodes on empty disks. It then creates
-// the initial topics and records again. Connections break, but addresses do not change.
+// the initial topics and records again. Connections break, but addresses do not change. A consumer
+// that stays open either reports an error or reads its partitions from their start.
 func (c *Cluster) Reset() {
 	c.t.Helper()
 	c.failOnError(c.cluster.Reset())

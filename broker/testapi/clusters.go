@@ -71,7 +71,32 @@ type advertisedAddressesInput struct {
 	Advertise []string `json:"advertise,omitzero" doc:"For each node, the HOST:PORT that clients are told from now on, such as a mapped port of a container."`
 }
 
-func (c operationContext) resetCluster(in advertisedAddressesInput) (clusterState, error) {
+type resetInput struct {
+	advertisedAddressesInput
+	Topics []createTopicInput `json:"topics,omitzero" doc:"Topics and records that exist after this reset and all later ones. Default: as before."`
+}
+
+func initialTopics(in []createTopicInput) (topics []broker.Topic, all []testcluster.TopicRecords, _ error) {
+	for _, t := range in {
+		records, err := t.decodeRecords(t.Records)
+		if err != nil {
+			return nil, nil, err
+		}
+		topics, all = append(topics, t.toTopic()), append(all, testcluster.TopicRecords{Topic: t.Name, Records: records})
+	}
+	return topics, all, nil
+}
+
+func (c operationContext) resetCluster(in resetInput) (clusterState, error) {
+	if in.Topics != nil {
+		topics, records, err := initialTopics(in.Topics)
+		if err == nil {
+			err = c.cluster.SetInitialTopics(topics, records)
+		}
+		if err != nil {
+			return clusterState{}, err
+		}
+	}
 	return c.clusterStateAndError(c.cluster.Reset(in.Advertise...))
 }
 
@@ -89,11 +114,16 @@ func (c operationContext) healNetwork(emptyPayload) (emptyPayload, error) {
 }
 
 type advanceTimeInput struct {
-	Millis int64 `json:"ms" min:"0" max:"315360000000" doc:"The time to skip, in milliseconds."`
+	Millis     int64 `json:"ms" min:"0" max:"315360000000" doc:"The time to skip, in milliseconds."`
+	KeepGroups bool  `json:"keepGroups,omitzero" doc:"No time passes for groups, so they keep their members and offsets."`
 }
 
 func (c operationContext) advanceTime(in advanceTimeInput) (emptyPayload, error) {
-	return emptyPayload{}, c.cluster.AdvanceClock(c.ctx, time.Duration(in.Millis)*time.Millisecond)
+	advance := c.cluster.AdvanceClock
+	if in.KeepGroups {
+		advance = c.cluster.AdvanceClockKeepingGroups
+	}
+	return emptyPayload{}, advance(c.ctx, time.Duration(in.Millis)*time.Millisecond)
 }
 
 type versionLimitsInput struct {
@@ -187,12 +217,8 @@ func (c operationContext) startCluster(in startClusterInput) (_ clusterState, er
 		cfg.Settings = map[string]string{config.RegistryListener: net.JoinHostPort(listener.Host, "0")}
 		maps.Copy(cfg.Settings, in.Settings)
 	}
-	for _, t := range in.Topics {
-		records, err := t.decodeRecords(t.Records)
-		if err != nil {
-			return clusterState{}, err
-		}
-		cfg.Topics, cfg.Records = append(cfg.Topics, t.toTopic()), append(cfg.Records, testcluster.TopicRecords{Topic: t.Name, Records: records})
+	if cfg.Topics, cfg.Records, err = initialTopics(in.Topics); err != nil {
+		return clusterState{}, err
 	}
 	return c.server.addCluster(in.resourceNameInput, func(log *slog.Logger) (*testcluster.Cluster, error) {
 		cfg.Logger = log

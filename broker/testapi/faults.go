@@ -18,16 +18,20 @@ import (
 const maxFaults = 256
 
 type faultRule struct {
-	Action   string         `json:"action" enum:"error,delay,throttle,drop,lose-response,close-after,observe,hold"`
-	Error    kafkaErrorName `json:"error,omitzero" doc:"For the action error: Kafka's name of the error."`
-	Code     int16          `json:"errorCode,omitzero" doc:"For the action error: the number of the error, instead of its name."`
-	Millis   int            `json:"ms,omitzero" min:"1" max:"3600000" doc:"For the actions delay and throttle: the time in milliseconds."`
-	APIs     []kafkaAPIName `json:"apis,omitzero" doc:"Only requests of these APIs, such as Produce."`
-	Topic    string         `json:"topic,omitzero" doc:"Only requests that name this topic."`
-	ClientID string         `json:"clientId,omitzero" doc:"Only requests with this client.id."`
-	Node     int            `json:"node,omitzero" min:"1" doc:"Only requests to this node."`
-	Skip     int            `json:"skip,omitzero" min:"0" doc:"Let this many matching requests pass first."`
-	Times    int            `json:"times,omitzero" min:"1" doc:"The number of requests to disturb. Default: no limit."`
+	Action    string         `json:"action" enum:"error,error-after,delay,throttle,drop,lose-response,close-after,observe,hold"`
+	Error     kafkaErrorName `json:"error,omitzero" doc:"For the actions error and error-after: Kafka's name of the error."`
+	Code      int16          `json:"errorCode,omitzero" doc:"For the actions error and error-after: the number of the error, instead of its name. With registry, the HTTP status."`
+	Millis    int            `json:"ms,omitzero" min:"1" max:"3600000" doc:"For the actions delay and throttle: the time in milliseconds."`
+	APIs      []kafkaAPIName `json:"apis,omitzero" doc:"Only requests of these APIs, such as Produce."`
+	Topic     string         `json:"topic,omitzero" doc:"Only requests that name this topic."`
+	Partition *int32         `json:"partition,omitzero" min:"0" doc:"Only requests that name this partition of the topic."`
+	Group     string         `json:"group,omitzero" doc:"Only requests that name this group."`
+	Registry  string         `json:"registry,omitzero" doc:"Instead of Kafka's requests, those to the schema registry whose path begins with this, such as / or /subjects."`
+	ClientID  string         `json:"clientId,omitzero" doc:"Only requests with this client.id."`
+	Node      int            `json:"node,omitzero" min:"1" doc:"Only requests to this node."`
+	Skip      int            `json:"skip,omitzero" min:"0" doc:"Let this many matching requests pass first."`
+	Times     int            `json:"times,omitzero" min:"1" doc:"The number of requests to disturb. Default: no limit."`
+	Optional  bool           `json:"optional,omitzero" doc:"The check of unused faults ignores this fault."`
 }
 
 type faultStatus struct {
@@ -65,8 +69,10 @@ func (f *injectedFault) remove() {
 func (f *injectedFault) install(c *testcluster.Cluster) error {
 	in := f.rule
 	switch {
-	case (in.Action == "error") != (in.Error != "" || in.Code != 0):
-		return errors.New("the action error, and no other, needs the field error or errorCode")
+	case (in.Action == "error" || in.Action == "error-after") != (in.Error != "" || in.Code != 0):
+		return errors.New("the actions error and error-after, and no others, need the field error or errorCode")
+	case in.Partition != nil && in.Topic == "":
+		return errors.New("the field partition needs the field topic")
 	case (in.Action == "delay" || in.Action == "throttle") != (in.Millis > 0):
 		return errors.New("the actions delay and throttle, and no others, need the field ms")
 	case in.Node > len(c.Addrs()):
@@ -76,13 +82,25 @@ func (f *injectedFault) install(c *testcluster.Cluster) error {
 	for _, name := range in.APIs {
 		keys = append(keys, name.key())
 	}
-	rule := c.On(keys...).Topic(in.Topic).Client(in.ClientID).Skip(in.Skip).Times(cmp.Or(in.Times, -1))
+	rule := c.On(keys...).Topic(in.Topic).Group(in.Group).Client(in.ClientID).Skip(in.Skip).Times(cmp.Or(in.Times, -1))
 	if in.Node != 0 {
 		rule = rule.Node(in.Node)
 	}
+	if in.Partition != nil {
+		rule = rule.Partition(in.Topic, *in.Partition)
+	}
+	if in.Optional {
+		rule = rule.Optional()
+	}
+	if in.Registry != "" {
+		return f.installInRegistry(c, rule.Registry(in.Registry))
+	}
+	code := cmp.Or(in.Code, errorCodesByName()[string(in.Error)])
 	switch duration := time.Duration(in.Millis) * time.Millisecond; in.Action {
 	case "error":
-		f.hook = rule.Fail(cmp.Or(in.Code, errorCodesByName()[string(in.Error)]))
+		f.hook = rule.Fail(code)
+	case "error-after":
+		f.hook = rule.FailAfter(code)
 	case "delay":
 		f.hook = rule.Delay(duration)
 	case "throttle":
@@ -103,27 +121,68 @@ func (f *injectedFault) install(c *testcluster.Cluster) error {
 	return nil
 }
 
+// installInRegistry adds the hook of a fault that has the field registry.
+func (f *injectedFault) installInRegistry(c *testcluster.Cluster, rule testcluster.RegistryRule) error {
+	in := f.rule
+	switch {
+	case c.RegistryURLs() == nil:
+		return errors.New("the cluster has no schema registry")
+	case in.Registry[0] != '/':
+		return errors.New("the field registry must be the beginning of a path, such as / or /subjects")
+	case len(in.APIs) > 0 || in.Topic != "" || in.Group != "" || in.ClientID != "":
+		return errors.New("the fields apis, topic, group and clientId do not apply to the registry")
+	case in.Error != "" || in.Code != 0 && (in.Code < 400 || in.Code > 599):
+		return errors.New("an error of the registry needs an HTTP status from 400 to 599 in the field errorCode")
+	}
+	switch in.Action {
+	case "error":
+		f.hook = rule.Fail(int(in.Code))
+	case "error-after":
+		f.hook = rule.FailAfter(int(in.Code))
+	case "delay":
+		f.hook = rule.Delay(time.Duration(in.Millis) * time.Millisecond)
+	case "drop":
+		f.hook = rule.Drop()
+	case "lose-response":
+		f.hook = rule.LoseResponse()
+	default:
+		return errors.New("the registry has only the actions error, error-after, delay, drop and lose-response")
+	}
+	return nil
+}
+
 // faultList holds the faults of a cluster. It is safe for concurrent use.
 type faultList struct {
 	mu struct {
 		sync.Mutex
 
-		faults []*injectedFault // Oldest first.
+		faults []*injectedFault // The installed ones are oldest first. The last maxFaults removed ones stay, so that a test can read their counts.
 		lastID int
 	}
 }
 
-// list returns the injected faults. It first drops those that are no longer installed in the
-// cluster, for example after a reset.
-func (l *faultList) list() []*injectedFault {
+// list returns the faults that are still installed in the cluster. It forgets the oldest of the removed ones.
+func (l *faultList) list() (installed []*injectedFault) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.faults = slices.DeleteFunc(l.mu.faults, func(f *injectedFault) bool { return f.hook.IsRemoved() })
-	return slices.Clone(l.mu.faults)
+	var removed []*injectedFault
+	for _, f := range l.mu.faults {
+		if f.hook.IsRemoved() {
+			removed = append(removed, f)
+		} else {
+			installed = append(installed, f)
+		}
+	}
+	removed = slices.DeleteFunc(removed, func(f *injectedFault) bool { return f.capture != nil }) // Their requests take memory.
+	l.mu.faults = slices.Concat(removed[max(0, len(removed)-maxFaults):], installed)
+	return installed
 }
 
 func (l *faultList) find(id int) (*injectedFault, error) {
-	for _, f := range l.list() {
+	l.list()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range l.mu.faults {
 		if f.id == id {
 			return f, nil
 		}
@@ -178,6 +237,10 @@ func (c operationContext) removeFault(in faultIDInput) (emptyPayload, error) {
 		f.remove()
 	}
 	return emptyPayload{}, err
+}
+
+func (c operationContext) verifyFaults(emptyPayload) (emptyPayload, error) {
+	return emptyPayload{}, c.cluster.VerifyFaults()
 }
 
 func (c operationContext) removeAllFaults(emptyPayload) (emptyPayload, error) {

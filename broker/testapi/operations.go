@@ -56,8 +56,11 @@ func Operations() []*Operation {
 		newClusterOperation("topics delete", "DELETE /topics/{topic}", "Delete a topic", operationContext.deleteTopic),
 		newClusterOperation("produce", "POST /topics/{topic}/records", "Write records", operationContext.produceRecords),
 		newClusterOperation("records", "GET /topics/{topic}/records", "Read records", operationContext.readRecords),
+		newClusterOperation("age", "POST /topics/{topic}/age", "Make the records of a topic look older to consumers", operationContext.ageRecords),
 		newClusterOperation("groups", "GET /groups", "List the groups", operationContext.listGroups),
 		newClusterOperation("group", "GET /groups/{group}", "Show the state and the offsets of a group", operationContext.describeGroup),
+		newClusterOperation("evict", "POST /evict", "Remove one member from a group", operationContext.evictMember),
+		newClusterOperation("rebalance", "POST /rebalance", "Make all members of a group join again", operationContext.rebalanceGroup),
 		newClusterOperation("request", "POST /requests", "Send any request of Kafka's protocol", operationContext.sendKafkaRequest),
 
 		newClusterOperation("wait topic", "POST /wait/topic", "Wait until all nodes know a working leader for each partition", operationContext.waitForTopic),
@@ -76,6 +79,7 @@ func Operations() []*Operation {
 		newClusterOperation("faults describe", "GET /faults/{id}", "Show the requests that have matched a fault", operationContext.describeFault),
 		newClusterOperation("faults decide", "POST /faults/{id}/requests/{number}", "Decide what happens to a held request", operationContext.applyHeldRequestDecision),
 		newClusterOperation("faults remove", "DELETE /faults/{id}", "Remove a fault", operationContext.removeFault),
+		newClusterOperation("faults verify", "POST /faults/verify", "Fail if a fault that was added since the last call has never fired", operationContext.verifyFaults),
 		newClusterOperation("faults clear", "DELETE /faults", "Remove all faults", operationContext.removeAllFaults),
 
 		newNodeLifecycleOperation("crash", "Simulate a power failure: the nodes lose what was not fsynced", (*testcluster.Cluster).Crash),

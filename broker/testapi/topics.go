@@ -21,7 +21,7 @@ const maxRecordsBytes = 64 << 20
 const maxRecords = 100_000
 
 type jsonRecord struct {
-	Partition   int32           `json:"partition" default:"0" min:"0"`
+	Partition   int32           `json:"partition" default:"0" min:"-1" doc:"When writing, -1 chooses the partition from the key, as Java's producer does."`
 	Offset      int64           `json:"offset" default:"0" doc:"Ignored when writing."`
 	TimestampMs *int64          `json:"timestampMs,omitzero" doc:"Milliseconds since 1970. Default: now."`
 	Key         *string         `json:"key"`
@@ -160,19 +160,29 @@ func (c operationContext) produceRecords(in produceInput) (testcluster.TopicStat
 	return c.describeTopic(in.topicNameInput)
 }
 
+type ageInput struct {
+	topicNameInput
+	Millis int64 `json:"ms" min:"0" max:"315360000000" doc:"How much older the records become, in milliseconds."`
+}
+
+func (c operationContext) ageRecords(in ageInput) (emptyPayload, error) {
+	return emptyPayload{}, c.cluster.Age(c.ctx, in.Topic, time.Duration(in.Millis)*time.Millisecond)
+}
+
 type readRecordsInput struct {
 	topicNameInput
 	recordEncodingInput
 	Partition  *int32 `json:"partition,omitzero" min:"0" doc:"Default: all partitions."`
 	FromOffset int64  `json:"fromOffset" default:"0" min:"0" doc:"The first offset in each partition."`
 	Isolation  string `json:"isolation" default:"read_uncommitted" enum:"read_uncommitted,read_committed" doc:"Like a consumer's isolation.level."`
+	Decode     bool   `json:"decode,omitzero" doc:"Return each key and value that has a schema id as JSON. The cluster needs a schema registry."`
 	Limit      int    `json:"limit,omitzero" min:"1" max:"100000" doc:"The most records to return. Without it, more than 100000 records are an error."`
 }
 
 func (in readRecordsInput) toQuery() testcluster.RecordQuery {
 	return testcluster.RecordQuery{
 		Topic: in.Topic, Partition: in.Partition, FromOffset: in.FromOffset, CommittedOnly: in.Isolation == "read_committed",
-		MaxRecords: cmp.Or(in.Limit, maxRecords+1), MaxBytes: maxRecordsBytes,
+		MaxRecords: cmp.Or(in.Limit, maxRecords+1), MaxBytes: maxRecordsBytes, Decode: in.Decode,
 	}
 }
 

@@ -30,3 +30,11 @@ func TestRecordsAreCutOffOnlyByAGivenLimit(t *testing.T) {
 		POST wait/records {"topic":"t","count":2,"limit":1} => 200 "offset":0
 		GET topics/t/records?fromOffset=1 => 200 "offset":100000`)
 }
+
+func TestBrokerIDsCanBeginAtZero(t *testing.T) {
+	startServer(t, Config{Nodes: 3}, "node.id", "0").runScript(`POST topics {"name":"orders","records":[{}]}
+		POST requests {"api":"Metadata","node":1} => 200 "NodeID":0
+		POST stop {"nodes":[1]}
+		POST wait/settled
+		GET topics/orders/records => 200 "offset":0`)
+}

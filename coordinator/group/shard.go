@@ -119,7 +119,7 @@ func New(cfg Config) *Shard {
 }
 
 // Step implements coordinator.Shard. It handles one input: a ClientRequest, a TopicsDeletedEvent, a
-// LogStartsResult, a ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
+// LogStartsResult, a ForcedRebalance, a ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
 func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	s.resetPerCallState(call)
 	switch in := in.(type) {
@@ -129,6 +129,8 @@ func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in 
 		s.onTopicsDeleted(id, in)
 	case LogStartsResult:
 		s.onLogStarts(id, in)
+	case ForcedRebalance:
+		s.forceRebalance(id, in)
 	case MetricsSnapshotRequest:
 		s.replyWithMetricsSnapshots(id)
 	case ResolveRegexResult:

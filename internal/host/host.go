@@ -100,6 +100,8 @@ type HTTPListener struct {
 	// Authenticate returns the principal of a request. The text of an error is meant for the client. The error may be
 	// httpserver.ErrTooManyLogins.
 	Authenticate func(*http.Request) (principal string, err error)
+	// WrapRegistry is the middleware with which a test cluster injects faults into the schema registry. It is nil elsewhere.
+	WrapRegistry func(http.Handler) http.Handler
 }
 
 // Access is an operation of an HTTP client on a topic or on the cluster.

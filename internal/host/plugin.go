@@ -95,6 +95,17 @@ type SchemaRegistry interface {
 	OwnHandler() http.Handler
 }
 
+// RecordDecoder is the service with which a test cluster shows records as JSON.
+type RecordDecoder interface {
+	Service
+	// NewDecodeFunc returns a function for the records of one topic. One goroutine at a time may use it.
+	NewDecodeFunc(topic string) (DecodeFunc, error)
+}
+
+// DecodeFunc returns a key or a value as JSON if it has a schema id, and otherwise unchanged. idHeader is the value of
+// the record header that can carry the id, or nil.
+type DecodeFunc func(ctx context.Context, data, idHeader []byte, isKey bool) ([]byte, error)
+
 // Tables is the service that writes topics to Iceberg tables.
 type Tables interface {
 	Service

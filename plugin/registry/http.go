@@ -39,9 +39,13 @@ var mediaTypes = []string{"application/vnd.schemaregistry.v1+json", "application
 // serve serves the listener until the returned function is called, which waits for the running requests.
 func (r *registry) serve(l *host.HTTPListener) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
+	var handler http.Handler = r
+	if l.WrapRegistry != nil {
+		handler = l.WrapRegistry(r)
+	}
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		_ = httpserver.Serve(ctx, l, r, httpserver.Options{ // It logs its error.
+		_ = httpserver.Serve(ctx, l, handler, httpserver.Options{ // It logs its error.
 			Name: "registry", Logger: r.log, MaxConns: maxConnections, MaxHeaderBytes: maxHeaderBytes, Hosts: l.Hosts,
 			Refuse: func(w http.ResponseWriter, status int, message string) {
 				w.Header().Set("Content-Type", mediaTypes[0])

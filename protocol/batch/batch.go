@@ -196,6 +196,16 @@ func (b Batch) BaseTimestamp() int64 { return int64(binary.BigEndian.Uint64(b[at
 // LogAppendTime it is the timestamp of all records.
 func (b Batch) MaxTimestamp() int64 { return int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])) }
 
+// ShiftTimestamps adds milliseconds to the timestamp of each record, and updates the CRC. It ignores a batch whose
+// records have no timestamps.
+func (b Batch) ShiftTimestamps(ms int64) {
+	if b.MaxTimestamp() >= 0 {
+		binary.BigEndian.PutUint64(b[atBaseTimestamp:], uint64(b.BaseTimestamp()+ms))
+		binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(b.MaxTimestamp()+ms))
+		b.UpdateCRC()
+	}
+}
+
 // ProducerID returns the id of the idempotent producer, or NoProducerID.
 func (b Batch) ProducerID() int64 { return int64(binary.BigEndian.Uint64(b[atProducerID:])) }
 

@@ -145,7 +145,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 	b.coordinators = shards.New(shards.Options{
 		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas.Manager,
 		NewBrokers: b.newBrokers, BrokerEpoch: b.epoch, Ready: n.ready, Logger: n.Logger, Metrics: n.Metrics,
-		Now: n.Harness.coordinatorClock(), Seed: n.Harness.Seed, Recorder: n.recorder,
+		Now: n.Harness.coordinatorClock(), GroupsNow: n.Harness.groupClock(), Seed: n.Harness.Seed, Recorder: n.recorder,
 		NewestConnection: func() uint64 {
 			if srv := b.server.Load(); srv != nil { // The coordinators start before the server.
 				return srv.NewestConnection()

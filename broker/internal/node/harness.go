@@ -16,9 +16,13 @@ type Harness struct {
 	host.Plugin // Always zero. It only makes a *Harness a broker.Plugin.
 
 	// SkippedSince returns how far a test has moved the clock forward since the given wall-clock
-	// time. Groups, transactions and retention add this duration to the time that has really passed.
+	// time. Transactions, record locks and retention add this duration to the time that has really passed.
 	// The controller and replication ignore it, so that the cluster stays healthy.
 	SkippedSince func(time.Time) time.Duration
+	// SkippedForGroups returns how much of the skipped time has passed for groups. It is set together with SkippedSince.
+	SkippedForGroups func() time.Duration
+	// WrapRegistry, if not nil, is middleware around the handler of the schema registry's listener.
+	WrapRegistry func(http.Handler) http.Handler
 	// Seed, if not 0, makes topic ids, member ids and the placement of replicas predictable.
 	Seed uint64
 	// FirstProducerID is the lowest producer id that the controller assigns.
@@ -48,11 +52,19 @@ func SplitPlugins[P host.Sealed](all []P) (plugins []host.Plugin, harness Harnes
 	return plugins, harness
 }
 
-// coordinatorClock returns the clock for groups and transactions, which includes the time that a test
+// coordinatorClock returns the clock for transactions and record locks, which includes the time that a test
 // has skipped. It returns nil if they should use the real clock.
 func (h Harness) coordinatorClock() func() time.Time {
 	if h.SkippedSince == nil {
 		return nil
 	}
 	return func() time.Time { return time.Now().Add(h.SkippedSince(time.Time{})) }
+}
+
+// groupClock is like coordinatorClock, for groups.
+func (h Harness) groupClock() func() time.Time {
+	if h.SkippedForGroups == nil {
+		return nil
+	}
+	return func() time.Time { return time.Now().Add(h.SkippedForGroups()) }
 }

@@ -55,7 +55,7 @@ func newGroups(o Options) *Groups {
 	g := &Groups{recorder: o.Recorder, lookups: make(chan struct{}, maxLookups), offsets: offsetLister{s.NodeID, o.Replicas, o.NewBrokers()}}
 	g.deletions.pending = make(map[int32][]*controller.Topic)
 	g.host = newHost(o, s.Groups.Topic, s.CoordinatorMemory(), coordinator.Options{
-		Name: "group", Now: o.Now, Seed: o.Seed, Metrics: coordinator.NewMetrics(o.Metrics, "group"),
+		Name: "group", Now: o.GroupsNow, Seed: o.Seed, Metrics: coordinator.NewMetrics(o.Metrics, "group"),
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
 		Deliver:  g.handleMessageFromShard,
 	})

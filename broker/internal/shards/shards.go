@@ -22,7 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// Options holds what the coordinators need. All fields but Now and Seed are required.
+// Options holds what the coordinators need. All fields but the clocks and Seed are required.
 type Options struct {
 	Settings   *settings.Settings
 	Images     *control.Images
@@ -39,8 +39,9 @@ type Options struct {
 	// NewestConnection returns the highest id of a client's connection so far.
 	NewestConnection func() uint64
 
-	Now  func() time.Time // The clock of groups and transactions. Default time.Now.
-	Seed uint64           // See node.Harness.
+	Now       func() time.Time // The clock of transactions. Default time.Now.
+	GroupsNow func() time.Time // The clock of groups. Default time.Now.
+	Seed      uint64           // See node.Harness.
 }
 
 // Coordinators holds the coordinators of a broker. Any goroutine may call the methods unless noted otherwise.

@@ -1,3 +1,4 @@
-export { Moldau } from "./moldau.js";
+export type { FaultHandle } from "./faults.js";
+export { Moldau, PARTITION_BY_KEY } from "./moldau.js";
 export { MoldauError, Server, findBinary } from "./server.js";
 export type * from "./types.js";

@@ -57,6 +57,10 @@ export default class MoldauEnvironment extends TestEnvironment {
       }
     } else if (name === "test_done" && test) {
       const kafka = this.find(test);
+      await this.brokers
+        .get(test)
+        ?.verifyFaults()
+        .catch((error: unknown) => test.errors.push(error));
       if (kafka && test.errors.length > 0) this.global.console.error(await describeLog(kafka));
       await this.stop(test);
     } else if (name === "run_describe_finish" && describeBlock) {

@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { FaultHandle } from "./faults.js";
 import { Server } from "./server.js";
 import type {
   EncodingOptions,
@@ -10,6 +11,9 @@ import type {
   TopicOptions,
   WaitOptions,
 } from "./types.js";
+
+/** As the partition of a record to write: the one that Java's producer chooses for the key. */
+export const PARTITION_BY_KEY = -1;
 
 interface ClusterState {
   name: string;
@@ -33,6 +37,7 @@ export class Moldau implements AsyncDisposable {
   readonly caCertificate?: string;
 
   private readonly name: string;
+  private hasFaults = false;
   private stopped?: Promise<unknown>;
 
   private constructor(
@@ -76,8 +81,8 @@ export class Moldau implements AsyncDisposable {
 
   /** Returns the records of a topic. */
   async records(topic: string, options: ReadOptions = {}): Promise<KafkaRecord[]> {
-    const { encoding = "text", isolation = "read_uncommitted" } = options;
-    const path = `/topics/${topic}/records?encoding=${encoding}&isolation=${isolation}`;
+    const { encoding = "text", isolation = "read_uncommitted", decode = false } = options;
+    const path = `/topics/${topic}/records?encoding=${encoding}&isolation=${isolation}&decode=${decode}`;
     return (await this.call<{ records: KafkaRecord[] }>("GET", path)).records;
   }
 
@@ -97,13 +102,32 @@ export class Moldau implements AsyncDisposable {
   }
 
   /** Disturbs requests of clients. */
-  async addFault(fault: Fault): Promise<void> {
-    await this.call("POST", "/faults", fault);
+  async addFault(fault: Fault): Promise<FaultHandle> {
+    const { id } = await this.call<{ id: number }>("POST", "/faults", fault);
+    this.hasFaults = true;
+    return new FaultHandle(this, id);
+  }
+
+  /** Rejects if a fault that was added since the last call has never fired, unless it is optional. */
+  async verifyFaults(): Promise<void> {
+    if (!this.hasFaults) return;
+    this.hasFaults = false;
+    await this.call("POST", "/faults/verify");
   }
 
   /** Removes all faults. */
   async clearFaults(): Promise<void> {
     await this.call("DELETE", "/faults");
+  }
+
+  /** Removes the member with this `client.id` from a group. It loses its partitions, and joins again. */
+  async evict(group: string, member: string): Promise<void> {
+    await this.call("POST", "/evict", { group, member });
+  }
+
+  /** Makes all members of a group join again. */
+  async rebalance(group: string): Promise<void> {
+    await this.call("POST", "/rebalance", { group });
   }
 
   /** Simulates a power failure: the nodes lose unsynced data. Nodes count from 1. Default: all. */
@@ -116,9 +140,14 @@ export class Moldau implements AsyncDisposable {
     await this.call("POST", "/restart", { nodes });
   }
 
-  /** Skips this many milliseconds, so that group members, transactions, offsets and records expire. */
-  async advance(ms: number): Promise<void> {
-    await this.call("POST", "/advance", { ms });
+  /** Skips this many milliseconds, so that members, transactions, offsets and records expire. `keepGroups` spares groups. */
+  async advance(ms: number, options?: { keepGroups?: boolean }): Promise<void> {
+    await this.call("POST", "/advance", { ms, ...options });
+  }
+
+  /** Makes the records that a topic has now look older to consumers, so that a retry becomes due. */
+  async age(topic: string, ms: number): Promise<void> {
+    await this.call("POST", `/topics/${topic}/age`, { ms });
   }
 
   /** Returns to the state after startup. The addresses stay the same. */
@@ -136,10 +165,14 @@ export class Moldau implements AsyncDisposable {
     return this.server.call(method, `${path}${path.includes("?") ? "&" : "?"}cluster=${this.name}`, body);
   }
 
-  /** Stops the cluster and drops its data. A second call does nothing. */
+  /** Stops the cluster and drops its data. Rejects if a fault never fired. A second call does nothing. */
   async stop(): Promise<void> {
-    this.stopped ??= this.ownsServer ? this.server.stop() : this.server.call("DELETE", `/clusters/${this.name}`);
-    await this.stopped;
+    try {
+      await this.verifyFaults();
+    } finally {
+      this.stopped ??= this.ownsServer ? this.server.stop() : this.server.call("DELETE", `/clusters/${this.name}`);
+      await this.stopped;
+    }
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -8,6 +8,8 @@ export async function startKafka(t: TestContext, options?: MoldauOptions): Promi
   const kafka = await startForTest(options);
   t.after(async () => {
     if ("error" in t && t.error) t.diagnostic(await describeLog(kafka));
+    // Throwing now would skip the hooks that disconnect the test's clients, so the check goes after them.
+    t.after(() => kafka.verifyFaults());
   });
   // Hooks run in the order in which they were added, so stopping in a hook would come before the hooks that
   // disconnect the test's clients. The signal is aborted after all of them.

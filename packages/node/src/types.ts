@@ -45,7 +45,7 @@ export interface KafkaRecord {
   timestampMs: number;
 }
 
-/** A record to write. The partition is 0 by default, whatever the key is. */
+/** A record to write. The partition is 0 by default, and can be `PARTITION_BY_KEY`. */
 export interface NewRecord extends Partial<Omit<KafkaRecord, "offset">> {
   /** In place of `value`: anything that can be written as JSON. */
   json?: unknown;
@@ -54,6 +54,8 @@ export interface NewRecord extends Partial<Omit<KafkaRecord, "offset">> {
 export interface ReadOptions extends EncodingOptions {
   /** Like a consumer's `isolation.level`. Default: `read_uncommitted`. */
   isolation?: "read_uncommitted" | "read_committed";
+  /** Returns each key and value that has a schema ID as JSON. This needs the option `registry`. */
+  decode?: boolean;
 }
 
 export interface WaitOptions {
@@ -66,18 +68,26 @@ export interface RequestFilter {
   /** Kafka's names of requests, such as `Produce`. */
   apis?: string[];
   topic?: string;
+  /** A partition of `topic`. */
+  partition?: number;
+  group?: string;
+  /** Selects the requests to the schema registry whose path begins with this, such as `/subjects`. */
+  registry?: string;
   clientId?: string;
   node?: number;
   /** Lets this many matching requests pass first. */
   skip?: number;
   /** The number of requests to disturb. Default: no limit. */
   times?: number;
+  /** The fault need not fire. Otherwise `stop()` rejects if it never did. */
+  optional?: boolean;
 }
 
-/** `error` is Kafka's name of an error, such as `NOT_ENOUGH_REPLICAS`. */
+/** `error` is Kafka's name of an error, such as `NOT_ENOUGH_REPLICAS`. For the registry, `errorCode` is an HTTP status. */
 export type Fault = RequestFilter &
   (
-    | { action: "error"; error: string }
+    | { action: "error" | "error-after"; error: string }
+    | { action: "error" | "error-after"; errorCode: number }
     | { action: "delay" | "throttle"; ms: number }
     | { action: "drop" | "lose-response" | "close-after" }
   );

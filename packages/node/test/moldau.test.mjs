@@ -52,10 +52,18 @@ test("a crash stops only the given node", async (t) => {
 
 test("faults are added and cleared", async (t) => {
   const kafka = await startKafka(t);
-  await kafka.addFault({ action: "delay", ms: 5 });
+  const fault = await kafka.addFault({ action: "delay", ms: 5, optional: true });
+  await assert.rejects(fault.wait(1, { timeoutMs: 0 }), { code: "timeout" });
   assert.equal((await kafka.call("GET", "/faults")).faults[0].ms, 5);
   await kafka.clearFaults();
   assert.deepEqual(await kafka.call("GET", "/faults"), { faults: [] });
+  assert.equal(await fault.count(), 0);
+});
+
+test("a fault that never fired is an error", async () => {
+  const kafka = await Moldau.start();
+  await kafka.addFault({ action: "drop", group: "kitchen" });
+  await assert.rejects(kafka.stop(), /group "kitchen" never fired/);
 });
 
 test("a secured cluster has a certificate and a registry", async (t) => {

@@ -11,7 +11,7 @@ import pytest
 from kafka import KafkaProducer  # type: ignore[import-untyped]
 from kafka.errors import TopicAuthorizationFailedError  # type: ignore[import-untyped]
 
-from moldau import Moldau, MoldauError, Record, Server, Topic
+from moldau import PARTITION_BY_KEY, Moldau, MoldauError, Record, Server, Topic
 
 
 def values(kafka: Moldau) -> list[bytes | None]:
@@ -165,3 +165,31 @@ def test_plugin(pytester: pytest.Pytester) -> None:
     result = pytester.runpytest_subprocess("--strict-markers", "-n", "2")
     result.assert_outcomes(passed=2, failed=1)
     result.stdout.fnmatch_lines(["*Captured log of kafka_broker*", "*level=INFO*"])
+
+
+@pytest.mark.kafka_broker(topics=["orders"])
+def test_fault_has_a_handle(kafka_broker: Moldau) -> None:
+    fault = kafka_broker.add_fault(
+        "error-after", error="NOT_ENOUGH_REPLICAS_AFTER_APPEND", apis=["Produce"], topic="orders", partition=0, times=1
+    )
+    producer = KafkaProducer(bootstrap_servers=kafka_broker.bootstrap_servers, enable_idempotence=False, retries=1)
+    sent = producer.send("orders", b"tea")
+    fault.wait()
+    fault.remove()
+    sent.get(timeout=30)
+    producer.close()
+    assert (fault.count(), values(kafka_broker)) == (1, [b"tea", b"tea"])
+
+
+def test_fault_that_never_fired_is_an_error() -> None:
+    with pytest.raises(MoldauError, match='topic "order" never fired'), Moldau() as kafka:
+        kafka.add_fault("drop", topic="order")
+    with Moldau(registry=True) as kafka:
+        kafka.add_fault("error", error=503, registry="/", optional=True)
+
+
+def test_records_are_placed_by_key_and_aged(kafka_broker: Moldau) -> None:
+    record = Record(b"tea", key=b"foobar", partition=PARTITION_BY_KEY, timestamp_ms=1_700_000_001_000)
+    kafka_broker.create_topic("orders", partitions=10, records=[record])
+    kafka_broker.age("orders", timedelta(seconds=1))
+    assert [(r.partition, r.timestamp_ms) for r in kafka_broker.records("orders")] == [(6, 1_700_000_000_000)]

@@ -21,6 +21,8 @@ const (
 type clockJump struct {
 	at    time.Time     // The real time of the call.
 	total time.Duration // The sum of this jump and all earlier ones.
+	// forGroups is the part of total that applies to the group coordinators.
+	forGroups time.Duration
 }
 
 // clockJumpHistory records each jump of the test clock and when it happened. The times are needed to
@@ -49,14 +51,32 @@ func (s *clockJumpHistory) timeSkippedSince(t time.Time) (skipped time.Duration)
 	return skipped
 }
 
+// timeSkippedForGroups implements node.Harness.SkippedForGroups.
+func (s *clockJumpHistory) timeSkippedForGroups() time.Duration {
+	if skips := s.list(); len(skips) > 0 {
+		return skips[len(skips)-1].forGroups
+	}
+	return 0
+}
+
 // AdvanceClock immediately moves forward the clock that the brokers use for groups, transactions and
 // retention. The cluster behaves as if all clients were idle during the skipped time.
 func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
+	return c.advanceClock(ctx, d, true)
+}
+
+// AdvanceClockKeepingGroups is like AdvanceClock, but no time passes for groups, so they keep their members.
+func (c *Cluster) AdvanceClockKeepingGroups(ctx context.Context, d time.Duration) error {
+	return c.advanceClock(ctx, d, false)
+}
+
+func (c *Cluster) advanceClock(ctx context.Context, d time.Duration, withGroups bool) error {
 	return c.lockAndUpdateNodes(nil, func(nodes []*node) (err error) {
 		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.timeSkippedSince(time.Time{})
 		if d < 0 || d > maxSkippedTime-total || len(earlier) >= maxTimeSkips {
 			return fmt.Errorf("cannot skip %v: between two resets, time can only go forward, at most %d times and by 100 years", d, maxTimeSkips)
 		}
+		forGroups := c.clock.timeSkippedForGroups()
 		// Advance the clock in steps of increasing size, because one timeout can start another. For
 		// example, the retention time of a group's offsets starts only after the group's last member
 		// has expired.
@@ -65,10 +85,14 @@ func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
 			if d-passed < passed/2 {
 				passed = d // A short last step could end between two periodic checks.
 			}
-			c.clock.skips.Store(new(append(earlier, clockJump{at, total + passed})))
+			jump := clockJump{at, total + passed, forGroups}
+			if withGroups {
+				jump.forGroups += passed
+			}
+			c.clock.skips.Store(new(append(earlier, jump)))
 			for _, n := range nodes {
 				if p := c.findRunningBroker(n.id); p != nil && p.IsServing() {
-					err = errors.Join(err, p.applySkippedTime(ctx))
+					err = errors.Join(err, p.node.ApplySkippedTime(ctx))
 				}
 			}
 			if passed == d || err != nil {

@@ -31,6 +31,9 @@ func (h *requestInterceptor) Serve(ctx context.Context, call *rpc.Request) (rpc.
 			panic(r)
 		}
 	}()
+	if call.Key == int16(kmsg.Fetch) {
+		h.hooks.consumers.add(call)
+	}
 	list := h.hooks.forAPIKey(call.Key)
 	if len(list) == 0 {
 		return h.next.Serve(ctx, call)
@@ -172,7 +175,7 @@ func (x *interceptedCall) forwardAndDecodeResponse(ctx context.Context, r *Reque
 // connection is closed, as in Kafka.
 func (x *interceptedCall) buildEncodedResponse(resp kmsg.Response) rpc.Response {
 	if p, ok := x.req.Body.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
-		return rpc.Response{None: true, Close: responseHasError(resp)}
+		return rpc.Response{None: true, Close: firstErrorCode(resp) != 0}
 	}
 	return encodeResponse(x.call, resp)
 }

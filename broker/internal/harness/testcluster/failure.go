@@ -117,24 +117,13 @@ func copyReflectValue(dst, src reflect.Value) bool {
 	return true
 }
 
-// responseHasError reports whether a response has an error code anywhere.
-func responseHasError(resp kmsg.Response) bool {
-	return hasNonZeroErrorCode(reflect.ValueOf(resp).Elem())
-}
-
-func hasNonZeroErrorCode(v reflect.Value) bool {
-	for i := range v.NumField() {
-		f := v.Field(i)
-		switch {
-		case v.Type().Field(i).Name == "ErrorCode" && f.CanInt() && f.Int() != 0:
-			return true
-		case f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct:
-			for j := range f.Len() {
-				if hasNonZeroErrorCode(f.Index(j)) {
-					return true
-				}
-			}
+// firstErrorCode returns the first error code that a response has anywhere, or 0.
+func firstErrorCode(resp kmsg.Response) (code int16) {
+	hasPart(reflect.ValueOf(resp).Elem(), func(part reflect.Value) bool {
+		if field := part.FieldByName("ErrorCode"); field.CanInt() {
+			code = int16(field.Int())
 		}
-	}
-	return false
+		return code != 0
+	})
+	return code
 }

@@ -45,7 +45,7 @@ func TestEveryRequestCanFail(t *testing.T) {
 				t.Fatalf("%s version %d: %v", key.Name(), v, err)
 			}
 			last, listed := noRoom[key]
-			if want := !listed || v > last; responseHasError(out) != want {
+			if want := !listed || v > last; (firstErrorCode(out) != 0) != want {
 				t.Errorf("%s version %d: has the answer a code? %v, want %v: %+v", key.Name(), v, !want, want, out)
 			}
 		}

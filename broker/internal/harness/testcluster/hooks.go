@@ -55,6 +55,11 @@ type Rule struct {
 	times  int
 	skip   int
 	topic  string
+	group  string
+
+	partition *int32
+	optional  bool
+	registry  *string // If not nil, the rule is for the requests to the schema registry with this prefix of the path.
 }
 
 // On starts the definition of a hook for requests of the given APIs, or of all APIs if none are given.
@@ -75,6 +80,24 @@ func (r Rule) Skip(n int) Rule {
 // Topic implements brokertest.Rule.Topic.
 func (r Rule) Topic(name string) Rule {
 	r.topic = name
+	return r
+}
+
+// Partition implements brokertest.Rule.Partition.
+func (r Rule) Partition(topic string, partition int32) Rule {
+	r.topic, r.partition = topic, &partition
+	return r
+}
+
+// Group implements brokertest.Rule.Group.
+func (r Rule) Group(id string) Rule {
+	r.group = id
+	return r
+}
+
+// Optional implements brokertest.Rule.Optional.
+func (r Rule) Optional() Rule {
+	r.optional = true
 	return r
 }
 
@@ -100,14 +123,21 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 }
 
 // Fail implements brokertest.Rule.Fail.
-func (r Rule) Fail(code int16) *Hook {
-	if r.topic != "" {
-		return r.Handle(func(ctx context.Context, req *Request) (kmsg.Response, error) {
-			return r.resolveTopicFilter(ctx).respondWithTopicError(ctx, req, code)
-		})
-	}
-	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (rpc.Response, error) {
-		return x.buildEncodedResponse(buildErrorResponse(x.req.Body, code)), nil
+func (r Rule) Fail(code int16) *Hook { return r.fail(code, false).expect("error") }
+
+// FailAfter implements brokertest.Rule.FailAfter.
+func (r Rule) FailAfter(code int16) *Hook { return r.fail(code, true).expect("error-after") }
+
+// fail installs a hook that answers with an error code. With process, the broker first processes the request.
+func (r Rule) fail(code int16, process bool) *Hook {
+	return r.Handle(func(ctx context.Context, req *Request) (_ kmsg.Response, err error) {
+		if r.topic != "" && canSplit(req.Body) {
+			return r.resolveTopicFilter(ctx).failSelected(ctx, req, code, process)
+		}
+		if process {
+			_, err = req.Serve(ctx)
+		}
+		return buildErrorResponse(req.Body, code), err
 	})
 }
 
@@ -124,7 +154,7 @@ func (r Rule) Delay(d time.Duration) *Hook {
 		case <-ctx.Done():
 			return rpc.Response{}, context.Cause(ctx)
 		}
-	})
+	}).expect("delay")
 }
 
 // Throttle implements brokertest.Rule.Throttle.
@@ -140,14 +170,14 @@ func (r Rule) Throttle(d time.Duration) *Hook {
 		a, err := x.runHook(ctx, setThrottleTime, rest)
 		a.Throttle = d
 		return a, err
-	})
+	}).expect("throttle")
 }
 
 // Drop implements brokertest.Rule.Drop.
 func (r Rule) Drop() *Hook {
 	return r.registerHook(func(context.Context, *interceptedCall, int) (rpc.Response, error) {
 		return rpc.Response{None: true, Close: true}, nil
-	})
+	}).expect("drop")
 }
 
 // LoseResponse implements brokertest.Rule.LoseResponse.
@@ -158,7 +188,7 @@ func (r Rule) LoseResponse() *Hook {
 			a.Release()
 		}
 		return rpc.Response{None: true, Close: true}, err
-	})
+	}).expect("lose-response")
 }
 
 // CloseAfter implements brokertest.Rule.CloseAfter.
@@ -167,7 +197,7 @@ func (r Rule) CloseAfter() *Hook {
 		a, err := x.runNextHookOrBroker(ctx, rest)
 		a.Close = true
 		return a, err
-	})
+	}).expect("close-after")
 }
 
 // Observe implements brokertest.Rule.Observe.
@@ -179,15 +209,18 @@ func (r Rule) Observe(fn func(*Request)) *Hook {
 }
 
 // Handle implements brokertest.Rule.Handle.
-func (r Rule) Handle(h Handler) *Hook {
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
+func (r Rule) Handle(h Handler) *Hook { return r.registerHook(handlerAction(h)) }
+
+func handlerAction(h Handler) hookAction {
+	return func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		return x.runHook(ctx, h, rest)
-	})
+	}
 }
 
-func (r Rule) registerHook(act hookAction) *Hook {
-	h := &Hook{hooks: r.c.hooks, rule: r, act: act}
-	h.mu.left = r.times
+func (r Rule) registerHook(act hookAction) *Hook { return r.install(&Hook{act: act}) }
+
+func (r Rule) install(h *Hook) *Hook {
+	h.hooks, h.rule, h.mu.left = r.c.hooks, r, r.times
 	r.c.hooks.mu.Lock()
 	defer r.c.hooks.mu.Unlock()
 	r.c.hooks.mu.list = append(slices.Clone(r.c.hooks.mu.list), h)
@@ -203,6 +236,10 @@ type Hook struct {
 	hooks *hookRegistry
 	rule  Rule
 	act   hookAction
+
+	actOnRegistry registryAction // Set instead of act if the rule is for the schema registry.
+	action        string         // The name of the action, if VerifyFaults checks this hook.
+	aging         *aging         // Set if the hook belongs to Cluster.Age.
 
 	mu struct {
 		sync.Mutex
@@ -249,12 +286,18 @@ func (h *Hook) matchesClientAndNode(r *Request) bool {
 // matches reports whether the hook matches a request. A match increments the hook's request
 // count.
 func (h *Hook) matches(ctx context.Context, r *Request) bool {
-	if !h.matchesClientAndNode(r) || h.rule.topic != "" && !h.rule.resolveTopicFilter(ctx).matchesMessage(reflect.ValueOf(r.Body).Elem()) {
-		return false
-	}
+	return h.matchesClientAndNode(r) &&
+		(h.rule.group == "" || namesGroup(r.Body, h.rule.group)) &&
+		(h.rule.topic == "" || hasPart(reflect.ValueOf(r.Body).Elem(), h.rule.resolveTopicFilter(ctx).selects)) &&
+		h.countMatch(r)
+}
+
+// countMatch applies the conditions If, Skip and Times, and counts the request if it meets them. r is nil for a request
+// to the schema registry.
+func (h *Hook) countMatch(r *Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.left == 0 || h.rule.accept != nil && !h.rule.accept(r) {
+	if h.mu.left == 0 || h.rule.accept != nil && r != nil && !h.rule.accept(r) {
 		return false
 	}
 	if h.mu.skipped < h.rule.skip {
@@ -273,10 +316,13 @@ type hookRegistry struct {
 	// defect fails the test to report a bug in a hook or in the broker.
 	defect func(format string, args ...any)
 
+	consumers openConsumers
+
 	mu struct {
 		sync.Mutex
 
-		list []*Hook // Copied on every change.
+		list     []*Hook // Copied on every change.
+		expected []*Hook // The faults that VerifyFaults will check.
 	}
 }
 
@@ -286,14 +332,17 @@ func (h *hookRegistry) clear() {
 	h.mu.list = nil
 }
 
+func (h *hookRegistry) all() []*Hook {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.list
+}
+
 // forAPIKey returns the hooks for an API.
 func (h *hookRegistry) forAPIKey(key int16) []*Hook {
-	h.mu.Lock()
-	list := h.mu.list
-	h.mu.Unlock()
 	var out []*Hook
-	for _, hook := range list {
-		if len(hook.rule.keys) == 0 || slices.Contains(hook.rule.keys, kmsg.Key(key)) {
+	for _, hook := range h.all() {
+		if hook.rule.registry == nil && (len(hook.rule.keys) == 0 || slices.Contains(hook.rule.keys, kmsg.Key(key))) {
 			out = append(out, hook)
 		}
 	}

@@ -47,6 +47,9 @@ type GroupState struct {
 	State   string        `json:"state" doc:"Kafka's name, such as Stable or Empty."`
 	Members int           `json:"members"`
 	Offsets []GroupOffset `json:"offsets"`
+
+	coordinator int // The number of the node.
+	members     []groupMember
 }
 
 // GroupOffset is a committed offset, or the start offset of a share group.
@@ -161,7 +164,7 @@ func (c *Cluster) DescribeGroup(ctx context.Context, group string) (GroupState, 
 		}
 		for _, listed := range resp.Groups {
 			if listed.Group == group {
-				g := GroupState{Group: group, Type: strings.ToLower(listed.GroupType), Offsets: []GroupOffset{}}
+				g := GroupState{Group: group, Type: strings.ToLower(listed.GroupType), Offsets: []GroupOffset{}, coordinator: node}
 				err := errors.Join(c.readGroupMembers(ctx, node, &g), c.readGroupOffsets(ctx, node, &g))
 				slices.SortFunc(g.Offsets, func(a, b GroupOffset) int {
 					return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -173,7 +176,7 @@ func (c *Cluster) DescribeGroup(ctx context.Context, group string) (GroupState, 
 	return GroupState{}, cmp.Or(failure, error(NotFoundError("there is no group "+group)))
 }
 
-// readGroupMembers fills in the state of a group and the number of its members.
+// readGroupMembers fills in the state of a group and its members.
 func (c *Cluster) readGroupMembers(ctx context.Context, node int, g *GroupState) error {
 	ids := []string{g.Group}
 	var req kmsg.Request = &kmsg.DescribeGroupsRequest{Groups: ids}
@@ -189,14 +192,27 @@ func (c *Cluster) readGroupMembers(ctx context.Context, node int, g *GroupState)
 	var code int16
 	switch r := resp.(type) {
 	case *kmsg.DescribeGroupsResponse:
-		code, g.State, g.Members = r.Groups[0].ErrorCode, r.Groups[0].State, len(r.Groups[0].Members)
+		code, g.State = r.Groups[0].ErrorCode, r.Groups[0].State
+		for _, m := range r.Groups[0].Members {
+			g.members = append(g.members, groupMember{m.MemberID, m.ClientID, m.InstanceID})
+		}
 	case *kmsg.ConsumerGroupDescribeResponse:
-		code, g.State, g.Members = r.Groups[0].ErrorCode, r.Groups[0].State, len(r.Groups[0].Members)
+		code, g.State = r.Groups[0].ErrorCode, r.Groups[0].State
+		for _, m := range r.Groups[0].Members {
+			g.members = append(g.members, groupMember{m.MemberID, m.ClientID, m.InstanceID})
+		}
 	case *kmsg.ShareGroupDescribeResponse:
-		code, g.State, g.Members = r.Groups[0].ErrorCode, r.Groups[0].GroupState, len(r.Groups[0].Members)
+		code, g.State = r.Groups[0].ErrorCode, r.Groups[0].GroupState
+		for _, m := range r.Groups[0].Members {
+			g.members = append(g.members, groupMember{m.MemberID, m.ClientID, nil})
+		}
 	case *kmsg.StreamsGroupDescribeResponse:
-		code, g.State, g.Members = r.Groups[0].ErrorCode, r.Groups[0].State, len(r.Groups[0].Members)
+		code, g.State = r.Groups[0].ErrorCode, r.Groups[0].State
+		for _, m := range r.Groups[0].Members {
+			g.members = append(g.members, groupMember{m.MemberID, m.ClientID, m.InstanceID})
+		}
 	}
+	g.Members = len(g.members)
 	return errors.Join(err, kerr.ErrorForCode(code))
 }
 

@@ -80,17 +80,28 @@ func (c *Cluster) findLatestLeader(ctx context.Context, topic string, partition 
 	if newest == nil {
 		return 0, fmt.Errorf("no running node knows the partition: %w", kerr.UnknownTopicOrPartition)
 	}
-	return int(newest.Leader), nil
+	return c.brokerIDToNodeNumber(newest.Leader), nil
 }
 
-// brokerIDToNodeNumber converts a Kafka node.id to the node's number in the test cluster. The two
-// are equal, except in a single-node cluster: that node has the number 1, but its settings may give
-// it any node.id.
+// brokerID returns the Kafka node.id of a node in a cluster of several. It is the node's number, unless the settings
+// have node.id=0: then the ids begin at 0, as in Kafka's own test kit.
+func (c *Cluster) brokerID(node int) int {
+	if c.cfg.Settings["node.id"] == "0" {
+		return node - 1
+	}
+	return node
+}
+
+// brokerIDToNodeNumber is the inverse of brokerID. The node of a single-node cluster has the number 1, and its settings
+// may give it any node.id.
 func (c *Cluster) brokerIDToNodeNumber(id int32) int {
-	if len(c.nodes) == 1 && id >= 0 {
+	switch {
+	case id < 0:
+		return int(id)
+	case len(c.nodes) == 1:
 		return 1
 	}
-	return int(id)
+	return int(id) - c.brokerID(0)
 }
 
 // WaitForController returns the number of the node that is the active controller. If there is none,
@@ -150,7 +161,7 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {
 		if c.links.canReachMajority(n.id) {
-			alive = append(alive, int32(n.id))
+			alive = append(alive, int32(c.brokerID(n.id)))
 		}
 	}
 	if len(alive) == 0 {
@@ -159,7 +170,7 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	var previous map[string]int32
 	var offline error
 	for _, id := range alive {
-		resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, int(id), kmsg.NewPtrMetadataRequest())
+		resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, c.brokerIDToNodeNumber(id), kmsg.NewPtrMetadataRequest())
 		if err != nil {
 			return err
 		}

@@ -74,9 +74,9 @@ func (c *Cluster) createNodes() error {
 type runningBroker struct {
 	*Broker
 
-	applySkippedTime func(context.Context) error
-	handler          server.Handler // The broker's handler without hooks. Valid once ready.
-	calls            sync.WaitGroup // Running calls of SendToNode.
+	node    *brokernode.Node
+	handler server.Handler // The broker's handler without hooks. Valid once ready.
+	calls   sync.WaitGroup // Running calls of SendToNode.
 }
 
 // interBrokerListener returns a name for the inter-broker listener. The name differs from those of
@@ -118,9 +118,9 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 	}
 	if len(c.nodes) > 1 {
 		for _, v := range c.nodes {
-			voters = append(voters, fmt.Sprintf("%d@%s:%d", v.id, nodeHostAddress(v.id), controllerPort))
+			voters = append(voters, fmt.Sprintf("%d@%s:%d", c.brokerID(v.id), nodeHostAddress(v.id), controllerPort))
 		}
-		settings["node.id"] = strconv.Itoa(n.id)
+		settings["node.id"] = strconv.Itoa(c.brokerID(n.id))
 		settings["controller.quorum.voters"] = strings.Join(voters, ",")
 		settings["inter.broker.listener.name"] = internal
 		host := nodeHostAddress(n.id)
@@ -141,6 +141,8 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	}
 	hooks := Harness(&cfg)
 	hooks.SkippedSince, hooks.FirstProducerID, hooks.Remote = c.clock.timeSkippedSince, c.firstProducerID, c.cfg.Remote
+	hooks.SkippedForGroups = c.clock.timeSkippedForGroups
+	hooks.WrapRegistry = func(h http.Handler) http.Handler { return c.hooks.interceptRegistry(n.id, h) }
 	if c.brokerStarts++; c.cfg.Seed != 0 {
 		// Use a different seed for each broker start, so that topic ids do not repeat after a reset.
 		// Clients recognize a recreated topic by its new id.
@@ -214,7 +216,7 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	hooks := Harness(&cfg)
 	onCreate := hooks.OnCreate
 	hooks.OnCreate = func(created *brokernode.Node) {
-		if p.applySkippedTime = created.ApplySkippedTime; onCreate != nil {
+		if p.node = created; onCreate != nil {
 			onCreate(created)
 		}
 	}

@@ -42,6 +42,9 @@ func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) e
 	byPartition := map[int32][]Record{}
 	now := time.Now()
 	for _, r := range records {
+		if r.Partition == PartitionByKey {
+			r.Partition = partitionForKey(r.Key, len(t.Partitions))
+		}
 		if r.Partition < 0 || int(r.Partition) >= len(t.Partitions) {
 			return fmt.Errorf("no records were written, because topic %s has no partition %d: %w", topic, r.Partition, kerr.UnknownTopicOrPartition)
 		}
@@ -139,8 +142,9 @@ type RecordQuery struct {
 	// If CommittedOnly is set, the query returns only the records that a consumer with
 	// isolation.level=read_committed would get.
 	CommittedOnly bool
-	MaxRecords    int // 0 for no limit.
-	MaxBytes      int // A larger result is an error. 0 for no limit.
+	Decode        bool // Keys and values with a schema id are returned as JSON.
+	MaxRecords    int  // 0 for no limit.
+	MaxBytes      int  // A larger result is an error. 0 for no limit.
 }
 
 // ReadRecords returns records, sorted by partition and offset. It waits for the leaders.
@@ -160,7 +164,10 @@ func (c *Cluster) ReadRecords(ctx context.Context, q RecordQuery) ([]Record, err
 			}
 		}
 	}
-	return collector.records, nil
+	if q.Decode {
+		err = c.decodeBySchema(ctx, q.Topic, collector.records)
+	}
+	return collector.records, err
 }
 
 func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topicID kafkaid.ID, partition int32) error {
@@ -177,6 +184,11 @@ func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topi
 		p, err := c.fetchPartition(ctx, leader, q, topicID, partition, from)
 		if err != nil || q.CommittedOnly && from >= p.LastStableOffset {
 			return err
+		}
+		for _, h := range c.hooks.all() {
+			if h.aging != nil {
+				h.aging.apply("", topicID, partition, p.RecordBatches)
+			}
 		}
 		next, err := into.addBatches(p, from)
 		if err != nil {

@@ -87,6 +87,14 @@ func (c *Cluster) Reset(advertise ...string) error {
 	return c.lockAndUpdateNodes(nil, func([]*node) error { return c.startNodesFromSnapshot(nil) })
 }
 
+// SetInitialTopics replaces Config.Topics and Config.Records for all later resets.
+func (c *Cluster) SetInitialTopics(topics []broker.Topic, records []TopicRecords) error {
+	return c.lockAndUpdateNodes(nil, func([]*node) error {
+		c.cfg.Topics, c.cfg.Records = topics, records
+		return nil
+	})
+}
+
 // Restore is like Reset, but the nodes get the data of a snapshot.
 func (c *Cluster) Restore(s *Snapshot) error {
 	if !c.isInMemory() || s.cfg.ClusterID != c.cfg.ClusterID || s.cfg.Nodes != c.cfg.Nodes {
@@ -99,6 +107,7 @@ func (c *Cluster) Restore(s *Snapshot) error {
 // with the initial data if the snapshot is nil. New client connections wait until this is done, so
 // clients do not back off and do not see missing topics.
 func (c *Cluster) startNodesFromSnapshot(from *Snapshot) error {
+	consumers := c.hooks.consumers.list()
 	for _, n := range c.nodes {
 		n.forEachClientListener(clientNetwork.pauseAccepting)
 		defer n.forEachClientListener(clientNetwork.resumeAccepting)
@@ -108,6 +117,7 @@ func (c *Cluster) startNodesFromSnapshot(from *Snapshot) error {
 		return err
 	}
 	c.hooks.clear()
+	c.rewindConsumers(consumers)
 	c.HealNetwork()
 	c.SetMaxVersions(c.cfg.MaxVersions)
 	c.clock.skips.Store(nil)

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from datetime import timedelta
 from typing import Any, Literal, Self
 
+from ._faults import Fault
 from ._records import Record, Topic, as_list, decode_records, encode_records, encode_topic, without_none
 from ._server import Server
 
@@ -48,6 +49,7 @@ class Moldau:
         server: Server | None = None,
     ) -> None:
         self._name = uuid.uuid4().hex[:12]
+        self._has_faults = False
         options = without_none(
             name=self._name,
             nodes=nodes,
@@ -85,17 +87,22 @@ class Moldau:
         """Write records to an existing topic."""
         self.call("POST", f"/topics/{topic}/records", encode_records(records))
 
-    def records(self, topic: str, *, committed: bool = False) -> list[Record]:
-        """Return the records of a topic. With `committed`, leave out open and aborted transactions."""
-        return decode_records(
-            self.call("GET", f"/topics/{topic}/records?encoding=base64&isolation={_isolation(committed)}")
-        )
+    def records(self, topic: str, *, committed: bool = False, decode: bool = False) -> list[Record]:
+        """Return the records of a topic.
 
-    def wait_for_records(self, topic: str, count: int, *, committed: bool = False, timeout: float = 30) -> list[Record]:
+        Args:
+            committed: Leave out open and aborted transactions.
+            decode: Return each key and value that has a schema ID as JSON. This needs `registry=True`.
+        """
+        query = f"encoding=base64&isolation={_isolation(committed)}&decode={str(decode).lower()}"
+        return decode_records(self.call("GET", f"/topics/{topic}/records?{query}"))
+
+    def wait_for_records(
+        self, topic: str, count: int, *, committed: bool = False, decode: bool = False, timeout: float = 30
+    ) -> list[Record]:
         """Wait until a topic has at least `count` records, and return all of them."""
-        return decode_records(
-            self._wait("records", timeout, topic=topic, count=count, encoding="base64", isolation=_isolation(committed))
-        )
+        options = {"encoding": "base64", "isolation": _isolation(committed), "decode": decode}
+        return decode_records(self._wait("records", timeout, topic=topic, count=count, **options))
 
     def wait_for_stable_group(self, group: str, *, members: int | None = None, timeout: float = 30) -> None:
         """Wait until a group has finished its rebalance, and has this number of members if one is given."""
@@ -107,33 +114,52 @@ class Moldau:
 
     def add_fault(
         self,
-        action: Literal["error", "delay", "throttle", "drop", "lose-response", "close-after"],
+        action: Literal["error", "error-after", "delay", "throttle", "drop", "lose-response", "close-after"],
         *,
-        error: str | None = None,
+        error: str | int | None = None,
         ms: int | None = None,
         apis: Sequence[str] | None = None,
         topic: str | None = None,
+        partition: int | None = None,
+        group: str | None = None,
+        registry: str | None = None,
         client_id: str | None = None,
         node: int | None = None,
         skip: int | None = None,
         times: int | None = None,
-    ) -> None:
-        """Disturb the requests of clients that match all of `apis`, `topic`, `client_id` and `node`.
+        optional: bool = False,
+    ) -> Fault:
+        """Disturb the requests of clients that match all of the given conditions.
 
         Args:
-            error: For the action `error`: Kafka's name of the error, such as `NOT_ENOUGH_REPLICAS`.
+            error: For `error` and `error-after`: Kafka's name of the error, such as `NOT_ENOUGH_REPLICAS`. With
+                `registry`, an HTTP status.
             ms: For the actions `delay` and `throttle`: the time in milliseconds.
             apis: Kafka's names of requests, such as `Produce`.
+            registry: Disturb the requests to the schema registry whose path begins with this, such as `/subjects`.
             skip: Let this many matching requests pass first.
             times: The number of requests to disturb. Default: no limit.
+            optional: The fault need not fire. Otherwise `close()` raises an error if it never did.
         """
         apis = None if apis is None else as_list("apis", apis)
-        selection = without_none(apis=apis, topic=topic, clientId=client_id, node=node, skip=skip, times=times)
-        self.call("POST", "/faults", without_none(action=action, error=error, ms=ms) | selection)
+        rule = without_none(action=action, ms=ms, skip=skip, times=times, optional=optional, registry=registry)
+        rule |= without_none(apis=apis, topic=topic, partition=partition, group=group, clientId=client_id, node=node)
+        rule |= without_none(errorCode=error) if isinstance(error, int) else without_none(error=error)
+        fault = Fault(self.call, self.call("POST", "/faults", rule)["id"])
+        self._has_faults = True
+        return fault
 
     def clear_faults(self) -> None:
         """Remove all faults."""
         self.call("DELETE", "/faults")
+
+    def evict(self, group: str, member: str) -> None:
+        """Remove the member with this `client.id` from a group. It loses its partitions, and joins again."""
+        self.call("POST", "/evict", {"group": group, "member": member})
+
+    def rebalance(self, group: str) -> None:
+        """Make all members of a group join again."""
+        self.call("POST", "/rebalance", {"group": group})
 
     def crash(self, *nodes: int) -> None:
         """Simulate a power failure: the nodes lose unsynced data. Nodes count from 1. Default: all."""
@@ -143,9 +169,13 @@ class Moldau:
         """Start nodes again with their data and addresses. Default: all."""
         self.call("POST", "/restart", {"nodes": nodes})
 
-    def advance(self, duration: timedelta) -> None:
-        """Skip time, so that group members, transactions, offsets and records expire."""
-        self.call("POST", "/advance", {"ms": duration // timedelta(milliseconds=1)})
+    def advance(self, duration: timedelta, *, keep_groups: bool = False) -> None:
+        """Skip time, so that group members, transactions, offsets and records expire. `keep_groups` spares groups."""
+        self.call("POST", "/advance", {"ms": duration // timedelta(milliseconds=1), "keepGroups": keep_groups})
+
+    def age(self, topic: str, duration: timedelta) -> None:
+        """Make the records that a topic has now look older to consumers, so that a retry becomes due."""
+        self.call("POST", f"/topics/{topic}/age", {"ms": duration // timedelta(milliseconds=1)})
 
     def reset(self) -> None:
         """Return to the state after startup. The addresses stay the same."""
@@ -160,13 +190,18 @@ class Moldau:
         return self._server.call(method, f"{path}{'&' if '?' in path else '?'}cluster={self._name}", body)
 
     def close(self) -> None:
-        """Stop the cluster and drop its data. A second call does nothing."""
-        self._cleanup.close()
+        """Stop the cluster and drop its data. Raise an error if a fault never fired. A second call does nothing."""
+        has_faults, self._has_faults = self._has_faults, False
+        with self._cleanup:
+            if has_faults:
+                self.call("POST", "/faults/verify")
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error_type: object, *_: object) -> None:
+        if error_type is not None:
+            self._has_faults = False  # The block ended early, and its own error must not be replaced.
         self.close()
 
     def _wait(self, condition: str, timeout: float, **fields: object) -> Any:

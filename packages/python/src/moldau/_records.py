@@ -5,6 +5,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any
 
+PARTITION_BY_KEY = -1
+"""As the partition of a record to write: the one that Java's producer chooses for the key."""
+
 
 @dataclass(frozen=True)
 class Record:
@@ -15,7 +18,7 @@ class Record:
     key: bytes | None = None
     headers: Sequence[tuple[str, bytes | None]] = ()
     partition: int = 0
-    """The partition is not derived from the key."""
+    """When writing, it can be `PARTITION_BY_KEY`."""
     timestamp_ms: int | None = None
     """Milliseconds since 1970. Default: now."""
     offset: int = 0

@@ -20,6 +20,21 @@ public final class Fault {
     return action("error").with("error", name);
   }
 
+  /** Responds with an HTTP status; see {@link #registry}. */
+  public static Fault error(int status) {
+    return action("error").with("errorCode", status);
+  }
+
+  /** Processes the request, and then responds with the error that has this name in Kafka. */
+  public static Fault errorAfter(String name) {
+    return action("error-after").with("error", name);
+  }
+
+  /** Processes the request, and then responds with an HTTP status; see {@link #registry}. */
+  public static Fault errorAfter(int status) {
+    return action("error-after").with("errorCode", status);
+  }
+
   /** Processes the request later. */
   public static Fault delay(Duration time) {
     return action("delay").with("ms", time.toMillis());
@@ -55,6 +70,21 @@ public final class Fault {
     return with("topic", name);
   }
 
+  /** Selects requests that name this partition. */
+  public Fault partition(String topic, int partition) {
+    return topic(topic).with("partition", partition);
+  }
+
+  /** Selects requests that name this group. */
+  public Fault group(String id) {
+    return with("group", id);
+  }
+
+  /** Selects the requests to the schema registry whose path begins with this prefix. */
+  public Fault registry(String pathPrefix) {
+    return with("registry", pathPrefix);
+  }
+
   /** Selects requests with this {@code client.id}. */
   public Fault clientId(String id) {
     return with("clientId", id);
@@ -73,6 +103,11 @@ public final class Fault {
   /** Disturbs only this many requests. Default: no limit. */
   public Fault times(int count) {
     return with("times", count);
+  }
+
+  /** Lets the fault go unused. Otherwise {@link Moldau#close} fails if it never fired. */
+  public Fault optional() {
+    return with("optional", true);
   }
 
   private static Fault action(String name) {

@@ -15,13 +15,16 @@ import java.util.Map;
  * record is immutable: each {@code with} method returns a changed copy.
  */
 public final class KafkaRecord {
+  /** For {@link #withPartition}: the partition that Kafka's producer chooses for the key. */
+  public static final int PARTITION_BY_KEY = -1;
+
   private final JsonObject fields; // As in the test API, with the encoding base64.
 
   private KafkaRecord(Map<String, Object> fields) {
     this.fields = new JsonObject(fields);
   }
 
-  /** Returns a record for partition 0. The partition is not derived from the key. */
+  /** Returns a record for partition 0; see {@link #PARTITION_BY_KEY}. */
   public static KafkaRecord of(String key, String value) {
     return ofBytes(bytes(key), bytes(value));
   }

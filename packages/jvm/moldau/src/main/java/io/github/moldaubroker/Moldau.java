@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Collectors;
 
 /**
@@ -31,6 +32,8 @@ public final class Moldau implements AutoCloseable {
   private final JsonObject state;
   private final Runnable stop;
   private final AtomicBoolean closed = new AtomicBoolean();
+  private final AtomicBoolean hasFaults = new AtomicBoolean();
+  private final AtomicReference<Map<String, ?>> resetOptions = new AtomicReference<>();
 
   Moldau(MoldauServer server, JsonObject state, Runnable stop) {
     this.server = server;
@@ -82,12 +85,17 @@ public final class Moldau implements AutoCloseable {
 
   /** Returns the records of a topic, including those of open and aborted transactions. */
   public List<KafkaRecord> records(String topic) {
-    return read(topic, "read_uncommitted");
+    return read(topic, "isolation=read_uncommitted");
   }
 
   /** Returns the records that a {@code read_committed} consumer gets. */
   public List<KafkaRecord> committedRecords(String topic) {
-    return read(topic, "read_committed");
+    return read(topic, "isolation=read_committed");
+  }
+
+  /** Like {@link #records}, but each key and value that has a schema ID is returned as JSON. */
+  public List<KafkaRecord> decodedRecords(String topic) {
+    return read(topic, "decode=true");
   }
 
   /** Waits until a topic has at least {@code count} records, and returns all of them. */
@@ -119,13 +127,32 @@ public final class Moldau implements AutoCloseable {
   }
 
   /** Disturbs requests of clients. */
-  public void addFault(Fault fault) {
-    post("/faults", fault.fields);
+  public FaultHandle addFault(Fault fault) {
+    var handle = new FaultHandle(this, post("/faults", fault.fields).getInt("id"));
+    hasFaults.set(true);
+    return handle;
+  }
+
+  /** Fails if a fault that was added since the last call has never fired, unless it is optional. */
+  public void verifyFaults() {
+    if (hasFaults.getAndSet(false)) {
+      post("/faults/verify", null);
+    }
   }
 
   /** Removes all faults. */
   public void clearFaults() {
     send("DELETE", "/faults", null);
+  }
+
+  /** Removes the member with this {@code client.id} from a group. It then joins again. */
+  public void evict(String group, String member) {
+    post("/evict", Map.of("group", group, "member", member));
+  }
+
+  /** Makes all members of a group join again. */
+  public void rebalance(String group) {
+    post("/rebalance", Map.of("group", group));
   }
 
   /** Simulates a power failure: the nodes lose unsynced data. Nodes count from 1. Default: all. */
@@ -143,9 +170,24 @@ public final class Moldau implements AutoCloseable {
     post("/advance", Map.of("ms", time.toMillis()));
   }
 
+  /** Like {@link #advance}, but no time passes for groups, so they keep their members. */
+  public void advanceKeepingGroups(Duration time) {
+    post("/advance", Map.of("ms", time.toMillis(), "keepGroups", true));
+  }
+
+  /** Makes the records that a topic has now look older to consumers, so that a retry is due. */
+  public void age(String topic, Duration time) {
+    post("/topics/" + topic + "/age", Map.of("ms", time.toMillis()));
+  }
+
   /** Returns to the state after startup. The addresses stay the same. */
   public void reset() {
-    post("/reset", null);
+    post("/reset", resetOptions.get());
+  }
+
+  /** Makes {@link #reset} create these topics, in place of those that existed at startup. */
+  public void keepAcrossResets(List<Topic> topics) {
+    resetOptions.set(Map.of("topics", topics.stream().map(topic -> topic.fields).toList()));
   }
 
   /**
@@ -170,17 +212,21 @@ public final class Moldau implements AutoCloseable {
     return send(method, path, body);
   }
 
-  /** Stops the cluster and drops its data. A second call does nothing. */
+  /** Calls {@link #verifyFaults}, and stops the cluster. A second call does nothing. */
   @Override
   public void close() {
     if (!closed.getAndSet(true)) {
-      stop.run();
+      try {
+        verifyFaults();
+      } finally {
+        stop.run();
+      }
     }
   }
 
-  private List<KafkaRecord> read(String topic, String isolation) {
+  private List<KafkaRecord> read(String topic, String query) {
     return KafkaRecord.fromJson(
-        send("GET", "/topics/" + topic + "/records?encoding=base64&isolation=" + isolation, null));
+        send("GET", "/topics/" + topic + "/records?encoding=base64&" + query, null));
   }
 
   private JsonObject await(String condition, Duration timeout, Map<String, Object> fields) {
