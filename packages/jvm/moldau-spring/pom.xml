@@ -8,7 +8,7 @@
   </parent>
   <artifactId>moldau-spring</artifactId>
   <name>moldau-spring</name>
-  <description>A replacement for Spring's @EmbeddedKafka, without Kafka's server jars</description>
+  <description>Runs Spring's @EmbeddedKafka on Moldau, without Kafka's server jars</description>
 
   <dependencies>
     <dependency>
@@ -16,7 +16,7 @@
       <artifactId>moldau</artifactId>
       <version>${project.version}</version>
     </dependency>
-    <!-- For the interface EmbeddedKafkaBroker and for KafkaTestUtils, but without the broker that we replace. -->
+    <!-- For @EmbeddedKafka and KafkaTestUtils, but without the broker that we replace. -->
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka-test</artifactId>

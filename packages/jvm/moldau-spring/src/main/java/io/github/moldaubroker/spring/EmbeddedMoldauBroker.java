@@ -1,7 +1,6 @@
 package io.github.moldaubroker.spring;
 
 import io.github.moldaubroker.Moldau;
-import io.github.moldaubroker.MoldauServer;
 import io.github.moldaubroker.Topic;
 import java.io.IOException;
 import java.io.StringReader;
@@ -9,11 +8,8 @@ import java.io.UncheckedIOException;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -124,44 +120,21 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
     if (moldau != null) {
       return;
     }
+    var all = new HashMap<String, String>();
+    all.put("num.partitions", String.valueOf(partitions));
+    all.put("listeners", "PLAINTEXT://127.0.0.1:" + firstPort);
+    all.putAll(settings);
+    moldau = EmbeddedBrokers.start(count, all);
     try {
-      moldau = startServer().mainCluster();
-    } catch (IOException e) {
-      throw new UncheckedIOException("cannot write the broker properties to a temporary file", e);
-    }
-    try {
-      topics.forEach(
-          name -> moldau.createTopic(Topic.named(name).partitions(partitions).replicas(count)));
+      List<Topic> created = EmbeddedBrokers.topicsOf(this);
+      created.forEach(moldau::createTopic);
+      moldau.keepAcrossResets(created);
     } catch (RuntimeException e) {
       destroy();
       throw e;
     }
     System.setProperty(brokerListProperty, getBrokersAsString());
     System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, getBrokersAsString());
-  }
-
-  /** Passes the settings in a private file, because other accounts can read a command line. */
-  private MoldauServer startServer() throws IOException {
-    var properties = new Properties();
-    properties.put("num.partitions", String.valueOf(partitions));
-    properties.put("listeners", "PLAINTEXT://127.0.0.1:" + firstPort);
-    properties.putAll(settings);
-    Path file = Files.createTempFile("moldau", ".properties");
-    try {
-      try (var out = Files.newOutputStream(file)) {
-        properties.store(out, null);
-      }
-      var flags = new ArrayList<>(List.of("--test-nodes=" + count, "--config=" + file));
-      // MoldauServer sets these two addresses by flags, which override the file.
-      for (String name : List.of("listeners", "moldau.admin.listener")) {
-        if (properties.containsKey(name)) {
-          flags.add("--set=" + name + "=" + properties.get(name));
-        }
-      }
-      return MoldauServer.start(flags.toArray(String[]::new));
-    } finally {
-      Files.delete(file);
-    }
   }
 
   @Override
@@ -185,6 +158,12 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
   @Override
   public EmbeddedMoldauBroker brokerProperties(Map<String, String> properties) {
     settings.putAll(properties);
+    return this;
+  }
+
+  /** Adds one broker setting. */
+  public EmbeddedMoldauBroker brokerProperty(String name, Object value) {
+    settings.put(name, String.valueOf(value));
     return this;
   }
 
@@ -222,6 +201,12 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
 
   @Override
   public void addTopics(NewTopic... added) {
+    Set<String> names = getTopics();
+    for (NewTopic topic : added) {
+      Assert.isTrue(names.add(topic.name()), () -> "the topic exists: " + topic);
+      Assert.isTrue(
+          topic.replicationFactor() <= count, () -> "more replicas than brokers: " + topic);
+    }
     for (Exception failure : addTopicsWithResults(added).values()) {
       if (failure != null) {
         throw new KafkaException(failure);

@@ -83,6 +83,13 @@ class EmbeddedMoldauTest {
       assertInstanceOf(TopicExistsException.class, results.get("orders").getCause());
       Assertions.assertNull(results.get("menu"));
       assertEquals(Set.of("orders", "menu"), broker.getTopics());
+      assertThrows(IllegalArgumentException.class, () -> broker.addTopics("orders"));
+    }
+
+    @Test
+    void resetKeepsTheTopicsOfTheAnnotation(Moldau kafka) {
+      kafka.reset();
+      assertEquals(1, partitions(kafka, "orders"));
     }
   }
 
