@@ -82,7 +82,8 @@ func (l *Log) DurableOffset() int64 {
 
 // DurableStartOffset returns the value of StartOffset that survives a power cut.
 func (l *Log) DurableStartOffset() int64 {
-	if l.syncMode() == SyncAssumed {
+	// A start offset that was never recorded is that of the first segment, or comes from the last run.
+	if d := &l.durable; l.syncMode() == SyncAssumed || d.start.Load() >= d.recordedStart.Load() {
 		return l.StartOffset()
 	}
 	return min(l.durable.start.Load(), l.StartOffset())

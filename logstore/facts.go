@@ -8,7 +8,7 @@ type Fact journal.Kind
 
 // The facts. Their owners define the values.
 const (
-	// FlushedTopics says which topics sync their records before they commit them.
+	// FlushedTopics is written and read only by earlier releases.
 	FlushedTopics = Fact(journal.FlushedTopics)
 	// MayBeShort exists while logs of the directory may lack records because of a power failure.
 	MayBeShort = Fact(journal.MayBeShort)

@@ -251,6 +251,10 @@ func (c *syncer) confirmIfIdleLocked() {
 	if c.mu.lastEntries.IsZero() && len(c.mu.marks) == 0 {
 		return
 	}
+	if c.hasRound.Load() { // On a slow disk, one round outlasts the delay. A frame after it would delay the next round.
+		c.confirmLaterLocked(confirmDelay)
+		return
+	}
 	if idle := c.store.now().Sub(c.mu.lastEntries); idle < confirmDelay {
 		c.confirmLaterLocked(confirmDelay - idle)
 		return

@@ -133,9 +133,9 @@ func TestExampleHandle(t *testing.T) {
 	mb.WaitForGroupOffset("kitchen", "orders", 0, 1) // The broker has stored the offset all the same.
 }
 
-// The machine loses power, with what was not fsynced, and comes back.
+// The machine loses power, and comes back with all acknowledged records.
 func TestExampleCrash(t *testing.T) {
-	mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Config("log.flush.interval.messages=1"))
+	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	mb.Produce("orders", brokertest.Record{Value: []byte("tea")})
 	mb.Crash()
 	mb.Restart()

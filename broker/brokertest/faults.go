@@ -3,11 +3,10 @@ package brokertest
 import "time"
 
 // Crash simulates a power failure of the given nodes, or of all nodes if none are given. A node stops
-// at once and loses everything that was not fsynced. Restart starts the node again. Crash works only
-// with in-memory storage, which is the default.
+// at once, and Restart starts it again. Crash works only with in-memory storage, which is the default.
 //
-// As in Kafka, acknowledged records can be lost if no other replica has them. To prevent this, set
-// log.flush.interval.messages=1, which makes the broker fsync before it acknowledges.
+// By default no record is lost. With moldau.log.sync=false, a node loses everything that was not fsynced, as
+// Apache Kafka does. Acknowledged records are then lost if no other replica has them.
 func (c *Cluster) Crash(nodes ...int) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Crash(nodes...))

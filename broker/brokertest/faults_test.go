@@ -16,11 +16,11 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
-// TestEnds checks which records survive Stop, Kill and Crash. As in Kafka, Crash (a power failure)
-// loses acknowledged records unless the broker is configured to fsync them first.
+// TestEnds checks which records survive Stop, Kill and Crash. Crash (a power failure) loses acknowledged
+// records only if the broker is configured not to sync them.
 func TestEnds(t *testing.T) {
 	slow.Test(t)
-	fsync := brokertest.Config("log.flush.interval.messages=1")
+	noSync, fsync := brokertest.Config("moldau.log.sync=false"), brokertest.Config("log.flush.interval.messages=1")
 	for name, tc := range map[string]struct {
 		end  func(*brokertest.Cluster, ...int)
 		opts []brokertest.Option
@@ -30,8 +30,9 @@ func TestEnds(t *testing.T) {
 		"stop on disk":            {(*brokertest.Cluster).Stop, []brokertest.Option{brokertest.Disk()}, "a b"},
 		"kill -9":                 {(*brokertest.Cluster).Kill, nil, "a b"},
 		"kill -9 on disk":         {(*brokertest.Cluster).Kill, []brokertest.Option{brokertest.Disk()}, "a b"},
-		"power cut":               {(*brokertest.Cluster).Crash, nil, ""},
-		"power cut after fsync":   {(*brokertest.Cluster).Crash, []brokertest.Option{fsync}, "a b"},
+		"power cut":               {(*brokertest.Cluster).Crash, nil, "a b"},
+		"power cut without syncs": {(*brokertest.Cluster).Crash, []brokertest.Option{noSync}, ""},
+		"power cut after fsync":   {(*brokertest.Cluster).Crash, []brokertest.Option{noSync, fsync}, "a b"},
 		"restart without any end": {func(*brokertest.Cluster, ...int) {}, nil, "a b"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -57,7 +58,7 @@ func TestEnds(t *testing.T) {
 // simulated power failure.
 func TestCrashIsAMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Config("log.flush.interval.messages=1"))
+		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 		cl := client(t, mb, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1), kgo.ProducerLinger(0), kgo.RecordRetries(0))
 		acked := 0
 		ctx, cancel := context.WithCancel(t.Context())

@@ -82,7 +82,7 @@ func Operations() []*Operation {
 		newClusterOperation("faults verify", "POST /faults/verify", "Fail if a fault that was added since the last call has never fired", operationContext.verifyFaults),
 		newClusterOperation("faults clear", "DELETE /faults", "Remove all faults", operationContext.removeAllFaults),
 
-		newNodeLifecycleOperation("crash", "Simulate a power failure: the nodes lose what was not fsynced", (*testcluster.Cluster).Crash),
+		newNodeLifecycleOperation("crash", "Simulate a power failure, which loses records only with moldau.log.sync=false", (*testcluster.Cluster).Crash),
 		newNodeLifecycleOperation("kill", "Stop nodes like kill -9: they keep what they have written", (*testcluster.Cluster).Kill),
 		newNodeLifecycleOperation("stop", "Shut nodes down like SIGTERM", (*testcluster.Cluster).Stop),
 		newNodeLifecycleOperation("restart", "Start nodes again with their data", (*testcluster.Cluster).Restart),

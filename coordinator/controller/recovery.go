@@ -185,10 +185,17 @@ func (c *partitionChange) chooseByLogs() int32 {
 	logs, count := c.reportedLogs()
 	hasAll := count[logreport.Away]+count[logreport.Pending]+count[logreport.Unreadable] == 0 &&
 		!c.haveLogsVanished(logs) && !c.maySilentLogBeBetter(logs)
-	if len(logs) == 0 || !hasAll && (!c.recovery().overdue || !slices.ContainsFunc(logs, c.hasKeptAllRecords)) {
+	if len(logs) == 0 || !hasAll && (!c.recovery().overdue || !slices.ContainsFunc(logs, c.hasAllCommits)) {
 		return metadata.NoLeader
 	}
 	return c.p.bestLog(c.candidates(logs), c.lastLeader()).broker
+}
+
+// hasAllCommits reports whether a replica is known to have each committed record. A replica that syncs before it commits
+// knows that after a power cut, too. The election still waits for Config.RecoveryWait, because such a replica cannot tell
+// a corrupt last write from a torn one.
+func (c *partitionChange) hasAllCommits(l reportedLog) bool {
+	return c.hasKeptAllRecords(l) || c.isWhole(l) && !l.Lacking
 }
 
 // candidates leaves out the corrupt logs if a sound one has all committed records. What they have beyond it was never committed.
@@ -213,7 +220,7 @@ func (c *partitionChange) haveLogsVanished(logs []reportedLog) bool {
 	if !slices.ContainsFunc(logs, hasVanished) {
 		return false
 	}
-	if slices.ContainsFunc(logs, c.isWhole) { // No power cut takes anything from a flushed topic.
+	if slices.ContainsFunc(logs, c.isWhole) { // No power cut takes a commit from a replica that syncs.
 		return false
 	}
 	uncertain := 0

@@ -16,8 +16,6 @@ type OpenTxn struct {
 	BeginsEpoch bool `json:"begins_epoch,omitempty"`
 	// OutcomeUnknown is true if the partition may have lost records or the marker of the transaction.
 	OutcomeUnknown bool `json:"doubted,omitempty"`
-	// HasAllAborts is true if that loss cannot have taken an abort marker which a coordinator has counted as written.
-	HasAllAborts bool `json:"has_all_aborts,omitempty"`
 	// Superseded is true if the producer has gone on to a later transaction.
 	Superseded bool `json:"superseded,omitempty"`
 }
@@ -105,7 +103,7 @@ func (e *transactionalIDState) judge(t OpenTxn) (_ Verdict, mustRetire bool) {
 		}
 		// The transaction may lack records, or the open records may be of an earlier one with the same epoch.
 	case listed && e.status == prepareCommit && e.epochOfRecords() == t.Epoch:
-		if t.OutcomeUnknown && !t.HasAllAborts && e.history.mayBeAborted(t, e.clientVersion < epochBump) {
+		if t.OutcomeUnknown && e.history.mayBeAborted(t, e.clientVersion < epochBump) {
 			return Abort, false // The marker would commit both transactions.
 		}
 		return Leave, false

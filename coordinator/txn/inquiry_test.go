@@ -137,8 +137,6 @@ func TestVerdicts(t *testing.T) {
 		"compaction may hide an abort":              {sharedEpoch("abort") + "compacted; " + open + "end a 100/0 commit v=3", OpenTxn{OutcomeUnknown: true}, Abort, false},
 		"compaction has left only the commit":       {sharedEpoch("abort") + open + "end a 100/0 commit v=3; compacted", OpenTxn{OutcomeUnknown: true}, Abort, false},
 		"a commit follows only commits":             {sharedEpoch("commit") + open + "end a 100/0 commit v=3", OpenTxn{OutcomeUnknown: true}, Leave, false},
-		"the partition would show that abort":       {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{OutcomeUnknown: true, HasAllAborts: true}, Leave, false},
-		"it has all aborts, but may lack records":   {open, OpenTxn{OutcomeUnknown: true, HasAllAborts: true}, Abort, true},
 		"a commit would include an abort":           {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{OutcomeUnknown: true}, Abort, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -2,7 +2,6 @@
 
 from datetime import timedelta
 
-import pytest
 from kafka import KafkaProducer
 
 
@@ -10,15 +9,14 @@ def read_orders(kafka):
     return [record.value for record in kafka.records("orders")]
 
 
-@pytest.mark.parametrize("configs, survivors", [({}, []), ({"flush.messages": "1"}, [b"tea"])])
-def test_power_cut(kafka_broker, configs, survivors):
-    kafka_broker.create_topic("orders", configs=configs)
+def test_power_cut(kafka_broker):
+    kafka_broker.create_topic("orders")
     producer = KafkaProducer(bootstrap_servers=kafka_broker.bootstrap_servers)
     producer.send("orders", b"tea").get(timeout=60)
     producer.close()
     kafka_broker.crash()
     kafka_broker.restart()
-    assert read_orders(kafka_broker) == survivors
+    assert read_orders(kafka_broker) == [b"tea"]
 
 
 def test_orders_expire_after_a_week(kafka_broker):

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -14,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/cluster"
 	"github.com/moldau-broker/moldau/integration/testbed"
@@ -24,7 +21,7 @@ import (
 var (
 	powerTime   = flag.Duration("power", 0, "how long TestPowerFaults draws faults; 0 skips the test")
 	powerLayout = flag.String("power.layout", "combined", "one node, three combined nodes, or three brokers and three separate controllers")
-	powerFlush  = flag.Bool("power.flush", false, "give the topics flush.messages=1")
+	powerSync   = flag.Bool("power.sync", true, "false gives the nodes moldau.log.sync=false")
 )
 
 const (
@@ -36,8 +33,9 @@ const (
 	powerHangTimeout = 10 * time.Second
 )
 
-// TestPowerFaults cuts the power of real file systems under a cluster, flips bits and lets disks hang. With flush,
-// the clients must see no anomaly. Without it, the cluster may lose only what the ledger finds on no disk.
+// TestPowerFaults cuts the power of real file systems under a cluster, flips bits and lets disks hang. With default
+// settings, the clients must see no anomaly, and no node may assume a loss. With -power.sync=false, the
+// cluster may lose only what the ledger finds on no disk.
 func TestPowerFaults(t *testing.T) {
 	if *powerTime == 0 {
 		t.Skip("real power cuts: they take minutes; run make check WHAT=faults/power")
@@ -58,13 +56,14 @@ func TestPowerFaults(t *testing.T) {
 			r.load.RunClientsDuring(func() { r.injectFaults(min(time.Until(end), powerClusterLife)) })
 			total.acknowledged += r.load.CheckHistory().Acknowledged
 			r.checkNoNodeCrashed()
+			r.checkNobodyFenced()
 			r.CheckNoFatalLogLines(t)
 			if len(r.Nodes) > 1 {
 				r.CheckReplicas(t)
 			}
 		})
 	}
-	if total.cuts > 0 && (total.droppedCanary == 0 || !*powerFlush && total.droppedBatches == 0) {
+	if total.cuts > 0 && (total.droppedCanary == 0 || !*powerSync && total.droppedBatches == 0) {
 		t.Error("no cut has dropped unsynced bytes, so the run shows nothing")
 	}
 	total.log(t)
@@ -87,8 +86,8 @@ func (c *powerCounts) log(t *testing.T) {
 	if t.Failed() {
 		result = "FAILED"
 	}
-	t.Logf("faults: %v\n| layout | flush | time | seed | faults | disks cut | dropped bytes | dropped batches | flipped bits | records acknowledged | on no disk | result |"+
-		"\n| %s | %v | %v | %d | %d | %d | %d | %d | %d | %d | %d | %s |", c.faults, *powerLayout, *powerFlush, *powerTime, *faultsSeed,
+	t.Logf("faults: %v\n| layout | sync | time | seed | faults | disks cut | dropped bytes | dropped batches | flipped bits | records acknowledged | on no disk | result |"+
+		"\n| %s | %v | %v | %d | %d | %d | %d | %d | %d | %d | %d | %s |", c.faults, *powerLayout, *powerSync, *powerTime, *faultsSeed,
 		faults, c.cuts, c.droppedCanary, c.droppedBatches, c.flips, c.acknowledged, c.destroyed, result)
 }
 
@@ -122,6 +121,9 @@ func newPowerRun(t *testing.T, seed uint64, fileSystems []string, counts *powerC
 		fmt.Sprint("moldau.log.dir.hang.timeout.ms=", powerHangTimeout.Milliseconds()),
 		"log.cleaner.min.compaction.lag.ms=86400000", // The ledger expects every batch of the internal topics.
 	}
+	if !*powerSync {
+		settings = append(settings, "moldau.log.sync=false")
+	}
 	if len(roles) == 1 {
 		settings = append(settings, "default.replication.factor=1", "min.insync.replicas=1", "offsets.topic.replication.factor=1",
 			"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
@@ -143,26 +145,14 @@ func newPowerRun(t *testing.T, seed uint64, fileSystems []string, counts *powerC
 	r.AwaitFullISR(t)
 	r.load = r.NewWorkload(t, seed, powerInterval)
 	r.createQuietTopic(1, r.BrokerIDs())
-	r.setFlush()
 	return r
 }
 
-// setFlush gives the clients' topics flush.messages=1, if the flag asks for it. The brokers must take care of the internal topics.
-func (r *powerRun) setFlush() {
-	cluster.Retry(r.t, "the setting flush.messages", func(ctx context.Context) error {
-		topics, err := r.Admin.ListTopics(ctx)
-		if err != nil || !topics.Has(quietTopic) {
-			return errors.Join(err, errors.New("the newest topic is not listed"))
-		}
-		if !*powerFlush {
-			return nil
-		}
-		changed, err := r.Admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "flush.messages", Value: new("1")}}, topics.Names()...)
-		for _, c := range changed {
-			err = errors.Join(err, c.Err)
-		}
-		return err
-	})
+// checkNobodyFenced checks that no coordinator has taken a power cut for a loss of records.
+func (r *powerRun) checkNobodyFenced() {
+	if n := r.countLogged("its producers must start again"); n > 0 && *powerSync {
+		r.t.Errorf("transaction coordinators have fenced their producers %d times", n)
+	}
 }
 
 // injectFaults uses every kind of fault once before it repeats one, and checks the cluster after each.
@@ -236,7 +226,6 @@ func (r *powerRun) checkRecovery() {
 	if isBeyondRepair {
 		r.deleteTopic(1, r.quietPartition().TopicID)
 		r.createQuietTopic(1, r.BrokerIDs())
-		r.setFlush()
 		r.fillQuietTopic()
 	}
 }

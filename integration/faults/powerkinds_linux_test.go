@@ -108,7 +108,7 @@ func (r *powerRun) inspectDisks(o outage) {
 
 // restorePower tells the history what the cut has destroyed, and starts all nodes that are down, in any order.
 func (r *powerRun) restorePower(o outage) {
-	if loss, isLoss := r.ledger.addCut(o.disks); isLoss && !*powerFlush {
+	if loss, isLoss := r.ledger.addCut(o.disks); isLoss && !*powerSync {
 		r.counts.destroyed += len(loss.Destroyed)
 		r.load.History.AddLoss(loss)
 		r.logf("  %d records are on no disk, and %d lack their marker", len(loss.Destroyed), len(loss.Undecided))
@@ -153,10 +153,10 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 	}
 	o := r.cutPower(r.withControllers(brokers), atOnce)
 	r.inspectDisks(o)
-	// A power cut of all nodes is one fault of the model, and one corrupt disk is the second. Without a flush, the corrupt byte
+	// A power cut of all nodes is one fault of the model, and one corrupt disk is the second. Without syncs, the corrupt byte
 	// may be in the unsynced end of the log, which a startup cannot tell from a torn write.
 	if len(r.Nodes) > 1 && len(brokers) == len(r.brokers()) {
-		if brokers = brokers[:1]; !*powerFlush {
+		if brokers = brokers[:1]; !*powerSync {
 			brokers = nil
 		}
 	}

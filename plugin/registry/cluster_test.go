@@ -213,7 +213,7 @@ func TestAcknowledgedSchemaSurvivesAPowerCut(t *testing.T) {
 		c.Crash()
 		c.Restart()
 		a.register("s", bodyOf(`"long"`), 2)
-	})
+	}, brokertest.Config("moldau.log.sync=false"))
 }
 
 // TestLostRecords checks that a registry notices that the broker has lost the end of the topic, and does not give

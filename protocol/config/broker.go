@@ -121,6 +121,7 @@ const (
 	ConsoleRegistry     = "moldau.console.registry"
 	ZooKeeperDiscovery  = "moldau.zookeeper.discovery"
 	AcceptUnsupported   = "moldau.accept.unsupported"
+	LogSync             = "moldau.log.sync"
 	DirHangTimeout      = "moldau.log.dir.hang.timeout.ms"
 	DirReserveBytes     = "internal.moldau.log.dir.reserve.bytes"
 	ScrubInterval       = "moldau.scrub.interval.ms"
@@ -171,6 +172,11 @@ func moldauOnlySettings() []*SettingDefinition {
 			Doc: "How the broker validates produced batches. With full, it checks every record, as Kafka does. With header, it " +
 				"checks only the batch header and the checksum, and trusts the client for the records.",
 			check: enumValidator("full", "header"),
+		},
+		{
+			Name: LogSync, Type: Boolean, Default: "true", Class: Works,
+			Doc: "Whether this node syncs records to disk before they are committed. With false it has Apache Kafka's guarantees: " +
+				"a power cut of all replicas loses the newest acknowledged records.",
 		},
 		{
 			Name: DirHangTimeout, Type: Long, Default: "30000", Class: Works, check: minValidator(0),

@@ -44,6 +44,9 @@ func serveProduce(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.
 		bytes = call.Stream.RemainingFrameBytes()
 	}
 	err := p.appendBatches(ctx)
+	for _, r := range p.q.unsynced {
+		r.RequestSync()
+	}
 	p.throttle = call.Meter.ChargeProduce(bytes, p.q.acks) // Also after an error, because some batches may be stored.
 	if err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
@@ -67,14 +70,15 @@ func (q *produceRequest) returnToPool() {
 	}
 	clear(q.topics)
 	clear(q.parts)
-	*q = produceRequest{topics: q.topics[:0], parts: q.parts[:0]}
+	clear(q.unsynced)
+	*q = produceRequest{topics: q.topics[:0], parts: q.parts[:0], unsynced: q.unsynced[:0]}
 	produceRequests.Put(q)
 }
 
 // produceOperation is the state of one Produce call.
 //
 // A call has two phases. appendBatches writes each batch to its leader's log. waitUntilBatchesCommitted then
-// waits for replication, if the request has acks=all, and builds the response.
+// waits for the syncs and the replication that its acks ask for, and builds the response.
 type produceOperation struct {
 	partitionLookup
 	q     *produceRequest
@@ -281,8 +285,8 @@ func (p *produceOperation) lookupTopic(t *produceRequestTopic) (*controller.Topi
 	return topic, 0
 }
 
-// appendToPartition appends the batch for one partition and stores the result in part. With acks=all, it also
-// adds the batch to p.waiting. If it rejects the batch, it may return an error that says more than the code in part.
+// appendToPartition appends the batch for one partition and stores the result in part. If the response must wait for
+// the batch, it adds the batch to p.waiting. If it rejects the batch, it may return an error that says more than the code in part.
 func (p *produceOperation) appendToPartition(ctx context.Context, topic *controller.Topic, part *producePartitionResult, records []byte) (cause error) {
 	refuse := func(c int16) { part.produceResult = newProduceErrorResult(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
@@ -319,8 +323,9 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 		}
 		guard = e.guard
 	}
+	defersSync := p.call.Stream == nil || p.whole // The rest of a streamed request may take long to arrive.
 	a, err := r.Produce(p.now, records, replica.ProduceOptions{
-		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard, Connection: ctx,
+		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard, Connection: ctx, DefersSync: defersSync,
 		// A batch that skips offsets can force a new segment. It therefore requires AlterConfigs, the
 		// permission that would also let the client lower segment.bytes.
 		AllowSkipping: batch.Batch(records).SkipsOffsets() && !config.IsCoordinatorTopic(topic.Name) &&
@@ -330,12 +335,18 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 		part.produceResult = newRejectedBatchProduceResult(err, r)
 		return err
 	}
+	if defersSync && a.IsSyncDue {
+		p.q.unsynced = append(p.q.unsynced, r)
+	}
 	if a.Duplicate && batch.Batch(records).IsTransactional() && !p.mayTrustDuplicate(ctx) {
 		refuse(kerr.RequestTimedOut.Code)
 		return nil
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
-	if p.q.acks == -1 {
+	switch {
+	case p.q.acks == 0 && a.AwaitsSync:
+		p.call.Conn.Unsynced.Add(r, a.Last+1)
+	case p.q.acks == -1, a.AwaitsSync:
 		p.waiting = append(p.waiting, uncommittedBatch{r, len(p.q.parts), a})
 	}
 	return nil

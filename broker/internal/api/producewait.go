@@ -10,16 +10,19 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
-// uncommittedBatch is a batch that is appended and waits to be committed.
+// uncommittedBatch is a batch that is appended and waits to be committed. With acks=1 it waits only for the leader's sync.
 type uncommittedBatch struct {
 	replica *replica.Partition
 	part    int // Index of the partition in produceRequest.parts.
 	batch   replica.AppendResult
 }
 
-// allBatchesCommitted reports whether every appended batch is below the high watermark of its partition.
+// allBatchesCommitted reports whether the response need not wait for any batch.
 func (p *produceOperation) allBatchesCommitted() bool {
-	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.Log().HighWatermark() <= w.batch.Last })
+	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool {
+		log := w.replica.Log()
+		return w.batch.AwaitsSync && log.DurableOffset() <= w.batch.Last || p.q.acks == -1 && log.HighWatermark() <= w.batch.Last
+	})
 }
 
 // canSkipResultMemoryReservation reports whether the per-partition results of a Produce request are too
@@ -46,18 +49,21 @@ func (p *produceOperation) copyForDelayedResponse() *produceOperation {
 func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) rpc.Response {
 	defer p.q.returnToPool()
 	var waitBegan time.Time
-	if !p.allBatchesCommitted() { // Partitions without followers need no timer.
+	if !p.allBatchesCommitted() {
 		waitBegan = time.Now()
+	}
+	// As in Kafka, the timeout is only for the replication. So a request with a timeout of 0 succeeds on an only replica.
+	p.waiting = slices.DeleteFunc(p.waiting, func(w uncommittedBatch) bool {
+		hasFailed := w.batch.AwaitsSync && p.failIf(w, w.replica.WaitUntilDurable(ctx, w.batch.Last+1))
+		return hasFailed || p.q.acks != -1
+	})
+	if !p.allBatchesCommitted() { // Partitions without followers need no timer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(max(p.q.timeoutMs, 0))*time.Millisecond)
 		defer cancel()
 	}
 	for _, w := range p.waiting {
-		if err := w.replica.WaitUntilCommitted(ctx, w.batch); err != nil {
-			p.q.parts[w.part].code = errorCodeOf(err)
-			p.addToOutcome(w.replica.Topic(), &p.q.parts[w.part], 0, err)
-			p.image = p.env.Image() // Refresh the metadata, because the leader may have changed during the wait.
-		}
+		p.failIf(w, w.replica.WaitUntilCommitted(ctx, w.batch))
 	}
 	timing := instrument.RequestTiming{WaitMeasured: true}
 	if !waitBegan.IsZero() {
@@ -70,4 +76,14 @@ func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) rpc.Re
 	response := p.buildResponse()
 	response.Timing, response.Outcome = timing, p.outcome
 	return response
+}
+
+// failIf makes err the result of a batch, unless it is nil. It reports whether it has done so.
+func (p *produceOperation) failIf(w uncommittedBatch, err error) bool {
+	if err != nil {
+		p.q.parts[w.part].code = errorCodeOf(err)
+		p.addToOutcome(w.replica.Topic(), &p.q.parts[w.part], 0, err)
+		p.image = p.env.Image() // Refresh the metadata, because the leader may have changed during the wait.
+	}
+	return err != nil
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -17,6 +18,7 @@ type produceRequest struct {
 	timeoutMs int32
 	topics    []produceRequestTopic
 	parts     []producePartitionResult // The partitions of all topics.
+	unsynced  []*replica.Partition     // The replicas whose sync begins after the last append.
 }
 
 type produceRequestTopic struct {

@@ -319,7 +319,7 @@ var rightsOfRecords = []authzCase{
 			req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: "r", Partitions: []int32{0}}}
 			return req
 		},
-		served:  `{Dirs:[{Dir:"/data" Topics:[{Topic:"r" Partitions:[{}]}] TotalBytes:1099511627776 UsableBytes:1099511611088}]}`,
+		served:  `{Dirs:[{Dir:"/data" Topics:[{Topic:"r" Partitions:[{}]}] TotalBytes:1099511627776 UsableBytes:1099511611114}]}`,
 		without: []deniedCase{{"DESCRIBE CLUSTER kafka-cluster", `{CLUSTER_AUTHORIZATION_FAILED}`}},
 	},
 }

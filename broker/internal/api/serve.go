@@ -91,6 +91,9 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response
 			return rpc.Response{}, err
 		}
 	}
+	if call.Key != int16(kmsg.Produce) {
+		call.Conn.Unsynced.Wait(ctx)
+	}
 	if e.Quotas.HasQuotas() {
 		ctx = e.startQuotaMeter(ctx, call, r)
 	}

@@ -62,30 +62,15 @@ func WriteTxnMarkers(ctx context.Context, replicas ReplicaFinder, groups GroupCo
 		}
 	}
 	for _, c := range w.appended {
+		if c.batch.IsSyncDue {
+			c.replica.RequestSync()
+		}
+	}
+	for _, c := range w.appended {
 		*c.code = errorCodeOf(c.replica.WaitUntilCommitted(ctx, c.batch))
 	}
 	w.marking.Wait()
-	w.syncAborts()
 	return resp
-}
-
-// parallelAbortSyncs limits the threads that one request blocks. A file system can combine concurrent syncs.
-const parallelAbortSyncs = 16
-
-// syncAborts syncs the committed markers that need it; see state.LeaderAndISR.SyncsAborts. Other appends do not wait for that.
-func (w *txnMarkerWriter) syncAborts() {
-	var syncs sync.WaitGroup
-	slots := make(chan struct{}, parallelAbortSyncs)
-	for _, a := range w.aborts {
-		if *a.code == 0 && a.replica.LeaderAndISR().SyncsAborts() {
-			slots <- struct{}{}
-			syncs.Go(func() {
-				*a.code = errorCodeOf(a.replica.Flush(time.Now()))
-				<-slots
-			})
-		}
-	}
-	syncs.Wait()
 }
 
 // txnMarkerWriter holds the state of one WriteTxnMarkers request.
@@ -96,13 +81,6 @@ type txnMarkerWriter struct {
 	now      time.Time
 	appended []uncommittedTxnMarker
 	marking  sync.WaitGroup // Waits for the markers that the group coordinator writes.
-	aborts   []sharedEpochAbort
-}
-
-// sharedEpochAbort is an abort marker of a producer whose next transaction may have the same epoch.
-type sharedEpochAbort struct {
-	replica *replica.Partition
-	code    *int16
 }
 
 // uncommittedTxnMarker is a marker that is appended but not known to be committed.
@@ -120,9 +98,6 @@ func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic strin
 		*result = kerr.UnknownTopicOrPartition.Code // Like Kafka, treat an offline partition as unknown.
 		return
 	}
-	if !m.Committed && m.TransactionVersion < 2 { // From version 2 on, each marker raises the epoch (KIP-890).
-		w.aborts = append(w.aborts, sharedEpochAbort{p, result})
-	}
 	if topic == config.OffsetsTopic {
 		w.marking.Go(func() {
 			*result = groupCoordinatorMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
@@ -136,7 +111,7 @@ func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic strin
 	meta.ProducerID, meta.ProducerEpoch = m.ProducerID, m.ProducerEpoch
 	b := batch.NewEndTxnMarker(meta, m.Committed, m.CoordinatorEpoch, w.now.UnixMilli())
 	a, err := p.Append(w.now, b, replica.AppendOptions{
-		Acks: replica.AcksAll, Origin: producer.Coordinator, TxnVersion: int16(m.TransactionVersion), Attempt: attempt,
+		Acks: replica.AcksAll, Origin: producer.Coordinator, TxnVersion: int16(m.TransactionVersion), Attempt: attempt, DefersSync: true,
 	})
 	if err != nil {
 		*result = errorCodeOf(err)

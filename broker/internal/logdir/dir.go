@@ -32,7 +32,7 @@ type Dir struct {
 	room    atomic.Int64 // Bytes that producers may write until the next measurement.
 	refused atomic.Int64 // The size of the first write for which that room did not suffice, or 0.
 
-	powerCut atomic.Pointer[FlushRule] // See HadPowerCut and MayHaveLostCommits.
+	mayBeShort atomic.Bool // See MayHaveLostCommits.
 
 	mu struct {
 		sync.Mutex

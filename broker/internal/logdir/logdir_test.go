@@ -227,32 +227,29 @@ func BenchmarkWrite(b *testing.B) {
 	}
 }
 
-func TestPowerCutsCountWithTheRulesOfTheirTime(t *testing.T) {
+func TestPowerCutIsRememberedOverLaterStarts(t *testing.T) {
 	disk := vfs.NewMemFS()
-	s := openSet(t, disk, nil)
-	for _, run := range []struct {
-		rule    FlushRule
-		forgets bool
-		harmed  string
-	}{
-		{FlushRule{true, []string{"a"}}, false, "a"},
-		{FlushRule{false, []string{"a", "b"}}, false, "ac"},
-		{FlushRule{ByDefault: true}, false, "ac"},
-		{FlushRule{ByDefault: true}, true, ""},
-		{FlushRule{}, false, "abc"},
-	} {
-		if run.forgets {
-			s.Dirs[0].ForgetPowerCut()
-			_ = disk.SyncDir("/disk")
+	start := func() *Dir {
+		d := openSet(t, disk, nil).Dirs[0]
+		d.NotePowerCut()
+		if err := d.Store.Load(t.Context(), nil); err != nil {
+			t.Fatal(err)
 		}
-		s.RecordFlushRule(run.rule)
-		disk = disk.SimulateCrash(nil, vfs.CrashLoseAll)
-		s = openSet(t, disk, nil)
-		s.Dirs[0].NotePowerCut()
-		for _, topic := range []string{"a", "b", "c"} {
-			if got := s.Dirs[0].MayHaveLostCommits(topic); got != strings.Contains(run.harmed, topic) {
-				t.Errorf("after %+v, MayHaveLostCommits(%s) is %v", run, topic, got)
-			}
+		return d
+	}
+	restartCleanly := func(d *Dir) *Dir {
+		if err := d.set.Close(func(*Dir) int64 { return 1 }); err != nil {
+			t.Fatal(err)
 		}
+		return start()
+	}
+	start().ForgetPowerCut()
+	disk = disk.SimulateCrash(nil, vfs.CrashLoseAll)
+	d := restartCleanly(start())
+	if !d.MayHaveLostCommits() {
+		t.Error("a clean stop has hidden the power cut")
+	}
+	if d.ForgetPowerCut(); restartCleanly(d).MayHaveLostCommits() {
+		t.Error("the power cut is not forgotten")
 	}
 }

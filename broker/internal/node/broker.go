@@ -301,7 +301,7 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	}
 	n.loops.Go(n.control.WriteSnapshots)
 	n.set(admin.Recovery, "groups and transactions")
-	if err := b.replicas.WaitForBackgroundFlushes(ctx); err != nil {
+	if err := b.replicas.WaitForSyncs(ctx); err != nil {
 		return err // Serving now would hide records after the last checkpoint.
 	}
 	if err := b.coordinators.WaitUntilLoaded(ctx); err != nil {

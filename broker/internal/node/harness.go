@@ -23,6 +23,8 @@ type Harness struct {
 	SkippedForGroups func() time.Duration
 	// WrapRegistry, if not nil, is middleware around the handler of the schema registry's listener.
 	WrapRegistry func(http.Handler) http.Handler
+	// KeepsAllWrites says that no write to the node's file system is ever lost, so that records need no sync.
+	KeepsAllWrites bool
 	// Seed, if not 0, makes topic ids, member ids and the placement of replicas predictable.
 	Seed uint64
 	// FirstProducerID is the lowest producer id that the controller assigns.

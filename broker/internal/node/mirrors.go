@@ -74,7 +74,7 @@ func (r *mirrorRole) Answer(ctx context.Context, ask mirrorstate.Ask) (_ []mirro
 		err = replicas.CheckMirrorBuckets(ctx, ask.CheckBucket)
 	}
 	if ask.Flush && err == nil {
-		err = replicas.FlushMirrors()
+		err = replicas.FlushMirrors(ctx)
 	}
 	return reports, err
 }

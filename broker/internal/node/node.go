@@ -39,6 +39,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/clocks"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -207,6 +208,9 @@ func (n *Node) openDataDir(ctx context.Context) error {
 		if err := n.prober.CheckNoSecondCluster(ctx, n.dir.Meta.ClusterID); err != nil {
 			return err
 		}
+	}
+	if n.Harness.KeepsAllWrites {
+		n.dir.Settings.Log.Store.Sync.Mode = logstore.SyncAssumed
 	}
 	if err := n.dir.Open(founding, n.Metrics, n.Clock, n.Harness.SkippedSince); err != nil {
 		return err

@@ -16,9 +16,8 @@ import (
 // Produce validates a client's batch and appends it to the log. This broker must lead the partition,
 // and enough replicas must be in sync. Produce modifies the input slice.
 //
-// Produce returns when the batch is in the leader's log. If flush.messages requires a disk sync, it
-// also waits for the sync. With AcksAll, the caller must then call WaitUntilCommitted, even for a
-// duplicate batch.
+// Produce returns when the batch is in the leader's log, and never waits for a sync. AppendResult says what the caller
+// must wait for before it acknowledges the batch.
 //
 // The error is one of this package's errors, or comes from batch.ValidateForAppend or
 // logstore.Log.Append.
@@ -40,7 +39,7 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	if err != nil {
 		return AppendResult{}, err
 	}
-	a := AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard}
+	a := AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard, DefersSync: o.DefersSync}
 	a.onlyAt, a.conditional = batch.Batch(in).AppendCondition() // From the input, because b may be a rewritten batch.
 	result, err := p.Append(now, b, a)
 	if err != nil {
@@ -95,12 +94,10 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 	if err != nil {
 		return AppendResult{}, err
 	}
-	if a.FlushDue {
-		if err := p.Flush(now); err != nil {
-			return AppendResult{}, err
-		}
-	}
 	out := AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.log.StartOffset(), Duplicate: a.Duplicate, Resignations: resignations}
+	out.IsSyncDue = p.isSyncDue() || a.FlushDue && p.log.DurableOffset() <= a.Last
+	// Kafka makes a record readable before it responds if no other replica is in sync. Here that takes the sync.
+	out.AwaitsSync = out.IsSyncDue && (a.FlushDue || len(p.view.Load().ISR) == 1)
 	if a.Duplicate || b.UsesLogAppendTime() {
 		out.AppendTimeMs = a.TimestampMs
 	}
@@ -147,7 +144,12 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	}
 
 	// Report.
-	switch err := p.finishLeaderAppendLocked(now, err); {
+	if o.DefersSync && err == nil {
+		err = p.reportLeaderAppendLocked(now, nil)
+	} else {
+		err = p.finishLeaderAppendLocked(now, err)
+	}
+	switch {
 	case err != nil:
 		return logstore.AppendResult{}, err
 	case !a.Duplicate:

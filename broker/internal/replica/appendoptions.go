@@ -33,6 +33,8 @@ type ProduceOptions struct {
 	// Connection is canceled when the client disconnects, which aborts the validation of schema ids. It may be
 	// nil.
 	Connection context.Context
+	// DefersSync is as in AppendOptions.
+	DefersSync bool
 }
 
 // AppendOptions describe how to append a batch.
@@ -50,6 +52,9 @@ type AppendOptions struct {
 	// Attempt also applies only to transaction markers. If the attempt is outdated, the append fails with
 	// ErrLateMarker.
 	Attempt coordinator.MarkerAttempt
+	// DefersSync leaves it to the caller to start the sync, so that the batches of one request share it. The caller must then
+	// call Partition.RequestSync if AppendResult.IsSyncDue is set.
+	DefersSync bool
 
 	// If conditional is set, the append fails with *AppendConditionError unless the log ends at onlyAt.
 	conditional bool
@@ -65,7 +70,8 @@ func (e *AppendConditionError) Error() string {
 	return fmt.Sprintf("the batch is for offset %d, but the log ends at %d", e.Want, e.End)
 }
 
-// AppendResult describes an appended batch.
+// AppendResult describes an appended batch. With AcksAll, the caller must call Partition.WaitUntilCommitted before it
+// acknowledges the batch, even a duplicate.
 type AppendResult struct {
 	// Base and Last are the offsets of the batch's first and last record.
 	Base, Last int64
@@ -76,6 +82,10 @@ type AppendResult struct {
 	LogStart int64
 	// Duplicate is set if the log already contained the batch, at offset Base.
 	Duplicate bool
+	// IsSyncDue is set if moldau.log.sync or flush.messages asks for a sync of the batch.
+	IsSyncDue bool
+	// AwaitsSync is set if the caller must call Partition.WaitUntilDurable before it acknowledges the batch, also with AcksLeader.
+	AwaitsSync bool
 	// Resignations is how many times the replica had lost leadership before the append.
 	// WaitUntilCommitted uses it to detect a later leader change.
 	Resignations uint32

@@ -17,11 +17,8 @@ type metadataImageApplier struct {
 	now time.Time
 	// configs caches the configurations by topic.
 	configs map[string]*TopicConfig
-	// unflushed lists the partitions that need a log sync after becoming leader or follower. Their
-	// newest records cannot be committed before that sync.
-	unflushed []*Partition
-	errs      []error
-	losses    lossReport
+	errs    []error
+	losses  lossReport
 	// hasNewReports is true if a partition has lost its leader.
 	hasNewReports bool
 	// unseen is true while the applier removes topics whose deletion this broker did not see: the

@@ -1,12 +1,10 @@
 package replica
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -39,12 +37,8 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	}
 	m.isOnlyBroker.Store(hasOneBroker(im))
 	if isFull {
-		a.noteFlushedTopics(nil)
 		a.applyFullImage()
 	} else {
-		if a.noteFlushedTopics(d) {
-			a.updateInternalTopicConfigs()
-		}
 		a.applyDelta(d)
 	}
 	m.apply.offset, m.apply.image, m.start.replicas = im.Offset, im, nil
@@ -53,7 +47,6 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	if a.hasNewReports && m.opt.ReportLogs != nil {
 		m.opt.ReportLogs()
 	}
-	a.flushLogsInBackground()
 	return errors.Join(a.errs...)
 }
 
@@ -65,53 +58,6 @@ func hasOneBroker(im *controller.Image) bool {
 		}
 	}
 	return brokers == 1
-}
-
-// flushLogsInBackground starts syncing the logs of partitions that have just become leader or
-// follower. Their unsynced records cannot be committed until the sync ends.
-func (a *metadataImageApplier) flushLogsInBackground() {
-	if len(a.unflushed) == 0 {
-		return
-	}
-	m, before, done := a.m, a.m.apply.flushed.Load(), make(chan struct{})
-	m.apply.flushed.Store(&done)
-	byDir := map[*logdir.Dir][]*Partition{}
-	for _, p := range a.unflushed {
-		d := p.Dir()
-		byDir[d] = append(byDir[d], p)
-	}
-	m.opt.background.Go(func() {
-		var all sync.WaitGroup
-		m.dirs.Each(m.dirs.Dirs, func(_ int, d *logdir.Dir) {
-			for _, p := range byDir[d] {
-				m.apply.flushes[d] <- struct{}{}
-				all.Go(func() {
-					_ = p.Flush(time.Now()) // Flush handles its own errors.
-					<-m.apply.flushes[d]
-				})
-			}
-		})
-		all.Wait()
-		if before != nil {
-			<-*before
-		}
-		close(done)
-	})
-}
-
-// WaitForBackgroundFlushes waits until the background log syncs started by earlier calls of ApplyMetadataImage have
-// finished, or until ctx ends.
-func (m *Manager) WaitForBackgroundFlushes(ctx context.Context) error {
-	done := m.apply.flushed.Load()
-	if done == nil {
-		return nil
-	}
-	select {
-	case <-*done:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // applyFullImage applies the whole metadata image, not only the changes since the previous image. It
@@ -173,9 +119,6 @@ func (a *metadataImageApplier) topicConfig(topic string) *TopicConfig {
 	if cfg == nil {
 		cfg = new(TopicConfig)
 		*cfg = a.cfg(topic)
-		if a.inheritsFlush(topic) {
-			cfg.Log.FlushMessages = 1
-		}
 		a.configs[topic] = cfg
 	}
 	return cfg
@@ -315,8 +258,6 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if a.leads(want) && !a.leads(p.assigned) {
 		p.stepStateMachine(a.now, a.m.apply.brokers)
 	}
-	// The other replicas were all that kept its abort markers through a power cut; see state.LeaderAndISR.SyncsAborts.
-	isLeftAlone := p.assigned != nil && len(p.assigned.Replicas) > 1 && len(want.Replicas) == 1
 	p.stepStateMachine(a.now, state.AssignmentChanged{Was: p.assigned, Next: want})
 	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
@@ -327,13 +268,11 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 		p.setNamedDir(named)
 	}
 	before := p.LeaderAndISR()
-	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
+	p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding, ELR: want.ELR,
 		Directory: dir, Offline: offline, Unclean: want.Recovering, LastUncleanEpoch: want.LastUncleanEpoch(), Substitute: a.hasSubstitute(want),
-	}) || isLeftAlone {
-		a.unflushed = append(a.unflushed, p)
-	}
+	})
 	a.noteLostRecords(p, want)
 	after := p.LeaderAndISR()
 	if before.Role == after.Role && before.LeaderEpoch == after.LeaderEpoch {
@@ -368,7 +307,6 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	p.keptAtStart = log.Store().HasKeptAllWrites()
 	p.stepStateMachine(a.now, state.LogOpened{
 		MayBeShort: a.m.apply.offset < 0 && mayHaveLostAtStart(p, found), IsOnlyUnverified: found.unverified && !found.lost,
-		HasAllSynced: !found.lost && !log.LostEnd(),
 	})
 	if found.lost || found.unverified {
 		p.stepStateMachine(a.now, state.RecordsLost{All: a.isGone(found, log, cfg)})

@@ -34,10 +34,6 @@ type TopicConfig struct {
 	Mirror config.MirrorLink
 }
 
-// commitRequiresFlush reports whether records must be synced to disk before they are committed
-// (flush.messages=1).
-func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages == 1 }
-
 // NewTopicConfig builds a TopicConfig from a topic's settings. v must already include the broker's
 // defaults.
 func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
@@ -187,14 +183,10 @@ func (t ReplicationTimeouts) withDefaults() ReplicationTimeouts {
 	return t
 }
 
-func (c *TopicConfig) replication(t ReplicationTimeouts) state.Config {
-	return state.Config{
-		MinISR: int32(c.MinISR), LagTime: t.LagTime, Backoff: t.Backoff,
-		FlushedOnly: c.commitRequiresFlush(),
-	}
+func (p *Partition) replicationConfig() state.Config {
+	t := p.opt.Timing
+	return state.Config{MinISR: int32(p.config.Load().MinISR), LagTime: t.LagTime, Backoff: t.Backoff, FlushedOnly: p.commitsAfterSync()}
 }
-
-var internalTopics = [...]string{config.OffsetsTopic, config.TransactionsTopic, config.ShareStateTopic}
 
 func isJournal(topic, schemasTopic string) bool {
 	return topic == schemasTopic || config.IsJournalTopic(topic)

@@ -9,8 +9,8 @@ import (
 
 // DeleteRecords deletes the records below the given offset; -1 means the high watermark. It waits
 // until all live and all in-sync replicas have deleted them, and returns the smallest log start offset of those
-// replicas. The deletion then survives a kill of any replica, and a power failure of the leader. The followers of a
-// topic with flush.messages=1 have synced it, too.
+// replicas. The deletion then survives a power failure. With moldau.log.sync=false, the followers may not have synced
+// it yet.
 //
 // It can return *OfflineError, *NotLeaderError, *PolicyViolationError, *OffsetError, *NotEnoughReplicasError or ctx.Err().
 // After the last two, the leader has already deleted the records, which frees a full disk. The other replicas will delete

@@ -53,7 +53,7 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 			h.fault.AddRule(vfs.FaultRule{Op: tc.op, Path: "*.log", Err: tc.err, Times: 1})
 			p := h.partition()
 			_, err := p.Produce(time.Now(), batchOf("y"), replica.ProduceOptions{Acks: replica.AcksLeader})
-			if err = errors.Join(err, p.Flush(time.Now())); !errors.Is(err, tc.err) {
+			if err = errors.Join(err, p.WaitUntilDurable(t.Context(), p.Log().EndOffset())); !errors.Is(err, tc.err) {
 				t.Fatalf("writing ended with %v, want %v", err, tc.err)
 			}
 			if errors.Is(h.cannotLead, tc.err) != tc.giveUp {
@@ -70,7 +70,7 @@ func TestOfflineReplicaIsElected(t *testing.T) {
 	mustProduce(t, leader.partition(), "x")
 	replicateOnce(t, leader, follower)
 	follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
-	if err := follower.partition().Flush(time.Now()); err == nil || follower.cannotLead != nil {
+	if err := follower.partition().WaitUntilDurable(t.Context(), follower.partition().Log().EndOffset()); err == nil || follower.cannotLead != nil {
 		t.Fatalf("the sync ended with %v and the broker would stop for %v; want an error and no call", err, follower.cannotLead)
 	}
 	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})

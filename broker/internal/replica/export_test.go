@@ -15,8 +15,7 @@ const MaxRefreshes, RefreshEvery = maxRefreshes, refreshEvery
 
 var DropBatchesAfterEpoch = dropBatchesAfterEpoch
 
-func (c *TopicConfig) CommitRequiresFlush() bool { return c.commitRequiresFlush() }
-func (m *Metrics) Watch(replicas *Manager)       { m.replicas.manager.Store(replicas) }
+func (m *Metrics) Watch(replicas *Manager) { m.replicas.manager.Store(replicas) }
 
 func (p *Partition) SetConfig(now time.Time, cfg *TopicConfig) { p.setConfig(now, cfg) }
 func (p *Partition) Step(now time.Time, ev state.Event)        { p.stepStateMachine(now, ev) }

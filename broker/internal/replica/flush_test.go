@@ -42,7 +42,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 		}
 	})
 	for i := range 3 {
-		a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), replica.ProduceOptions{Acks: replica.AcksAll})
+		a, err := produceAndSync(p, fmt.Sprint(i))
 		if err != nil || p.Log().HighWatermark() != a.Last+1 {
 			t.Fatalf("high watermark %d after %+v, %v", p.Log().HighWatermark(), a, err)
 		}
@@ -86,7 +86,7 @@ func TestFlushIsShared(t *testing.T) {
 	var all sync.WaitGroup
 	produce := func(i int) {
 		all.Go(func() {
-			if _, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), replica.ProduceOptions{Acks: replica.AcksAll}); err != nil {
+			if _, err := produceAndSync(p, fmt.Sprint(i)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -116,7 +116,7 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	p.Watch(w, replica.Uncommitted, nil)
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
 	var off *replica.OfflineError
-	if _, err := p.Produce(time.Now(), batchOf("x"), replica.ProduceOptions{Acks: replica.AcksAll}); !errors.As(err, &off) {
+	if _, err := produceAndSync(p, "x"); !errors.As(err, &off) {
 		t.Fatal(err)
 	}
 	// A second sync would succeed, but the partition must stay offline.
@@ -175,7 +175,7 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 		t.Errorf("before the sync: role %v, high watermark %d", v.Role, p.Log().HighWatermark())
 	}
 	close(release)
-	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil || p.Log().HighWatermark() != 1 {
+	if err := h.m.WaitForSyncs(t.Context()); err != nil || p.Log().HighWatermark() != 1 {
 		t.Errorf("after the sync: high watermark %d, %v", p.Log().HighWatermark(), err)
 	}
 }
@@ -188,7 +188,7 @@ func TestStopWithUnreportedLossSyncs(t *testing.T) {
 	h.m.Dirs()[0].ID = kafkaid.ID{1} // Losses are reported by directory.
 	c.createTopic()
 	c.commitMetadata(topicRecords("lost", id2, []int32{2, 1}, []int32{2, 1})...)
-	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil {
+	if err := h.m.WaitForSyncs(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	mustProduce(t, h.partition(), "kept")

@@ -14,13 +14,13 @@ import (
 
 // NextFetchRequest returns the next fetch request to send to the leader. If ok is false, there is
 // nothing to send now, and retry is the time to call again. If retry is also zero, the caller must
-// wait until the partition's state changes.
+// wait until the partition's state changes. If AwaitsSync is true, it must call RequestSync first.
 func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry time.Time, ok bool) {
 	if !p.lockOwnerOrGiveUp() {
 		return state.FetchRequest{}, now.Add(p.opt.Timing.Backoff), false
 	}
 	defer p.owner.Unlock()
-	if p.owner.closed || p.Err() != nil {
+	if p.owner.closed || p.Err() != nil || p.hasUnsyncedStart() {
 		return state.FetchRequest{}, time.Time{}, false
 	}
 	f, ok = p.owner.state.NextFetchRequest(now)
@@ -56,35 +56,23 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 	}
 	f.NoRoom = f.Records && p.admitLocked(now, len(records)) != nil
 	p.throttle.chargeFollower(now, len(records))
-	start := p.log.StartOffset()
 	eff := p.stepStateMachineLocked(now, f)
-	flush := eff.Flush
 	if eff.Append {
 		p.traffic.Add(ReplicationBytesIn, len(records))
-		flush = p.appendAsFollowerLocked(now, records, epochs, &f)
+		p.appendAsFollowerLocked(now, records, epochs, &f)
 	}
 	p.owner.Unlock()
-	if p.log.StartOffset() > start && p.config.Load().commitRequiresFlush() { // The next fetch acknowledges the deletion.
-		_ = p.syncStartOffset() // It handles its own errors.
-	}
-	if flush && p.config.Load().commitRequiresFlush() {
-		_ = p.Flush(now) // Flush handles its own errors.
-	} else if flush {
-		p.flushInBackground() // The first sync of a new copy can take long, and the fetcher serves other partitions.
-	}
 	return eff.AskBounds
 }
 
 // OnLeaderOffsetsReceived handles the leader's earliest and latest offsets. A follower asks for them
 // after its fetch fails with OFFSET_OUT_OF_RANGE.
 func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsetsReceived) {
-	if p.stepStateMachine(now, b) {
-		_ = p.Flush(now)
-	}
+	p.stepStateMachine(now, b)
 }
 
 // appendAsFollowerLocked appends the leader's records to the follower's log.
-func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs []logstore.EpochEntry, f *state.FetchResponseReceived) (flush bool) {
+func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs []logstore.EpochEntry, f *state.FetchResponseReceived) {
 	err := p.log.InheritHorizon(f.Horizon)
 	if err == nil {
 		err = p.log.AppendAsFollower(now, records, epochs...)
@@ -92,18 +80,18 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs
 	end := p.log.EndOffset()
 	if err == nil {
 		p.log.Backdate(now, f.WriteAge)
-		return p.stepStateMachineLocked(now, state.FollowerLogAppended{End: end}).Flush
+		p.stepStateMachineLocked(now, state.FollowerLogAppended{End: end})
+		return
 	}
 	_ = p.handleLogErrorLocked(err)
 	if !isErrorOfType[*logstore.StorageError](err) { // p.log logs storage errors itself, and only once.
 		p.opt.Logger.Error("records of the leader could not be appended; if they are corrupt, check the disk of the leader", slog.String("topic", p.topic),
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err), runbook.RecordsCorrupt.Attr())
 	}
-	flush = p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end}).Flush
+	p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end})
 	if vfs.IsNoSpace(err) {
 		p.setFullLocked(now, true)
 	}
-	return flush
 }
 
 // dropBatchesAfterEpoch drops the batches whose leader epoch is newer than the epoch of the fetch request.
@@ -125,9 +113,7 @@ func dropBatchesAfterEpoch(records []byte, epoch int32) []byte {
 
 // OnAlterPartitionResponse handles the controller's response to a proposed ISR change.
 func (p *Partition) OnAlterPartitionResponse(now time.Time, a state.AlterPartitionResponseReceived) {
-	if p.stepStateMachine(now, a) {
-		p.flushInBackground()
-	}
+	p.stepStateMachine(now, a)
 }
 
 // LeaderHighWatermark returns the high watermark of the last response that this replica got as a follower.

@@ -68,6 +68,7 @@ func TestFollowerGoesOnAfterAFullDisk(t *testing.T) {
 				p := follower.partition()
 				for range 5 {
 					time.Sleep(replica.RefreshEvery)
+					p.Dir().RunMaintenance(time.Now(), false)
 					follower.m.Refresh(time.Now(), p.Dir())
 					synctest.Wait()
 					replicateOnce(t, leader, follower)

@@ -92,7 +92,7 @@ func newSingleBroker(t testing.TB) *testBroker { return newCluster(t, 1).homes[0
 func (h *testBroker) start() {
 	h.c.t.Helper()
 	h.openLogs()
-	if err := h.m.WaitForBackgroundFlushes(context.Background()); err != nil {
+	if err := h.m.WaitForSyncs(context.Background()); err != nil {
 		h.c.t.Fatal(err)
 	}
 }
@@ -235,9 +235,18 @@ func batchAtTime(at time.Time, vs ...string) batch.Batch {
 	return b.Build()
 }
 
+// produceAndSync appends a batch with acks=1, and waits for the sync if the topic asks for one.
+func produceAndSync(p *replica.Partition, vs ...string) (replica.AppendResult, error) {
+	a, err := p.Produce(time.Now(), batchOf(vs...), replica.ProduceOptions{Acks: replica.AcksLeader})
+	if err == nil && a.AwaitsSync {
+		err = p.WaitUntilDurable(context.Background(), a.Last+1)
+	}
+	return a, err
+}
+
 func mustProduce(t testing.TB, p *replica.Partition, vs ...string) replica.AppendResult {
 	t.Helper()
-	a, err := p.Produce(time.Now(), batchOf(vs...), replica.ProduceOptions{Acks: replica.AcksLeader})
+	a, err := produceAndSync(p, vs...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -304,6 +313,13 @@ func joinRecordValues(t testing.TB, in []byte) string {
 func replicateOnce(t testing.TB, l, f *testBroker) {
 	t.Helper()
 	follower := f.partition()
+	awaitSync := func() {
+		if follower.AwaitsSync() {
+			_ = follower.WaitUntilDurable(context.Background(), follower.Log().EndOffset()) // The test may have broken the disk.
+		}
+	}
+	awaitSync()
+	defer awaitSync()
 	now := time.Now()
 	ask, _, ok := follower.NextFetchRequest(now)
 	if !ok {

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 )
 
-// isrCheckList has the leaders of a directory that wait for the next check of their followers. Idle leaders are not in
-// it. Any goroutine may use it.
-type isrCheckList struct {
+// checkList has the replicas that wait for the next run of a periodic check. Idle replicas are not in it. Any goroutine
+// may use it.
+type checkList struct {
 	mu struct {
 		sync.Mutex
 
@@ -15,13 +15,13 @@ type isrCheckList struct {
 	}
 }
 
-func (l *isrCheckList) add(p *Partition) {
+func (l *checkList) add(p *Partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.waiting = append(l.mu.waiting, p)
 }
 
-func (l *isrCheckList) take() (waiting []*Partition) {
+func (l *checkList) take() (waiting []*Partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	waiting, l.mu.waiting = l.mu.waiting, nil
@@ -33,7 +33,7 @@ type caretaker struct {
 	wasSettled   atomic.Bool // See Manager.forgetPowerCutIfSettled.
 	needsRefresh atomic.Bool // A replica must not wait for its turn; see Manager.Refresh.
 
-	isrChecks isrCheckList
+	isrChecks checkList // The leaders whose followers may lag.
 	// unrefreshed has the replicas whose turn has not come in this round. Only Manager.Refresh uses it.
 	unrefreshed []*Partition
 }

@@ -101,7 +101,6 @@ func (m *Manager) ReplaceLog(old *Partition, files *logstore.Rebuild, c *state.C
 	m.setTopicReplicas(old.topic, replicas)
 	a.becomeLeaderOrFollower(next, old.assigned)
 	a.updateRestart(next)
-	a.flushLogsInBackground()
 	m.opt.Moves.Replace(old, next)
 	m.opt.Metrics.Rebuilds.Inc()
 	return true, nil

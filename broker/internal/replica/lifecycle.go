@@ -17,13 +17,11 @@ import (
 func New(o Options) *Manager {
 	o = o.WithDefaults()
 	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
-	m.apply.offset, m.apply.flushedTopics = -1, map[string]struct{}{}
+	m.apply.offset = -1
 	m.leaderless.byName = map[logstore.PartitionDir]logreport.Report{}
-	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
 	m.opt.caretakers = map[*logdir.Dir]*caretaker{}
 	for _, d := range o.Dirs.Dirs {
 		m.opt.caretakers[d] = new(caretaker)
-		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
 		if d.Store != nil {
 			d.Store.WaitForReaders(func(topic string, partition int32) (int64, time.Duration) {
 				return m.opt.readerHold(d, topic, partition)
@@ -73,7 +71,6 @@ func (m *Manager) stopAllReplicas() {
 		m.stopReplica(now, p, false)
 	}
 	m.table.Clear()
-	m.opt.background.Wait()
 }
 
 // stopReplica stops serving a partition. The parameter "gone" is true if the replica is being
@@ -102,13 +99,14 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.config.Store(cfg)
 	p.throttle.configure(cfg, p.number)
 	p.started.Store(log.StartOffset())
-	p.owner.state = state.New(node, cfg.replication(p.opt.Timing), log, state.InitialLogOffsets{
+	p.owner.state = state.New(node, p.replicationConfig(), log, state.InitialLogOffsets{
 		Start: log.StartOffset(), End: log.EndOffset(),
-		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark(),
+		Flushed: log.DurableOffset(), HighWatermark: log.HighWatermark(),
 	})
 	p.owner.marks.update(log)
 	p.view.Store(unassigned)
 	log.SetCleanerHold(p.cleanerHold)
+	log.SetSyncListener(func(err error) { _ = p.onSynced(err) })
 	return p
 }
 
@@ -124,11 +122,8 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	p.owner.Lock()
 	p.log.SetConfig(cfg.Log)
 	p.throttle.configure(cfg, p.number)
-	flush := !p.owner.closed && p.stepStateMachineLocked(now, state.ConfigChanged{Config: cfg.replication(p.opt.Timing)}).Flush
 	p.owner.Unlock()
-	if flush {
-		p.flushInBackground()
-	}
+	p.stepStateMachine(now, state.ConfigChanged{Config: p.replicationConfig()})
 }
 
 // close stops serving the replica. Waiting callers get an error, and fetches that wait for new

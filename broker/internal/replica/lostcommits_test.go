@@ -27,7 +27,7 @@ func TestPowerCutIsRememberedUntilTheControllerAnswers(t *testing.T) {
 		for range 3 {
 			h.m.Refresh(time.Now(), h.partition().Dir())
 		}
-		return h.partition().Dir().HadPowerCut()
+		return h.partition().Dir().MayHaveLostCommits()
 	}
 	if !remembers() {
 		t.Error("the power cut is forgotten before the answer")

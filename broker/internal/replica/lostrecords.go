@@ -83,7 +83,5 @@ func (a *metadataImageApplier) logLostRecords() {
 
 // mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
 func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
-	// The present setting counts too, because Apache Kafka does not update the stored one.
-	mayBeUnsynced := p.Dir().MayHaveLostCommits(p.topic) || p.Dir().HadPowerCut() && !p.config.Load().commitRequiresFlush()
-	return found.lost || p.log.LostEnd() || mayBeUnsynced
+	return found.lost || p.log.LostEnd() || p.Dir().MayHaveLostCommits()
 }

@@ -34,7 +34,7 @@ type Manager struct {
 	isOnlyBroker atomic.Bool
 	leaderless   leaderlessReplicas
 
-	// apply orders the changes of table, and is held during their I/O. It guards its fields except flushed, and comes
+	// apply orders the changes of table, and is held during their I/O. It guards its fields, and comes
 	// before the lock of a partition.
 	apply struct {
 		sync.Mutex
@@ -42,13 +42,6 @@ type Manager struct {
 		offset  int64             // Offset of the last applied image; -1 before the first.
 		image   *controller.Image // The last applied image.
 		brokers state.RegisteredBrokers
-		flushes map[*logdir.Dir]chan struct{} // Semaphores that limit concurrent log syncs after role changes.
-		// flushed lets callers wait for the background log syncs that ApplyMetadataImage started. The
-		// channel is closed when all of them have finished. The pointer is nil before the first sync.
-		flushed atomic.Pointer[chan struct{}]
-		// flushedTopics has the topics of the whole cluster whose own setting is flush.messages=1.
-		flushedTopics map[string]struct{}
-		flushRule     logdir.FlushRule // What the directories have.
 	}
 }
 

@@ -247,7 +247,7 @@ func gaugeValue(t *testing.T, from prometheus.Gatherer, name string) float64 {
 func TestConfigOf(t *testing.T) {
 	c := replica.NewTopicConfig(config.LayeredSettings{}.TopicSettingGetter())
 	if c.MinISR != 1 || !c.Log.Delete || c.Log.Compact || c.Log.SegmentBytes != 1<<30 || c.Log.RetentionAge != 7*24*time.Hour ||
-		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.CommitRequiresFlush() {
+		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.Log.FlushMessages == 1 {
 		t.Errorf("defaults: %+v", c)
 	}
 	if err := c.Log.Validate(); err != nil {
@@ -259,7 +259,7 @@ func TestConfigOf(t *testing.T) {
 		config.MessageTimestampType: "LogAppendTime", config.MinInsyncReplicas: "2",
 	}}.TopicSettingGetter())
 	if !c.Log.Compact || !c.Log.Delete || !c.Rules.Compacted || !c.Rules.Recompress || c.Rules.Level != 3 || !c.Rules.LogAppendTime ||
-		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.CommitRequiresFlush() || c.MinISR != 2 {
+		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || c.Log.FlushMessages != 1 || c.MinISR != 2 {
 		t.Errorf("set: %+v", c)
 	}
 	c = replica.NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicSettingGetter())

@@ -155,9 +155,6 @@ func (m MirrorLog) Append(now time.Time, end int64, batches []byte) error {
 		}
 		batches, end = batches[size:], next
 	}
-	if p.log.NeedsFlushByMessageCount() {
-		p.flushInBackground()
-	}
 	return nil
 }
 
@@ -271,23 +268,19 @@ func (m MirrorLog) LostEnd() (end int64) {
 
 // FlushMirrors syncs the replicas of mirrors and of the coordinators' topics, with their log starts. After a promotion,
 // no source replaces what a power cut takes. It leaves out the replicas that are offline, and the followers on disks that hang.
-func (m *Manager) FlushMirrors() error {
+func (m *Manager) FlushMirrors(ctx context.Context) error {
 	var replicas []*Partition
 	var hangs error
-	stores := map[*logstore.Store]bool{}
 	for p := range m.Partitions() {
 		switch {
 		case !p.config.Load().Mirror.IsSet() && !config.IsCoordinatorTopic(p.topic), p.Err() != nil:
 		case !p.Dir().IsStalled():
-			replicas, stores[p.log.Store()] = append(replicas, p), true
+			replicas = append(replicas, p)
 		case p.view.Load().Role == state.Leader: // It still reports its end, and may be the only replica.
 			hangs = fmt.Errorf("%s-%d: the disk of %s hangs", p.topic, p.Index(), p.Dir().Path)
 		}
 	}
-	err := inParallel(replicas, func(p *Partition) error { return p.Flush(time.Now()) })
-	for store := range stores {
-		err = cmp.Or(err, store.SyncStartOffsets())
-	}
+	err := inParallel(replicas, func(p *Partition) error { return p.WaitUntilDurable(ctx, p.log.EndOffset()) })
 	return cmp.Or(err, hangs)
 }
 
@@ -333,10 +326,13 @@ func (s *mirrorState) reopenForgottenTxns(ctx context.Context) error {
 	})
 }
 
+// maxParallel limits the calls that inParallel runs at a time.
+const maxParallel = 16
+
 // inParallel returns one of the errors, with the name of its partition.
 func inParallel(replicas []*Partition, do func(*Partition) error) error {
 	var all sync.WaitGroup
-	errs, slots := make([]error, len(replicas)), make(chan struct{}, maxFlushes)
+	errs, slots := make([]error, len(replicas)), make(chan struct{}, maxParallel)
 	for i, p := range replicas {
 		slots <- struct{}{}
 		all.Go(func() {
@@ -452,7 +448,7 @@ func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
 	cfg := p.Config()
 	// A power cut must take neither what was copied before a promotion, nor what was produced before the sides changed.
 	if cfg.Mirror.IsSet() != link.IsSet() {
-		a.unflushed = append(a.unflushed, p)
+		defer p.requestSyncLocked(a.now)
 	}
 	m := p.useMirror()
 	cfg.Mirror = link
@@ -487,9 +483,6 @@ func (s *mirrorState) abortTxnsLocked(now time.Time) error {
 		}
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelInfo, "a transaction of the source was aborted, because the mirror was promoted",
 			p.LogAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst))...)
-	}
-	if len(open) > 0 && p.config.Load().commitRequiresFlush() {
-		p.flushInBackground()
 	}
 	return nil
 }

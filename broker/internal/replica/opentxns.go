@@ -124,11 +124,8 @@ func (g *txnGuard) inheritLocked(afterLoss bool) {
 	p, c := g.replica, g.replica.Condition()
 	for _, t := range g.listOpen() {
 		g.joinLeadersLocked()
-		switch {
-		case c.IsBeforeLoss(t.First, p.log.EpochForOffset), p.StoredLosses().reachBeyond(t.First), afterLoss && !c.HasAllAborts:
+		if afterLoss || c.IsBeforeLoss(t.First, p.log.EpochForOffset) || p.StoredLosses().reachBeyond(t.First) {
 			g.watch.MarkOutcomeUnknown(t)
-		case afterLoss:
-			g.watch.MarkUnsyncedOutcomeUnknown(t)
 		}
 		p.opt.txnLeaders.urgent.Store(true) // There may also be unknown outcomes from an earlier epoch.
 	}

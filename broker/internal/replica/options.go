@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -75,7 +74,7 @@ type Options struct {
 	Moves Mover
 
 	caretakers map[*logdir.Dir]*caretaker // Not changed after New.
-	background *sync.WaitGroup            // Tracks the partitions' background goroutines.
+	syncChecks *checkList                 // See Manager.CheckSyncs.
 	traffic    *TrafficCounters           // The counters of the whole broker.
 	txnLeaders *txnLeaders
 	losses     *lossBook
@@ -130,7 +129,7 @@ func (o Options) WithDefaults() Options {
 		o.Throttles = NewThrottles(0)
 	}
 	o.Timing = o.Timing.withDefaults()
-	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)
+	o.syncChecks, o.traffic = new(checkList), new(TrafficCounters)
 	o.txnLeaders, o.losses, o.restarts = new(txnLeaders), newLossBook(), new(restartRequests)
 	return o
 }

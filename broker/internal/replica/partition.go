@@ -24,7 +24,7 @@ import (
 // effects to the log. Readers normally avoid that lock: they use view, an immutable copy of the leader, the
 // ISR and the replica's condition.
 //
-// See step.go for that, append.go for writes, lead.go and follow.go for replication, and package reads for reads.
+// See step.go for that, append.go for writes, durable.go for syncs, lead.go and follow.go for replication, and package reads for reads.
 type Partition struct {
 	topic  string
 	number int32
@@ -50,8 +50,6 @@ type Partition struct {
 	onCommit atomic.Pointer[func()]
 	watches  partitionWatchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
-	flushDue atomic.Bool           // A flush failed on a full disk, and Manager.Refresh must retry it.
-	flushing atomic.Bool           // True while a background flush is in progress.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 	// offlineReplicas lists the replicas in assigned whose log directory is offline or lost.
 	offlineReplicas []int32
@@ -72,7 +70,7 @@ type Partition struct {
 		state *state.ReplicaStateMachine
 		waits waiters
 		marks watchedOffsets // The offsets when watchers were last notified.
-		// checkedIn is the directory whose isrCheckList has the replica, or nil.
+		// checkedIn is the directory whose list isrChecks has the replica, or nil.
 		checkedIn *logdir.Dir
 		// named is the local directory to which the metadata assigns this replica. announced is the directory
 		// that the metadata must show before a move between directories can finish. Both may be nil.
@@ -80,7 +78,8 @@ type Partition struct {
 
 		bucketStart *tiering.Start // Set during the truncation state.ToBucket.
 
-		closed bool
+		closed        bool
+		isSyncChecked bool // Options.syncChecks has the replica.
 	}
 }
 

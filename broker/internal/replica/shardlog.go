@@ -79,11 +79,6 @@ func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (
 	if err != nil {
 		return 0, toCoordinatorError(err)
 	}
-	if a.FlushDue {
-		// The coordinator need not wait for the disk sync here. Its replies are sent only when the
-		// records are committed, which happens after the sync.
-		l.p.flushInBackground()
-	}
 	return a.Base, nil
 }
 

@@ -14,14 +14,13 @@ import (
 // This file passes events to the state machine, and performs its effects on the log.
 
 // stepStateMachine passes an event to the replication state machine and performs the actions that the state
-// machine returns. If the result is true, the caller must then sync the log to disk.
-func (p *Partition) stepStateMachine(now time.Time, ev state.Event) (flush bool) {
+// machine returns. It also starts the sync that the state machine asks for.
+func (p *Partition) stepStateMachine(now time.Time, ev state.Event) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if p.owner.closed {
-		return false
+	if !p.owner.closed && p.stepStateMachineLocked(now, ev).Flush {
+		p.requestSyncLocked(now)
 	}
-	return p.stepStateMachineLocked(now, ev).Flush
 }
 
 // stepStateMachineLocked passes an event to the replication state machine and performs the resulting actions.
@@ -98,6 +97,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.Rebuild(p)
 	}
 	p.requestISRCheckLocked()
+	p.requestSyncCheckLocked()
 	p.notifyWatchersLocked(what)
 	// Complete the waiting requests last. A client that fetches right after its Produce response then finds
 	// the partition already marked as changed in its fetch session.
@@ -219,10 +219,17 @@ func (p *Partition) advanceLeaderStartLocked(now time.Time, offset int64) error 
 	return nil
 }
 
-// finishLeaderAppendLocked runs after each write to the leader's log, with the error of that write. It reports
-// the new log end offset to the state machine, handles a full or failed disk, and returns the error for the
-// caller.
+// finishLeaderAppendLocked runs after each write to the leader's log, with the error of that write. It starts the sync
+// that is due, and returns the error for the caller.
 func (p *Partition) finishLeaderAppendLocked(now time.Time, err error) error {
+	if err = p.reportLeaderAppendLocked(now, err); p.isSyncDue() {
+		p.requestSyncLocked(now)
+	}
+	return err
+}
+
+// reportLeaderAppendLocked reports the new log end offset to the state machine, and handles a full or failed disk.
+func (p *Partition) reportLeaderAppendLocked(now time.Time, err error) error {
 	// Report the new end offset even on error, because the log may have failed after writing
 	// the batch.
 	if end := p.log.EndOffset(); end > p.owner.state.LogEndOffset() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
 )
 
 // refreshEvery is how often Run checks whether retention has advanced a log start offset. The check
@@ -22,6 +23,9 @@ const refreshEvery = 5 * time.Second
 // while its directory works.
 func (m *Manager) Run(ctx context.Context, onTick func(time.Time, *logdir.Dir)) {
 	var others sync.WaitGroup
+	if m.dirs.Metadata.Store.SyncMode() != logstore.SyncAssumed {
+		others.Go(func() { m.watchSyncs(ctx) })
+	}
 	for _, d := range m.dirs.All[1:] {
 		others.Go(func() { m.keepUp(ctx, d, onTick) })
 	}
@@ -126,9 +130,6 @@ func (m *Manager) refresh(now time.Time, p *Partition, d *logdir.Dir, full bool)
 		p.setFullLocked(now, false)
 		p.owner.Unlock()
 	}
-	if p.flushDue.Swap(false) {
-		p.flushInBackground()
-	}
 	if p.Condition().IsDiskFull || p.unreadable.Load() {
 		p.requestRefresh()
 	}
@@ -181,7 +182,7 @@ func (m *Manager) checkISRs(now time.Time, d *logdir.Dir) {
 // forgetPowerCutIfSettled runs periodically. It forgets the power cut of a directory at the second run in which all replicas
 // have dealt with it. Between the two runs, the coordinators store what they have done about it.
 func (m *Manager) forgetPowerCutIfSettled(d *logdir.Dir) {
-	if !d.HadPowerCut() || !m.start.isOver.Load() {
+	if !d.MayHaveLostCommits() || !m.start.isOver.Load() {
 		return
 	}
 	for p := range m.Partitions() { // A replica may have moved to another directory.

@@ -52,6 +52,8 @@ type Conn struct {
 	HasAPIVersions bool
 	// Notes collects what the recorder needs to know about the current request. It is nil if nothing is recorded.
 	Notes *recorder.Notes
+	// Unsynced has the client's writes with acks=0 for which its next other request must wait.
+	Unsynced UnsyncedWrites
 }
 
 // Host returns the address of the client without its port, as Kafka shows it.

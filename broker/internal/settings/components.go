@@ -129,6 +129,9 @@ func (s parser) parseComponents() {
 			Quarantine: quarantine.Limits{MaxBytes: cmp.Or(v.Int(config.QuarantineBytes), -1), Retention: v.DurationFromMillis(config.QuarantineRetention)},
 		},
 	}
+	if v.Bool(config.LogSync) {
+		s.Log.Store.Sync.Mode = logstore.SyncAlways
+	}
 	s.Membership = Membership{
 		HeartbeatInterval:   v.DurationFromMillis("broker.heartbeat.interval.ms"),
 		SessionTimeout:      v.DurationFromMillis("broker.session.timeout.ms"),

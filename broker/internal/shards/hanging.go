@@ -23,7 +23,7 @@ const (
 )
 
 // HangingTxns ends the transactions that hang in the partitions of this broker, as their coordinators decide
-// (docs/internals/adr/0020-state-of-flushed-topics.md). Only one goroutine may use it.
+// (docs/internals/adr/0020-after-a-loss.md). Only one goroutine may use it.
 type HangingTxns struct {
 	Replicas *replica.Manager
 	Logger   *slog.Logger
@@ -69,7 +69,7 @@ func (h *HangingTxns) inquire(ctx context.Context, open []replica.OpenTxn, bindi
 		asked = append(asked, t)
 		in.Txns = append(in.Txns, txn.OpenTxn{
 			Topic: t.Partition.Topic(), Partition: t.Partition.Index(), LeaderEpoch: t.LeaderEpoch, ProducerID: t.ProducerID, Epoch: t.Epoch,
-			BeginsEpoch: beginsEpoch, OutcomeUnknown: t.OutcomeUnknown, HasAllAborts: t.HasAllAborts, Superseded: t.Superseded,
+			BeginsEpoch: beginsEpoch, OutcomeUnknown: t.OutcomeUnknown, Superseded: t.Superseded,
 		})
 	}
 	for i, verdict := range in.Conclude(h.Ask(ctx, in)) {

@@ -62,7 +62,7 @@ func (s *Shares) pruneLog(partition int32, end int64, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	// Without the sync, a power failure could lose both the old states and those that have replaced them.
-	if err = p.Flush(time.Now()); err == nil {
+	if err = p.WaitUntilDurable(ctx, p.Log().EndOffset()); err == nil {
 		_, err = p.DeleteRecords(ctx, end)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -106,7 +106,7 @@ func TestEligibleReplicaLeadsAfterPowerCut(t *testing.T) {
 		c.Settle()
 		c.wantLeader(2)
 		c.wantValues("a")
-	})
+	}, noSync)
 }
 
 // TestAdminRequestsDuringControllerChange checks that admin requests succeed right after the active

@@ -11,7 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// These tests choose what a power cut takes: a log loses all that is appended after its flush.messages was raised.
+// These tests choose what a power cut takes: with noSync, a log loses all that is appended after its flush.messages was raised.
+
+var noSync = brokertest.Config("moldau.log.sync=false")
 
 // prepareLoss makes all logs durable, and returns a producer that has committed nothing yet.
 func (c cluster) prepareLoss(protocol []kgo.Opt) transactor {
@@ -37,21 +39,6 @@ func (c cluster) loseEnds(topics ...string) {
 		if after := c.firstEpochEnd(name); after >= before[name] {
 			c.Fatalf("%s had %d records, and has kept %d", name, before[name], after)
 		}
-	}
-}
-
-// loseMarker is loseEnds for a topic that ends with a marker. The only replica has synced an abort without an epoch of its own.
-func (c cluster) loseMarker(topic string, commit kgo.TransactionEndTry, protocol []kgo.Opt) {
-	c.Helper()
-	if isSynced := len(c.Addrs()) == 1 && commit == kgo.TryAbort && protocol != nil; !isSynced {
-		c.loseEnds(topic)
-		return
-	}
-	c.Settle()
-	before := c.firstEpochEnd(topic)
-	c.cutPower()
-	if after := c.firstEpochEnd(topic); after != before {
-		c.Fatalf("%s had %d records with its abort marker, and has kept %d", topic, before, after)
 	}
 }
 
@@ -83,13 +70,13 @@ func TestLostMarkerIsWrittenAgain(t *testing.T) {
 					p.end(commit)
 					p.Close()
 					c.setFlush(!mayAllLose, txnTopic)
-					c.loseMarker(topic, commit, protocol)
+					c.loseEnds(topic)
 					// The next producer's marker must not decide about the old record, so it gets the other one.
 					next := c.newTransactor("writer", protocol...)
 					next.begin("milk")
 					next.end(!commit)
 					c.wantCommitted(map[kgo.TransactionEndTry]string{kgo.TryCommit: "tea", kgo.TryAbort: "milk"}[commit])
-				}, plainTopic)
+				}, noSync, plainTopic)
 			})
 		}
 	}
@@ -108,7 +95,7 @@ func TestLaterCommitDoesNotReviveAbortedRecords(t *testing.T) {
 		c.write("later")
 		wait(5 * time.Second)
 		c.wantCommitted("later")
-	}, plainTopic)
+	}, noSync, plainTopic)
 }
 
 // Each node is stopped once more while the partitions wait for all their replicas. So no leader has just had a power cut.
@@ -140,7 +127,7 @@ func TestRestartsDoNotForgetAPowerCut(t *testing.T) {
 		c.Settle()
 		next.commit("last")
 		c.wantCommitted("later", "last")
-	}, plainTopic, fewShards)
+	}, noSync, plainTopic, fewShards)
 }
 
 func TestLostMarkerOfOffsetsIsWrittenAgain(t *testing.T) {
@@ -152,12 +139,12 @@ func TestLostMarkerOfOffsetsIsWrittenAgain(t *testing.T) {
 				p.addOffset("writer", "readers", 1)
 				c.setFlush(false, offsetsTopic)
 				p.end(commit)
-				c.loseMarker(offsetsTopic, commit, protocol)
+				c.loseEnds(offsetsTopic)
 				wait(5 * time.Second)
 				if got := c.stableOffset("readers"); got != want {
 					c.Errorf("the group is at %d, want %d", got, want)
 				}
-			}, plainTopic)
+			}, noSync, plainTopic)
 		})
 	}
 }
@@ -186,7 +173,7 @@ func TestTransactionsThatTheCoordinatorHasLost(t *testing.T) {
 				c.write("later")
 				wait(txnTimeout)
 				c.wantCommitted("first", "new", "later")
-			}, plainTopic)
+			}, noSync, plainTopic)
 		})
 	}
 }
@@ -206,7 +193,7 @@ func TestProducerIsFencedIfItsCoordinatorHasLostRecords(t *testing.T) {
 		c.write("later")
 		wait(time.Second)
 		c.wantCommitted("later")
-	}, plainTopic)
+	}, noSync, plainTopic)
 }
 
 // The checks of open transactions must leave a sound one alone, also across a kill of all nodes.
@@ -225,5 +212,5 @@ func TestLongTransactionIsLeftAlone(t *testing.T) {
 		}
 		p.end(kgo.TryCommit)
 		c.wantCommitted("tea")
-	}, plainTopic)
+	}, noSync, plainTopic)
 }

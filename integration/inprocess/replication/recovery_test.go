@@ -46,7 +46,7 @@ func TestSyncedRecordsSurviveThePowerCutOfTheOthers(t *testing.T) {
 				c.wantLeader(1) // The others have lost the record, or the last leader would lead.
 				c.Stop(1)
 				c.wantValues("a")
-			}, log.option())
+			}, noSync, log.option())
 		})
 	}
 }
@@ -65,7 +65,7 @@ func TestMovedRecordsSurviveAPowerCut(t *testing.T) {
 		c.Restart(2)
 		c.Settle()
 		c.wantValues("a")
-	})
+	}, noSync)
 }
 
 func (c cluster) switchOffELR() {

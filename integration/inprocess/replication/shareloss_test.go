@@ -23,7 +23,7 @@ func onShareClusters(t *testing.T, unsynced string, test func(cluster)) {
 				c.write("tea")
 				c.setFlush(false, unsynced)
 				test(c)
-			}, fewShards, plainTopic)
+			}, noSync, fewShards, plainTopic)
 		})
 	}
 }

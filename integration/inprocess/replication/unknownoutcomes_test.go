@@ -46,12 +46,8 @@ func TestUnknownOutcomesOutliveTheirLeader(t *testing.T) {
 				wait(10 * time.Second)
 				p.begin("aborted")
 				tc.lose(c, func() {
-					if len(tc.replicas) == 1 { // The only replica syncs its abort markers, so it can lose only a record.
-						c.must(p.ProduceSync(c.Context(), &kgo.Record{Topic: topic, Value: []byte("lost")}).FirstErr())
-					} else {
-						p.end(kgo.TryAbort)
-						p.begin("lost")
-					}
+					p.end(kgo.TryAbort)
+					p.begin("lost")
 					c.Stop(coordinator)
 				})
 				wait(5 * time.Minute)
@@ -68,7 +64,7 @@ func TestUnknownOutcomesOutliveTheirLeader(t *testing.T) {
 				c.write("later")
 				wait(5 * time.Second)
 				c.wantCommitted("later")
-			}, fewShards)
+			}, noSync, fewShards)
 		})
 	}
 }
@@ -89,7 +85,7 @@ func TestOldLossCostsNoLaterTransaction(t *testing.T) {
 		c.Restart(leader)
 		p.end(kgo.TryCommit)
 		c.wantCommitted("first", "tea")
-	}, plainTopic, fewShards)
+	}, noSync, plainTopic, fewShards)
 }
 
 // No member fetches while the leader runs that knows of the loss. A node that restarts soon after a power cut takes that for a second loss.

@@ -11,10 +11,10 @@ const (
 	Tiered Kind = 2
 	// LastStart is the logstore.Start of the last broker that has used the directory. Owner: logstore.Store.
 	LastStart Kind = 3
-	// FlushedTopics is the logdir.FlushRule that the broker follows. Owner: package logdir.
+	// FlushedTopics lists the topics with flush.messages=1. Only earlier releases write and read it.
 	FlushedTopics Kind = 4
-	// MayBeShort is the logdir.FlushRule that held at each power failure from which the replicas of the directory have
-	// not recovered yet. Owner: package logdir.
+	// MayBeShort exists after a power failure that may have taken committed records, until the replicas of the directory
+	// have recovered. Owner: package logdir.
 	MayBeShort Kind = 5
 	// AwaitsLogs is empty; see logstore.AwaitsLogs. Owner: package replica.
 	AwaitsLogs Kind = 6

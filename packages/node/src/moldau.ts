@@ -130,7 +130,7 @@ export class Moldau implements AsyncDisposable {
     await this.call("POST", "/rebalance", { group });
   }
 
-  /** Simulates a power failure: the nodes lose unsynced data. Nodes count from 1. Default: all. */
+  /** Simulates a power failure. Nodes count from 1. Default: all. */
   async crash(...nodes: number[]): Promise<void> {
     await this.call("POST", "/crash", { nodes });
   }

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -9,9 +10,10 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Crash simulates a power cut: the nodes lose everything that was not fsynced. Like the other methods
+// Crash simulates a power cut. A node with moldau.log.sync=false loses everything that was not fsynced. Like the other methods
 // that take node ids, it applies to all nodes if none are given.
 func (c *Cluster) Crash(ids ...int) error {
 	if !c.isInMemory() {
@@ -25,6 +27,13 @@ func (c *Cluster) Kill(ids ...int) error { return c.crashNodes(ids, vfs.CrashKee
 
 func (c *Cluster) isInMemory() bool { return !c.cfg.Disk && c.cfg.Dir == "" }
 
+// keepsAllWrites reports whether a power cut takes nothing from a node. That stands in for moldau.log.sync=true in memory,
+// where the syncs would only cost time.
+func (c *Cluster) keepsAllWrites(n *node) bool {
+	setting := cmp.Or(c.cfg.NodeSettings[n.id][config.LogSync], c.cfg.Settings[config.LogSync])
+	return c.isInMemory() && !strings.EqualFold(strings.TrimSpace(setting), "false")
+}
+
 // crashNodes stops nodes and replaces each node's disk with a copy of the data that survives the
 // crash. It breaks the connections first, so that a node cannot acknowledge data that is
 // missing from the copy.
@@ -34,7 +43,7 @@ func (c *Cluster) crashNodes(ids []int, mode vfs.CrashMode) error {
 			c.isolateNode(n)
 		}
 		for _, n := range nodes {
-			n.storage = n.storage.simulateCrash(mode)
+			n.storage = n.storage.simulateCrash(mode, c.keepsAllWrites(n))
 		}
 		_ = c.stopNodes(nodes, broker.ErrAbort) // The brokers may fail, because their disks are gone.
 		return nil

@@ -140,6 +140,7 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Plugins: c.cfg.Plugins,
 	}
 	hooks := Harness(&cfg)
+	hooks.KeepsAllWrites = c.keepsAllWrites(n)
 	hooks.SkippedSince, hooks.FirstProducerID, hooks.Remote = c.clock.timeSkippedSince, c.firstProducerID, c.cfg.Remote
 	hooks.SkippedForGroups = c.clock.timeSkippedForGroups
 	hooks.WrapRegistry = func(h http.Handler) http.Handler { return c.hooks.interceptRegistry(n.id, h) }

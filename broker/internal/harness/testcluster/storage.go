@@ -90,11 +90,16 @@ func newDiskStorage(dir string) nodeStorage {
 }
 
 // simulateCrash returns a storage with the data that survives a crash. Later writes by the running
-// broker do not affect the result. On a real disk all data survives, regardless of mode.
-func (s nodeStorage) simulateCrash(mode vfs.CrashMode) nodeStorage {
+// broker do not affect the result. On a real disk all data survives, regardless of mode. So it does with
+// keepsAll, but the node can still tell a power cut from a kill.
+func (s nodeStorage) simulateCrash(mode vfs.CrashMode, keepsAll bool) nodeStorage {
 	if s.mem != nil {
+		isPowerCut := mode != vfs.CrashKeepAll
+		if keepsAll {
+			mode = vfs.CrashKeepAll
+		}
 		after := s.mem.SimulateCrash(nil, mode) // Losing or keeping everything needs no randomness.
-		if mode != vfs.CrashKeepAll {
+		if isPowerCut {
 			_ = after.Remove(filepath.Join(s.dir, ".lock")) // It has the id of the last boot, if it has survived.
 		}
 		return newMemoryStorage(after)

@@ -63,6 +63,7 @@ type fetcher struct {
 	failing bool
 	stalls  stallLog
 	newLogs newLogQueue
+	syncs   syncWaits
 }
 
 // partitionID is a fetchsession.PartitionKey without the name, and half as large.
@@ -80,7 +81,7 @@ type fetchedPartition struct {
 func newFetcher(opt *FetcherOptions, from source, at peer.Endpoint, stop context.CancelFunc) *fetcher {
 	f := &fetcher{
 		source: from, opt: opt, stop: stop, wake: make(chan struct{}, 1), session: fetchsession.NewFollowerFetchSession(),
-		parts: map[partitionID]*fetchedPartition{}, paused: map[*replica.Partition]time.Time{},
+		parts: map[partitionID]*fetchedPartition{}, paused: map[*replica.Partition]time.Time{}, syncs: newSyncWaits(),
 		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
 		stalls:  stallLog{logger: opt.Logger, leader: from.leader, stalls: map[fetchsession.PartitionKey]stall{}},
 	}
@@ -137,7 +138,12 @@ func (f *fetcher) run(ctx context.Context) {
 	}()
 	for ctx.Err() == nil {
 		f.updateFetchSession(time.Now())
-		f.admitNewLogs(time.Now())
+		if f.awaitSyncs(ctx) {
+			continue
+		}
+		if f.admitNewLogs(time.Now()); len(f.syncs.recent) > 0 {
+			continue
+		}
 		if f.session.Len() == 0 {
 			f.progress.settle()
 		} else {
@@ -218,6 +224,7 @@ func (f *fetcher) updateFetchSession(now time.Time) {
 		if what == leaves {
 			f.stalls.forget(f.removeFromSession(p))
 			f.newLogs.forget(p)
+			f.syncs.forget(p)
 		} else {
 			f.updateSessionPartition(now, p)
 		}
@@ -243,10 +250,16 @@ func (f *fetcher) pause(p *replica.Partition, until time.Time) {
 }
 
 // updateSessionPartition adds the partition to the fetch session or updates its fetch parameters. If the
-// partition should not be fetched from this leader now, it removes the partition from the session.
+// partition should not be fetched from this leader now, it removes the partition from the session. A partition that
+// waits for a sync is left to awaitSyncs.
 func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 	key := fetchsession.PartitionKey{TopicID: p.ID().TopicID, Partition: p.Index()}
 	want, retry, ok := p.NextFetchRequest(now)
+	if !ok && p.AwaitsSync() {
+		f.syncs.add(now, p)
+		return
+	}
+	f.syncs.forget(p)
 	if !ok || want.Leader != f.leader || f.newLogs.isWaiting(p) {
 		f.removeFromSession(p)
 		if retry.After(now) {
@@ -280,7 +293,7 @@ func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.Partition
 func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
-	hurries := f.expectsArrivals(time.Now()) || !f.newLogs.isEmpty()
+	hurries := f.expectsArrivals(time.Now()) || !f.newLogs.isEmpty() || len(f.syncs.slow) > 0
 	f.mu.Lock()
 	if len(f.mu.news) > 0 && !hurries || f.mu.at != f.client.Endpoint() {
 		f.mu.Unlock()

@@ -65,7 +65,8 @@ type FetcherManager struct {
 type source struct {
 	leader int32
 	slowed bool
-	// journal is for the topics of services. A fetcher waits for the sync of their records, and producers must not.
+	// journal is for the topics of services. A fetcher waits for the sync of their records, and with moldau.log.sync=false
+	// producers must not.
 	journal bool
 }
 

@@ -39,9 +39,6 @@ type Condition struct {
 	IsDiskFull bool
 	// LeadsAfterLoss is true from the election of a replica that may lack committed records until its LossNoticed.
 	LeadsAfterLoss bool
-	// HasAllAborts is true if the startup has found all that was synced, and the replica has been the only one since.
-	// See LeaderAndISR.SyncsAborts.
-	HasAllAborts bool
 
 	mayBeShort       bool // See LogOpened.
 	isOnlyUnverified bool // See LogOpened. It ends with mayBeShort.
@@ -117,8 +114,6 @@ type LogOpened struct {
 	MayBeShort bool
 	// IsOnlyUnverified means that the replica will count as lacking records only because its log cannot be verified.
 	IsOnlyUnverified bool
-	// HasAllSynced means that the log has every record that was synced.
-	HasAllSynced bool
 }
 
 // AssignmentChanged comes before each PartitionMetadataReceived from a metadata image, and has no effects.
@@ -141,7 +136,7 @@ func (AssignmentChanged) isEvent() {}
 func (LossNoticed) isEvent()       {}
 
 func (s *ReplicaStateMachine) onLogOpened(ev LogOpened) Effects {
-	s.cond.mayBeShort, s.cond.isOnlyUnverified, s.cond.HasAllAborts = ev.MayBeShort, ev.IsOnlyUnverified, ev.HasAllSynced
+	s.cond.mayBeShort, s.cond.isOnlyUnverified = ev.MayBeShort, ev.IsOnlyUnverified
 	return newEmptyEffects()
 }
 
@@ -152,9 +147,6 @@ func (s *ReplicaStateMachine) onAssignmentChanged(ev AssignmentChanged) Effects 
 		c.StoredTruncations = nil
 	} else if c.StoredTruncations == nil || !slices.Equal(*c.StoredTruncations, stored) {
 		c.StoredTruncations = new(stored)
-	}
-	if len(next.Replicas) > 1 {
-		c.HasAllAborts = false
 	}
 	switch {
 	case next.Leader == node && (was == nil || was.Leader != node || was.LeaderEpoch != next.LeaderEpoch):

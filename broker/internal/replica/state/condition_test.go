@@ -30,16 +30,14 @@ func TestConditionTransitions(t *testing.T) {
 		isRebuilt bool // A new state machine takes over after the events.
 		want      Condition
 	}{
-		"a clean start is whole":             {events: []Event{LogOpened{}, follows}},
-		"a start after a power cut":          {events: []Event{short}, want: Condition{mayBeShort: true, isOnlyUnverified: true}},
-		"a short follower outside the ISR":   {events: []Event{short, assign(2, both, other)}, want: Condition{mayBeShort: true, isOnlyUnverified: true}},
-		"a short replica without a leader":   {events: []Event{short, assign(-1, both, alone)}, want: Condition{mayBeShort: true, isOnlyUnverified: true}},
-		"a short follower joins the ISR":     {events: []Event{short, assign(2, both, both)}},
-		"a short replica is elected":         {events: []Event{short, assign(1, both, alone)}, want: Condition{LeadsAfterLoss: true}},
-		"a whole replica is elected":         {events: []Event{assign(1, both, alone)}},
-		"an only replica has all its aborts": {events: []Event{LogOpened{HasAllSynced: true}, assign(1, alone, alone)}, want: Condition{HasAllAborts: true}},
-		"a second replica ends that":         {events: []Event{LogOpened{HasAllSynced: true}, assign(1, both, alone)}},
-		"the metadata has no loss any more":  {from: Condition{StoredLossEpoch: 2}, events: []Event{assign(2, both, both)}},
+		"a clean start is whole":            {events: []Event{LogOpened{}, follows}},
+		"a start after a power cut":         {events: []Event{short}, want: Condition{mayBeShort: true, isOnlyUnverified: true}},
+		"a short follower outside the ISR":  {events: []Event{short, assign(2, both, other)}, want: Condition{mayBeShort: true, isOnlyUnverified: true}},
+		"a short replica without a leader":  {events: []Event{short, assign(-1, both, alone)}, want: Condition{mayBeShort: true, isOnlyUnverified: true}},
+		"a short follower joins the ISR":    {events: []Event{short, assign(2, both, both)}},
+		"a short replica is elected":        {events: []Event{short, assign(1, both, alone)}, want: Condition{LeadsAfterLoss: true}},
+		"a whole replica is elected":        {events: []Event{assign(1, both, alone)}},
+		"the metadata has no loss any more": {from: Condition{StoredLossEpoch: 2}, events: []Event{assign(2, both, both)}},
 		"an epoch begins after a loss": {
 			from: Condition{LeadsAfterLoss: true}, events: []Event{leads, LossNoticed{End: 7, AtEpochStart: true}},
 			want: Condition{LastLoss: loss, isLossUntold: true},

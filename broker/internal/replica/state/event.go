@@ -280,7 +280,7 @@ type Effects struct {
 	AskBounds bool
 	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then, no more
 	// records are committed or fetched. An append on the leader does not set Flush. In that case the
-	// caller starts the sync itself, so that several producers can share one sync.
+	// caller starts the sync itself, so that all partitions of a request can share one sync.
 	Flush bool
 	// Fetch tells the caller to call NextFetchRequest again, because the follower's next fetch may
 	// have changed.

@@ -100,7 +100,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 
 // NextFetchRequest returns the next request to the leader, if there is one.
 func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, bool) {
-	if s.role != Follower || s.fetch.status != fetching || s.awaitsRepair() && !s.fetch.compare || now.Before(s.fetch.after) || s.needsFlush() {
+	if s.role != Follower || s.fetch.status != fetching || s.awaitsRepair() && !s.fetch.compare || now.Before(s.fetch.after) || s.NeedsFlush() {
 		return FetchRequest{}, false
 	}
 	if s.RebuildReason() != NoRebuild && !s.fetch.compare {
@@ -331,7 +331,7 @@ func (s *ReplicaStateMachine) onFollowerLogAppended(now time.Time, ev FollowerLo
 	eff := newEmptyEffects()
 	s.end = ev.End
 	s.fetch.status = fetching
-	eff.Flush = s.needsFlush()
+	eff.Flush = s.NeedsFlush()
 	s.adoptLeaderWatermarkAndLogStart(now, &eff)
 	return eff
 }
@@ -344,7 +344,7 @@ func (s *ReplicaStateMachine) onFollowerAppendFailed(now time.Time, ev FollowerA
 	s.fetch.status = fetching
 	s.startFetchBackoff(now)
 	eff := newEmptyEffects()
-	eff.Flush, eff.Fetch = s.needsFlush(), true
+	eff.Flush, eff.Fetch = s.NeedsFlush(), true
 	return eff
 }
 

@@ -4,7 +4,7 @@ import "slices"
 
 // This file makes a new copy of a log as durable as the one that it replaces.
 //
-// Old records are on the disks of their replicas, also without flush.messages. A replica that a move adds, or one on a new disk,
+// Old records are on the disks of their replicas, also with moldau.log.sync=false. A replica that a move adds, or one on a new disk,
 // has copied them only into memory. If it joined the ISR so, the move would end and delete the old copies, and a power cut
 // would then lose the whole partition. So such a replica syncs once before the fetch that can bring it into the ISR.
 

@@ -12,7 +12,6 @@ type WatchedTxn struct {
 	OpenTxn
 
 	OutcomeUnknown bool // The log may have lost its marker or some of its records.
-	HasAllAborts   bool // Its outcome is unknown only because of a power cut, and its abort marker would have been synced.
 	Superseded     bool // Its producer has sent a batch or a marker of a later transaction.
 }
 
@@ -43,16 +42,8 @@ func (w *TxnWatch) put(t WatchedTxn) {
 // MarkOutcomeUnknown says that the log may have lost records since the transaction began.
 func (w *TxnWatch) MarkOutcomeUnknown(t OpenTxn) {
 	watched := w.get(t)
-	watched.OutcomeUnknown, watched.HasAllAborts = true, false
+	watched.OutcomeUnknown = true
 	w.put(watched)
-}
-
-// MarkUnsyncedOutcomeUnknown is MarkOutcomeUnknown for a log that has lost nothing that was synced, and has synced each abort marker.
-func (w *TxnWatch) MarkUnsyncedOutcomeUnknown(t OpenTxn) {
-	if watched := w.get(t); !watched.OutcomeUnknown {
-		watched.OutcomeUnknown, watched.HasAllAborts = true, true
-		w.put(watched)
-	}
 }
 
 // Trust says that the coordinator will end the transaction. Its answer counts only for the reasons that it was told.

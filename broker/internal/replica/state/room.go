@@ -15,10 +15,15 @@ type RoomChanged struct{ Full bool }
 
 func (RoomChanged) isEvent() {}
 
-// makesRoom reports whether the replica must be no candidate for leadership because its disk is full.
+// makesRoom reports whether the replica must be no candidate for leadership because its disk is full or slow.
 func (s *ReplicaStateMachine) makesRoom() bool {
+	return (s.cond.IsDiskFull || s.syncs.aside > 0) && s.isDispensable()
+}
+
+// isDispensable reports whether the partition can commit records without this replica.
+func (s *ReplicaStateMachine) isDispensable() bool {
 	a := &s.known
-	if !s.cond.IsDiskFull || a.Leader < 0 || s.role == Leader && !a.Substitute {
+	if a.Leader < 0 || s.role == Leader && !a.Substitute {
 		return false
 	}
 	others := len(a.ISR)

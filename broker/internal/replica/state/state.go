@@ -13,8 +13,8 @@ type Config struct {
 	// It is at least 1. If the partition has fewer than MinISR replicas, all its replicas must be in
 	// sync.
 	MinISR int32
-	// FlushedOnly lets the high watermark cover only synced records, so that consumers never
-	// see unsynced records. It is set for flush.messages=1.
+	// FlushedOnly lets a leader commit only records that it has synced, and a follower fetch only when it has synced its
+	// log. It is set for moldau.log.sync=true, and for flush.messages=1.
 	FlushedOnly bool
 	// LagTime is how long a follower may lag behind before it leaves the in-sync replicas.
 	// Kafka's replica.lag.time.max.ms, default 30 s.
@@ -117,6 +117,7 @@ type ReplicaStateMachine struct {
 	// isNewCopy is true while a new or emptied replica has not yet synced the records that it copied. See
 	// newcopy.go.
 	isNewCopy bool
+	syncs     syncWatch
 }
 
 // New returns the initial replication state of a replica. node is this broker's id.
@@ -161,7 +162,7 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	case ConfigChanged:
 		s.cfg = ev.Config
 		eff := s.updateWatermarks(now)
-		eff.Flush = s.needsFlush()
+		eff.Flush = s.NeedsFlush()
 		return eff
 	case CorruptionChanged:
 		return s.onCorruptionChanged(ev)
@@ -189,6 +190,8 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		return newEmptyEffects()
 	case ISRCheckTick:
 		return s.onISRCheckTick(now)
+	case SyncCheckTick:
+		return s.onSyncCheckTick(now)
 	case LossNoticed:
 		return s.onLossNoticed(ev)
 	case LogOpened:
@@ -227,13 +230,14 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 		eff = s.becomeFollower(a)
 	}
 	s.noteNewCopy()
-	eff.Flush = s.needsFlush()
+	s.returnIfNeeded()
+	eff.Flush = s.NeedsFlush()
 	return eff
 }
 
-// needsFlush reports whether the log has records that cannot be committed until they are
+// NeedsFlush reports whether the log has records that cannot be committed until they are
 // synced, or that must be synced before the next fetch.
-func (s *ReplicaStateMachine) needsFlush() bool {
+func (s *ReplicaStateMachine) NeedsFlush() bool {
 	return s.highWatermarkUpperBound() < s.end || s.waitsForFirstSync()
 }
 
@@ -260,7 +264,9 @@ func (s *ReplicaStateMachine) onLogStartAdvanced(ev LogStartAdvanced) Effects {
 }
 
 func (s *ReplicaStateMachine) onLogFlushed(now time.Time, ev LogFlushed) Effects {
-	s.flushed = max(s.flushed, min(ev.To, s.end))
+	if to := min(ev.To, s.end); to > s.flushed {
+		s.flushed, s.syncs.waited = to, 0
+	}
 	if !s.cfg.FlushedOnly {
 		eff := newEmptyEffects()
 		eff.Fetch = s.isNewCopy

@@ -74,8 +74,3 @@ func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start
 	}
 	return nil, true
 }
-
-// SyncsAborts reports whether an abort marker without an epoch of its own (before KIP-890) counts as written only after
-// a sync. If a power cut took that marker, the producer's next commit would also commit the aborted records, so the leader
-// would have to abort that commit. With further replicas, only a power cut of all of them can take a marker, and no abort waits.
-func (v *LeaderAndISR) SyncsAborts() bool { return len(v.Replicas) == 1 }

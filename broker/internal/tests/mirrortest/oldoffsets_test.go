@@ -29,9 +29,8 @@ func TestOffsetOfAnEarlierTopicIsNotCopied(t *testing.T) {
 // The groups have read four records. A power cut takes two of them, and others get their offsets.
 func TestOffsetBeyondItsEpochHoldsAPromotion(t *testing.T) {
 	inWorld(t, func(w *world) {
-		a, at := w.start("a", 1), client.TopicPartition{Topic: "t"}
-		a.createTopic("t", 1)
-		a.createTopic("flushed", 1, "flush.messages=1") // So the coordinators sync.
+		a, at := w.start("a", 1, "log.flush.interval.messages=1"), client.TopicPartition{Topic: "t"}
+		a.createTopic("t", 1, "flush.messages=1000") // So only the coordinators sync.
 		a.produce("t", "k=0 k=1")
 		a.stop()
 		a.start().produce("t", "k=2 k=3")

@@ -95,7 +95,7 @@ func newSim(w *world, seed uint64) *sim {
 	s.isFlushed, s.pipeline.hasTransactions = s.oneIn(4), !s.oneIn(3)
 	settings := "transaction.abort.timed.out.transaction.cleanup.interval.ms=2000 broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000"
 	if s.isFlushed {
-		settings += " log.flush.interval.messages=1"
+		settings += " moldau.log.sync=true"
 	}
 	if s.hasBuckets = seed%4 == 0; s.hasBuckets {
 		settings += " " + s.bucketSettings()

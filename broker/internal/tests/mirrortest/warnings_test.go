@@ -17,7 +17,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -550,27 +549,13 @@ func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
 	})
 }
 
-// Apache Kafka leaves the stored flush setting as it is.
-func TestOldStoredFlushSettingIsNotBelieved(t *testing.T) {
+func TestSyncSettingCountsAsOfThePowerCut(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=lost")
 		b.awaitSame(a, "t")
 		a.kill()
 		b.cutPower()
-		store, err := logstore.Open(logstore.Options{Dir: "/data", FS: b.nodes[0].disk})
-		b.must(err)
-		b.must(errors.Join(store.SetFact(logstore.FlushedTopics, []byte(`{"by_default":true}`)), store.CloseWithoutFlush()))
-		b.start().expectWarningAfterLoss(a, "newest copied records")
-	})
-}
-
-func TestFlushSettingCountsAsOfThePowerCut(t *testing.T) {
-	withMirror(t, 1, "", func(a, b *cluster) {
-		a.produce("t", "k=lost")
-		b.awaitSame(a, "t")
-		a.kill()
-		b.cutPower()
-		b.nodes[0].Settings["log.flush.interval.messages"] = "1"
+		b.nodes[0].Settings["moldau.log.sync"] = "true"
 		b.start().expectWarningAfterLoss(a, "newest copied records")
 	})
 }

@@ -318,6 +318,7 @@ func (w *world) newCluster(name string, nodes int, settings ...string) *cluster 
 		"offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1 share.coordinator.state.topic.num.partitions=1 group.initial.rebalance.delay.ms=0",
 		"log.dirs=/data log.cleaner.backoff.ms=500 log.retention.check.interval.ms=1000 log.initial.task.delay.ms=0 auto.create.topics.enable=false",
 		"log.cleaner.dedupe.buffer.size=1048576 replica.lag.time.max.ms=4000 internal.moldau.mirror.interval.ms=1000 moldau.mirror.sources="+strings.Join(sources, ","))
+	common["moldau.log.sync"] = "false" // Many tests need a power cut that takes records. The simulation also draws the default.
 	maps.Copy(common, parse(settings...))
 	for id := 1; id <= nodes; id++ {
 		voters = append(voters, fmt.Sprintf("%d@%s%[1]d:9093", id, name))

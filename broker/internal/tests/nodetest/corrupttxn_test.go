@@ -35,7 +35,7 @@ func TestCorruptionBesideAnOpenTransaction(t *testing.T) {
 		for _, goesOn := range []string{"commits at once", "commits later", "produces"} {
 			t.Run(name+"/"+goesOn, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					settings := map[string]string{"transaction.state.log.num.partitions": "1"}
+					settings := withoutSync(map[string]string{"transaction.state.log.num.partitions": "1"}) // A replay would repair the hole.
 					disk := vfs.NewMemFS()
 					w := startBroker(t, onBoot{disk, "first"}, settings)
 					var network atomic.Pointer[memnet.Network]

@@ -271,7 +271,7 @@ func TestNodeWithAFailedLogIsNotReady(t *testing.T) {
 		n.createTopicOn("orders", 1)
 		disks[1].AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "orders-0/*", Err: syscall.EIO})
 		produce(t, n.client(1), "orders", 0, 1)
-		time.Sleep(10 * time.Second)
+		time.Sleep(time.Minute) // A checkpoint syncs the log's own files.
 		n.expectAdminResponse(1, "/readyz", 503, "rejects writes")
 		node := n.all[1]
 		delete(n.all, 1)

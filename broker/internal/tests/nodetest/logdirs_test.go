@@ -320,7 +320,7 @@ func TestThrottledMoveSurvivesRestart(t *testing.T) {
 		w.addRecords("a", 22, 25)
 		w.expectRecords("a", 25)
 		for name := range readTree(t, disk, "/one") {
-			if strings.Contains(name, "/") {
+			if strings.Contains(name, "/") && !strings.HasPrefix(name, logstore.WALFolder) {
 				t.Errorf("/one still has %s", name)
 			}
 		}

@@ -59,9 +59,9 @@ func (w *testBroker) shutdownExpectingError() {
 func TestFailedSyncOfOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fault := vfs.NewFaultFS(vfs.NewMemFS())
-		w := startBroker(t, fault, map[string]string{
+		w := startBroker(t, fault, withoutSync(map[string]string{
 			"log.flush.interval.messages": "1", "offsets.topic.num.partitions": "1",
-		})
+		}))
 		defer w.shutdownExpectingError()
 		cl := w.client()
 		defer cl.Close()
@@ -88,7 +88,7 @@ func TestFailedSyncOfOffsets(t *testing.T) {
 func TestOffsetsOfDeletedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fault := vfs.NewFaultFS(vfs.NewMemFS())
-		w := startBroker(t, fault, map[string]string{"log.flush.interval.messages": "1"})
+		w := startBroker(t, fault, withoutSync(map[string]string{"log.flush.interval.messages": "1"}))
 		defer w.shutdownExpectingError()
 		cl := w.client()
 		defer cl.Close()

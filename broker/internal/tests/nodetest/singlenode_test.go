@@ -218,16 +218,17 @@ func TestStartWaitsForNoTimer(t *testing.T) {
 }
 
 // TestRestart checks that topics, their settings, acknowledged records and committed offsets survive a
-// clean stop and a kill. With log.flush.interval.messages=1 they also survive a power failure.
+// clean stop, a kill and a power failure.
 func TestRestart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		settings map[string]string
 		crash    vfs.CrashMode
 		clean    bool
 	}{
-		"clean stop": {clean: true},
-		"kill -9":    {crash: vfs.CrashKeepAll},
-		"power cut":  {crash: vfs.CrashLoseAll, settings: map[string]string{"log.flush.interval.messages": "1"}},
+		"clean stop":                            {clean: true},
+		"kill -9":                               {crash: vfs.CrashKeepAll},
+		"power cut":                             {crash: vfs.CrashLoseAll},
+		"power cut with flush.messages=1 alone": {crash: vfs.CrashLoseAll, settings: withoutSync(map[string]string{"log.flush.interval.messages": "1"})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -92,7 +92,7 @@ func TestStopBeforeTheStart(t *testing.T) {
 func TestStopWhileRecovering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		w := startBroker(t, disk, nil)
+		w := startBroker(t, disk, withoutSync(nil)) // A replay would open all logs before their recovery.
 		cl := w.client()
 		for _, topic := range []string{"a", "b", "c"} {
 			produce(t, cl, topic, 0, 20)

@@ -3,7 +3,6 @@ package nodetest
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -114,23 +113,18 @@ func (b onBoot) BootID() string { return b.id }
 // a clean stop, a kill and a power failure.
 func TestTransactionsSurvive(t *testing.T) {
 	for name, tc := range map[string]struct {
-		flush string
 		crash vfs.CrashMode
 		clean bool
 		boot  string
 	}{
 		"clean stop": {clean: true},
 		"kill -9":    {crash: vfs.CrashKeepAll, boot: "first"},
-		"power cut":  {crash: vfs.CrashLoseAll, flush: "1"},
+		"power cut":  {crash: vfs.CrashLoseAll},
 	} {
 		t.Run(name, func(t *testing.T) {
-			settings := maps.Clone(txnSettings)
-			if tc.flush != "" {
-				settings["log.flush.interval.messages"] = tc.flush
-			}
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := startBroker(t, onBoot{disk, "first"}, settings)
+				w := startBroker(t, onBoot{disk, "first"}, txnSettings)
 				var network atomic.Pointer[memnet.Network] // The network of the broker that currently runs.
 				network.Store(w.net)
 				p := w.client(kgo.TransactionalID("t"), kgo.Dialer(func(ctx context.Context, proto, host string) (net.Conn, error) {
@@ -144,7 +138,7 @@ func TestTransactionsSurvive(t *testing.T) {
 					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 				}
 				w.shutdown()
-				w = startBroker(t, onBoot{disk, tc.boot}, settings)
+				w = startBroker(t, onBoot{disk, tc.boot}, txnSettings)
 				defer w.shutdown()
 				network.Store(w.net)
 				if got := listTransactions(t, w); got["t"] != "Ongoing" {

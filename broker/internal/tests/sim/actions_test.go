@@ -26,6 +26,7 @@ var disturbances = map[coveragePoint]func(action){
 	"stop":                   action.stopOrAsk,
 	"pause":                  func(a action) { a.pausedUntil = max(a.pausedUntil, a.endTime()) },
 	"slow disk":              func(a action) { a.quorum.slowUntil = a.endTime() },
+	"slow syncs":             func(a action) { a.slowSyncsUntil = max(a.slowSyncsUntil, a.endTime()) },
 	"isolate":                action.isolate,
 	"cut":                    func(a action) { a.addRandomLinkFault(linkFault{loss: 1}) },
 	"lose":                   func(a action) { a.addRandomLinkFault(linkFault{loss: 0.3}) },
@@ -130,6 +131,7 @@ func (a action) kill() {
 func (a action) cutPower() { a.cutPowerIn(pick(a.dice, vfs.CrashModes()...)) }
 
 func (a action) cutPowerIn(mode vfs.CrashMode) {
+	a.notePowerCut()
 	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
 	a.disk = a.disk.SimulateCrash(a.dice, mode)
 	a.powerless, a.diesAtStart = true, a.dice.IntN(4) == 0 && a.admit(disturbance)
@@ -160,10 +162,13 @@ func (a action) cutPowerAtRoll() {
 	look()
 }
 
-// cutAllPower cuts the power of all nodes at once. Only flushed topics survive that.
+// cutAllPower cuts the power of all nodes at once. Within the fault model, they must all sync.
 func (a action) cutAllPower() {
-	if !a.w.isFlushed(parts[0]) && a.w.scope == withinModel || !a.admit(destruction) {
+	if !allNodesSync(a.w.seed) && a.w.scope == withinModel || !a.admit(destruction) {
 		return
+	}
+	if a.w.losesNothing {
+		a.w.countCoverage(totalCutHeld)
 	}
 	for _, n := range a.w.nodes {
 		if n.running != nil {

@@ -302,6 +302,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if log.FlushedOffset() > log.EndOffset() {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndOffset())
 	}
+	p.checkDurableOffset(k, log)
 	if r := p.replica(k); w.losesNothing && r != nil && reads.KnownLoss(r) != nil {
 		failInvariant("no needless doubt", "node %d assumes a loss in %s, although no fault can lose a byte", p.id, parts[k])
 	}

@@ -47,7 +47,7 @@ func (p *process) openDirs() {
 		}
 		store, err := logstore.Open(logstore.Options{
 			Dir: d.Path, Logger: p.logger(), FS: p.dirs.FS, Sibling: p.dirs.Metadata.Store, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
-			HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
+			HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second, Sync: p.syncOptions(),
 		})
 		must(err)
 		if _, formatted := store.MetaProperties(); !formatted {

@@ -64,8 +64,14 @@ var faults = []injectedBug{
 	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
 		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},
 	}},
-	{"the coordinators do not sync for a flushed topic", []sourceEdit{
-		{replicaDir + "apply.go", "a.inheritsFlush(topic)", "!FAULT && CODE"},
+	{"a follower fetches before its sync", []sourceEdit{
+		{stateDir + "follower.go", "|| s.NeedsFlush() {", "|| !FAULT && s.NeedsFlush() {"},
+	}},
+	{"the high watermark rises before the leader's sync", []sourceEdit{
+		{stateDir + "leader.go", "hw := s.highWatermarkUpperBound()", "CODE; if FAULT { hw = s.end }"},
+	}},
+	{"a start takes each power cut for a loss", []sourceEdit{
+		{logdirDir + "powercut.go", "wasNoted || d.Store.MayHaveLostCommits()", "CODE || FAULT && d.Store.MayHaveLostWrites()"},
 	}},
 	{"a replica that leaves the ISR stops counting at once", []sourceEdit{
 		{
@@ -115,7 +121,7 @@ var faults = []injectedBug{
 		{controllerDir + "recovery.go", "if len(c.replicas) == 1 {", "if FAULT || len(c.replicas) == 1 {"},
 	}},
 	{"a recovery does not wait for a replica that is away", []sourceEdit{
-		{controllerDir + "recovery.go", "!slices.ContainsFunc(logs, c.hasKeptAllRecords)", "!FAULT && CODE"},
+		{controllerDir + "recovery.go", "!slices.ContainsFunc(logs, c.hasAllCommits)", "!FAULT && CODE"},
 	}},
 	{"an unclean election takes the first replica that runs", []sourceEdit{
 		{controllerDir + "recovery.go", "case count[logreport.Silent] > 0,", "case FAULT, count[logreport.Silent] > 0,"},

@@ -191,9 +191,16 @@ func themedPlan(seed uint64, r *rand.Rand) (p faultPlan, ok bool) {
 	return p, true
 }
 
-// losesNothing reports whether a plan has faults, and none that takes a byte from a disk.
+// powerCuts are the actions that take nothing from a disk but its unsynced writes.
+var powerCuts = []coveragePoint{"power cut", "power cut at roll", "cut all power", "black out"}
+
+// losesNothing reports whether a plan has faults, and none that can take a committed record from a disk. No replica may then
+// assume a loss, so no producer is fenced and no transaction is aborted for one.
 func (p faultPlan) losesNothing() bool {
-	isOther := func(op operation) bool { return op.Action != "kill" && op.Action != "kill all" }
+	isOther := func(op operation) bool {
+		isPowerCut := slices.Contains(powerCuts, op.Action)
+		return op.Action != "kill" && op.Action != "kill all" && !(isPowerCut && allNodesSync(p.Seed))
+	}
 	return p.Theme != "" || len(p.Operations) > 0 && !slices.ContainsFunc(p.Operations, isOther)
 }
 

@@ -108,10 +108,11 @@ type node struct {
 
 	lastConnection *heartbeatConnection // That of the process that has ended last, or nil.
 
-	powerless     bool          // The machine answers no packet until the next start.
-	diesAtStart   bool          // The next process is killed before it has loaded its logs.
-	busyUntil     time.Duration // Until then, syncs take seconds.
-	firewallUntil time.Duration // Until then, the broker's port refuses connections.
+	powerless      bool          // The machine answers no packet until the next start.
+	diesAtStart    bool          // The next process is killed before it has loaded its logs.
+	busyUntil      time.Duration // Until then, syncs of the metadata log take seconds.
+	slowSyncsUntil time.Duration // Until then, no sync of a partition ends.
+	firewallUntil  time.Duration // Until then, the broker's port refuses connections.
 
 	bucketFaults bucketFaults
 	clock        wrongClock
@@ -152,8 +153,9 @@ type process struct {
 	faults     *vfs.FaultFS // Nil with one disk.
 	diskFailed time.Time    // When the process noticed that; zero before.
 	fullUntil  map[string]time.Duration
-	moving     bool   // A step of the moves is scheduled.
-	onEnd      func() // Runs when the process has ended; may be nil.
+	hasRound   [2]bool // A round of this directory is scheduled.
+	moving     bool    // A step of the moves is scheduled.
+	onEnd      func()  // Runs when the process has ended; may be nil.
 
 	store  *logstore.Store // Of the first disk.
 	quorum quorumNode
@@ -327,7 +329,6 @@ func (p *process) applyImage() {
 		p.wasUnverified[k] = p.replica(k) != nil && p.replica(k).Condition().IsUnverified
 	}
 	p.mustUnlessOffline(p.replicas.ApplyMetadataImage(im, p.applyThrottles(im)))
-	synctest.Wait() // A sync in the background would race with the rest of this event.
 	p.checkStartKeeps()
 	p.stepMarkerSender(marker.LeadersChangedEvent{})
 	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
@@ -335,6 +336,7 @@ func (p *process) applyImage() {
 		p.confirmed = true
 		p.stepLifecycle(lifecycle.LogsLoaded{})
 		p.runMaintenance()
+		p.checkSyncsPeriodically()
 		p.endHangingTxns()
 		if p.w.backup != nil {
 			p.startBackup()

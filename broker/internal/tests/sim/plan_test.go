@@ -95,6 +95,9 @@ func chooseActions(seed uint64, r *rand.Rand, kind planKind) (chosen []coverageP
 		}
 		return chosen
 	}
+	if seed%5 == 1 && allNodesSync(seed) && !isTiered(seed) { // Such a run is held to stricter rules; see losesNothing.
+		return append([]coveragePoint{"cut all power", "kill"}, powerCuts...)
+	}
 	harmless, harmful := namesOf(disturbances, chores), namesOf(destructions, scenes)
 	corruptions := []coveragePoint{"corrupt segment", "corrupt files", "corrupt journal", "rot"}
 	turns := [][]coveragePoint{harmless}

@@ -3,7 +3,6 @@ package sim
 import (
 	"errors"
 	"slices"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -48,12 +47,16 @@ func (p *process) sendFollowerFetch(k partitionIndex) {
 		return
 	}
 	f, retry, ok := r.NextFetchRequest(time.Now())
+	if !ok && r.AwaitsSync() {
+		r.RequestSync()
+	}
 	if !ok && retry.After(time.Now()) {
 		p.after(time.Until(retry), func() { p.sendFollowerFetch(k) })
 	}
 	if last := p.fetching[k]; !ok || last != nil && last.CurrentEpoch == f.CurrentEpoch || p.followerMustWait(k) {
 		return
 	}
+	p.checkFetchIsDurable(r, f)
 	p.fetching[k] = &f
 	req := reads.Request{
 		Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch,
@@ -87,7 +90,6 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 		})
 	}
 	needsBounds := r.OnFetchResponse(time.Now(), res.toEvent(f), res.records, res.Epochs...)
-	synctest.Wait() // A sync in the background would race with the rest of this event.
 	if needsBounds {
 		// The fetch offset is out of range only if records were deleted. The leader reports any other
 		// mismatch as a diverging epoch.

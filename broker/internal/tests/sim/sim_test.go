@@ -25,6 +25,7 @@ var (
 	tiered    = flag.Bool("sim.tiered", false, "play with tiered storage; the same as adding 1000000000000 to the seeds")
 	shared    = flag.Bool("sim.shared", false, "play with producers that have one epoch for all their transactions")
 	beyond    = flag.Bool("sim.beyond", false, "play only plans beyond the fault model")
+	noSync    = flag.Bool("sim.nosync", false, "give all nodes moldau.log.sync=false")
 	planFile  = flag.String("sim.plan", "", "a file with a plan for TestPlan")
 	shorten   = flag.Bool("sim.shorten", true, "shorten a plan that fails before its trace is printed")
 	goOn      = flag.Bool("sim.all", false, "go on after a seed has failed, and print no traces")

@@ -147,6 +147,7 @@ func (w *simulation) runFor(period time.Duration) {
 			p.noticeFailedDisk()
 			w.checkInvariants(p)
 			p.answerWaitingFetches()
+			p.scheduleRounds()
 		}
 		w.schedulePostedCallbacks()
 	}

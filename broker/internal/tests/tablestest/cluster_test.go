@@ -94,6 +94,9 @@ func parse(lines ...string) map[string]string {
 	return set
 }
 
+// noSync begins the settings of a cluster in which a power cut must take records.
+const noSync = "moldau.log.sync=false "
+
 // run plays a test on a new cluster. The settings are pairs with blanks between them.
 func run(t *testing.T, nodes int, settings string, play func(*cluster)) {
 	t.Helper()

@@ -58,6 +58,9 @@ func TestDrawnFaults(t *testing.T) {
 			}
 			settings := parse("log.cleaner.backoff.ms=2000 log.initial.task.delay.ms=0 log.retention.check.interval.ms=2000 transaction.state.log.num.partitions=1")
 			cfg := testcluster.Config{Nodes: 3, Seed: seed, Settings: settings}
+			if d.isLossy {
+				settings["moldau.log.sync"] = "false"
+			}
 			if d.isTiered {
 				cfg.Remote, settings["moldau.remote.url"] = objectstore.NewMem(), "s3://tiers"
 			}

@@ -137,7 +137,7 @@ func TestLostMarkerBehindTheEnd(t *testing.T) {
 		"aborted again":           {false, false, "0:0", "", "0:0 0:2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, 1, "", func(c *cluster) {
+			run(t, 1, noSync, func(c *cluster) {
 				c.createTopic("t", 1, "cleanup.policy=compact")
 				c.produce("t", 0, "a")
 				x, y := c.begin("x"), c.begin("y")
@@ -178,7 +178,7 @@ func TestAbortThatTheLeaderHasForgotten(t *testing.T) {
 	for _, isLost := range []bool{true, false} {
 		t.Run(fmt.Sprint("the commit is lost: ", isLost), func(t *testing.T) {
 			// The cleaner keeps the last batch of a producer that the log still knows.
-			run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 producer.id.expiration.ms=1000 producer.id.expiration.check.interval.ms=1000", func(c *cluster) {
+			run(t, 1, noSync+"log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 producer.id.expiration.ms=1000 producer.id.expiration.check.interval.ms=1000", func(c *cluster) {
 				c.createTopic("t", 1, "cleanup.policy=compact min.cleanable.dirty.ratio=0")
 				c.produce("t", 0, "a")
 				x, y := c.begin("x"), c.begin("y")
@@ -304,7 +304,7 @@ func TestForkInATransaction(t *testing.T) {
 		"aborted, then committed": {false, false, "0:0", "0:0 0:1 0:2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, 1, "", func(c *cluster) {
+			run(t, 1, noSync, func(c *cluster) {
 				c.createTopic("t", 1)
 				c.produce("t", 0, "a")
 				cl := c.clientOf("", kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute)).Raw
@@ -336,7 +336,7 @@ func TestForkInATransaction(t *testing.T) {
 
 // The table has read the commit marker. After the power cut the transaction is aborted, and compaction removes its record.
 func TestForkInATransactionThatCompactionHasRemoved(t *testing.T) {
-	run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 producer.id.expiration.ms=1000 producer.id.expiration.check.interval.ms=1000", func(c *cluster) {
+	run(t, 1, noSync+"log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 producer.id.expiration.ms=1000 producer.id.expiration.check.interval.ms=1000", func(c *cluster) {
 		c.createTopic("t", 1, "cleanup.policy=compact min.cleanable.dirty.ratio=0")
 		c.produce("t", 0, "a")
 		id, epoch, err := c.begin("x").ProducerID(c.ctx())
@@ -496,7 +496,7 @@ func TestForkThatCompactionHides(t *testing.T) {
 
 // A power cut takes the offsets from 2 on, and retention takes the new record there. The log cannot tell where the fork is.
 func TestForkBelowTheLogStart(t *testing.T) {
-	run(t, 1, "", func(c *cluster) {
+	run(t, 1, noSync, func(c *cluster) {
 		c.createTopic("t", 1)
 		c.produce("t", 0, "a", "synced")
 		c.must(c.Restart()) // That syncs the records.
@@ -640,7 +640,7 @@ func TestAllForksAreStoredAtOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, 1, "", func(c *cluster) {
+			run(t, 1, noSync, func(c *cluster) {
 				c.createTopic("t", 2)
 				c.produce("t", 0, "a")
 				c.produce("t", 1, "a")
@@ -725,7 +725,7 @@ func TestAbortWhoseMarkerCompactionHasRemovedIsNoFork(t *testing.T) {
 
 // The table has read the commit marker. After the power cut the transaction is aborted, and the log begins within it.
 func TestForkInATransactionThatBeginsBelowTheLogStart(t *testing.T) {
-	run(t, 1, "", func(c *cluster) {
+	run(t, 1, noSync, func(c *cluster) {
 		c.createTopic("t", 1)
 		c.produce("t", 0, "a")
 		x := c.begin("x")

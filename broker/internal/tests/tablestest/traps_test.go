@@ -435,7 +435,7 @@ func TestTrap22UncleanElection(t *testing.T) {
 }
 
 func TestTrap22PowerCutOfOneNode(t *testing.T) {
-	run(t, 1, "", func(c *cluster) {
+	run(t, 1, noSync, func(c *cluster) {
 		c.createTopic("t", 1)
 		c.produce("t", 0, "a")
 		c.must(c.Restart()) // That syncs it.

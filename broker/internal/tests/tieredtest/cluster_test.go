@@ -54,6 +54,9 @@ func parse(lines ...string) map[string]string {
 // A segment holds three batches of produce, and leaves the disk as soon as it may.
 const tieredTopic = "remote.storage.enable=true internal.segment.bytes=4000 local.retention.bytes=0 file.delete.delay.ms=2000"
 
+// noSync begins the settings of a cluster in which a power cut must take records.
+const noSync = "moldau.log.sync=false "
+
 // run plays a test on a new cluster. Both kinds of settings are blank-separated pairs.
 func run(t *testing.T, nodes int, brokerSettings, topicSettings string, play func(*cluster)) {
 	t.Helper()

@@ -56,7 +56,7 @@ func (c *cluster) produceIdempotent(offset int) int64 {
 // kafka#20201.
 func TestNewReplicaCopiesOnlyWhatIsLocal(t *testing.T) {
 	for setting, want := range map[string]int64{"false": 11, "true": 23} {
-		run(t, 3, "min.insync.replicas=1 follower.fetch.last.tiered.offset.enable="+setting, "local.retention.bytes=8000", func(c *cluster) {
+		run(t, 3, noSync+"min.insync.replicas=1 follower.fetch.last.tiered.offset.enable="+setting, "local.retention.bytes=8000", func(c *cluster) {
 			c.reassign(1)
 			c.awaitReplicas(1)
 			c.produceIdempotent(0)
@@ -100,7 +100,7 @@ func TestNewReplicaCopiesOnlyWhatIsLocal(t *testing.T) {
 // kafka#20201. logstore has the power cuts within the step on disk.
 func TestNewReplicaCrashesAtEachCall(t *testing.T) {
 	for at, reached := int32(1), true; reached; at++ {
-		run(t, 3, "min.insync.replicas=1", "", func(c *cluster) {
+		run(t, 3, noSync+"min.insync.replicas=1", "", func(c *cluster) {
 			c.reassign(1)
 			c.awaitReplicas(1)
 			c.produceIdempotent(0)

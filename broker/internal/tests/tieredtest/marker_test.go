@@ -25,7 +25,7 @@ func (c *cluster) produceInTxn(cl *kgo.Client) {
 }
 
 func TestMarkerOfAnUploadedTransactionSurvivesAPowerCut(t *testing.T) {
-	run(t, 1, "", "local.retention.bytes=-2", func(c *cluster) {
+	run(t, 1, noSync, "local.retention.bytes=-2", func(c *cluster) {
 		cl := c.client(kgo.TransactionalID("p"))
 		defer cl.Close()
 		c.produceInTxn(cl)
@@ -79,7 +79,7 @@ func TestTransactionThatIsAbortedAfterItsUploadIsHiddenInTheBucket(t *testing.T)
 func TestReopenedTransactionIsHiddenBeforeTheManifestKnows(t *testing.T) {
 	slow.Test(t)
 	const settings = "min.insync.replicas=1 transactional.id.expiration.ms=10000 transaction.remove.expired.transaction.cleanup.interval.ms=1000"
-	run(t, 3, settings, "local.retention.bytes=1 unclean.leader.election.enable=true", func(c *cluster) {
+	run(t, 3, noSync+settings, "local.retention.bytes=1 unclean.leader.election.enable=true", func(c *cluster) {
 		c.reassign(2)
 		c.awaitReplicas(2)
 		c.reassign(2, 1)
@@ -113,7 +113,7 @@ func TestReopenedTransactionIsHiddenBeforeTheManifestKnows(t *testing.T) {
 // The end of a move lets the replica into the ISR and makes it the leader in one change. It has lost nothing by then, so it
 // has no reason to distrust the open transaction of a producer with one epoch.
 func TestReplicaThatAMoveElectsAfterItsPowerCutKeepsAnOpenTransaction(t *testing.T) {
-	run(t, 3, "min.insync.replicas=1", "remote.storage.enable=false", func(c *cluster) {
+	run(t, 3, noSync+"min.insync.replicas=1", "remote.storage.enable=false", func(c *cluster) {
 		c.reassign(2)
 		c.awaitReplicas(2)
 		c.reassign(2, 1)

@@ -218,7 +218,7 @@ func TestRecordsExpireDuringAnOutage(t *testing.T) {
 
 // redpanda#26052, kafka#15201.
 func TestDeleteRecordsInTheBucketAndOnDisk(t *testing.T) {
-	run(t, 1, "", "", func(c *cluster) {
+	run(t, 1, noSync, "", func(c *cluster) {
 		c.produce(9)
 		c.awaitEmptyDisks("t", 1)
 		c.takeStoreDown()
@@ -299,7 +299,7 @@ func TestSwitchingTieringOffAndOn(t *testing.T) {
 func TestTopicBecomesTieredWhileItsReplicaIsDown(t *testing.T) {
 	for name, crash := range map[string]func(*cluster, ...int) error{"a kill": (*cluster).Kill, "a power cut": (*cluster).Crash} {
 		t.Run(name, func(t *testing.T) {
-			run(t, 3, "", "remote.storage.enable=false min.insync.replicas=1 flush.messages=1", func(c *cluster) {
+			run(t, 3, noSync, "remote.storage.enable=false min.insync.replicas=1 flush.messages=1", func(c *cluster) {
 				c.reassign(3)
 				c.awaitReplicas(3)
 				c.produce(13)

@@ -162,7 +162,7 @@ class Moldau:
         self.call("POST", "/rebalance", {"group": group})
 
     def crash(self, *nodes: int) -> None:
-        """Simulate a power failure: the nodes lose unsynced data. Nodes count from 1. Default: all."""
+        """Simulate a power failure. Nodes count from 1. Default: all."""
         self.call("POST", "/crash", {"nodes": nodes})
 
     def restart(self, *nodes: int) -> None:

@@ -155,7 +155,7 @@ public final class Moldau implements AutoCloseable {
     post("/rebalance", Map.of("group", group));
   }
 
-  /** Simulates a power failure: the nodes lose unsynced data. Nodes count from 1. Default: all. */
+  /** Simulates a power failure. Nodes count from 1. Default: all. */
   public void crash(int... nodes) {
     post("/crash", Map.of("nodes", nodes));
   }

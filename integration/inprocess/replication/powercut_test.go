@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
@@ -22,10 +21,8 @@ func onOneAndThreeNodes(t *testing.T, test func(c cluster, protocol []kgo.Opt), 
 	}
 }
 
-var flushedTopic = brokertest.Topic(topic, 1, "flush.messages=1")
-
 // After a power cut of all nodes, one producer starts again and the other never returns.
-func TestOpenTransactionsOfAFlushedTopicAreAborted(t *testing.T) {
+func TestOpenTransactionsAreAbortedAfterAPowerCut(t *testing.T) {
 	onOneAndThreeNodes(t, func(c cluster, protocol []kgo.Opt) {
 		returns, gone := c.newTransactor("returns", protocol...), c.newTransactor("gone", protocol...)
 		returns.commit("first")
@@ -42,10 +39,10 @@ func TestOpenTransactionsOfAFlushedTopicAreAborted(t *testing.T) {
 		c.write("later")
 		wait(2 * txnTimeout)
 		c.wantCommitted("first", "new", "later")
-	}, flushedTopic)
+	}, plainTopic)
 }
 
-func TestTransactionOfAFlushedTopicGoesOnAfterAPowerCut(t *testing.T) {
+func TestTransactionGoesOnAfterAPowerCut(t *testing.T) {
 	onOneAndThreeNodes(t, func(c cluster, protocol []kgo.Opt) {
 		c.commitOffset("readers", 0)
 		p := c.newTransactor("writer", append([]kgo.Opt{kgo.TransactionTimeout(10 * txnTimeout)}, protocol...)...)
@@ -58,10 +55,10 @@ func TestTransactionOfAFlushedTopicGoesOnAfterAPowerCut(t *testing.T) {
 		if got := c.stableOffset("readers"); got != 1 {
 			c.Errorf("the group is at %d", got)
 		}
-	}, flushedTopic)
+	}, plainTopic)
 }
 
-func TestGroupsOfAFlushedTopicSurviveAPowerCut(t *testing.T) {
+func TestGroupsSurviveAPowerCut(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			runOnCluster(t, nodes, func(c cluster) {
@@ -75,43 +72,7 @@ func TestGroupsOfAFlushedTopicSurviveAPowerCut(t *testing.T) {
 					c.Errorf("the group is at %d", got)
 				}
 				c.wantShared("workers", "milk")
-			}, fewShards, flushedTopic)
-		})
-	}
-}
-
-// An offset that a power cut takes shows that its coordinator has not synced.
-func TestCoordinatorsSyncOnlyWhileATopicIsFlushed(t *testing.T) {
-	for name, tc := range map[string]struct {
-		change func(cluster)
-		synced bool
-	}{
-		"no topic is flushed":       {func(cluster) {}, false},
-		"another topic is created":  {func(c cluster) { c.CreateTopic("other", 1, "flush.messages=1") }, true},
-		"the setting is added":      {func(c cluster) { c.setFlush(true, topic) }, true},
-		"the setting is taken back": {func(c cluster) { c.setFlush(true, topic); c.setFlush(false, topic) }, false},
-		"the node has restarted":    {func(c cluster) { c.setFlush(true, topic); c.Restart() }, true},
-		"the topic is deleted":      {func(c cluster) { c.CreateTopic("other", 1, "flush.messages=1"); c.DeleteTopic("other") }, false},
-		"only the registry's topic": {func(c cluster) { c.CreateTopic("_schemas", 1, "flush.messages=1") }, false},
-		"the offsets have their own setting": {func(c cluster) {
-			c.setFlush(true, topic)
-			c.setFlush(false, offsetsTopic)
-		}, false},
-		"the brokers' default": {func(c cluster) {
-			_, err := kadm.NewClient(c.newClient()).AlterBrokerConfigs(c.Context(), []kadm.AlterConfig{{Name: "log.flush.interval.messages", Value: new("1")}})
-			c.must(err)
-		}, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runOnCluster(t, 1, func(c cluster) {
-				c.commitOffset("readers", 0)
-				tc.change(c)
-				c.commitOffset("readers", 1)
-				c.cutPower()
-				if got := c.stableOffset("readers"); (got == 1) != tc.synced {
-					c.Errorf("the group is at %d", got)
-				}
-			}, fewShards, brokertest.Topic(topic, 1))
+			}, fewShards, plainTopic)
 		})
 	}
 }
