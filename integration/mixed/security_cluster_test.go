@@ -25,8 +25,9 @@ func TestSecurityMixedCluster(t *testing.T) {
 		nodes := threeCombinedNodes(moldau)
 		nodes[1].product = apache
 		c := newSecureCluster(t, "SCRAM-SHA-512", nodes)
-		c.start(nodes[0], nodes[2]) // Moldau must be the first controller, because it creates the SCRAM user.
-		c.start(nodes[1])
+		// Moldau must be the first controller, because it creates the SCRAM user.
+		nodes[1].addSettings(t, "controller.quorum.election.timeout.ms=60000")
+		c.start(nodes...)
 		c.checkReplication()
 		c.checkAdminRequests()
 	})
