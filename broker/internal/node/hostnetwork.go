@@ -36,7 +36,7 @@ func (h pluginHost) ListenHTTP(address string) (*host.HTTPListener, error) {
 	}
 	return &host.HTTPListener{
 		Listener: l, UsesTLS: like.Protocol.UsesTLS(), Hosts: hosts, WrapRegistry: n.Harness.WrapRegistry,
-		Authenticate: n.withLease(like.Name, n.security.NewHTTPLogin(like.Name, httpserver.NewLogins(h.plugin, n.Logger)).Authenticate),
+		Authenticate: withLease(n, like.Name, n.security.NewHTTPLogin(like.Name, httpserver.NewLogins(h.plugin, n.Logger)).Authenticate),
 	}, nil
 }
 

@@ -66,7 +66,7 @@ func (h leasedHandler) authenticate(ctx context.Context, call *rpc.Request) (rpc
 }
 
 // withLease makes the login of a plug-in's HTTP listener need the lease, if the listener has passwords or ACLs.
-func (n *Node) withLease(listener string, authenticate func(*http.Request) (string, error)) func(*http.Request) (string, error) {
+func withLease(n *Node, listener string, authenticate func(*http.Request) (string, error)) func(*http.Request) (string, error) {
 	return func(r *http.Request) (string, error) {
 		if n.security.Authorizer != nil || n.security.SASLConfig(listener) != nil {
 			if err := n.broker.lease.Await(r.Context()); err != nil {
