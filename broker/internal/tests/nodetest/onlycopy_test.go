@@ -98,6 +98,7 @@ func TestNewOnlyCopyWaitsForItsDirectory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk, settings := vfs.NewMemFS(), withDirs("/one")
+				settings["moldau.log.sync"] = "false" // The write-ahead log would bring the records back.
 				kill := func(w *testBroker) {
 					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
 					w.shutdown()
@@ -111,8 +112,7 @@ func TestNewOnlyCopyWaitsForItsDirectory(t *testing.T) {
 				cl := w.client()
 				leader := leaderOf(t, kadm.NewClient(cl), "a")
 				if cl.Close(); leader != -1 {
-					w.expectRecords("a", 20) // A write-ahead log can bring the records back.
-					return
+					t.Fatalf("broker %d leads without the records", leader)
 				}
 				want := 0
 				if !returns {
