@@ -44,7 +44,7 @@ func (p *process) endHangingTxns() {
 }
 
 // noteAbortsOfUnknownOutcomes is for shared epochs beyond the fault model. A leader that may have lost records can abort a transaction that is being
-// committed. docs/reference/known-issues.md lists that.
+// committed. docs/guide/durability.md allows that.
 func (w *simulation) noteAbortsOfUnknownOutcomes(asked []txn.OpenTxn, verdicts []txn.Verdict) {
 	for i, verdict := range verdicts {
 		if !w.sharesEpochs || w.scope == withinModel || verdict != txn.Abort || !asked[i].OutcomeUnknown {
