@@ -359,7 +359,7 @@ func (s *Shard) recordsForConfigChange(c resourceConfigChange) ([]metadata.Recor
 	if refusal == nil {
 		refusal = cmp.Or(s.checkResourceExists(c.ConfigResource), s.checkMirroredSettings(&c, after))
 	}
-	return recs, refusal
+	return append(recs, s.countPromotion(&c)...), refusal
 }
 
 // checkWellFormed checks that the change is well-formed. It does not validate the values of the

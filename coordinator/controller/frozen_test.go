@@ -27,6 +27,7 @@ func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozen(t, "metadata-topic-creation", 1, fmt.Appendln(nil, c.ResourceType, c.ResourceName, c.Name, *c.Value), nil)
 	formattest.CheckFrozen(t, "metadata-min-isr-notes", 1, fmt.Appendln(nil, chosenResource, chosenKey, assumedKey), nil)
 	formattest.CheckFrozen(t, "mirror-link", 1, []byte(formattest.Filled[config.MirrorLink]().String()), nil)
+	formattest.CheckFrozen(t, "metadata-mirror-promotions", 1, fmt.Appendln(nil, promotionsResource, promotionsKey), nil)
 	truncations := metadata.Truncations{formattest.Filled[metadata.Truncation]()}
 	formattest.CheckFrozen(t, "metadata-truncations", 1, fmt.Appendf(nil, "%d %x\n", tagged.Truncations, truncations.Bytes()), nil)
 	tags := fmt.Appendln(nil, tagged.CleanEpochs, tagged.Lossless, tagged.LossEpoch, tagged.MirrorOrigin, tagged.ShareInitOffset)

@@ -96,12 +96,12 @@ func (im *Image) ResourceConfig(kind ConfigResourceType, name string) map[string
 }
 
 // ConfigResources lists the resources that have settings, sorted by kind and name. It leaves out the permit to stop,
-// the losses, the restarts, the times of creation and the choice of min.insync.replicas, which are only stored like settings.
+// the losses, the restarts, the times of creation, the number of promotions and the choice of min.insync.replicas, which are only stored like settings.
 func (im *Image) ConfigResources() iter.Seq[ConfigResource] {
 	return func(yield func(ConfigResource) bool) {
 		im.state.configs.Scan(func(key string, _ map[string]string) bool {
 			r := ConfigResource{ConfigResourceType(key[0]), key[1:]}
-			return r.Kind == KindBroker && slices.Contains([]string{permitResource, lossesResource, chosenResource}, r.Name) || r.HasRestarts() ||
+			return r.Kind == KindBroker && slices.Contains([]string{permitResource, lossesResource, chosenResource, promotionsResource}, r.Name) || r.HasRestarts() ||
 				r.HasCreationTime() || yield(r)
 		})
 	}

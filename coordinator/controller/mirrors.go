@@ -2,6 +2,7 @@ package controller
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,12 +24,38 @@ func (s *clusterState) mirrorLinkOf(topic string) string {
 	return s.resourceConfig(ConfigResource{KindTopic, topic})[config.Mirror]
 }
 
-// checkIfLink rejects a request whose tagged field mirrorstate.IfLink differs from the topic's link. isByMirror reports whether the
-// request has that field, which only the mirror coordinator sends.
+// The number of promotions is stored as a setting of a broker id that no node can have, so that no client can change it.
+const promotionsResource, promotionsKey = "-7", "moldau.mirror.promotions"
+
+func (s *clusterState) mirrorPromotions() int64 {
+	n, _ := strconv.ParseInt(s.resourceConfig(ConfigResource{KindBroker, promotionsResource})[promotionsKey], 10, 64) // A missing value is 0.
+	return n
+}
+
+// MirrorPromotions returns a number that rises with each promotion of a mirror. See mirrorstate.IfPromotions.
+func (im *Image) MirrorPromotions() int64 { return im.state.mirrorPromotions() }
+
+// countPromotion returns the record that raises the number of promotions, if c is the mirror coordinator's request to remove a link.
+func (s *Shard) countPromotion(c *resourceConfigChange) []metadata.Record {
+	_, isByMirror := mirrorstate.IfLink.Get(&c.tags)
+	if !isByMirror || !slices.ContainsFunc(c.ops, func(o ConfigAlteration) bool {
+		return o.Key == config.Mirror && o.Op == kmsg.IncrementalAlterConfigOpDelete
+	}) {
+		return nil
+	}
+	next := strconv.FormatInt(s.mirrorPromotions()+1, 10)
+	return []metadata.Record{&metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: promotionsResource, Name: promotionsKey, Value: &next}}
+}
+
+// checkIfLink rejects a request whose conditions mirrorstate.IfLink and IfPromotions no longer hold. isByMirror reports whether the
+// request has the first of them, which only the mirror coordinator sends.
 func (s *Shard) checkIfLink(topic string, tags *kmsg.Tags) (isByMirror bool, _ *APIError) {
 	want, isByMirror := mirrorstate.IfLink.Get(tags)
 	if isByMirror && want != s.mirrorLinkOf(topic) {
 		return true, newAPIError(kerr.PolicyViolation, "The setting %s of the topic %s has changed meanwhile.", config.Mirror, topic)
+	}
+	if seen, has := mirrorstate.IfPromotions.Get(tags); isByMirror && has && seen != s.mirrorPromotions() {
+		return true, newAPIError(kerr.PolicyViolation, "A mirror was promoted after this request for the topic %s was made. Try again.", topic)
 	}
 	return isByMirror, nil
 }

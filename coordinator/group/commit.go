@@ -139,11 +139,7 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if code := s.checkOffsetSize(k, rp.Metadata); code != 0 {
 		return code
 	}
-	want, isCopy := offsetcopy.IfOffset.Get(&rp.UnknownTags)
-	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt, rp.Partition) {
-		return kerr.OffsetOutOfRange.Code
-	}
-	if g := s.groups[req.Group]; isCopy && g != nil && g.hasPendingTxnOffset(rt.Topic, rp.Partition) { // The later record would win.
+	if _, c.isCopy = offsetcopy.IfOffset.Get(&rp.UnknownTags); c.isCopy && !s.meetsCopyConditions(req.Group, rt, rp) {
 		return kerr.OffsetOutOfRange.Code
 	}
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {
@@ -153,14 +149,22 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	return 0
 }
 
-// offsetOrNone returns the offset that a fetch would give, or -1.
-func (s *Shard) offsetOrNone(group string, topic kmsg.OffsetCommitRequestTopic, partition int32) int64 {
-	if g := s.groups[group]; g != nil {
-		if c, ok := g.offsets.get(topic.Topic, partition); ok && !c.isOfOtherTopic(topic.TopicID) {
-			return c.offset
-		}
+// meetsCopyConditions reports whether a partition still has the committed offset that a mirror's request wants to replace.
+func (s *Shard) meetsCopyConditions(group string, rt kmsg.OffsetCommitRequestTopic, rp kmsg.OffsetCommitRequestTopicPartition) bool {
+	offset, _ := offsetcopy.IfOffset.Get(&rp.UnknownTags)
+	commitMs, _ := offsetcopy.CommitMs.Get(&rp.UnknownTags)
+	g := s.groups[group]
+	if g == nil {
+		return offset == -1
 	}
-	return -1
+	if g.hasPendingTxnOffset(rt.Topic, rp.Partition) { // The copy would be the later record, and so would replace the transaction's offset.
+		return false
+	}
+	c, ok := g.offsets.get(rt.Topic, rp.Partition)
+	if !ok || c.isOfOtherTopic(rt.TopicID) {
+		return offset == -1
+	}
+	return offset == c.offset && (c.isCopy || commitMs == c.commitMs)
 }
 
 // offsetCommitErrorResponse returns a response with the same error for all partitions.

@@ -81,14 +81,24 @@ func (cl *Client) PreferConnectedBroker(ctx context.Context) bool {
 // ReadMetadata returns what one broker knows of the live brokers and of some topics. It uses no cache
 // and creates no topic. Nil means all topics, and an empty list none.
 func (cl *Client) ReadMetadata(ctx context.Context, broker int32, topics []string) (*kmsg.MetadataResponse, error) {
-	req := kmsg.NewPtrMetadataRequest()
+	const maxTopics = 480 // With the longest names, a request stays below the limit of the smallest Moldau node.
+	req, names := kmsg.NewPtrMetadataRequest(), slices.Compact(slices.Sorted(slices.Values(topics)))
 	if topics != nil {
 		req.Topics = []kmsg.MetadataRequestTopic{}
 	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(topics))) {
+	for _, name := range names[:min(len(names), maxTopics)] {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	return SendToBroker[*kmsg.MetadataResponse](ctx, cl, broker, req)
+	resp, err := SendToBroker[*kmsg.MetadataResponse](ctx, cl, broker, req)
+	if err != nil || len(names) <= maxTopics {
+		return resp, err
+	}
+	rest, err := cl.ReadMetadata(ctx, broker, names[maxTopics:])
+	if err != nil {
+		return nil, err
+	}
+	resp.Topics = append(resp.Topics, rest.Topics...)
+	return resp, nil
 }
 
 // LiveBrokers returns the ids of the brokers that the metadata lists.

@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 	"github.com/moldau-broker/moldau/protocol/scram"
@@ -31,6 +32,21 @@ func (m Metadata) Generation() int32 { return m.im.Restored().Generation }
 
 // IsTestRestore reports whether the cluster comes from `moldau restore --read-only`. It must not write to any store.
 func (m Metadata) IsTestRestore() bool { return m.im.Restored().ReadOnly }
+
+// MirrorPromotions returns a number that rises with each promotion of a mirror.
+func (m Metadata) MirrorPromotions() int64 { return m.im.MirrorPromotions() }
+
+// LossMark returns a number that rises whenever the first partition of a topic may have lost committed records, as through an
+// unclean election or a salvage. It is 0 if the topic does not exist.
+func (m Metadata) LossMark(topic string) (mark int64) {
+	if t, ok := m.im.Topic(topic); ok && len(t.Partitions) > 0 {
+		mark = int64(t.Partitions[0].LossEpoch())
+		for _, l := range m.im.Losses()[logreport.PartitionID{TopicID: t.ID}] {
+			mark += l.To - l.From
+		}
+	}
+	return mark
+}
 
 // Brokers returns the ids of the brokers that are not fenced.
 func (m Metadata) Brokers() (ids []int32) {

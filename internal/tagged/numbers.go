@@ -11,7 +11,7 @@ const (
 	Activity          = 0x4d41 // DescribeCluster; package activity.
 	MirrorReport      = 0x4d52 // DescribeCluster; package mirrorstate.
 	MirrorCommand     = 0x4d4d // DescribeCluster; package mirrorstate.
-	MirrorOrigin      = 0x4d4f // OffsetFetch, and the record of an offset; package offsetcopy.
+	MirrorOrigin      = 0x4d4f // The messages of MirrorCondition, OffsetFetch, DescribeCluster and the record of an offset; the same packages.
 	MirrorCondition   = 0x4d4d // IncrementalAlterConfigs, CreatePartitions, CreateTopics, OffsetCommit and AlterShareGroupOffsets; packages mirrorstate and offsetcopy.
 	NodeDirectory     = 10_000 // DescribeCluster; a node tells the id of its directory while a cluster forms.
 	HasMetadataLog    = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.

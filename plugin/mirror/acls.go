@@ -54,7 +54,7 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	if err == nil {
 		err = r.storeACLs(aclsKind, &r.acls, c.keep)
 	}
-	if err == nil { // Drop the revoked ACLs from adopted only after keep, which now has them, is stored.
+	if err == nil { // The revoked ACLs move from adopted to keep. Store keep first, so that a crash cannot lose track of them.
 		err = r.storeACLs(adoptedKind, &r.adopted, c.adopted)
 	}
 	// Apply the changes that restrict access before those that grant it, so that no intermediate state allows more than the source does.
@@ -95,7 +95,7 @@ func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []stri
 	}
 	if err != nil { // Do not block the failover because of ACLs.
 		c.note("WARNING: the former source keeps the permissions that you revoke here, so revoke them in both clusters; it reports: %v", err)
-		return ctx.Err() // If the command was canceled, the warning is lost, so fail and let the next run retry.
+		return ctx.Err() // A canceled command cannot deliver the warning, so fail and let the next run try again.
 	}
 	return c.storeACLs(adoptedKind, &c.adopted, plan.AdoptACLs(w, handedOver, source, local, c.adopted))
 }

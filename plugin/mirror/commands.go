@@ -133,7 +133,7 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 		if err := checkNotPromoted(w, name); err != nil && !paused {
 			return err
 		}
-		isConfirmation := len(c.Topics) > 0 && slices.Contains(restored, name) // Pausing by name confirms the pause that a restore has set.
+		isConfirmation := len(c.Topics) > 0 && slices.Contains(restored, name) // An operator who pauses a topic by name accepts the pause that a restore has set.
 		if link := w.Local[name].Link; link.Paused != paused || isConfirmation {
 			link.Paused, link.Restored = paused, false
 			links[name] = link
@@ -192,7 +192,7 @@ func (c *command) recopy(ctx context.Context) error {
 		case exists && (isStopped || len(c.Topics) > 0):
 			chosen = append(chosen, name)
 			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)
-			if t.Settings[config.Table] != "" { // A table whose updates are turned off counts too.
+			if t.Settings[config.Table] != "" { // The topic has an Iceberg table, even if its updates are turned off.
 				c.note("the table of %s keeps its rows and stops, so flush it first; for a new one, with only the records that the source still has, run afterwards: moldau tables drop %[1]s", name)
 			}
 		}
@@ -232,7 +232,7 @@ func (c *command) recopy(ctx context.Context) error {
 		return err
 	}
 	spec := c.spec
-	spec.IsRecopying, spec.Lacking = true, "" // The next round checks again for missing records.
+	spec.IsRecopying, spec.Lacking = true, "" // The next poll checks again whether records of the source are missing.
 	delete(c.problems, "records")
 	if err := c.storeSpec(spec); err != nil {
 		return err
@@ -253,7 +253,7 @@ func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	local, share, err := c.readLocalGroups(ctx, allGroups())
 	moved := c.groups.Moved()
 	own := local.GroupsIn(topics, func(group string, o plan.Offset) bool {
-		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // A share group's offset never shows IsCopy.
+		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // Only the mirror's own state tells who has set a share group's offset.
 	})
 	c.noteIfAny(own, "WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records")
 	if err != nil {
@@ -268,7 +268,7 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 		return
 	}
 	local, _, err := c.readLocalGroups(ctx, allGroups())
-	chosen, _ := mirrorstate.NewPattern(c.Choice.Groups) // start has validated the pattern, and recopy has none.
+	chosen, _ := mirrorstate.NewPattern(c.Choice.Groups) // The start command has validated the pattern, and recopy has an empty one.
 	w, unknown := c.world(), []string{}
 	for group, offsets := range local {
 		for p, o := range offsets {

@@ -6,6 +6,8 @@
 // they have copied, and commits the group offsets whose records have arrived (finish.go). An operator's command interrupts that work
 // (commands.go). Package plan makes the decisions, and defines the terms. Worked examples are at plan.Round, promote and reverse.go.
 //
-// A deposed coordinator may still run. It cannot store anything, and its changes to a topic apply only if the topic's mirror setting is
-// unchanged (mirrorstate.IfLink). docs/internals/adr/0037-mirrors.md has the invariants and the reasons.
+// A deposed coordinator may still run. It cannot store anything, and the controller rejects its changes to a topic if the topic's mirror
+// setting has changed, or a mirror was promoted since (mirrorstate.IfLink and IfPromotions).
+//
+// docs/internals/adr/0037-mirrors.md has the invariants and the reasons.
 package mirror

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,40 +19,25 @@ import (
 // there rewinds to the end of that epoch (KIP-320). An offset that the mirror has copied has no epoch, so a consumer here would skip
 // records. The mirror only warns and does not rewind, because the Go client sarama keeps committing an old epoch even if nothing was lost.
 
-// findBeyondEpoch records a warning for each group offset in round that lies past the end of its leader epoch at the source. The caller
-// must have read the metadata m after those offsets.
-func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *plan.Round) error {
-	current := map[string][]int32{}
-	for name := range round.Topics {
-		current[name] = leaderEpochs(m.partitions[name])
-	}
-	past := map[client.TopicPartition]map[int32]int64{} // The end offset of each past epoch that a group has committed.
-	var requests []map[client.TopicPartition]int32      // One request can ask for only one epoch of a partition.
+// findBeyondEpoch records a warning for each group offset in round that lies past the end of its leader epoch at the source.
+func (r *runner) findBeyondEpoch(ctx context.Context, round *plan.Round) error {
+	var asked []epochOf
 	for _, offsets := range round.Offsets {
 		for p, o := range offsets {
-			_, isAsked := past[p][o.Epoch]
-			if now := current[p.Topic]; !isAsked && o.Epoch > 0 && int(p.Partition) < len(now) && o.Epoch < now[p.Partition] {
-				n := len(past[p])
-				if n == 0 {
-					past[p] = map[int32]int64{}
-				}
-				if n == len(requests) {
-					requests = append(requests, map[client.TopicPartition]int32{})
-				}
-				past[p][o.Epoch], requests[n][p] = -1, o.Epoch
+			if o.Epoch > 0 && o.Epoch < round.Epoch(p) {
+				asked = append(asked, epochOf{p, o.Epoch})
 			}
 		}
 	}
-	for _, epochs := range requests {
-		if err := r.askEpochEnds(ctx, epochs, past); err != nil {
-			return fmt.Errorf("the source did not report where the leader epochs of its groups end: %w", err)
-		}
+	ends, err := r.askEpochEnds(ctx, round, asked)
+	if err != nil {
+		return fmt.Errorf("the source did not report where the leader epochs of its groups end: %w", err)
 	}
 	var found []plan.FailoverWarning
 	for group, offsets := range round.Offsets {
 		for p, o := range offsets {
-			if end, isPast := past[p][o.Epoch]; isPast && 0 <= end && end < o.At {
-				found = append(found, plan.FailoverWarning{Kind: plan.BeyondEpoch, Name: group, Topic: p.Topic, Index: p.Partition, From: end})
+			if end, isPast := ends[epochOf{p, o.Epoch}]; isPast && end.EndOffset < o.At {
+				found = append(found, plan.FailoverWarning{Kind: plan.BeyondEpoch, Name: group, Topic: p.Topic, Index: p.Partition, From: end.EndOffset})
 			}
 		}
 	}
@@ -61,37 +45,64 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 	return nil
 }
 
-// askEpochEnds asks the source where the leader epochs end, and writes the answers to ends. It ignores CLUSTER_AUTHORIZATION_FAILED,
-// because Kafka before 2.3 requires the ClusterAction permission for this request.
-func (r *runner) askEpochEnds(ctx context.Context, epochs map[client.TopicPartition]int32, ends map[client.TopicPartition]map[int32]int64) error {
-	req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
-	for topic, indexes := range client.GroupByTopic(slices.Collect(maps.Keys(epochs))) {
-		t := kmsg.OffsetForLeaderEpochRequestTopic{Topic: topic}
-		for _, i := range indexes {
-			epoch := epochs[client.TopicPartition{Topic: topic, Partition: i}]
-			t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: i, CurrentLeaderEpoch: -1, LeaderEpoch: epoch})
+// renewRounds keeps the waiting rounds valid across the source's elections that have lost none of their records. Otherwise a mirror
+// that lags by more than the time between two elections would never copy group offsets.
+func (r *runner) renewRounds(ctx context.Context, newest *plan.Round) {
+	var asked []epochOf
+	r.rounds.EachOutdated(func(round *plan.Round, p client.TopicPartition) { asked = append(asked, epochOf{p, round.Epoch(p)}) })
+	ends, _ := r.askEpochEnds(ctx, newest, asked) // The next poll asks again for the missing answers.
+	r.rounds.EachOutdated(func(round *plan.Round, p client.TopicPartition) {
+		// The source answers with an older epoch if the asked one has no records. The log must then not have grown in between.
+		if end, has := ends[epochOf{p, round.Epoch(p)}]; has && (end.EndOffset == round.Mark(p) || end.EndOffset > round.Mark(p) && end.LeaderEpoch == round.Epoch(p)) {
+			round.Topics[p.Topic].Epochs[p.Partition] = newest.Epoch(p)
 		}
-		req.Topics = append(req.Topics, t)
-	}
+	})
+}
+
+// epochOf names a leader epoch of a partition at the source.
+type epochOf struct {
+	client.TopicPartition
+
+	epoch int32
+}
+
+type epochEnd = kmsg.OffsetForLeaderEpochResponseTopicPartition
+
+// askEpochEnds asks the source's leaders in round where some earlier leader epochs end. The result lacks the epochs that they do not
+// know. It ignores CLUSTER_AUTHORIZATION_FAILED, because Kafka before 2.3 requires the ClusterAction permission for this request.
+func (r *runner) askEpochEnds(ctx context.Context, round *plan.Round, epochs []epochOf) (ends map[epochOf]epochEnd, failed error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var failed error
-	for _, shard := range r.source.Raw.RequestSharded(ctx, req) {
-		if failed = cmp.Or(failed, shard.Err); shard.Err != nil {
-			continue
-		}
-		for _, t := range shard.Resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
-			for _, p := range t.Partitions {
-				at := client.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-				if err := kerr.ErrorForCode(p.ErrorCode); err == nil && epochs[at] > 0 {
-					ends[at][epochs[at]] = p.EndOffset
-				} else if !errors.Is(err, kerr.ClusterAuthorizationFailed) {
-					failed = cmp.Or(failed, err)
+	slices.SortFunc(epochs, func(a, b epochOf) int { return cmp.Or(a.Compare(b.TopicPartition), cmp.Compare(a.epoch, b.epoch)) })
+	for ends, epochs = map[epochOf]epochEnd{}, slices.Compact(epochs); len(epochs) > 0 && ctx.Err() == nil; {
+		req, asked, sizeBytes := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}, map[client.TopicPartition]int32{}, 0
+		epochs = slices.DeleteFunc(epochs, func(e epochOf) bool {
+			if _, has := asked[e.TopicPartition]; has || sizeBytes > maxRequestBytes { // A request can name each partition only once.
+				return false
+			}
+			asked[e.TopicPartition], sizeBytes = e.epoch, sizeBytes+len(e.Topic)+20
+			req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: e.Topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{
+				{Partition: e.Partition, CurrentLeaderEpoch: round.Epoch(e.TopicPartition), LeaderEpoch: e.epoch},
+			}})
+			return true
+		})
+		for _, shard := range r.source.Raw.RequestSharded(ctx, req) {
+			if failed = cmp.Or(failed, shard.Err); shard.Err != nil {
+				continue
+			}
+			for _, t := range shard.Resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
+				for _, p := range t.Partitions {
+					at := client.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+					if err := kerr.ErrorForCode(p.ErrorCode); err == nil && p.EndOffset >= 0 {
+						ends[epochOf{at, asked[at]}] = p
+					} else if !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+						failed = cmp.Or(failed, err)
+					}
 				}
 			}
 		}
 	}
-	return failed
+	return ends, cmp.Or(failed, ctx.Err())
 }
 
 // describeBeyondEpoch describes the copied offsets in the sorted topics that lie past the end of their leader epoch, or returns "".

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/host"
@@ -142,7 +144,7 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 	for _, name := range promoted {
 		p, isUnknown := c.topics[name].Promotion, slices.Contains(unknown, name)
 		switch hasGoneOn := len(p.Beyond)+len(p.Shortened) > 0; {
-		case c.reverseMirrors[name] || w.Source[name].Partitions == 0: // Copying the topic again would not bring the records.
+		case c.reverseMirrors[name] || w.Source[name].Partitions == 0: // The source no longer has its own version of the topic, so a recopy would not help.
 			if hasGoneOn && movesGroups && !w.HasLostPromoted(name) && !w.WereOwnAfter(topics, p.At) {
 				givenUp = append(givenUp, name)
 			} else if isUnknown && !c.reverseMirrors[name] {
@@ -189,36 +191,59 @@ const generationTime = 5 * time.Second
 
 // checkOwnsBucket returns a problem if another cluster may have taken over this cluster's backup bucket, as a cluster restored from
 // that backup does. It reads the bucket, because an idle cluster does not notice a takeover.
-func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem, advice string) {
+func (c *command) checkOwnsBucket(ctx context.Context) (problem, advice string) {
 	if c.node.Metadata().IsTestRestore() {
 		return "this cluster is a test restore (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records",
 			"; promote the real mirror, or add --allow-inconsistent to rehearse a failover"
 	}
 	ctx, cancel := context.WithTimeout(ctx, generationTime)
 	defer cancel()
-	switch local, err := c.localTopics(), c.node.Backup().CheckGeneration(ctx); {
+	switch err := c.node.Backup().CheckGeneration(ctx); {
 	case errors.Is(err, host.ErrReplaced):
 		return "another generation of this cluster has taken over its bucket, so this one has no backup, and the other can delete its tiered records",
 			"; promote the other one, undo its restore with moldau restore undo, or add --allow-inconsistent"
-	case err != nil && slices.ContainsFunc(topics, func(name string) bool { return config.IsTiered(local[name].Settings) }):
+	case err != nil:
 		return err.Error(), "; fix the bucket, or add --allow-inconsistent"
 	}
 	return "", ""
 }
 
+// checkSourceIsNotReplaced asks a Moldau source whether a cluster was restored from its backup. That cluster would keep accepting
+// writes after the promotion, and may have newer records. topic is any mirrored topic.
+func (c *command) checkSourceIsNotReplaced(ctx context.Context, topic string) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	mirrorstate.ReplacedField.Put(&req.UnknownTags, topic)
+	versions, err := client.SendToBroker[*kmsg.ApiVersionsResponse](ctx, c.source, client.AnyBroker, kmsg.NewPtrApiVersionsRequest())
+	if err == nil && !kversion.FromApiVersionsResponse(versions).HasKey(req.Key()) { // Kafka before 2.8 lacks the request.
+		return nil
+	}
+	answer := mirrorstate.MayBeReplaced
+	if resp, err := client.SendToBroker[*kmsg.DescribeClusterResponse](ctx, c.source, client.AnyBroker, req); err == nil {
+		answer, _ = mirrorstate.ReplacedField.Get(&resp.UnknownTags) // The answer is empty if the source is not Moldau.
+	}
+	switch answer {
+	case mirrorstate.Replaced:
+		return c.refuseUnlessLoose("a restored cluster has taken over the source's bucket, and may have newer records", "; make that one the source, or stop it and add --allow-inconsistent")
+	case mirrorstate.MayBeReplaced:
+		return c.refuseUnlessLoose("the source cannot tell whether a restore has replaced it", "; fix its bucket, or add --allow-inconsistent if you have not restored it")
+	}
+	return nil
+}
+
 // refuseIfUnsafe returns one error that lists all risks of a promotion, unless --allow-inconsistent is set. The caller must poll the source first.
 func (c *command) refuseIfUnsafe(ctx context.Context, topics []string) error {
 	var risks []error
-	if problem, advice := c.checkOwnsBucket(ctx, topics); problem != "" {
+	if problem, advice := c.checkOwnsBucket(ctx); problem != "" {
 		risks = append(risks, c.refuseUnlessLoose(problem, advice))
 	}
-	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Check all groups, because any may produce to the topics.
+	risks = append(risks, c.checkSourceIsNotReplaced(ctx, topics[0]))
+	if behind := c.groups.Behind(1); len(behind) > 0 { // Any group may produce to the promoted topics, so all groups count.
 		risks = append(risks, c.refuseUnlessLoose(describeBehind(behind), ", or add --allow-inconsistent"))
 	}
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
 		risks = append(risks, c.refuseUnlessLoose("the source's topics "+units.Abridge(chained)+" are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --allow-inconsistent"))
 	}
-	if disputed := c.groups.DisputedWriters(c.rounds.Newest, topics); len(disputed) > 0 {
+	if disputed := c.groups.Disputed(c.rounds.Newest); len(disputed) > 0 {
 		risks = append(risks, c.refuseUnlessLoose(describeDisputed(disputed), "; --allow-inconsistent keeps them as they are"))
 	}
 	if text := c.describeBeyondEpoch(topics, plan.AtSource); text != "" {
@@ -345,7 +370,7 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	for _, name := range topics {
 		for i, mark := range round.Topics[name].Marks {
 			switch {
-			case mark < 0: // Round.Unequal rejects an unknown high watermark later.
+			case mark < 0: // The high watermark is unknown, for which the caller refuses later (Round.Unequal).
 			case i >= len(ends[name]) || ends[name][i] == mirrorstate.Unknown: // Outdated metadata may lack the partition.
 				unknown = append(unknown, fmt.Sprintf("%s-%d", name, i))
 			case ends[name][i] > mark:
@@ -390,7 +415,7 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 			}
 		}
 	}
-	now, err := readSettings(ctx, c.source, topics, plan.SettingsToRead) // The last poll may have read them from an outdated broker.
+	now, err := readSettings(ctx, c.source, topics, plan.SettingsToRead) // Read the settings again, because the last poll may have asked an outdated broker.
 	for _, name := range topics {
 		settings, isTold := now[name]
 		if copied, _ := plan.CopiedSettings(valuesOf(settings)); err == nil && (!isTold || !maps.Equal(copied, c.settings[name])) {
@@ -404,11 +429,11 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 // watermarks in round, a snapshot of the source, and that the groups still have their offsets. reports describes the logs at the fsync.
 func (c *command) makeDurable(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
-		before := c.askLeaders(ctx, false) // Check before the fsync too, because a follower syncs only what it already has.
+		before := c.askLeaders(ctx, false) // Check the high watermarks before the fsync too, because a follower syncs only the records that it already has.
 		if hints := round.StartHints(before, topics); len(hints) > 0 {
 			return cmp.Or(c.giveHints(ctx, hints), errStartsBehind)
 		}
-		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // The fsync would skip a group coordinator that is fenced.
+		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // This read also fails if a group coordinator is fenced, which the fsync would skip silently.
 			return err
 		}
 		reports, err = c.flush(ctx, storageTime)

@@ -132,10 +132,12 @@ func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []
 func (r *runner) noteMirrors(w plan.World) error {
 	var changed, promoted []string
 	for name, t := range r.topics {
-		switch isPending := t.IsPromoted() && t.Promotion.IsPending; {
-		case isPending && w.HasLostPromoted(name), !t.IsPromoted() && (!w.IsMirror(name) || w.Local[name].Link.SinceMs != t.SinceMs):
+		isPending := t.IsPromoted() && t.Promotion.IsPending
+		isStillMirror := isPending && (w.IsMirror(name) || t.Promotion.PromotionsBefore == r.node.Metadata().MirrorPromotions())
+		switch {
+		case isStillMirror && w.HasLostPromoted(name), !t.IsPromoted() && (!w.IsMirror(name) || w.Local[name].Link.SinceMs != t.SinceMs):
 			changed = append(changed, name)
-		case isPending && !w.IsMirror(name): // The promotion was interrupted after it removed the link.
+		case isPending && !w.IsMirror(name): // The promotion was interrupted after it made the topic writable.
 			t.Promotion.IsPending, promoted = false, append(promoted, name)
 		}
 	}
@@ -168,7 +170,7 @@ func (r *runner) noteMirrors(w plan.World) error {
 	if err := errors.Join(r.storeGroups(), r.storeTopics(append(changed, promoted...))); err != nil || !r.isStarted {
 		return err
 	}
-	return r.noteOwnID(w)
+	return r.noteLostState(w)
 }
 
 // noteDiscarded must be called before topics are copied again from the start. If the topics may have held records of local producers,
@@ -179,7 +181,7 @@ func (r *runner) noteDiscarded(topics []string) error {
 	}
 	r.groups.OnDiscarded()
 	spec := r.spec
-	spec.HasDiscarded = true // This covers the groups that no poll has read yet.
+	spec.HasDiscarded = true // The flag makes a later poll mark the groups that the mirror does not track yet.
 	return errors.Join(r.storeGroups(), r.storeSpec(spec))
 }
 
@@ -196,22 +198,28 @@ func (r *runner) relink(name string, link config.MirrorLink) {
 	r.groups.Relink(name, link.SinceMs)
 }
 
-// noteOwnID stores this cluster's id. A new id means that the cluster was restored, so all mirrors then need `moldau mirror verify`.
-func (r *runner) noteOwnID(w plan.World) error {
-	id := r.node.Metadata().ClusterID()
-	if slices.Contains(r.ownIDs, id) {
+// noteLostState withdraws the trust in all mirrors if the stored state may be outdated. That is so after a restore, which gives the
+// cluster a new id, and after __moldau_mirrors has lost records.
+func (r *runner) noteLostState(w plan.World) error {
+	m := r.node.Metadata()
+	isNewID, lossMark := !slices.Contains(r.ownIDs, m.ClusterID()), m.LossMark(config.MirrorsTopic)
+	if !isNewID && lossMark == r.lossMark {
 		return nil
 	}
-	if len(r.ownIDs) > 0 {
+	if isRestored := isNewID && len(r.ownIDs) > 0; isRestored || lossMark > r.lossMark {
 		for _, name := range w.Mirrors() {
-			r.topicOf(w, name).RequireComparison(time.Now())
+			if r.topicOf(w, name).RequireComparison(time.Now()); !isRestored {
+				r.topics[name].RequireMatch(w.Local[name].Partitions)
+			}
 		}
 		if err := r.storeTopics(w.Mirrors()); err != nil {
 			return err
 		}
 	}
-	r.ownIDs = append(r.ownIDs, id)
-	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs})
+	if r.lossMark = lossMark; isNewID {
+		r.ownIDs = append(r.ownIDs, m.ClusterID())
+	}
+	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs, r.key(lossMarkKind, ""): lossMark})
 }
 
 // noteReports stores what the partitions' leaders have reported, such as a divergence from the source, because a later leader would not
@@ -296,11 +304,11 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 			changed = append(changed, name)
 		}
 	}
-	if err := r.storeTopics(changed); err != nil { // Store this first, so that a later loss of these records is noticed.
+	if err := r.storeTopics(changed); err != nil { // Store the log ends that these offsets need before committing them, so that a later loss of records is noticed.
 		return err
 	}
 	if err := r.commit(ctx, round, due); err != nil {
-		return err // The round keeps waiting, so the records that the older offsets need are not deleted.
+		return err // The commit is tried again later. Until then, the mirror keeps the records that the older offsets need.
 	}
 	if r.rounds.End(round); round.Incomplete != nil {
 		return nil
@@ -311,7 +319,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 			covered = append(covered, name)
 		}
 	}
-	if round == r.rounds.Newest { // Its commits have just copied the rewound offsets.
+	if round == r.rounds.Newest { // The newest offsets are now committed here, so check again which groups are still ahead.
 		r.warnings.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
 	}
 	r.warnings.OnEnded(round)
@@ -320,7 +328,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	}
 	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded && r.spec.Choice.Groups != ""
 	r.spec.LastRound, r.spec.IsRecopying, r.spec.HasNewGroups = round.Began.UTC(), false, false
-	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "") // Keep it until a later round has read groups.
+	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "") // The flag stays until a poll that began after the deletion has read the groups.
 	if len(due) > 0 || wasOutdated || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}
@@ -350,7 +358,7 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 				case err == nil:
 					r.groups.OnCommitted(group, c)
 				case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.OffsetOutOfRange):
-					r.groups.OnRefused(group, c, r.rounds.Newest)
+					r.groups.OnRefused(group, c)
 				default:
 					failed[group] = err
 				}
@@ -406,6 +414,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		// Commit no leader epoch. Given the source's epoch, a Java consumer would wait until the local partition reaches that epoch.
 		p, t := kmsg.OffsetCommitRequestTopicPartition{Partition: c.Partition, Offset: c.At, LeaderEpoch: -1, Metadata: &c.Metadata}, &req.Topics[len(req.Topics)-1]
 		offsetcopy.IfOffset.Put(&p.UnknownTags, c.If)
+		offsetcopy.CommitMs.Put(&p.UnknownTags, c.IfCommitMs)
 		t.Partitions = append(t.Partitions, p)
 	}
 	resp, err := client.SendRequest[*kmsg.OffsetCommitResponse](ctx, r.local, req)

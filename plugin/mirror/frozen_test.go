@@ -11,10 +11,10 @@ import (
 
 func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozenJSON[plan.Spec](t, "mirror-spec", 1)
-	formattest.CheckFrozenJSON[plan.Topic](t, "mirror-topic", 1)
-	formattest.CheckFrozenJSON[plan.Group](t, "mirror-group", 1)
+	formattest.CheckFrozenJSON[plan.Topic](t, "mirror-topic", 2)
+	formattest.CheckFrozenJSON[plan.Group](t, "mirror-group", 2, "source", "commit_ms", "may_be_trial", "is_unproven", "given_up_ms", "lowered")
 	formattest.CheckFrozenJSON[[]client.ACL](t, "mirror-acls", 1)
 	formattest.CheckFrozenJSON[[]plan.FailoverWarning](t, "mirror-doubts", 1)
 	formattest.CheckFrozenJSON[[]string](t, "mirror-own-ids", 1)
-	formattest.CheckFrozen(t, "mirror-keys", 1, fmt.Appendln(nil, specKind, topicKind, groupKind, warningsKind, aclsKind, adoptedKind, ownIDsKind), nil)
+	formattest.CheckFrozen(t, "mirror-keys", 2, fmt.Appendln(nil, specKind, topicKind, groupKind, warningsKind, aclsKind, adoptedKind, ownIDsKind, lossMarkKind), nil)
 }

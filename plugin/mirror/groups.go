@@ -25,6 +25,9 @@ func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Patte
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	states, share = map[string]string{}, map[string]bool{}
+	if chosen == (mirrorstate.Pattern{}) { // The empty pattern matches no group, so do not ask the cluster.
+		return states, share, nil
+	}
 	coordinators := map[string]int32{}
 	for _, shard := range cl.Raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
 		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)

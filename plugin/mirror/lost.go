@@ -17,7 +17,7 @@ import (
 // promoteAfterLoss implements `promote --source-is-lost`. It does not contact the source, and warns where a planned promotion would refuse.
 func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
 	reports := c.askLeaders(ctx, false)
-	if err := c.noteReports(w, reports); err != nil { // A poll that hangs on the lost source may have kept the reports from being stored.
+	if err := c.noteReports(w, reports); err != nil { // Store the reports now, because a poll that hangs on the lost source may have kept the periodic work from doing so.
 		return err
 	}
 	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
@@ -33,7 +33,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		c.warnOfFirstCopies(w, all)
 	}
 	if c.Apply {
-		if err := c.storeWarnings(); err != nil { // Store them first, because a second run could not find them after placeGroups.
+		if err := c.storeWarnings(); err != nil { // Store the warnings first, because placeGroups removes their causes, and a repeated command must still show them.
 			return err
 		}
 		c.placeGroups(ctx, groups, topics)
@@ -43,7 +43,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 		c.correctEnds(reports, synced)
 	}
-	behind := slices.Concat(c.groups.Behind(nil, 1), plan.Refused(groups.due))
+	behind := slices.Concat(c.groups.Behind(1), plan.Refused(groups.due))
 	if behind = union(behind); len(behind) > 0 {
 		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", units.Abridge(behind))
 	}
@@ -132,7 +132,7 @@ func (c *command) repeatEnds(w plan.World, topics []string) {
 				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
 			}
 			committed := end.End
-			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // Stable is low because the source lost records, not because of a transaction.
+			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // In this case Stable is low because the source lost records, so do not show an open transaction.
 				committed = end.Stable
 			}
 			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
@@ -210,7 +210,7 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 
 // recalledGroups describes the local group offsets at the time of `promote --source-is-lost`.
 type recalledGroups struct {
-	needs      map[client.TopicPartition]plan.Need // The lowest offsets of the copied groups.
+	needs      map[client.TopicPartition]plan.Need // By partition, the lowest local offset of the groups that the mirror copies.
 	lowest     map[client.TopicPartition]plan.Need // The lowest offsets of all groups, including purely local ones.
 	hasOffsets bool                                // Some group has, or may have, a local offset.
 	round      *plan.Round                         // round and due are the results of plan.Groups.Unplaced.
@@ -226,8 +226,6 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
 		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
 	}
-	c.noteIfAny(c.groups.Raised(local),
-		"WARNING: the groups %s were set back, and this cluster seems to have lost that commit; they may be ahead of what they have written, so reset their offsets")
 	c.noteIfAny(c.groups.Recall(w, local, unread),
 		"WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets")
 	chosen, _ := mirrorstate.NewPattern(c.spec.Choice.Groups)
@@ -267,7 +265,7 @@ func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []st
 }
 
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
-	if problem, _ := c.checkOwnsBucket(ctx, topics); problem != "" {
+	if problem, _ := c.checkOwnsBucket(ctx); problem != "" {
 		c.note("WARNING: %s", problem)
 	}
 	if c.spec.IsRecopying && (len(c.groups.ByName) > 0 || c.problems["groups"] != "" || c.rounds.Newest == nil && c.spec.Choice.Groups != "") {
@@ -307,7 +305,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
 		c.note("WARNING: %s", text)
 	}
-	c.noteIfAny(c.warnings.Names(plan.Rewound, plan.Here),
+	c.noteIfAny(union(c.warnings.Names(plan.Rewound, plan.Here), c.groups.AheadOfSource()),
 		"WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets")
 	if orphans := c.warnings.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))
@@ -339,7 +337,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 			unchecked = append(unchecked, at.String())
 		}
 		p.MayBeShort = c.topics[p.Topic].MayBeShort(p)
-		s.Partitions[i].SyncedAgo = c.topics[p.Topic].SureLag(time.Now(), p)
+		s.Partitions[i].SyncedAgo = w.SureLag(time.Now(), p)
 		// If the local log is known to be complete, the operator needs to save only the source's records after the local log end.
 		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {
 			unproven = append(unproven, at.String())
@@ -385,7 +383,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	for text, partitions := range map[string][]string{
 		"WARNING: the source is still serving %s; what its producers write from now on is not copied":                                    alive,
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.DisputedWriters(c.rounds.Newest, topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source; check them":                        c.groups.Disputed(c.rounds.Newest),
 		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
 		"WARNING: %s have lost records through corruption":                                                                               corrupt,
 		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,

@@ -158,7 +158,7 @@ func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirr
 	if len(compacted) == 0 {
 		return retained
 	}
-	oldest, _ := c.local.OffsetsForTimestamp(ctx, compacted, 0) // If this fails, the caller only warns about more partitions.
+	oldest, _ := c.local.OffsetsForTimestamp(ctx, compacted, 0) // An error is harmless here: the caller then warns about more partitions than necessary.
 	for p, first := range oldest {
 		if first.Err == nil && first.At == retained[p].At { // The first retained record is the oldest one, so nothing has expired.
 			first.At = 0

@@ -66,7 +66,7 @@ func (r *runner) pollDuringPause(ctx context.Context) {
 	}
 	w := r.world()
 	r.warnings.NoteUncopied(w)
-	if r.storeFailoverWarnings() != nil { // A failed store has ended the term.
+	if r.storeFailoverWarnings() != nil { // After a failed write, this broker no longer acts as the coordinator.
 		return
 	}
 	mirrors := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !isAtSource(w, name) })
@@ -76,9 +76,8 @@ func (r *runner) pollDuringPause(ctx context.Context) {
 	if r.setProblem("topics", err); !r.spec.Choice.ACLs {
 		return
 	}
-	if chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups); r.spec.Choice.Groups != "" {
-		r.listed, _, _ = listGroups(ctx, r.source, chosen) // If this fails, syncACLs still has the tracked groups.
-	}
+	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups)
+	r.listed, _, _ = listGroups(ctx, r.source, chosen) // After an error, syncACLs uses only the groups that the mirror already tracks.
 	r.setProblem("acls", r.syncACLs(ctx))
 }
 
@@ -143,26 +142,27 @@ func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	describeTopics(w, m, round, starts, marks)
 	r.warnings.NoteNames(round, plan.Strayed, round.Strayed)
 	r.warnings.NoteUncopied(w)
-	rewound := append(r.groups.Rewound(round), r.groups.Raised(local)...)
-	r.groups.Observe(round, local) // A new coordinator learns the local offsets only here, so Rewound runs again below.
+	rewound := r.groups.Rewound(round) // Ask before and after Observe, to compare with both the previous poll and the present local offsets.
+	r.groups.Observe(round, local)
 	r.warnings.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
-	if err := r.storeGroups(); err != nil { // Store now, or the next coordinator cannot tell which cluster had the later commit.
+	if err := r.storeGroups(); err != nil { // Store the offsets now, so that the next coordinator can tell whether a group commits in both clusters.
 		return nil, err
 	}
 	r.areEpochsDue = r.areEpochsDue || isSlow || round.MayHaveLostOffsets(r.rounds.Newest)
 	r.areOrphansDue = r.areOrphansDue || round.LacksOffsetsOf(r.rounds.Newest)
 	maps.Copy(r.wasShare, round.Share)
 	r.rounds.Add(round)
+	r.renewRounds(ctx, round)
 	r.setProblem("groups", round.Incomplete)
 	if isSlow {
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
 	}
-	if isSlow || r.areOrphansDue { // Check now, because this round's log starts may delete the output of a deleted group.
+	if isSlow || r.areOrphansDue { // Check now, because advancing the log starts may delete the output of a group that the source has deleted.
 		r.findOrphans(ctx, round, isFinal)
 	}
-	if r.areEpochsDue { // Store the warnings before the round commits the offsets.
-		err := r.findBeyondEpoch(ctx, m, round)
+	if r.areEpochsDue { // Check now, so that the warnings are stored before these offsets are committed here.
+		err := r.findBeyondEpoch(ctx, round)
 		if r.areEpochsDue = err != nil || round.Incomplete != nil && !isSlow; isFinal && round.Incomplete == nil {
 			round.Incomplete = err
 		}
@@ -172,7 +172,7 @@ func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 
 func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, marks map[string][]int64) {
 	missing, taken := w.Unmirrored()
-	for _, name := range taken { // The round must wait for these topics too, because a group may produce to them.
+	for _, name := range taken { // Group offsets must wait for these topics too, because a group may produce to them.
 		round.Topics[name] = plan.RoundTopic{Problem: "this cluster has another topic of that name"}
 	}
 	for _, name := range missing {
@@ -200,30 +200,21 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 
 // readGroups reads the source's group offsets into round. It returns the same groups' offsets in this cluster, which it reads first.
 func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
-	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups) // The start command has validated it.
-	r.dropDeletedGroups(ctx, chosen)
-	if r.listed = nil; r.spec.Choice.Groups == "" {
-		moved := map[string]bool{} // Keep the moved groups, because nothing else shows that a share group's offsets are its own.
-		for _, name := range r.groups.Moved() {
-			moved[name] = true
-		}
-		r.groups.Drop(w, moved)
-		return nil, nil
-	}
+	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups) // The start command has validated the pattern.
 	states, share, unlisted := listGroups(ctx, r.source, chosen)
 	// Also ask for the known groups that are not listed, because ListGroups silently omits those whose coordinator is down.
 	names := slices.Collect(maps.Keys(states))
 	for name, group := range r.groups.ByName {
-		if _, isListed := states[name]; !isListed && chosen.Matches(name) {
+		if _, isListed := states[name]; !isListed {
 			if names = append(names, name); group.IsShare() {
 				share[name] = true
 			}
 		}
 	}
 	var pending map[string]error
-	if stable { // Check this first, so that the reads below see the transactions that end meanwhile.
-		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
-		unlisted = cmp.Or(unlisted, listGroupsAgain(ctx, r.source, chosen, states)) // findPendingOffsets may have taken minutes.
+	if stable { // Look for open transactions first, so that the reads below see the offsets of those that end meanwhile.
+		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] || !chosen.Matches(name) }))
+		unlisted = cmp.Or(unlisted, listGroupsAgain(ctx, r.source, chosen, states)) // New groups may have appeared, because the previous step can take minutes.
 	}
 	local, unread := readOffsets(ctx, r.local, names, share, withOrigins)
 	if err := firstOf(unread); err != nil && len(unread) == len(names) {
@@ -235,6 +226,9 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 			local[name] = map[client.TopicPartition]plan.Offset{}
 		}
 	}
+	// A group that --groups no longer matches was read in this cluster only to notice when an operator deletes it.
+	names = slices.DeleteFunc(names, func(name string) bool { return !chosen.Matches(name) })
+	maps.DeleteFunc(share, func(name string, _ bool) bool { return !chosen.Matches(name) })
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	_, mayBeChained := w.StrayedInChains(offsets, local, func(string) bool { return true })
 	unasked := r.refreshSettings(ctx, union(w.MayBeReverseMirrors(offsets, local), mayBeChained)) // This updates w.ReverseMirrors and r.chained.
@@ -259,9 +253,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	for name, group := range r.groups.ByName {
 		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
 		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
-		// Also keep a group whose own local commits were overwritten or deleted, so that the mirror still ignores those if a power cut restores them.
-		hadTrial := group.HasGivenUp() && len(local[name]) > 0
-		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic || hadTrial)
+		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic)
 	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
 		r.groups.KeepTopics(w, name)
@@ -286,16 +278,6 @@ func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local pl
 		}
 	}
 	return union(strayed, inChains, w.Strayed(source, local)), firstOf(untold)
-}
-
-// dropDeletedGroups forgets the groups from plan.Groups.Disputed that --groups no longer matches, once an operator has deleted them here.
-func (r *runner) dropDeletedGroups(ctx context.Context, chosen mirrorstate.Pattern) {
-	for _, name := range slices.DeleteFunc(r.groups.Disputed(nil), chosen.Matches) {
-		local, unread := readOffsets(ctx, r.local, []string{name}, map[string]bool{name: r.groups.ByName[name].IsShare()}, asCommitted)
-		if len(unread) == 0 {
-			r.groups.DropDeleted(name, local)
-		}
-	}
 }
 
 // findOrphans records a warning for each group whose offsets the source has deleted. It does not delete their local copies, which

@@ -64,7 +64,7 @@ func (c *command) promote(ctx context.Context) error {
 	default:
 		err = c.promoteAsPlanned(ctx, named)
 	}
-	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // A preview without changes is not followed by a run with --apply.
+	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // Also wait in a preview without changes, because the operator will not repeat it with --apply.
 		c.awaitLeaders(ctx)
 	}
 	if err == nil {
@@ -77,18 +77,30 @@ func (c *command) promote(ctx context.Context) error {
 	if err == nil && c.SourceIsLost {
 		err = c.giveUpFollowing()
 	}
-	if spec := c.spec; err == nil && isWhole && !spec.Ended {
+	if err == nil && isWhole && !c.spec.Ended {
 		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
-			spec.Ended, spec.Paused, spec.Lacking, c.heldBy = true, false, "", ""
-			clear(c.problems)
-			c.warnings = plan.FailoverWarnings{}
-			err = errors.Join(c.storeSpec(spec), c.storeFailoverWarnings())
+			err = c.endMirror(ctx)
 		}
 	}
 	if err != nil || c.Reverse == "" {
 		return err
 	}
 	return c.askSourceToFollow(ctx)
+}
+
+// endMirror stores that all topics are promoted, and that the source's new topics are no longer copied.
+func (c *command) endMirror(ctx context.Context) error {
+	// Make the controller reject all delayed requests for new mirrors. It does so after each removal of a link, even of a missing one.
+	if err := c.setLinks(ctx, c.world(), map[string]config.MirrorLink{config.MirrorsTopic: {}}, false); err != nil {
+		return err
+	}
+	if late := c.world().Mirrors(); len(late) > 0 {
+		return fmt.Errorf("the mirrors %s were created during the promotion; run the command again", units.Abridge(late))
+	}
+	spec := c.spec
+	spec.Ended, spec.Paused, spec.Lacking, c.heldBy, c.warnings = true, false, "", "", plan.FailoverWarnings{}
+	clear(c.problems)
+	return errors.Join(c.storeSpec(spec), c.storeFailoverWarnings())
 }
 
 func refusePromotion(format string, args ...any) error {
@@ -114,7 +126,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err := c.checkLastBatches(ctx, topics); err != nil {
 		return refusePromotion("%w", err)
 	}
-	c.warnOfUnchosenGroups(ctx, topics) // This may take seconds, so do it before the last poll.
+	c.warnOfUnchosenGroups(ctx, topics) // Listing all groups may take seconds, so do it before the final check of the source.
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}
@@ -151,7 +163,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 
 // pollBeforePromotion returns a new snapshot of the source, and the topics to promote. It fails if the operator must fix something first.
 func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
-	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // The reports decide which settings the poll copies.
+	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // The poll copies some settings only if the leaders have reported that their logs match the source's.
 		return nil, nil, err
 	}
 	round, err := c.poll(ctx, true)
@@ -165,7 +177,7 @@ func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*pla
 	}
 	missing, taken := w.Unmirrored()
 	if len(named) == 0 && len(taken) > 0 {
-		return nil, nil, refusePromotion("%s", describeTaken(taken))
+		return nil, nil, refusePromotion("%s", c.describeTaken(taken))
 	}
 	if len(named) == 0 && len(missing) > 0 {
 		why := cmp.Or(c.problems["topics"], "new topics are still being created at the source")
@@ -185,7 +197,7 @@ func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*pla
 		if err := c.awaitGaps(ctx, unverified); err != nil {
 			return nil, nil, refusePromotion("%w", err)
 		}
-		if unverified = w.Unverified(topics); len(unverified) > 0 { // A partition that turned out to be empty needs no comparison.
+		if unverified = w.Unverified(topics); len(unverified) > 0 { // Check again, because a partition that has turned out to be empty needs no `moldau mirror verify`.
 			return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
 		}
 	}
@@ -252,7 +264,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 			return errors.New(held)
 		}
 		if held := round.HeldBy(reports, nil); held != "" && len(round.Offsets) > 0 { // Group offsets must wait for all mirrors, because a group may produce to any.
-			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Even a healthy round needs this long to end.
+			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Wait a little before giving up, because even healthy leaders need this long to fetch again.
 				return errors.New(held)
 			}
 			return c.refuseUnlessLoose("group offsets are waiting for "+held, "; --allow-inconsistent takes them without waiting")
@@ -278,7 +290,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if why := round.Unequal(reports, topics); why != "" {
 		return refusePromotion("%s", why)
 	}
-	if at := later.UnknownStart(topics); at != "" { // Without it, Round.Lacking and StartHints cannot check the local log start.
+	if at := later.UnknownStart(topics); at != "" { // Without the source's log start, nothing shows whether the mirror lacks older records.
 		return refusePromotion("the source did not report where %s begins; run the command again", at)
 	}
 	// If some topics stay mirrors, copy the group offsets in those too. Otherwise their groups would produce duplicates to the promoted topics.
@@ -433,15 +445,6 @@ func (c *command) noteMovedGroups(groups []string) {
 	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
 		c.note("these groups already work in this cluster, and keep their own offsets: %s", units.Abridge(moved))
 	}
-	if tried := c.groups.Tried(); len(tried) > 0 { // List all of them, because any group may produce to the topics.
-		c.note("WARNING: %s", describeTried(tried))
-	}
-}
-
-func describeTried(groups []string) string {
-	return "nothing shows that the groups " + units.Abridge(groups) + " have begun here where they have ended at the source; " +
-		"if they were only tried here, or have started before their offsets were copied, they skip records; " +
-		"before a promotion, stop them, delete them here and wait for the copy; after it, give them the source's offsets"
 }
 
 // describeProblems returns a warning for each current problem with copying topics, ACLs or records, because those still matter after a promotion.
@@ -459,12 +462,12 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
 		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic, LocalID: w.Local[name].ID}
-		p.IsPending = true
+		p.IsPending, p.PromotionsBefore = true, c.node.Metadata().MirrorPromotions()
 		for i := range w.Local[name].Partitions {
 			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
 		}
-		if was := w.UndonePromotion(name); was != nil { // The records after the first promotion were produced here.
+		if was := w.UndonePromotion(name); was != nil { // A repair has undone an earlier promotion. The records after that one did not come from the source.
 			for i := range min(len(p.Ends), len(was.Ends), len(was.Stable)) {
 				p.Ends[i], p.Stable[i] = min(p.Ends[i], was.Ends[i]), min(p.Stable[i], was.Stable[i])
 			}

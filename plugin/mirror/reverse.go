@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
@@ -37,7 +36,7 @@ func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirro
 	defer cancel()
 	reply, err := c.source.Mirror(ctx, ask)
 	if err != nil {
-		return reply, fmt.Errorf("the source %s responded: %s", c.name, err.Error()) // Do not wrap it, or the source's NotFound would look like this cluster's.
+		return reply, fmt.Errorf("the source %s responded: %s", c.name, err.Error()) // Do not wrap the error, or a topic that the source lacks would be reported as missing in this cluster.
 	}
 	return reply, nil
 }
@@ -58,10 +57,10 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
 	})
 	choice := c.spec.Choice
-	if !c.spec.Ended && choice.Groups == "" { // A partial failover passes on the topic pattern only if groups are copied.
+	if !c.spec.Ended && choice.Groups == "" { // After a failover of some topics, the old primary mirrors new topics only if groups are copied, which may write to them.
 		choice.Topics = ""
 	}
-	chosen, _ := choice.TopicPattern() // The start command has validated it.
+	chosen, _ := choice.TopicPattern() // The start command has validated the pattern.
 	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
 		t := c.topics[name]
 		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name) && !slices.Contains(c.Topics, name)
@@ -69,7 +68,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		c.note("WARNING: %s were promoted without --reverse, so both clusters have topics of these names, and the former "+
 			"source receives no group offsets; its moldau mirror status says what to do", units.Abridge(both))
 	}
-	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // After a full failover, the old primary needs the pattern even without topics.
+	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // After a full failover, the old primary needs the --topics pattern even if no topic was promoted.
 		return nil
 	}
 	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice})
@@ -89,17 +88,6 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	return c.storeTopics(topics)
 }
 
-// checkNotReplaced returns an error if a restored cluster has taken over this cluster's backup bucket. An unreachable bucket is no
-// error, because the outage may be the reason for the failover.
-func (c *command) checkNotReplaced(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, generationTime)
-	defer cancel()
-	if !c.node.Metadata().IsTestRestore() && errors.Is(c.node.Backup().CheckGeneration(ctx), host.ErrReplaced) {
-		return errors.New("another generation has taken over its bucket, as a restore does, and may have newer records; make that one the source")
-	}
-	return nil
-}
-
 // handOver runs on the old primary. It turns the topics into paused mirrors of the new primary, and replies with their log end offsets.
 func (c *command) handOver(ctx context.Context) error {
 	m, err := c.readAnyCluster(ctx)
@@ -113,7 +101,7 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.checkCluster(w, m.cluster); err != nil {
 		return err
 	}
-	if err := cmp.Or(c.checkJoinedChoice(ctx, w), c.checkNotReplaced(ctx)); err != nil {
+	if err := c.checkJoinedChoice(ctx, w); err != nil {
 		return err
 	}
 	w.Source, w.Spec.Cluster = m.topics, m.cluster
@@ -128,7 +116,7 @@ func (c *command) handOver(ctx context.Context) error {
 			return fmt.Errorf("its topic %s has %d partitions, and it sees %d at its source %s", name, here.Partitions, w.Source[name].Partitions, c.name)
 		case here.Link.IsSet() && !w.IsMirror(name):
 			return fmt.Errorf("its topic %s is itself a mirror of %s", name, here.Link.Source)
-		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // A repeated handover keeps its link, unless the new primary has recopied the topic.
+		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // A repeated handover keeps the topic's mirror setting, unless the new primary has recreated its topic since.
 			here.Link = w.NewLink(name, time.Now())
 		}
 		// Set Adopted, which makes the leaders compare their logs with the new primary's, because that may be promoted without our last records.
@@ -149,7 +137,7 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.setLinks(ctx, w, links, false); err != nil {
 		return err
 	}
-	for _, name := range c.Topics { // Replace the records of any earlier promotion.
+	for _, name := range c.Topics { // Forget any earlier promotion of these topics.
 		c.topics[name] = plan.NewTopic(links[name])
 		c.topics[name].IsHandedOver = true
 		c.change("stop", "producers of", name, "")
@@ -168,8 +156,9 @@ func (c *command) handOver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The new primary reads our group offsets next. A group that commits here after this moment keeps its offsets, because it still runs here.
 	for _, name := range c.Topics {
-		c.topics[name].HandedOverEnds = c.reply.Ends[name]
+		c.topics[name].HandedOverEnds, c.topics[name].OwnSinceMs = c.reply.Ends[name], time.Now().UnixMilli()
 	}
 	return c.storeTopics(c.Topics)
 }
@@ -191,7 +180,7 @@ func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) er
 // if the merged patterns would overwrite the offsets of a group that runs in both clusters.
 func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	here, there := c.spec.Choice, c.Choice
-	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // An earlier run may have handed over more topics.
+	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // Include the topics that an interrupted run of the command has handed over.
 	isHandedOver := func(name string) bool { return slices.Contains(handedOver, name) }
 	switch {
 	case !c.isStarted || c.spec.Ended || c.spec.Cluster != c.Cluster:
@@ -274,7 +263,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 				restored = append(restored, name)
 			case link.Paused && !isPaused:
 				paused = append(paused, name)
-			default: // After a complete handover both logs are equal, so the topic no longer counts as adopted.
+			default: // After a complete handover both logs are equal, so the leaders need no further proof of that (link.Adopted).
 				link.Paused, link.Adopted = false, link.Adopted && !hasEnds
 				c.change("resume", "topic", name, "")
 			}
@@ -305,20 +294,19 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
 		return err
 	}
-	if mirrorsOthers && c.Choice.Topics != "" && spec.Choice.Topics != c.spec.Choice.Topics { // The waiting rounds have not read the added topics.
+	if mirrorsOthers && c.Choice.Topics != "" && spec.Choice.Topics != c.spec.Choice.Topics { // Drop the waiting snapshots of the source, because they lack the added topics.
 		spec.IsRecopying, c.rounds = true, plan.Rounds{}
 	}
 	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {
 		spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
-	// The promotion has copied this cluster's group offsets to the new primary. So from now on, the mirror may overwrite them with the new primary's.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
 	w.Spec.Choice = spec.Choice
 	if err := c.adoptACLs(ctx, w, changed); err != nil {
 		return err
 	}
 	for _, name := range changed {
-		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, time.Now().UnixMilli()
+		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, cmp.Or(c.topics[name].OwnSinceMs, links[name].SinceMs)
 		if c.groups.Forget(name); links[name].Restored { // The restored log may be shorter than at the handover.
 			c.topics[name].HandedOverEnds = nil
 		}

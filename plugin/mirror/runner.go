@@ -27,7 +27,7 @@ const (
 )
 
 // The kinds of records in __moldau_mirrors. The kind is the first part of a record's key.
-const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, warningsKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts"
+const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, warningsKind, lossMarkKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts", "loss-mark"
 
 // A runner does the mirror coordinator's work for one source cluster.
 type runner struct {
@@ -36,8 +36,8 @@ type runner struct {
 	name    string
 	log     *slog.Logger
 	summary atomic.Pointer[mirrorstate.Source] // The status without partitions, for readers that do not hold turn.
-	// marked has the start time and the topics of the newest snapshot of the source, for goroutines that read them without holding turn.
-	marked atomic.Pointer[plan.Round]
+	// confirmed has the high watermarks that the source last confirmed, for goroutines that do not hold turn.
+	confirmed atomic.Pointer[plan.Confirmed]
 	// endPoll cancels the running step of the periodic work, so that a command does not wait behind a request to a source that is gone.
 	endPoll atomic.Pointer[context.CancelFunc]
 	// endCommand cancels the latest long-running command, which is a planned promotion or a recopy.
@@ -52,8 +52,9 @@ type runner struct {
 	groups    *plan.Groups
 	warnings  plan.FailoverWarnings
 	acls      []client.ACL // The local ACLs that the mirror has created.
-	adopted   []client.ACL // See plan.AdoptACLs.
+	adopted   []client.ACL // The local ACLs that this cluster shared with the new primary at a failover; see plan.AdoptACLs.
 	ownIDs    []string     // All ids that this cluster has had. Each restore gives it a new one.
+	lossMark  int64        // The value of host.Metadata.LossMark for __moldau_mirrors that the stored state accounts for.
 
 	source         *client.Client // The client of the source, or nil while disconnected.
 	seen           map[string]plan.SourceTopic
@@ -70,17 +71,17 @@ type runner struct {
 	// settings has, by topic, the source's settings that the mirror copies. A value is nil if the source does not reveal that topic's settings.
 	settings       map[string]map[string]string
 	reverseMirrors map[string]bool // The source's topics that mirror this cluster.
-	// unclearReverseMirrors has the source's topics that mirror this cluster, although this cluster lacks the original, perhaps after a restore
-	// or a failed failover. Such a topic may be the only copy. It is reported as missing here, but not copied back until the operator decides.
+	// unclearReverseMirrors has the source's topics that mirror this cluster as it was before a restore, or whose original here is missing
+	// after a failed failover. Such a topic may have records that this cluster lacks. It is reported as not mirrored until the operator decides.
 	unclearReverseMirrors map[string]bool
 	setsRetention         map[string]bool // The source's topics that had their own retention.ms at the last poll.
 	chained               map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
 	slowAt                time.Time
 	heldBy                string
 	heldFor               time.Duration
-	behindCleaner         []string             // See plan.Groups.BehindCompaction.
+	behindCleaner         []string             // The groups whose offsets lie in compacted records; see plan.Groups.BehindCompaction.
 	problems              map[string]string    // The present problem of each kind of work, such as "topics" or "acls".
-	failingSince          map[string]time.Time // When each problem began; see hasOutlastedFailover.
+	failingSince          map[string]time.Time // When each entry of problems first appeared.
 	warned                string
 }
 
@@ -92,7 +93,7 @@ func newRunner(t *term, name string) *runner {
 		failingSince: map[string]time.Time{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
-	r.marked.Store(new(plan.Round))
+	r.confirmed.Store(new(plan.Confirmed))
 	return r
 }
 
@@ -125,6 +126,8 @@ func (r *runner) load(kind, name string, value []byte) error {
 		return loadACLs(&r.adopted, value)
 	case ownIDsKind:
 		return json.Unmarshal(value, &r.ownIDs)
+	case lossMarkKind:
+		return json.Unmarshal(value, &r.lossMark)
 	}
 	return nil
 }
@@ -223,7 +226,7 @@ func (r *runner) work(do func(context.Context) error, subject string) {
 	if ctx.Err() != nil {
 		return
 	}
-	if subject == "cluster" && client.IsLoginError(err) { // End the term, so that the next one logs in with the node's new password.
+	if subject == "cluster" && client.IsLoginError(err) { // Restart the coordinator, so that it logs in with the node's new password.
 		r.end(err)
 	}
 	r.setProblem(subject, err)
@@ -239,7 +242,7 @@ func (r *runner) setProblem(subject string, err error) {
 		delete(r.failingSince, subject)
 	case errors.Is(err, errTermEnded):
 	default:
-		if !had && subject != "records" { // Missing records are reported at once, because waiting does not fix them.
+		if !had && subject != "records" { // The status shows missing records as a problem at once, because waiting does not fix them.
 			r.failingSince[subject] = time.Now()
 		}
 		if r.problems[subject] = err.Error(); was == err.Error() && r.warned != was && r.hasOutlastedFailover(subject) {

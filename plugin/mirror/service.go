@@ -67,13 +67,13 @@ func (s *service) Stop() { s.loop.Stop() }
 
 // coordinator identifies the mirror coordinator, which is the leader of the topic __moldau_mirrors.
 type coordinator struct {
-	Exists        bool // The topic exists.
+	Exists        bool // The topic __moldau_mirrors exists.
 	TopicID       kafkaid.ID
 	Broker, Epoch int32 // Broker is -1 if there is no leader.
 }
 
-func (s *service) findCoordinator() coordinator {
-	if t, ok := s.node.Metadata().Topic(config.MirrorsTopic); ok && len(t.Partitions) > 0 {
+func findCoordinator(m host.Metadata) coordinator {
+	if t, ok := m.Topic(config.MirrorsTopic); ok && len(t.Partitions) > 0 {
 		return coordinator{true, t.ID, t.Partitions[0].Broker, t.Partitions[0].Epoch}
 	}
 	return coordinator{Broker: -1}
@@ -139,7 +139,7 @@ func (s *service) connectToOwnCluster() (*client.Client, error) {
 func (s *service) run(ctx context.Context) {
 	var failingSince time.Time
 	for warned := false; retry.Sleep(ctx, leadershipInterval) == nil; {
-		at := s.findCoordinator()
+		at := findCoordinator(s.node.Metadata())
 		if at.Broker != s.node.ID {
 			failingSince = time.Time{}
 			continue
@@ -182,7 +182,7 @@ func (s *service) serve(ctx context.Context, c mirrorstate.Command, reply *mirro
 	if !slices.Contains(names, c.Source) && (c.Source != "" || c.Action != mirrorstate.Status && c.Action != mirrorstate.Find) {
 		return notFoundError(fmt.Sprintf("there is no source %q; the setting %s has %v", c.Source, config.MirrorSources, names))
 	}
-	at, t := s.findCoordinator(), s.term.Load()
+	at, t := findCoordinator(s.node.Metadata()), s.term.Load()
 	switch {
 	case !at.Exists && c.Action == mirrorstate.Find:
 		reply.AskBroker = &s.node.ID
@@ -201,7 +201,7 @@ func (s *service) serve(ctx context.Context, c mirrorstate.Command, reply *mirro
 // serveWithoutState runs a command as a preview while __moldau_mirrors does not exist. If the command is to be applied, it creates
 // the topic and makes the client retry at its leader.
 func (s *service) serveWithoutState(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
-	t, err := s.newTerm(ctx, s.findCoordinator())
+	t, err := s.newTerm(ctx, findCoordinator(s.node.Metadata()))
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -75,7 +76,7 @@ func joinSettings(settings, other map[string]client.Setting) map[string]client.S
 	if settings == nil {
 		return other
 	}
-	ours, _ := plan.CopiedSettings(valuesOf(settings)) // CopiedSettings replaces invalid values.
+	ours, _ := plan.CopiedSettings(valuesOf(settings)) // Ignore the list of invalid values, because CopiedSettings has replaced them.
 	theirs, _ := plan.CopiedSettings(valuesOf(other))
 	if ours == nil || theirs == nil {
 		return settings
@@ -96,7 +97,8 @@ func joinSettings(settings, other map[string]client.Setting) map[string]client.S
 
 func readSettingsAt(ctx context.Context, source *client.Client, broker int32, topics, names []string) (map[string]map[string]client.Setting, error) {
 	found := map[string]map[string]client.Setting{}
-	for some := range slices.Chunk(topics, chunk) {
+	namesBytes := len(strings.Join(names, " "))
+	for some := range chunkBySize(topics, func(topic string) int { return len(topic) + namesBytes + 8 }) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, name := range some {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})

@@ -9,10 +9,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/leadercheck"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -152,87 +152,65 @@ func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	return epochs
 }
 
-// listOffsets returns the earliest, latest or logEnd offset of each partition of the topics, or mirrorstate.Unknown. A leader that
-// is isolated from its cluster still answers, with an old high watermark. So the latest offset counts only if all other live
-// replicas answer too, and none of them knows a newer leader epoch.
+// listOffsets returns the earliest, latest or logEnd offset of each partition of the topics, or mirrorstate.Unknown. The latest offset
+// counts only if the other replicas confirm the leader, because a leader that is cut off from its cluster reports an old one.
 func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
-	offsets, questions := map[string][]int64{}, map[int32][]offsetQuestion{}
-	leaders, unconfirmed := map[client.TopicPartition]int32{}, map[client.TopicPartition]int{}
+	offsets, byLeader := map[string][]int64{}, map[int32][]leadercheck.Claim{}
+	var claims []leadercheck.Claim
 	for _, name := range topics {
 		offsets[name] = slices.Repeat([]int64{mirrorstate.Unknown}, len(m.partitions[name]))
 		for _, p := range m.partitions[name] {
-			at, asked := client.TopicPartition{Topic: name, Partition: p.Partition}, []int32{p.Leader}
-			if p.Leader < 0 || p.Partition < 0 || int(p.Partition) >= len(offsets[name]) {
-				continue
-			}
-			for _, id := range p.Replicas {
-				if which == latest && slices.Contains(m.brokers, id) && !slices.Contains(asked, id) {
-					asked = append(asked, id)
-				}
-			}
-			leaders[at], unconfirmed[at] = p.Leader, len(asked)-1
-			for _, id := range asked {
-				questions[id] = append(questions[id], offsetQuestion{at, p.LeaderEpoch})
+			if claim := leadercheck.ClaimOf(name, p); p.Leader >= 0 && p.Partition >= 0 && int(p.Partition) < len(offsets[name]) {
+				claims, byLeader[p.Leader] = append(claims, claim), append(byLeader[p.Leader], claim)
 			}
 		}
 	}
-	found := map[client.TopicPartition]int64{}
-	for some := range slices.Chunk(slices.Collect(maps.Keys(questions)), 16) {
-		answers, _ := client.AskBrokers(some, func(id int32) (*kmsg.ListOffsetsResponse, error) {
-			return askOffsets(ctx, cl, id, questions[id], which)
+	answers := map[int32]map[client.TopicPartition]int64{}
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(byLeader)), 16) {
+		found, _ := client.AskBrokers(some, func(id int32) (map[client.TopicPartition]int64, error) { // A failed broker's offsets stay unknown.
+			return askOffsets(ctx, cl, id, byLeader[id], which)
 		})
-		for id, resp := range answers {
-			for _, t := range resp.Topics {
-				for _, p := range t.Partitions {
-					at := client.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-					switch leader, isAsked := leaders[at]; {
-					case !isAsked:
-					case id == leader && p.ErrorCode == 0 && p.Offset >= 0:
-						found[at] = p.Offset
-					// A follower confirms the leader unless it knows a newer leader epoch. ListOffsets before version 4 carries no epoch,
-					// so with those versions the broker must answer with an error, which shows that it does not consider itself the leader.
-					case id != leader && p.ErrorCode != kerr.FencedLeaderEpoch.Code && (p.ErrorCode != 0 || resp.Version >= 4):
-						unconfirmed[at]--
-					}
-				}
-			}
-		}
+		maps.Copy(answers, found)
 	}
-	for at, offset := range found {
-		if unconfirmed[at] == 0 {
-			offsets[at.Topic][at.Partition] = offset
+	errs := make([]error, len(claims))
+	if which == latest {
+		errs = leadercheck.Confirm(ctx, cl.SendTo, claims...)
+	}
+	for i, c := range claims {
+		if offset, has := answers[c.Leader][client.TopicPartition{Topic: c.Topic, Partition: c.Partition}]; has && errs[i] == nil {
+			offsets[c.Topic][c.Partition] = offset
 		}
 	}
 	return offsets
 }
 
-type offsetQuestion struct {
-	client.TopicPartition
-
-	leaderEpoch int32
-}
-
-// askOffsets sends ListOffsets to one broker, split by size, and joins the responses. The questions must be grouped by topic.
-func askOffsets(ctx context.Context, cl *client.Client, broker int32, questions []offsetQuestion, which int64) (*kmsg.ListOffsetsResponse, error) {
+// askOffsets sends ListOffsets to the leader of the partitions, which must be grouped by topic. It leaves out the partitions with an error.
+func askOffsets(ctx context.Context, cl *client.Client, leader int32, partitions []leadercheck.Claim, which int64) (map[client.TopicPartition]int64, error) {
 	replica, timestamp := int32(-1), which
 	if which == logEnd {
 		replica, timestamp = debuggingReplica, latest
 	}
-	joined := new(kmsg.ListOffsetsResponse)
-	for some := range chunkBySize(questions, func(q offsetQuestion) int { return len(q.Topic) + 24 }) {
+	offsets := map[client.TopicPartition]int64{}
+	for some := range chunkBySize(partitions, func(c leadercheck.Claim) int { return len(c.Topic) + 24 }) {
 		req := &kmsg.ListOffsetsRequest{ReplicaID: replica, TimeoutMillis: int32(requestTimeout.Milliseconds())}
-		for _, q := range some {
-			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != q.Topic {
-				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: q.Topic})
+		for _, c := range some {
+			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: c.Topic})
 			}
 			t := &req.Topics[len(req.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: q.Partition, CurrentLeaderEpoch: q.leaderEpoch, Timestamp: timestamp})
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: c.Partition, CurrentLeaderEpoch: c.Epoch, Timestamp: timestamp})
 		}
-		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, broker, req)
+		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, leader, req)
 		if err != nil {
 			return nil, err
 		}
-		joined.Version, joined.Topics = resp.Version, append(joined.Topics, resp.Topics...)
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if p.ErrorCode == 0 && p.Offset >= 0 {
+					offsets[client.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Offset
+				}
+			}
+		}
 	}
-	return joined, nil
+	return offsets, nil
 }

@@ -36,7 +36,7 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
-	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // Keep the warnings, because the promoted topics stay promoted.
+	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // Keep the warnings of earlier promotions, because those topics stay promoted.
 		w.Spec.Warnings = c.spec.Warnings
 	}
 	w.ReverseMirrors = nil
@@ -55,7 +55,7 @@ func (c *command) start(ctx context.Context) error {
 	isOwn := func(name string) bool {
 		return c.reverseMirrors[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
 	}
-	if c.Existing { // Convert the topics that were promoted before a restore of the source only if no mirror is left, as in a failback.
+	if c.Existing { // A topic that was promoted before the source was restored stays writable, unless no mirror is left, as in a failback.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
 			t := c.topics[name]
 			stays := len(w.Mirrors()) > 0 && t.IsPromoted() && (t.Promotion.Cluster != m.cluster || t.Promotion.HasOutlivedCluster)
@@ -71,7 +71,7 @@ func (c *command) start(ctx context.Context) error {
 		})...)
 	} else if taken := slices.DeleteFunc(existing, isOwn); len(taken) > 0 {
 		w.Spec.Taken = strings.Join(taken, " ")
-		c.note("%s", describeTaken(taken))
+		c.note("%s", c.describeTaken(taken))
 	}
 	if !c.Existing {
 		existing = nil
@@ -121,7 +121,7 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 	if _, has := w.Source[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics or --exclude leaves out; records that name a schema need it", client.DefaultRegistryTopic)
 	}
-	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // start has validated it.
+	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // The start command has validated the pattern.
 	if staying := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !excluded.Matches(name) }); len(staying) > 0 {
 		c.note("%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again", units.Abridge(staying))
 	}
@@ -203,7 +203,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if len(missing)+len(links) > 0 || !w.Spec.Choice.HasSameTopics(c.spec.Choice) {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
-	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // The waiting rounds lack the added groups.
+	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // Drop the waiting snapshots of the source, because they lack the added groups.
 		w.Spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
 	var outlived []string
@@ -215,7 +215,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if err := errors.Join(c.storeTopics(outlived), c.storeSpec(w.Spec)); err != nil {
 		return err
 	}
-	if err := c.noteMirrors(w); err != nil { // If the stored state was lost, create the records of the old links first.
+	if err := c.noteMirrors(w); err != nil { // If the stored state was lost, rebuild it for the existing mirrors before their settings change.
 		return err
 	}
 	c.seen, c.slowAt = w.Source, time.Time{}
@@ -273,7 +273,7 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		}
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused
-		if here.Link.Restored || here.Link.Paused && !slices.Contains(handedOver, name) { // Keep the pause of a restore or of the operator.
+		if here.Link.Restored || here.Link.Paused && !slices.Contains(handedOver, name) { // A topic that a restore or an operator has paused stays paused.
 			link.Paused, link.Restored, paused = true, here.Link.Restored, append(paused, name)
 		}
 		links[name] = link

@@ -56,11 +56,6 @@ func (r *runner) publish() {
 			}
 		}
 	}
-	for _, name := range w.Mirrors() { // A delayed CreateTopics request can add a mirror after the last promotion.
-		if r.spec.Ended && !w.Local[name].Link.Adopted && !r.topics[name].IsPromoted() {
-			unfinished = append(unfinished, name)
-		}
-	}
 	if r.spec.Ended && len(r.leftBehind) > 0 && len(r.watchedTopics()) > 0 {
 		s.Problems = append(s.Problems, "the source has the topics "+units.Abridge(r.leftBehind)+", which were never copied; stop their producers, and read them there")
 	}
@@ -83,7 +78,7 @@ func (r *runner) publish() {
 			"with moldau mirror pause %[2]s; both take the names of single topics, too", units.Abridge(paused), r.name))
 	}
 	if _, taken := w.Unmirrored(); len(taken) > 0 {
-		s.Problems = append(s.Problems, describeTaken(taken))
+		s.Problems = append(s.Problems, r.describeTaken(taken))
 	}
 	for _, name := range w.Mirrors() {
 		if settings, isRead := r.settings[name]; isRead && settings == nil {
@@ -105,11 +100,8 @@ func (r *runner) publish() {
 	if strayed := r.warnings.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 && len(w.Mirrors()) > 0 {
 		s.Notes = append(s.Notes, describeStrayed(strayed))
 	}
-	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
-		s.Notes = append(s.Notes, describeDisputed(disputed))
-	}
-	if tried := r.groups.Tried(); len(tried) > 0 {
-		s.Notes = append(s.Notes, describeTried(tried))
+	if disputed := r.groups.Disputed(r.rounds.Newest); len(disputed) > 0 {
+		s.Problems = append(s.Problems, describeDisputed(disputed))
 	}
 	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
 		s.Notes = append(s.Notes, text)
@@ -120,14 +112,10 @@ func (r *runner) publish() {
 	if len(r.behindCleaner) > 0 {
 		s.Notes = append(s.Notes, describeBehindCompaction(r.behindCleaner))
 	}
-	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
+	if behind := r.groups.Behind(refusalsForProblem); len(behind) > 0 {
 		s.Problems = append(s.Problems, describeBehind(behind))
 	}
-	var marked plan.Round
-	if newest := r.rounds.Newest; newest != nil {
-		marked.Began, marked.Topics = newest.Began, maps.Clone(newest.Topics)
-	}
-	r.marked.Store(&marked)
+	r.confirmed.Store(w.Confirmed(r.rounds.Newest))
 	r.summary.Store(s)
 }
 
@@ -159,7 +147,8 @@ func describeHandedOver(topics []string) string {
 
 func describeDisputed(groups []string) string {
 	return "these groups have offsets of their own here, which do not continue those of the source: " + units.Abridge(groups) +
-		"; delete them here to get the source's offsets, or let them work on here, which does not help if a new copy has replaced records that were written here"
+		"; to get the source's offsets, stop them here and delete them here; if they have moved here for good, delete them at the source or leave them out of --groups, " +
+		"which does not help if a new copy has replaced records that were written here"
 }
 
 func describeUnverified(source string, topics []string) string {
@@ -182,7 +171,11 @@ func describeOrphans(groups []string) string {
 	return "these groups keep old offsets that the source lacks, or that --groups leaves out: " + units.Abridge(groups) + "; if they must start anew, delete them here, too"
 }
 
-func describeTaken(topics []string) string {
+func (r *runner) describeTaken(topics []string) string {
+	if former := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !r.unclearReverseMirrors[name] }); len(former) > 0 {
+		return "the source's topics " + units.Abridge(former) + " mirror this cluster as it was before its restore, and may have records that it lacks; " +
+			"stop the original cluster, and run at the source: moldau mirror start --existing"
+	}
 	return "not mirrored, because this cluster has other topics of these names: " + units.Abridge(topics) +
 		"; delete them, leave them out with --exclude, or start the mirror with --existing. If the source's are copies of these, leave them out, or grant the mirror's user DescribeConfigs"
 }
@@ -207,9 +200,9 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 	for _, name := range w.Mirrors() {
 		for i := range w.Local[name].Partitions {
 			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-			r.marked.Load().CorrectLag(time.Now(), 3*r.interval, &p)
+			r.confirmed.Load().CorrectLag(time.Now(), 3*r.interval, &p)
 			s.Partitions = append(s.Partitions, p)
-			if p.Reason == "" && p.Lag() == 0 && p.Stable < min(p.Committed, r.marked.Load().Start(name, i)) {
+			if p.Reason == "" && p.Lag() == 0 && p.Stable < min(p.Committed, r.confirmed.Load().Start(name, i)) {
 				stalled = append(stalled, fmt.Sprintf("%s-%d", name, i))
 			}
 		}

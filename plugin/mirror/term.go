@@ -37,7 +37,7 @@ type term struct {
 	records  *records
 	follower *journal.Follower[map[string][]byte]
 	writer   *journal.Writer[map[string][]byte]
-	runners  map[string]*runner // Not changed after newTerm.
+	runners  map[string]*runner // By source name. The map never changes after newTerm.
 	running  sync.WaitGroup
 	jobs     verifyJobs
 }
@@ -69,12 +69,23 @@ func (t *term) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Re
 	return t.local.Raw.Broker(int(to)).Request(ctx, req)
 }
 
+// promotions returns the condition mirrorstate.IfPromotions for a request. If this broker is no longer the coordinator, it ends the
+// term and returns a value that the controller rejects, because the new coordinator may have promoted mirrors that this one does not know of.
+func (t *term) promotions() int64 {
+	m := t.node.Metadata()
+	if findCoordinator(m) != t.at {
+		t.end(errTermEnded)
+		return -1
+	}
+	return m.MirrorPromotions()
+}
+
 func (t *term) close() {
 	t.end(errTermEnded)
 	t.jobs.close()
 	t.running.Wait()
 	for _, r := range t.runners {
-		r.turn <- struct{}{} // Wait for a running command.
+		r.turn <- struct{}{} // Wait until a running command has ended, and keep new ones out.
 		r.disconnect()
 	}
 	t.follower.Wait()
@@ -96,7 +107,7 @@ func (s *service) coordinate(ctx context.Context, at coordinator) error {
 		t.running.Go(r.run)
 	}
 	for retry.Sleep(t.life, leadershipInterval) == nil {
-		if s.findCoordinator() != at {
+		if findCoordinator(s.node.Metadata()) != at {
 			return errTermEnded
 		}
 	}

@@ -25,18 +25,19 @@ import (
 const (
 	// maxRecords limits the metadata records that one request causes, to half of the controller's limit.
 	maxRecords = 5000
-	// recordsPerTopic estimates the metadata records of a topic and its settings, without its partitions.
-	recordsPerTopic = 20
+	// recordsPerTopic is what a topic and its settings count toward maxRecords, without its partitions. The true number is lower.
+	// This one allows 100 topics in a request, which keeps the request below maxRequestBytes.
+	recordsPerTopic = 50
 	changeTimeoutMs = 8000
 )
 
 // syncTopics creates missing mirrors and adds missing partitions. With allSettings, it also copies the settings of all existing mirrors.
 func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	w := r.world()
-	if err := r.noteMirrors(w); err != nil { // Notice a deleted mirror before it is created again.
+	if err := r.noteMirrors(w); err != nil { // Record that a mirror was deleted before this function creates it again.
 		return err
 	}
-	w.ReverseMirrors = nil // Check them again, because the source may have promoted one.
+	w.ReverseMirrors = nil // Forget which source topics mirror this cluster, because the source may have promoted one.
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 		_, isKnown := r.settings[name]
@@ -94,14 +95,14 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, CleanLimits: some, HintsOnly: true})
 		}
 	}
-	_ = r.tellBrokers(ctx, asks) // A broker that misses the limits only compacts later.
+	_ = r.tellBrokers(ctx, asks) // Ignore errors, because a broker without the new limits merely compacts later.
 	err := r.alterTopics(ctx, w, changes, false)
 	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // One rejected setting fails all changes of a topic, so retry with the safe ones.
 		local, fewer := r.localTopics(), map[string]map[string]*string{}
 		for name := range changes {
 			addChanges(fewer, name, plan.SettingsThatKeepMore(local[name], r.wantedSettings(name)))
 		}
-		_ = r.alterTopics(ctx, w, fewer, false) // The first error is reported below.
+		_ = r.alterTopics(ctx, w, fewer, false) // Ignore this error, because the function returns that of the first attempt.
 	}
 	local := r.localTopics()
 	changed = nil
@@ -112,7 +113,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		if t := r.topicOf(w, name); r.settings[name] != nil && t.IsChained != r.chained[name] {
 			t.IsChained, changed = r.chained[name], append(changed, name)
 		}
-		if err != nil && changes[name] != nil { // Make the next poll retry, so that the problem stays in the status.
+		if err != nil && changes[name] != nil { // Forget the source's settings, so that the next poll tries again and the problem stays in the status.
 			delete(r.settings, name)
 		}
 	}
@@ -167,13 +168,13 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	}
 	local := r.localTopics()
 	for _, name := range topics {
-		if _, isTold := found[name]; !isTold { // Keep what is known about whether it is a mirror.
+		if _, isTold := found[name]; !isTold { // The source did not answer for this topic. Keep the last answer on whether it is a mirror there.
 			delete(r.settings, name)
 			continue
 		}
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isOurs := r.isOwnID(link.Cluster)
-		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // After a handover, the source has the original records.
+		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // Such a mirror may be the old primary's topic, which has the original records.
 		delete(r.reverseMirrors, name)
 		delete(r.unclearReverseMirrors, name)
 		delete(r.chained, name)
@@ -181,7 +182,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !isOurs && link.IsSet():
 			r.chained[name] = true
 		case !isOurs:
-		case !isHere && (mayBeHandedOver || link.Cluster != r.node.Metadata().ClusterID()):
+		case !isHere && mayBeHandedOver || link.Cluster != r.node.Metadata().ClusterID():
 			r.unclearReverseMirrors[name] = true
 		case !mayBeHandedOver:
 			r.reverseMirrors[name] = true
@@ -243,6 +244,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 				replaced = w.Local[name].Settings[config.Mirror]
 			}
 			mirrorstate.IfLink.Put(&t.UnknownTags, replaced)
+			mirrorstate.IfPromotions.Put(&t.UnknownTags, r.promotions())
 			settings := map[string]string{}
 			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps the operator's own settings, such as tiering.
 			maps.Copy(settings, copied)
@@ -297,7 +299,7 @@ func (r *runner) growTopics(ctx context.Context, w plan.World) error {
 	for _, name := range w.Grown() {
 		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: min(w.Source[name].Partitions, w.Local[name].Partitions+maxRecords)}
 		mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
-		if r.topicOf(w, name).TrustEmpty(w.Local[name].Partitions, t.Count) { // Store this first, because the response may get lost.
+		if r.topicOf(w, name).TrustEmpty(w.Local[name].Partitions, t.Count) { // Store that the new partitions begin empty before creating them, because the response may get lost.
 			if err := r.storeTopics([]string{name}); err != nil {
 				return err
 			}
@@ -321,6 +323,9 @@ func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[stri
 		for _, name := range some {
 			t := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}
 			mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+			if changes[name][config.Mirror] != nil {
+				mirrorstate.IfPromotions.Put(&t.UnknownTags, r.promotions())
+			}
 			for setting, value := range changes[name] {
 				change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: setting, Value: value}
 				if value == nil {

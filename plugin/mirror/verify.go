@@ -36,7 +36,7 @@ type verifyJobs struct {
 type verifyJob struct {
 	done     chan struct{}
 	patience *time.Timer
-	err      error // Valid after done is closed.
+	err      error // The job's result. Read it only after done is closed.
 
 	mu struct {
 		sync.Mutex
@@ -144,7 +144,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 			})
 		}
 	}
-	reports := r.askLeaders(ctx, false) // Ask before the first read, so that the comparison covers the reported offsets.
+	reports := r.askLeaders(ctx, false) // Ask the leaders before reading any record, so that the comparison covers all offsets in their reports.
 	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
 		job.mu.Lock()
 		defer job.mu.Unlock()
@@ -184,7 +184,7 @@ func (r *runner) compareReplicas(ctx context.Context, topics []string, all []com
 		isCompacted[p.Topic] = !p.IsWhole && !p.IsPolicyUnknown
 	}
 	for i, p := range partitions {
-		if !isCompacted[p.Topic] { // Use the source's policy, because a local broker may still report the old one.
+		if !isCompacted[p.Topic] { // Go by the source's cleanup.policy, because a local broker may still report the old one.
 			partitions[i] = p.Whole()
 		}
 	}

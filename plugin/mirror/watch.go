@@ -34,7 +34,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	if err != nil {
 		return nil, err
 	}
-	if err := r.refreshSettings(ctx, topics); err != nil { // Find the source's mirrors of this cluster, whose new records are expected.
+	if err := r.refreshSettings(ctx, topics); err != nil { // This also finds the source's topics that mirror this cluster. New records in those are no problem.
 		return nil, errors.Join(err, r.noteHidden(ctx, topics))
 	}
 	w := r.world()

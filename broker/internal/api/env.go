@@ -78,6 +78,9 @@ type HandlerEnv struct {
 	Tables          ServeTables // Nil without moldau.tables.url.
 	Mirrors         Mirrors     // Nil without moldau.mirror.sources.
 
+	// CheckGeneration is host.Backup.CheckGeneration.
+	CheckGeneration func(context.Context) error
+
 	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
 	// authorizer. Handlers call IsAuthorized.
 	Authorizer Authorizer

@@ -445,6 +445,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 			err = kerr.NotLeaderForPartition
 		}
 		r.out.truncations = reads.Truncations(r.partition).Bytes()
+		res.Horizon = r.partition.Log().Horizon() // It tells a mirror whether compaction has removed tombstones that the mirror has not read.
 	}
 	if err != nil {
 		r.out.code, r.cause = f.errorCodeForVersion(err), err

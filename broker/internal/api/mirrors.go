@@ -2,14 +2,17 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -27,6 +30,9 @@ func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *km
 		if mirrorstate.ReportField.Put(&resp.UnknownTags, reports); err != nil {
 			resp.ErrorCode, resp.ErrorMessage = kerr.KafkaStorageError.Code, new(err.Error())
 		}
+	}
+	if topic, ok := mirrorstate.ReplacedField.Get(&req.UnknownTags); ok {
+		mirrorstate.ReplacedField.Put(&resp.UnknownTags, e.answerIsReplaced(ctx, c, topic))
 	}
 	command, ok := mirrorstate.CommandField.Get(&req.UnknownTags)
 	if !ok {
@@ -50,6 +56,22 @@ func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *km
 		reply.Sources = append(reply.Sources, describeMissingSources(e.Image(), reply.Sources)...)
 	}
 	mirrorstate.ReplyField.Put(&resp.UnknownTags, reply)
+}
+
+// answerIsReplaced tells a mirror of the topic whether a cluster that was restored from this cluster's backup has taken its place.
+func (e *HandlerEnv) answerIsReplaced(ctx context.Context, c *rpc.Conn, topic string) string {
+	if !e.mayAccessTopic(c, kmsg.ACLOperationRead, topic) {
+		return mirrorstate.MayBeReplaced
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // The mirror waits twice as long.
+	defer cancel()
+	switch err := e.CheckGeneration(ctx); {
+	case err == nil || e.Image().Restored().ReadOnly: // A test restore takes nobody's place.
+		return mirrorstate.NotReplaced
+	case errors.Is(err, host.ErrReplaced):
+		return mirrorstate.Replaced
+	}
+	return mirrorstate.MayBeReplaced
 }
 
 // describeMissingSources returns a status for each source that a mirror names but this broker's settings lack, as after a restore.

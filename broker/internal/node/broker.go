@@ -187,6 +187,7 @@ func (b *brokerRole) createHandlers(context.Context) error {
 		e.Mirrors = b.mirrors
 	}
 	e.Tables, e.Recorder = n.services.tablesHandler(), n.recorder
+	e.CheckGeneration = backupStore{n}.CheckGeneration
 	b.env = e
 	b.backup.create(b)
 	return nil

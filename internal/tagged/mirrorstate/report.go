@@ -85,6 +85,10 @@ type History struct {
 	DeleteRetention time.Duration `json:"delete_retention"` // The source's lowest delete.retention.ms since the log was caught up.
 	// GapsBelow allows the leader to pass gaps that begin below this offset. The coordinator has stored that they need a comparison.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
+	// CheckedBelow is the highest Partition.CheckedBelow that a leader has reported.
+	CheckedBelow int32 `json:"checked_below,omitempty"`
+	// IsChained is true if the source's topic is itself a mirror.
+	IsChained bool `json:"is_chained,omitempty"`
 }
 
 // Cleanup says whether the source compacts a topic. It is empty if the source does not report that.
@@ -125,9 +129,13 @@ type Partition struct {
 	ConfirmedAgo time.Duration `json:"confirmed_ago"`
 	// SourceEpoch is the leader epoch in which the source has last answered, or -1 if the source does not report that.
 	SourceEpoch int32 `json:"source_epoch"`
+	// CheckedBelow is a leader epoch of the source, or 0. The elections before that epoch have removed no record that this log has.
+	CheckedBelow int32 `json:"checked_below,omitempty"`
+	// FirstAnchorEpoch is the source's leader epoch of the log's last batch when this leader began, or 0 if the source reports its losses.
+	FirstAnchorEpoch int32 `json:"first_anchor_epoch,omitempty"`
 	// ReplacementsEnd is the offset up to which the log must be copied to get the newer records for which the source compacted its gaps.
 	ReplacementsEnd int64 `json:"thinned_end,omitempty"`
-	// ResumedEnd is the first high watermark that the source has reported over the present connection.
+	// ResumedEnd is the source's high watermark when this leader last connected to it, other than after an election at the source.
 	ResumedEnd int64 `json:"resumed_end,omitempty"`
 	// UnanchoredEnd is the last offset at which this leader resumed without comparing a batch, because either log had none left, or 0.
 	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`

@@ -56,6 +56,7 @@ func (c *codec) report(p *Partition) {
 	c.flags(&p.WaitsForBucket, &p.LacksReplacements)
 	numbers(c, &p.LossEpoch)
 	numbers(c, &p.ResumedEnd, &p.UnanchoredEnd, &p.SourceStart)
+	numbers(c, &p.CheckedBelow, &p.FirstAnchorEpoch)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

@@ -14,6 +14,7 @@ const (
 	// IsCopy is a field of the record in __consumer_offsets.
 	IsCopy tagged.Field[bool] = tagged.MirrorOrigin
 	// AskOrigins is a field of a group in OffsetFetch. Each offset that is no copy then has CommitMs, in Unix milliseconds.
-	AskOrigins tagged.Field[bool]  = tagged.MirrorOrigin
-	CommitMs   tagged.Field[int64] = tagged.MirrorOrigin
+	AskOrigins tagged.Field[bool] = tagged.MirrorOrigin
+	// CommitMs is also a field of a partition in OffsetCommit. A copy replaces a client's commit only if it has that commit's time.
+	CommitMs tagged.Field[int64] = tagged.MirrorOrigin
 )

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"testing"
 	"time"
 )
@@ -32,7 +33,8 @@ func CheckFrozen(t testing.TB, name string, version int, written []byte, read fu
 
 // CheckFrozenJSON is CheckFrozen for the JSON of a type with all its fields set. The type must also give back the sample of each
 // earlier version unchanged. So a format without a version field can only gain fields that it leaves out if they are zero.
-func CheckFrozenJSON[T any](t testing.TB, name string, version int) {
+// retired names the number and boolean fields that earlier versions had, and that readers now ignore.
+func CheckFrozenJSON[T any](t testing.TB, name string, version int, retired ...string) {
 	t.Helper()
 	written, err := json.Marshal(Filled[T]())
 	if err != nil {
@@ -42,6 +44,9 @@ func CheckFrozenJSON[T any](t testing.TB, name string, version int) {
 		var value T
 		if err := json.Unmarshal([]byte(text), &value); err != nil {
 			return err
+		}
+		for _, field := range retired {
+			text = regexp.MustCompile(`,"`+field+`":\w+`).ReplaceAllString(text, "")
 		}
 		if again, err := json.Marshal(value); err != nil || string(again) != text {
 			return errors.Join(fmt.Errorf("it becomes %s", again), err)

@@ -17,9 +17,9 @@ const (
 
 // buffers bounds the memory for the responses of one source, however many brokers it claims to have. Any goroutine may use it.
 type buffers struct {
-	fetchBytes int           // The limit of a fetch.
-	large      chan struct{} // Holds a value for each buffer in use.
-	huge       chan struct{} // Holds a value while a response is read that exceeds a large buffer.
+	fetchBytes int           // The most bytes that one fetch asks for.
+	large      chan struct{} // A semaphore that limits the large buffers in use.
+	huge       chan struct{} // A semaphore that admits one response at a time which exceeds a large buffer.
 	free       sync.Pool
 	isLinkSlow atomic.Bool // A large fetch has timed out, so new lanes begin with small fetches.
 }

@@ -32,7 +32,7 @@ type Fetchers struct {
 	opt     Options
 	limiter *throttle.Limiter
 	warn    *ratelog.Logger
-	routers map[string]*router // Not changed after New.
+	routers map[string]*router // By source name. The map never changes after New.
 	copied  atomic.Int64
 	metrics metricDescriptions
 

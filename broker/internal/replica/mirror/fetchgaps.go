@@ -21,7 +21,7 @@ type fetchGaps struct {
 }
 
 type gap struct {
-	next   time.Time // When the fetch was sent whose response ended the gap.
+	next   time.Time // The send time of the fetch whose response ended the gap.
 	length time.Duration
 }
 
@@ -30,7 +30,7 @@ func (l *fetchGaps) add(sent, answered time.Time) bool {
 	if !l.sent.IsZero() {
 		length := answered.Sub(l.sent)
 		if length > stallTime && !l.hasStalled {
-			if l.hasStalled = true; l.sent.After(l.recheckAt) { // There was no stall during a whole pause.
+			if l.hasStalled = true; l.sent.After(l.recheckAt) { // The connection has been healthy since the last recheck, so return to the shortest pause.
 				l.recheckPause = 0
 			}
 		}

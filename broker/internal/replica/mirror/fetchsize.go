@@ -9,7 +9,7 @@ const slowFetch = fetchTimeout / 4
 // has received. It is not safe for concurrent use.
 type fetchSize struct {
 	of    *buffers
-	bytes int // The limit of the next fetch.
+	bytes int // The most bytes that the next fetch asks for.
 }
 
 func newFetchSize(of *buffers) fetchSize {

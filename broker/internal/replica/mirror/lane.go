@@ -45,7 +45,9 @@ type lane struct {
 	wake   chan struct{}
 	// quietAt is when the last fully processed fetch of the session was sent. Idle partitions were up to date at that time.
 	quietAt   atomic.Pointer[time.Time]
-	busySince atomic.Pointer[time.Time] // Nil unless a request waits for its answer.
+	busySince atomic.Pointer[time.Time] // When the request was sent that now waits for its response, or nil.
+	// requestBytes estimates the size of a request that lists all partitions of the lane.
+	requestBytes atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -60,24 +62,25 @@ type lane struct {
 	session   *fetchsession.FollowerFetchSession
 	members   map[*partition]*member
 	asked     map[fetchsession.PartitionKey]*member // The members that are in the fetch session.
-	expecting map[*member]struct{}                  // The members in the session that are not idle.
+	expecting map[*member]struct{}                  // The members in the fetch session that have not caught up with the source.
 	paused    map[*partition]time.Time
 	fetches   uint64
 	size      fetchSize
 	fetchGaps fetchGaps
 
-	nextBlockedEnds time.Time // When listBlockedEnds is due.
+	nextBlockedEnds time.Time // When to read the source's high watermarks again for the partitions that cannot be written.
 }
 
 type member struct {
 	*partition
 	fetchPosition
 
-	sessionKey fetchsession.PartitionKey
-	servedIn   uint64    // The number of the last fetch that had records for it, or asked only for it.
-	seenAt     time.Time // When the last fetch was sent whose response included it.
-	isWatched  bool      // It has been in the session without a break since seenAt.
-	endToldIn  uint64    // The ticket of the route on which ListOffsets has succeeded, or 0.
+	sessionKey   fetchsession.PartitionKey
+	servedIn     uint64               // The number of the last fetch that had records for the partition, or asked only for it.
+	seenAt       time.Time            // The send time of the last fetch whose response included the partition.
+	isWatched    bool                 // The partition has been in the fetch session without a break since seenAt.
+	endToldIn    uint64               // The partition's ticket when the source's leader last answered ListOffsets, or 0.
+	sourceReport *follow.SourceReport // What a Moldau source has said in its last response, or nil.
 }
 
 func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
@@ -166,7 +169,7 @@ func (l *lane) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.noteFetch(sent, sent.Add(took))           // This must come before quietAt marks the idle partitions as up to date.
+	l.noteFetch(sent, sent.Add(took))           // Start any needed comparisons before quietAt marks the idle partitions as up to date.
 	if l.quietAt.Store(&sent); sizeBytes == 0 { // Avoid a busy loop if the source answers empty fetches at once.
 		waitUntil(ctx, nil, sent.Add(min(wait, 5*time.Millisecond)))
 	}
@@ -289,6 +292,7 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 	for _, key := range next.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
 	}
+	req.UnknownTags.Set(tagged.Truncations, nil)
 	if l.fetches++; l.hasAnchor() {
 		req.UnknownTags.Set(tagged.CheckedRead, nil) // A Moldau source then reports lost offsets. Only anchors ask, because it is costly.
 	}
@@ -323,14 +327,14 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		if answered[m] = true; len(part.records) > 0 {
 			m.servedIn, sizeBytes = l.fetches, sizeBytes+len(part.records)
 		}
-		switch part.errorCode {
+		switch m.sourceReport = part.report(); part.errorCode {
 		case 0:
 			if part.isRedirected {
 				m.interrupt(l, errRedirected)
 				break
 			}
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
-			r.Unobserved, r.IsHeldBack = l.unobservedTime(m, now), resp.isHeldBack
+			r.Unobserved, r.IsHeldBack, r.Report = l.unobservedTime(m, now), resp.isHeldBack, m.sourceReport
 			m.seenAt, m.isWatched = sent, true
 			r.IsOffsetLost, r.IsEndUnconfirmed = part.hasLost(m.offset), m.endToldIn != m.ticket
 			m.step(ctx, m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
@@ -338,7 +342,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 					log.OpenTxns = m.openTxns()
 				}
 				eff := m.mu.state.OnResponse(now, log, r)
-				if r.Unobserved > 0 && eff.Pause == 0 { // Count repeated anchors toward the rate limit, because they can be most of the traffic.
+				if r.Unobserved > 0 && eff.Pause == 0 { // Count the bytes that were fetched only for comparison toward the rate limit, because they can be most of the traffic.
 					m.f.limiter.Charge(now, max(len(r.Records)-len(eff.Append), 0))
 				}
 				if epoch, isDue := m.mu.state.EpochToCheck(log); isDue {
@@ -379,7 +383,7 @@ func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchRespon
 	if !isEmpty || end-1 <= m.offset {
 		return nil
 	}
-	resp.topics = slices.Clone(resp.topics) // The next response reuses the buffer.
+	resp.topics = slices.Clone(resp.topics) // Copy the bytes, because the next response reuses the buffer.
 	last, err := l.fetchAlone(ctx, m, fetchsession.PartitionFetchParams{Offset: end - 1, MaxBytes: 1, CurrentEpoch: m.leaderEpoch}, 1)
 	if err != nil {
 		return err
@@ -474,7 +478,7 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 		start, hasStart := starts[m]
 		if end, hasEnd := ends[m]; hasStart && hasEnd {
 			m.step(ctx, m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
-				return m.mu.state.OnOutOfRange(log, sent, l.unobservedTime(m, now), start, end)
+				return m.mu.state.OnOutOfRange(log, sent, l.unobservedTime(m, now), start, end, m.sourceReport)
 			})
 		} else {
 			m.interrupt(l, errNoOffsets)

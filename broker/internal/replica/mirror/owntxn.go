@@ -18,7 +18,7 @@ const (
 // mirror. Each leader searches once, before it copies; see replica.MirrorLog.CheckNoForgottenOwnTxn.
 type ownTxnCheck struct {
 	hasBegun, runs bool
-	err            error // Nil or replica.ErrTxnAtCorruption.
+	err            error // replica.ErrTxnAtCorruption if the search has found such a transaction, and otherwise nil.
 }
 
 // awaitsOwnTxnCheckLocked starts the search of the tiered segments for a local producer's open transaction, if it is needed, and reports

@@ -54,15 +54,15 @@ type partition struct {
 		// wantedStart is the offset up to which the mirror coordinator allows deleting records while the log accepts no writes, or 0. If it is
 		// set, the leader fetches once despite the blocked log, because it must compare its log with the source's before it frees disk space.
 		wantedStart  int64
-		failures     int       // How many routes in a row have failed.
-		failingSince time.Time // When the first of those failed.
+		failures     int       // How many attempts in a row to fetch from the source have failed.
+		failingSince time.Time // When the current series of failures began.
 		logged       mirrorstate.Reason
 		ownTxn       ownTxnCheck
 		// listedEnd is the source's high watermark as ListOffsets has reported it since the last fetch, or mirrorstate.Unknown. It is
 		// used only to report the lag, because it does not show that the source's log still matches the local log.
 		listedEnd int64
 
-		mustCommit int64 // The leader pauses if too many bytes (laterBytes) follow this offset before it is committed.
+		mustCommit int64 // The leader pauses while this offset is uncommitted, if laterBytes, the bytes appended after it, are too many.
 		laterBytes int
 	}
 }
@@ -70,7 +70,7 @@ type partition struct {
 type route struct {
 	laneKind
 	leaderEpoch int32      // -1 if the source does not report that.
-	topicID     kafkaid.ID // Zero unless byID is set.
+	topicID     kafkaid.ID // The topic's id at the source, or zero if the fetches name the topic.
 }
 
 // fetchPosition says from which source broker, and at which offset, a partition is fetched next.
@@ -137,6 +137,7 @@ func (p *partition) assign(to route, choose func() *lane) {
 	p.mu.state.Connect(to.byID, to.leaderEpoch)
 	l := choose()
 	p.lane.Store(l)
+	l.requestBytes.Add(p.requestBytes())
 	l.notify(p)
 }
 
@@ -144,8 +145,14 @@ func (p *partition) leaveLaneLocked() {
 	p.catchUpLocked()
 	p.mu.ticket++
 	p.mu.isListening, p.mu.wantedStart = false, 0
-	p.lane.Swap(nil).notify(p)
+	if l := p.lane.Swap(nil); l != nil {
+		l.requestBytes.Add(-p.requestBytes())
+		l.notify(p)
+	}
 }
+
+// requestBytes returns the most bytes that the partition adds to a request.
+func (p *partition) requestBytes() int64 { return int64(len(p.key().Topic)) + 56 }
 
 // interrupt records a failure, and makes the router look up the partition's source leader again. by is the calling lane, or nil for the router.
 func (p *partition) interrupt(by *lane, why failure) {
@@ -196,7 +203,10 @@ func (p *partition) recheckAtRest() {
 func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isRetired.Load() || p.lane.Load() != by {
+	if p.isRetired.Load() {
+		p.leaveLaneLocked()
+	}
+	if p.lane.Load() != by {
 		return at, false, retry, false
 	}
 	if p.mu.isBlocked && !now.Before(p.mu.pausedUntil) {

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,8 +32,10 @@ const (
 	metadataBrokerLifetime = time.Minute
 	metadataTimeout        = 5 * time.Second
 	metadataPause          = 10 * time.Millisecond
-	// metadataTopics limits the topics in one Metadata request, and so the size of the response.
-	metadataTopics   = 1000
+	// maxRequestBytes limits a request that lists partitions or topics, so that the smallest Moldau node accepts it.
+	maxRequestBytes = 128 << 10
+	// metadataTopics limits the topics in one Metadata request. A topic takes at most 272 bytes there.
+	metadataTopics   = maxRequestBytes / 272
 	maxMetadataBytes = 8 << 20
 	warnAfter        = 15 * time.Second
 )
@@ -56,14 +59,13 @@ type router struct {
 	}
 
 	// Only the goroutine that executes router.run uses these fields.
-	client       *peer.Client // Nil after an error.
+	client       *peer.Client // The connection for Metadata requests, or nil while disconnected.
 	connectedAt  time.Time
 	brokers      []peer.Endpoint // The brokers in the last Metadata response.
 	tries        int
 	addresses    int // How many addresses the router rotates through.
 	unanswered   int // How many Metadata requests in a row have failed.
 	lanes        map[laneKind][]*lane
-	assigned     map[laneKind]int
 	failingSince time.Time
 	warned       bool
 }
@@ -78,7 +80,7 @@ type laneKind struct {
 func newRouter(f *Fetchers, source string) *router {
 	r := &router{
 		f: f, source: source, buffers: newBuffers(f.opt.MaxResponseBytes), wake: make(chan struct{}, 1),
-		lanes: map[laneKind][]*lane{}, assigned: map[laneKind]int{}, bucketSlots: make(chan struct{}, maxBucketChecks),
+		lanes: map[laneKind][]*lane{}, bucketSlots: make(chan struct{}, maxBucketChecks),
 	}
 	r.mu.due = map[*partition]time.Time{}
 	return r
@@ -183,7 +185,6 @@ func (r *router) stopUnusedLanes() (routed []*partition) {
 		})
 		if len(r.lanes[kind]) == 0 {
 			delete(r.lanes, kind)
-			delete(r.assigned, kind)
 		}
 	}
 	return routed
@@ -201,7 +202,7 @@ func (r *router) findRoutes(ctx context.Context, partitions []*partition) {
 	}
 	var err error
 	for topics := range slices.Chunk(slices.Sorted(maps.Keys(byTopic)), metadataTopics) {
-		var m *metadata
+		var m *sourceMetadata
 		if err == nil {
 			m, err = r.readMetadata(ctx, topics)
 		}
@@ -218,7 +219,7 @@ func (r *router) findRoutes(ctx context.Context, partitions []*partition) {
 	r.logContact(ctx, err)
 }
 
-func (r *router) routePartition(ctx context.Context, p *partition, m *metadata, unanswered error) {
+func (r *router) routePartition(ctx context.Context, p *partition, m *sourceMetadata, unanswered error) {
 	if unanswered != nil {
 		if p.lane.Load() == nil { // A partition with a lane keeps it, because its leader may still answer.
 			p.interrupt(nil, classify(unanswered))
@@ -233,17 +234,20 @@ func (r *router) routePartition(ctx context.Context, p *partition, m *metadata, 
 	p.assign(to, func() *lane { return r.chooseLane(ctx, to.laneKind) })
 }
 
-// chooseLane spreads the partitions of one source broker over several connections (lanes), because one cannot saturate a long-distance network.
+// chooseLane spreads the partitions of one source broker over several connections (lanes), because one cannot saturate a long-distance
+// network. It adds further lanes if the requests of the existing ones would become too large.
 func (r *router) chooseLane(ctx context.Context, kind laneKind) *lane {
-	if len(r.lanes[kind]) < max(2, largeBuffers/max(len(r.brokers), 1)) {
-		ctx, stop := context.WithCancel(ctx)
-		l := newLane(r, kind, stop)
-		r.lanes[kind] = append(r.lanes[kind], l)
-		r.running.Go(func() { l.run(ctx) })
-		return l
+	if lanes := r.lanes[kind]; len(lanes) >= max(2, largeBuffers/max(len(r.brokers), 1)) {
+		emptiest := slices.MinFunc(lanes, func(a, b *lane) int { return cmp.Compare(a.requestBytes.Load(), b.requestBytes.Load()) })
+		if emptiest.requestBytes.Load() < maxRequestBytes {
+			return emptiest
+		}
 	}
-	r.assigned[kind]++
-	return r.lanes[kind][r.assigned[kind]%len(r.lanes[kind])]
+	ctx, stop := context.WithCancel(ctx)
+	l := newLane(r, kind, stop)
+	r.lanes[kind] = append(r.lanes[kind], l)
+	r.running.Go(func() { l.run(ctx) })
+	return l
 }
 
 func (r *router) logContact(ctx context.Context, err error) {
@@ -294,12 +298,12 @@ func (r *router) connectToNextBroker() error {
 	return nil
 }
 
-type metadata struct {
+type sourceMetadata struct {
 	address    string
 	cluster    *string
 	brokers    map[int32]peer.Endpoint
 	topics     map[string]*kmsg.MetadataResponseTopic
-	partitions map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition // The keys have no SinceMs.
+	partitions map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition // By topic and partition. The field SinceMs of each key is 0.
 }
 
 // newMetadataRequest returns a request that must be sent with version 4 or later, because an older one could auto-create the topics.
@@ -313,7 +317,7 @@ func newMetadataRequest(topics []string) *kmsg.MetadataRequest {
 
 const minMetadataVersion = 4
 
-func (r *router) readMetadata(ctx context.Context, topics []string) (*metadata, error) {
+func (r *router) readMetadata(ctx context.Context, topics []string) (*sourceMetadata, error) {
 	if r.client == nil {
 		if err := r.connectToNextBroker(); err != nil {
 			return nil, err
@@ -328,7 +332,7 @@ func (r *router) readMetadata(ctx context.Context, topics []string) (*metadata, 
 		r.disconnect()
 		return nil, err
 	}
-	m := &metadata{
+	m := &sourceMetadata{
 		address: r.client.Endpoint().Address(), cluster: resp.ClusterID, brokers: map[int32]peer.Endpoint{},
 		topics: map[string]*kmsg.MetadataResponseTopic{}, partitions: map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition{},
 	}
@@ -348,7 +352,7 @@ func (r *router) readMetadata(ctx context.Context, topics []string) (*metadata, 
 	return m, nil
 }
 
-func (m *metadata) routeOf(p *partition) (to route, _ error) {
+func (m *sourceMetadata) routeOf(p *partition) (to route, _ error) {
 	link, key := p.log.Link, p.key()
 	if err := checkCluster(m.address, m.cluster, link.Cluster); err != nil {
 		return to, err

@@ -1,13 +1,16 @@
 package mirror
 
 import (
+	"encoding/binary"
 	"math"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // The versions of Fetch that matter here. Version 4 is the first with transactions, and version 13 the first that names topics by their ids.
@@ -20,10 +23,10 @@ func (fetchRequest) ResponseKind() kmsg.Response { return new(fetchResponse) }
 // fetchResponse leaves the partitions undecoded. kmsg allocates each array by its declared length, so a hostile response could take
 // a hundred times its size in memory.
 type fetchResponse struct {
-	kmsg.FetchResponse // Without Topics.
+	kmsg.FetchResponse // Its field Topics stays nil, because topics has the undecoded bytes.
 
 	topics     []byte
-	isHeldBack bool // See follow.Response.
+	isHeldBack bool // The response is empty although the source has records; see follow.Response.IsHeldBack.
 }
 
 type fetchedPartition struct {
@@ -33,7 +36,30 @@ type fetchedPartition struct {
 	isRedirected            bool // The source has sent a preferred read replica instead of records.
 	highWatermark, logStart int64
 	records                 []byte
-	losses                  []byte // See tagged.Losses.
+	reported
+}
+
+// reported has the values of the tagged fields that only a Moldau source sends.
+type reported struct {
+	losses      []byte // The offset ranges that the source has lost to corruption (tagged.Losses).
+	truncations []byte // The encoded metadata.Truncations. It is nil if the source is not Moldau.
+	horizon     []byte // The encoded compact.Horizon. It is nil if compaction has not changed the source's log.
+}
+
+// report decodes what a Moldau source has said about the records that it no longer has. It returns nil for any other source.
+func (r reported) report() *follow.SourceReport {
+	if r.truncations == nil {
+		return nil
+	}
+	list, err := metadata.ParseTruncations(r.truncations)
+	if err != nil {
+		return nil
+	}
+	report := &follow.SourceReport{Truncations: list}
+	if len(r.horizon) >= 16 {
+		report.DeletionsEnd = int64(binary.BigEndian.Uint64(r.horizon[8:]))
+	}
+	return report
 }
 
 // hasLost reports whether the source, a Moldau cluster, lists the offset among the ranges that it has lost to corruption. A range that
@@ -70,16 +96,21 @@ func (r *fetchResponse) emptyUpTo() (end int64, isEmpty bool) {
 // forEachPartition decodes the partitions. It cannot fail once ReadFrom has succeeded.
 func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 	in, flexible := kbin.Reader{Src: r.topics}, r.IsFlexible()
-	length, text, bytes, readTags := in.ArrayLen, in.String, in.NullableBytes, func() []byte { return nil }
+	length, text, bytes, readTags := in.ArrayLen, in.String, in.NullableBytes, func() (none reported) { return none }
 	if flexible {
 		length, text, bytes = in.CompactArrayLen, in.CompactString, in.CompactNullableBytes
-		readTags = func() (losses []byte) {
+		readTags = func() (tags reported) {
 			for n := in.Uvarint(); n > 0 && in.Ok(); n-- {
-				if number, value := in.Uvarint(), in.Span(int(in.Uvarint())); number == tagged.Losses {
-					losses = value
+				switch number, value := in.Uvarint(), in.Span(int(in.Uvarint())); number {
+				case tagged.Losses:
+					tags.losses = value
+				case tagged.Truncations:
+					tags.truncations = value
+				case tagged.CompactionHorizon:
+					tags.horizon = value
 				}
 			}
-			return losses
+			return tags
 		}
 	}
 	for topics := length(); topics > 0 && in.Ok(); topics-- {
@@ -91,7 +122,7 @@ func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 		}
 		for partitions := length(); partitions > 0 && in.Ok(); partitions-- {
 			p.Partition, p.errorCode, p.highWatermark = in.Int32(), in.Int16(), in.Int64()
-			if in.Int64(); r.Version >= 5 { // The last stable offset.
+			if in.Int64(); r.Version >= 5 { // The discarded value is the last stable offset.
 				p.logStart = in.Int64()
 			}
 			for aborted := length(); aborted > 0 && in.Ok(); aborted-- {
@@ -102,7 +133,7 @@ func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 				p.isRedirected = in.Int32() >= 0
 			}
 			p.records = bytes()
-			if p.losses = readTags(); in.Ok() {
+			if p.reported = readTags(); in.Ok() {
 				visit(p)
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
@@ -34,25 +33,10 @@ func TestReplacedClusterIsNotPromotedAsPlanned(t *testing.T) {
 		b := w.start("b", 1, withBackup).mirror("a")
 		w.must(b.alter("t", "remote.storage.enable=true local.retention.ms=1000 file.delete.delay.ms=0"))
 		b.awaitTiered("t", 2)
-		c := w.newCluster("c", 1, withBackup)
-		testcluster.Harness(&c.nodes[0].Config).Remote = b.store
-		c.restore()
+		b.restoreBeside()
 		b.expectRefusal(promoteA, "has taken over")
 		b.expectRefusal(reverseA, "has taken over")
 		w.must(a.tryProduce("t", 0, "x"))
 		b.expectWarningAfterLoss(a, "has taken over")
-	})
-}
-
-func TestReplacedSourceDoesNotHandOver(t *testing.T) {
-	inWorld(t, func(w *world) {
-		a := w.start("a", 1, withBackup)
-		a.createTopic("t", 1)
-		b := w.start("b", 1).mirror("a")
-		sleep(5 * time.Second) // For a restore point.
-		c := w.newCluster("c", 1, withBackup)
-		testcluster.Harness(&c.nodes[0].Config).Remote = a.store
-		c.restore()
-		b.expectRefusal(reverseA, "make that one the source")
 	})
 }

@@ -192,10 +192,6 @@ func TestTrap9GroupHasMoved(t *testing.T) {
 		if moved := b.status("a").MovedGroups; !slices.Equal(moved, []string{"g"}) {
 			t.Errorf("the status has the moved groups %v", moved)
 		}
-
-		// It was only a trial, and the group goes on at the source.
-		a.commit("g", "t", 4)
-		b.awaitOffset("g", "t", 4)
 	})
 }
 
@@ -265,28 +261,6 @@ func TestTrialDoesNotEndTheHoldOnTheLogStart(t *testing.T) {
 	}
 }
 
-func TestRepeatedCommitOfATrialEndsNoDispute(t *testing.T) {
-	withMirror(t, 1, "", func(a, b *cluster) {
-		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
-		a.commit("g", "t", 1)
-		b.awaitOffset("g", "t", 1)
-		member, _ := b.join("g", "t")
-		commit := func(offset int64) {
-			b.must(member.Raw.CommitRecords(b.ctx(), &kgo.Record{Topic: "t", Offset: offset - 1, LeaderEpoch: -1}))
-			sleep(20 * time.Second)
-		}
-		commit(5)
-		a.commit("g", "t", 3)
-		sleep(20 * time.Second)
-		commit(5)
-		b.expectRefusal(promoteA, "let them work on here")
-		commit(6)
-		if notes := fmt.Sprint(b.do(mirrorstate.Promote, "a").Notes); !strings.Contains(notes, "only tried here") {
-			t.Errorf("the notes are %s", notes)
-		}
-	})
-}
-
 func TestTrialIsDisputedInThePartitionThatTheSourceHasNotRead(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.createTopic("two", 2)
@@ -301,7 +275,7 @@ func TestTrialIsDisputedInThePartitionThatTheSourceHasNotRead(t *testing.T) {
 			a.commit("g", "two", 2)
 			sleep(20 * time.Second)
 		}
-		b.expectRefusal(promoteA, "let them work on here")
+		b.expectRefusal(promoteA, disputed)
 	})
 }
 

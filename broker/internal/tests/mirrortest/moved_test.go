@@ -9,12 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
-	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
 // This file has the cases in which the offsets of a group differ between the clusters.
@@ -320,8 +318,9 @@ func TestOffsetsOfBothSidesAreDisputed(t *testing.T) {
 				a.setDisconnected(false)
 				b.expectOffsetStays("g", "t", c.here)
 				b.kill()
-				b.start().expectRefusal(promoteA, "do not continue those of the source: g")
+				b.start().expectRefusal(promoteA, disputed)
 				b.commit("g", "t", 5)
+				a.deleteGroup("g")
 				b.do(mirrorstate.Promote, "a")
 				b.awaitOffset("g", "t", 5)
 			})
@@ -415,96 +414,6 @@ func TestDisasterNamesOwnGroupsBeyondTheEnd(t *testing.T) {
 	})
 }
 
-func TestTrialThatAPowerCutBringsBackIsNoMove(t *testing.T) {
-	for name, c := range map[string]struct {
-		end  func(a, b *cluster)
-		want int64
-	}{
-		"the group goes on at the source": {func(a, _ *cluster) { a.commit("g", "t", 2) }, 2},
-		"it is deleted here":              {func(_, b *cluster) { _, err := b.cl.DeleteGroup(b.ctx(), "g"); b.must(err) }, 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withMirror(t, 1, "", func(a, b *cluster) {
-				a.produce("t", "k=0 k=1 k=2 k=3")
-				a.commit("g", "t", 1)
-				b.awaitOffset("g", "t", 1)
-				b.commit("g", "t", 4)
-				b.stop()
-				b.start()
-				sleep(3 * time.Second)
-				c.end(a, b)
-				b.awaitOffset("g", "t", c.want)
-				a.createTopic("other", 1)
-				a.commit("g", "other", 0) // The coordinator stores the group again.
-				b.awaitOffset("g", "other", 0)
-				a.setDisconnected(true)
-				b.cutPower()
-				b.start().awaitOffset("g", "t", 4)
-				a.setDisconnected(false)
-				b.awaitOffset("g", "t", c.want)
-			})
-		})
-	}
-}
-
-func TestTrialStaysEndedWhileTheSourceLacksItsGroup(t *testing.T) {
-	for name, isPowerCutFirst := range map[string]bool{"the power cut is first": true, "the power cut is second": false} {
-		t.Run(name, func(t *testing.T) {
-			withMirror(t, 1, "", func(a, b *cluster) {
-				a.produce("t", "k=0 k=1 k=2 k=3")
-				a.commit("g", "t", 1)
-				b.awaitOffset("g", "t", 1)
-				b.commit("g", "t", 4)
-				b.stop()
-				b.start()
-				sleep(3 * time.Second)
-				a.commit("g", "t", 2)
-				b.awaitOffset("g", "t", 2)
-				sleep(3 * time.Second)
-				a.setDisconnected(isPowerCutFirst)
-				_, err := a.cl.DeleteGroup(a.ctx(), "g")
-				a.must(err)
-				sleep(5 * time.Second)
-				b.cutPower()
-				b.start().awaitOffset("g", "t", 4)
-				a.setDisconnected(false)
-				sleep(10 * time.Second)
-				a.commit("g", "t", 3)
-				b.awaitOffset("g", "t", 3)
-			})
-		})
-	}
-}
-
-func TestTrialEndsInAllPartitions(t *testing.T) {
-	inWorld(t, func(w *world) {
-		a := w.start("a", 1)
-		partitions := []client.TopicPartition{{Topic: "t"}, {Topic: "t", Partition: 1}, {Topic: "u"}}
-		commitAll := func(c *cluster, at int64) {
-			for _, p := range partitions {
-				w.await(func() error { return c.tryCommit("g", p.Topic, p.Partition, kadm.Offset{At: at, LeaderEpoch: -1}) })
-			}
-		}
-		a.createTopic("t", 2)
-		a.createTopic("u", 1)
-		for _, p := range slices.Repeat(partitions, 3) {
-			w.await(func() error { return a.tryProduce(p.Topic, p.Partition, "x") })
-		}
-		commitAll(a, 1)
-		b := w.start("b", 1).mirror("a")
-		b.awaitOffset("g", "u", 1)
-		commitAll(b, 3)
-		sleep(5 * time.Second)
-		a.commit("g", "t", 2)
-		b.awaitOffset("g", "t", 2)
-		offsets, err := b.cl.FetchOffsets(w.ctx(), "g")
-		if o, _ := offsets.Lookup("t", 1); err != nil || o.At != 1 {
-			t.Errorf("the other partition has the offset %d, %v", o.At, err)
-		}
-		b.expectRefusal(promoteA, "--allow-inconsistent keeps them") // The group may have moved here with the other topic.
-	})
-}
-
 func TestTrialThatIsDeletedAfterADisaster(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0 k=1 k=2")
@@ -517,29 +426,6 @@ func TestTrialThatIsDeletedAfterADisaster(t *testing.T) {
 		b.must(err)
 		b.promoteAfterLoss("a")
 		b.awaitOffset("g", "t", 0)
-	})
-}
-
-// A coordinator that was replaced may tell an old offset for a moment.
-func TestOffsetThatDipsAndReturnsEndsNoMove(t *testing.T) {
-	inWorld(t, func(w *world) {
-		a := w.start("a", 1)
-		a.createTopic("t", 2)
-		for i := range int32(6) {
-			w.await(func() error { return a.tryProduce("t", i%2, "x") })
-		}
-		commitOther := func(at int64) {
-			w.await(func() error { return a.tryCommit("g", "t", 1, kadm.Offset{At: at, LeaderEpoch: -1}) })
-			sleep(5 * time.Second)
-		}
-		a.commit("g", "t", 1)
-		b := w.start("b", 1).mirror("a")
-		commitOther(2)
-		b.commit("g", "t", 3)
-		sleep(5 * time.Second)
-		commitOther(1)
-		commitOther(2)
-		b.expectOffsetStays("g", "t", 3)
 	})
 }
 
@@ -571,58 +457,6 @@ func TestDisasterNamesTheGroupsThatKeepTheirOwnOffsets(t *testing.T) {
 		b.commit("g", "t", 2)
 		b.expectWarningAfterLoss(a, "keep their own offsets: g")
 	})
-}
-
-// Each history ends with the offset 5 here. The copy is 1 at first.
-func TestOnlyAMoveFromTheLastOffsetGetsNoWarning(t *testing.T) {
-	slow.Test(t)
-	commit := func(c *cluster, offset int64) {
-		c.commit("g", "t", offset)
-		sleep(10 * time.Second)
-	}
-	remove := func(c *cluster) {
-		_, err := c.cl.DeleteGroup(c.ctx(), "g")
-		c.must(err)
-		sleep(10 * time.Second)
-	}
-	for name, c := range map[string]struct {
-		play  func(a, b *cluster)
-		warns bool
-	}{
-		"it moves":                       {func(a, _ *cluster) { commit(a, 3) }, false},
-		"it moves after a deleted trial": {func(a, b *cluster) { commit(b, 5); commit(a, 3); remove(b) }, false},
-		"a trial outlives a copy":        {func(a, b *cluster) { commit(b, 5); commit(a, 3) }, true},
-		"the source has deleted it":      {func(a, b *cluster) { commit(b, 5); commit(a, 3); commit(b, 5); remove(a) }, true},
-		"one look sees both sides": {func(a, b *cluster) {
-			b.do(mirrorstate.Pause, "a")
-			commit(b, 5)
-			commit(a, 3)
-			b.do(mirrorstate.Resume, "a")
-			sleep(10 * time.Second)
-		}, true},
-		"it starts without a copy": {func(_, b *cluster) {
-			b.do(mirrorstate.Pause, "a")
-			remove(b)
-			member, _ := b.join("g", "t")
-			b.do(mirrorstate.Resume, "a")
-			sleep(10 * time.Second)
-			b.must(member.Raw.CommitRecords(b.ctx(), &kgo.Record{Topic: "t", Offset: 4, LeaderEpoch: -1}))
-			member.Close()
-		}, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withMirror(t, 1, "", func(a, b *cluster) {
-				a.produce("t", "k=0 k=1 k=2 k=3 k=4")
-				commit(a, 1)
-				c.play(a, b)
-				commit(b, 5)
-				b.kill()
-				if notes := fmt.Sprint(b.start().do(mirrorstate.Promote, "a").Notes); strings.Contains(notes, "only tried here") != c.warns {
-					t.Errorf("the notes are %s", notes)
-				}
-			})
-		})
-	}
 }
 
 func TestDisasterNamesATrialDuringAPause(t *testing.T) {

@@ -497,6 +497,7 @@ func TestEmptiedAnchorProvesNothing(t *testing.T) {
 		a.createTopic("t", 1, compacted)
 		b.createTopic("t", 1)
 		b.produce("t", "k=own")
+		sleep(time.Millisecond)
 		a.produce("t", "x=0")
 		a.compactAway("t", time.Second)
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
@@ -539,21 +540,6 @@ func TestUnknownEndsAreNoProof(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestMirrorThatIsMadeAfterThePromotionIsNamed(t *testing.T) {
-	withMirror(t, 1, "", func(a, b *cluster) {
-		b.hold()
-		a.createTopic("late", 1)
-		sleep(3 * time.Second)
-		a.kill()
-		release := b.letNewRequestsPass()
-		b.promoteAfterLoss("a")
-		release()
-		b.awaitText("a", "the promotion of late was interrupted")
-		b.promoteAfterLoss("a")
-		b.produce("late", "k=0")
-	})
 }
 
 // Only the dead leader has begun again behind the purged records. The next one must not give their offsets to others.

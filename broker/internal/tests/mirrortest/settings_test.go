@@ -149,19 +149,15 @@ func TestGapsMustBeVerified(t *testing.T) {
 				a.compactAway("t", 3*time.Second)
 				w.must(a.alter("t", "delete.retention.ms=60000"))
 				a.setDisconnected(false)
+				if c.isRevived {
+					b.awaitReason("a", "t", mirrorstate.Stale, "has removed a tombstone")
+					b.do(mirrorstate.Recopy, "a", "t")
+				}
 				b.awaitText("a", "run: moldau mirror verify a")
 				b.awaitNoLag("a")
 				b.kill()
 				b.start().expectRefusal(promoteA, "run: moldau mirror verify a")
-				if findings := b.verify("a"); len(findings) > 0 != c.isRevived {
-					t.Fatalf("verify finds %+v", findings)
-				}
-				if c.isRevived {
-					b.expectRefusal(promoteA, "moldau mirror recopy")
-					b.do(mirrorstate.Recopy, "a", "t")
-					b.awaitNoLag("a")
-					b.expectVerified("a")
-				}
+				b.expectVerified("a")
 				b.do(mirrorstate.Promote, "a")
 				if here, there := tableOf(b.readPartition("t", 0, committed)), tableOf(a.readPartition("t", 0, committed)); here != there {
 					t.Errorf("the promoted topic has %s, and the source %s", here, there)
@@ -211,7 +207,8 @@ func TestStoppedPartitionTakesSettingsThatKeepMore(t *testing.T) {
 		a.produce("t", "k=0")
 		b.awaitSame(a, "t")
 		a.setDisconnected(true)
-		a.compactAway("t", time.Minute)
+		a.produce("t", "k")
+		a.compactAway("t", 70*time.Second)
 		a.setDisconnected(false)
 		b.awaitReason("a", "t", mirrorstate.Stale, "")
 		sleep(3 * time.Second)

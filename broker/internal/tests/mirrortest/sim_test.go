@@ -58,7 +58,7 @@ func TestSeeds(t *testing.T) {
 		}
 		for _, name := range []string{
 			"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
-			"the mirror is restored", "the source is restored", "a trial is deleted", "a trial ends at the source", "a leader dies at a restart", "a partition waits for room",
+			"the mirror is restored", "the source is restored", "a trial is deleted", "a trial overlaps with the source", "a leader dies at a restart", "a partition waits for room",
 		} {
 			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
 				t.Errorf("no seed has reached this: %s", name)
@@ -235,6 +235,7 @@ func (s *sim) crashTarget() {
 		s.note("the mirror loses power")
 		if s.target.cutPower(); !s.isFlushed {
 			s.onTargetLoss()
+			s.mayHaveOldTrial = !s.trialEndedAt.IsZero()
 		}
 		elect := s.findVanishedLogs()
 		defer elect()

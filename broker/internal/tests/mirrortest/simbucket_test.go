@@ -73,7 +73,6 @@ func (s *sim) restoreTarget() {
 		s.heal()
 		s.removeWhatOnlyTheOldSideHas()
 		s.convertTarget()
-		s.mirroredAt = time.Now() // The link is new, so settle may have to delete a restored trial.
 		s.settle()
 		s.beganAt, s.mirroredAt = time.Now(), time.Now() // Its earlier restore points have no topics, also when it has become the source.
 	}

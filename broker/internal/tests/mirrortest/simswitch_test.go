@@ -83,7 +83,7 @@ func (s *sim) promoteAsPlanned() bool {
 
 // stopClients may leave a transaction open, which the promotion must wait for.
 func (s *sim) stopClients() {
-	if s.hasLost { // It may have lost no more than offsets, which no promotion can know.
+	if s.hasLost || s.mayHaveOldTrial { // No promotion can know that only offsets were lost, or that a deleted trial is back.
 		s.settle()
 	}
 	if s.pipeline.read != nil && !s.oneIn(4) {
@@ -168,7 +168,10 @@ func (s *sim) loseSource() bool {
 	s.mayRepeat, s.maySkip = true, s.maySkip || s.mayBeAhead || s.mayHaveMissed
 	hasLateRequests := len(s.late) > 0
 	if s.takeOver(); hasLateRequests {
-		s.removeLateMirrors()
+		sleep(2 * lingerTime)
+		if late := s.source.status(s.target.name).Partitions; len(late) > 0 {
+			s.violate("M3", "%s is a mirror after the promotion", late[0].Topic)
+		}
 	}
 	if s.oneIn(2) {
 		return false
@@ -205,22 +208,6 @@ func (s *sim) loseLeaderAtRestart() {
 		s.target.kill(s.target.leader("in"))
 		if l := s.target.readPartition("in", 0, uncommitted); l.end < start {
 			s.violate("M2", "a leader has begun again at offset %d, and the log of the next one ends at %d", start, l.end)
-		}
-	}
-}
-
-// removeLateMirrors is for a request to make a mirror that has arrived after the promotion. The status must name it, and it
-// must be empty, because its source is gone.
-func (s *sim) removeLateMirrors() {
-	sleep(2 * lingerTime)
-	for _, p := range s.source.status(s.target.name).Partitions {
-		if p.End > 0 {
-			s.violate("M3", "%s is still a mirror after the promotion", p.Topic)
-		}
-		if p.Index == 0 {
-			s.note("a mirror is made after the promotion", p.Topic)
-			s.source.awaitText(s.target.name, "was interrupted")
-			s.source.deleteTopic(p.Topic)
 		}
 	}
 }

@@ -289,7 +289,7 @@ func (s *sim) drain() {
 	sleep(time.Second) // For the markers.
 }
 
-// tryPipelineHere lets the group read at the mirror without any results, and ends that trial in one of the two ways of the guide.
+// tryPipelineHere lets the group read at the mirror without any results, and then deletes it there, as the guide says.
 // It must then get the source's offsets again. TestDrawnGroups of package plan has the other orders.
 func (s *sim) tryPipelineHere() {
 	s.settle()
@@ -308,30 +308,28 @@ func (s *sim) tryPipelineHere() {
 	})
 	crash := func() { oneOf(s, func() {}, func() { s.crashOne(s.target) }, s.crashTarget)() }
 	if crash(); s.oneIn(2) {
-		s.note("a trial is deleted")
-		s.await(func() error {
-			_, _, _ = s.target.leaderOf("in", 0) // As in offsetsIn.
-			if _, err := s.target.cl.DeleteGroup(s.ctx(), pipelineGroup); !errors.Is(err, kerr.GroupIDNotFound) {
-				return err
-			}
-			return nil
-		})
-		sleep(s.upTo(3 * time.Second))
-		s.crashOne(s.target)
-	} else {
-		s.note("a trial ends at the source")
+		s.note("a trial overlaps with the source")
 		s.await(func() error { return s.source.tryProduce("in", 0, s.newValue()) })
 		s.drain()
 		crash()
 	}
+	s.note("a trial is deleted")
+	s.await(func() error {
+		_, _, _ = s.target.leaderOf("in", 0) // As in offsetsIn.
+		if _, err := s.target.cl.DeleteGroup(s.ctx(), pipelineGroup); !errors.Is(err, kerr.GroupIDNotFound) {
+			return err
+		}
+		return nil
+	})
+	sleep(s.upTo(3 * time.Second))
+	s.crashOne(s.target)
 	s.settle()
 	s.trialEndedAt = time.Now()
 }
 
-// deleteRestoredTrial does what the status says if a restore has brought a trial back, and the mirror has got a new link since.
-// The mirror then cannot tell the trial from a group that has moved, so it must name the dispute.
+// deleteRestoredTrial deletes the group again if a restore or a power cut has brought its trial back.
 func (s *sim) deleteRestoredTrial() {
-	if s.mayHaveOldTrial && s.mirroredAt.After(s.trialEndedAt) && strings.Contains(fmt.Sprint(s.target.status(s.source.name).Notes), "do not continue") {
+	if s.mayHaveOldTrial && slices.Contains(s.target.status(s.source.name).MovedGroups, pipelineGroup) {
 		_, err := s.target.cl.DeleteGroup(s.ctx(), pipelineGroup)
 		s.note("a restored trial is deleted", err)
 	}

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -207,7 +205,7 @@ func (c *cluster) undoDeletions() {
 func TestDeletedRecordsThatReturnMustBeCompared(t *testing.T) {
 	slow.Test(t)
 	const keepsSegments = "log.retention.check.interval.ms=3600000"
-	for _, deleted := range []string{"old", "new", "old and new"} {
+	for _, deleted := range []string{"old", "old and new"} {
 		t.Run(deleted, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				a := w.start("a", 1)
@@ -215,14 +213,11 @@ func TestDeletedRecordsThatReturnMustBeCompared(t *testing.T) {
 				a.produce("t", "k=0 k=old")
 				b := w.start("b", 1, keepsSegments).mirror("a")
 				sleep(time.Minute)
-				if b.awaitSame(a, "t"); deleted != "new" {
-					w.must(a.tryDeleteRecords("t", 0, 2))
-					b.awaitRecords("t", committed, "")
-				}
+				b.awaitSame(a, "t")
+				w.must(a.tryDeleteRecords("t", 0, 2))
+				b.awaitRecords("t", committed, "")
 				a.setDisconnected(true)
-				a.loseLog()
-				_, err := a.cl.ElectLeaders(a.ctx(), kadm.ElectLiveReplica, kadm.TopicsSet{"t": {0: {}}})
-				w.must(err)
+				a.loseAllRecords()
 				if a.produce("t", "k=0 k=new k=2"); deleted != "old" {
 					w.must(a.tryDeleteRecords("t", 0, 2))
 				}

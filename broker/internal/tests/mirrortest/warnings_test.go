@@ -392,7 +392,8 @@ func TestPlannedPromotionNamesExpiredRecordsThatAGroupNeeds(t *testing.T) {
 func TestSlowPromotionPromisesNoLaterRecords(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=1")
-		b.awaitSame(a, "t")
+		b.awaitNoLag("a")
+		sleep(2 * time.Second)
 		a.setDisconnected(true)
 		lostAt := time.Now()
 		b.hold()

@@ -73,6 +73,21 @@ func TestMirrorIsCompactedBesideManyPartitions(t *testing.T) {
 	})
 }
 
+func TestManyTopicsWithLongNames(t *testing.T) {
+	slow.Test(t)
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "queued.max.request.bytes=33000000") // That is the limit of a node with 128 MiB.
+		for i := range 800 {
+			a.createTopic(fmt.Sprint(longName, i), 1)
+		}
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		if n := len(b.status("a").Partitions); n != 800 {
+			t.Errorf("%d topics are mirrored", n)
+		}
+	})
+}
+
 func TestGroupWhoseOffsetsExceedARequest(t *testing.T) {
 	inWorld(t, func(w *world) {
 		const partitions = 100

@@ -23,7 +23,7 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 	for _, a := range source {
 		names, pattern := groups, w.Spec.Choice.Groups
 		if a.Resource == kmsg.ACLResourceTypeTopic {
-			if names, pattern = mirrors, w.Spec.Choice.Topics; w.Spec.Choice.Exclude != "" { // With --exclude, no prefix is known to be copied as a whole.
+			if names, pattern = mirrors, w.Spec.Choice.Topics; w.Spec.Choice.Exclude != "" { // With --exclude, the mirror may skip some topics of any prefix.
 				pattern = ""
 			}
 		} else if a.Resource != kmsg.ACLResourceTypeGroup {

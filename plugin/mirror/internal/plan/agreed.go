@@ -65,9 +65,10 @@ func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []s
 	return slices.Compact(groups), slices.Compact(inReverseMirrors)
 }
 
-// StrayedInChains finds groups that may run at the source in topics that both this cluster and the source have copied from a third cluster.
-// isChained reports whether the source's topic is a mirror. A group counts if a client has committed its offset at the source, and that
-// offset is above the local one, or below a local one that a mirror has committed. It returns those groups and their topics, sorted.
+// StrayedInChains finds groups that run at the source but read a topic of a third cluster, which both the source and this cluster
+// mirror. No mirror copies such a group's progress to this cluster. A group counts if a client has committed its offset at the source,
+// and that offset is above the local one or below a copied local one. isChained reports whether the source's topic is a mirror. The
+// results are those groups and their topics, sorted.
 func (w World) StrayedInChains(source, local Offsets, isChained func(topic string) bool) (groups, topics []string) {
 	for group, offsets := range source {
 		for p, there := range offsets {

@@ -8,15 +8,16 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// Commit is a group offset from the source, to be committed here. The group coordinator accepts it only if the group's local offset equals If.
+// Commit is a group offset from the source, to be committed here. The group coordinator accepts it only if the group's local offset
+// is still If, and was committed at the time IfCommitMs, which is 0 for a copy. So a late request cannot replace a client's newer commit.
 type Commit struct {
 	client.TopicPartition
 	Offset
 
-	If       int64
-	position *Position
-	began    time.Time
-	isFirst  bool // This attempt has added the offset to Position.Sent, so no earlier attempt can have succeeded.
+	If, IfCommitMs int64
+	position       *Position
+	began          time.Time
+	isFirst        bool // This is the first attempt to set this start offset of a share group, so a rejection proves that it was not set.
 }
 
 // Due returns, by group, the local commits that copy the group offsets of round, a snapshot of the source. limit returns the highest
@@ -27,23 +28,19 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 		for p, source := range offsets {
 			at, want := g.position(name, p, round.Topics[p.Topic].SinceMs), Offset{At: min(source.At, limit(p)), Metadata: source.Metadata}
 			switch {
-			case at == nil || !at.isSeen || want.At < 0:
-			case at.Moved && (round.Number <= at.movedIn || source.At <= at.Source):
+			case at == nil || !at.isSeen || at.Moved || want.At < 0:
 			// Do not set a share group's start offset again: it never expires, and setting it discards the local acknowledgements.
 			case want.At == at.Here && round.Share[name] && at.isSet:
 				at.refusals = 0
 			// An unchanged offset is committed again only after a quarter of the retention time, to keep it from expiring.
-			case want.At == at.Here && !round.Share[name] && !at.Moved && want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4:
+			case want.At == at.Here && !round.Share[name] && want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4:
 				at.refusals = 0
 			default:
 				isFirst := round.Share[name] && !slices.Contains(at.Sent, want.At)
 				if isFirst {
 					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
 				}
-				if want.At < at.Here && at.Lowered < at.Here {
-					at.Lowered, g.Changed[name] = at.Here, true
-				}
-				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began, isFirst})
+				due[name] = append(due[name], Commit{p, want, at.Here, at.commitMs, at, round.Began, isFirst})
 			}
 		}
 	}
@@ -61,12 +58,12 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 			hasMoved := slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(at *Position) bool { return at.Moved })
 			for i := range w.Local[topic].Partitions {
 				p, at := client.TopicPartition{Topic: topic, Partition: i}, t.Partitions[i]
-				if at == nil && !hasMoved { // The group may have made its first commit at the source after the last poll.
+				if at == nil && !hasMoved { // The group may have committed in this partition at the source after the last poll.
 					at = &Position{Here: NoOffset}
 				}
 				if _, has := local[name][p]; isChosen && !has && at != nil && at.Here == NoOffset && !at.Moved {
 					round.Share[name] = group.IsShare()
-					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, at, time.Time{}, false})
+					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, 0, at, time.Time{}, false})
 				}
 			}
 		}
@@ -92,7 +89,7 @@ func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, m
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		_, isChosen := round.Topics[p.Topic]
 		if here, has := local[name][p]; isChosen && has && here.At == at.Here && !at.Moved && g.ByName[name].IsShare() {
-			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, at, time.Time{}, false})
+			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, 0, at, time.Time{}, false})
 		}
 	})
 	return round, due
@@ -109,26 +106,19 @@ func (w World) linksOf(topics []string) *Round {
 // OnCommitted records that a commit has succeeded.
 func (g *Groups) OnCommitted(group string, c Commit) {
 	at := c.position
-	if at.Moved {
-		at.IsUnproven, g.Changed[group] = true, true
-	}
-	if min(at.Here, c.At) < at.Lowered && at.Lowered > 0 { // Store Here, so that Raised can notice if a power cut restores the older, higher offset.
+	if at.Here != c.At || at.Sent != nil {
 		g.Changed[group] = true
 	}
-	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
-	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
+	at.Here, at.metadata, at.commitMs, at.Sent, at.isSet, at.refusals, at.committedAt = c.At, c.Metadata, 0, nil, true, 0, c.began
 }
 
 // OnRefused records that the group coordinator has rejected a commit, because the group has local members or its local offset has changed.
-func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
+func (g *Groups) OnRefused(group string, c Commit) {
 	at := c.position
 	if at.committedAt = c.began; c.At != at.Here || g.ByName[group].IsShare() && !at.isSet {
 		at.refusals++
 	}
-	if c.isFirst || at.Moved {
-		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return c.isFirst && o == c.At }), true
-	}
-	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // Do not rewind a running group when its members restart.
-		at.Source, at.movedIn = max(at.Source, source.At), newest.Number
+	if c.isFirst {
+		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return o == c.At }), true
 	}
 }

@@ -9,36 +9,13 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// Disputed lists the groups that have committed here themselves, but whose local offsets in the topics cannot be trusted: the offsets are
-// below the source's, or may be older than the source's, or the records that the group produced here were deleted. topics is sorted, or nil
-// for all topics. The result is sorted.
-func (g *Groups) Disputed(topics []string) []string {
-	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
-		_, found := slices.BinarySearch(topics, p.Topic)
-		return at.Moved && (at.Here < at.Seen || (at.IsDisputed || at.MayLackResults) && at.Here > at.Seen) && (found || topics == nil)
-	})
-}
-
-// DisputedWriters lists the groups with untrusted local offsets (see Disputed) that matter when the topics are promoted. That includes groups
-// which read only other mirrors, because they may produce to these topics. Such a reader is left out if it has lost no output and has no
-// offsets in newest, because the source then has nothing to replace its offsets with. newest is the latest snapshot of the source, or nil.
-func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
-	own := g.Disputed(topics)
-	g.each(func(name string, _ client.TopicPartition, at *Position) {
-		if at.MayLackResults && at.Moved && at.Here > at.Seen {
-			own = append(own, name)
-		}
-	})
-	return slices.DeleteFunc(g.Disputed(nil), func(name string) bool {
-		return !slices.Contains(own, name) && newest != nil && newest.Offsets[name] == nil
-	})
-}
-
-// Tried lists the groups that may have skipped records, sorted. Such a group has committed an offset here that is ahead of its offset
-// at the source, and nothing shows that its consumers resumed here where they had stopped at the source.
-func (g *Groups) Tried() []string {
-	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool {
-		return at.Moved && (at.MayBeTrial || at.IsUnproven) && at.Here > at.Seen
+// Disputed lists the groups that have moved here, but would skip or repeat records if they continued from their local offsets, sorted.
+// newest is the latest snapshot of the source, or nil. A group that has no offsets in that snapshot runs only here, so it counts only
+// if its output here was deleted.
+func (g *Groups) Disputed(newest *Round) []string {
+	return g.where(func(name string, _ client.TopicPartition, at *Position) bool {
+		isAtSource := newest == nil || newest.Incomplete != nil || newest.Offsets[name] != nil
+		return at.Moved && (at.MayLackResults && at.Here > at.Seen || isAtSource && (at.IsDisputed || at.Here < at.Seen))
 	})
 }
 
@@ -51,24 +28,10 @@ func (g *Groups) OnDiscarded() {
 	})
 }
 
-// Unconfirmed lists the groups that have committed the same offset in both clusters, but whose output at the source may not be copied
-// yet. last is the latest snapshot of the source whose records are all copied, or nil. A group counts if its offset in that snapshot
-// was still lower or missing, and it may have kept running at the source. topics and the result are sorted.
-func (g *Groups) Unconfirmed(last *Round, topics []string) []string {
-	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
-		ended, has := last.offset(name, p)
-		_, found := slices.BinarySearch(topics, p.Topic)
-		return found && at.Moved && (at.IsDisputed || at.MayBeTrial) && at.Here == at.Seen && (!has || ended.At < at.Here)
-	})
-}
-
-// Behind lists the groups whose offsets in the topics cannot be copied, because the group coordinator rejects commits while a group has
-// local members. times is how many rejections in a row make a group count. topics is sorted, or nil for all topics. The result is sorted.
-func (g *Groups) Behind(topics []string, times int) []string {
-	return g.where(func(_ string, p client.TopicPartition, at *Position) bool {
-		_, found := slices.BinarySearch(topics, p.Topic)
-		return !at.Moved && at.refusals >= times && (found || topics == nil)
-	})
+// Behind lists the groups whose offsets cannot be copied, because the group coordinator rejects commits while a group has local
+// members. times is how many rejections in a row make a group count. The result is sorted.
+func (g *Groups) Behind(times int) []string {
+	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool { return !at.Moved && at.refusals >= times })
 }
 
 // Undone lists the groups in round whose local offset in the topics has disappeared or changed since the mirror coordinator last read
@@ -81,7 +44,7 @@ func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []s
 				continue
 			}
 			here, has := local[name][p]
-			hasGoneOn := here.CommitMs > max(at.CommitMs, at.GivenUpMs) || round.Share[name] && at.Moved && here.At > at.Here
+			hasGoneOn := here.CommitMs > at.commitMs || round.Share[name] && at.Moved && here.At > at.Here
 			if !has || here.At != at.Here && !hasGoneOn {
 				names = append(names, name)
 			}
@@ -143,6 +106,13 @@ func (g *Groups) Rewound(round *Round) (names []string) {
 	return names
 }
 
+// AheadOfSource lists the groups whose copied offset is above the last one that was read at the source, sorted.
+func (g *Groups) AheadOfSource() []string {
+	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool {
+		return !at.Moved && at.Seen != NoOffset && at.Here > at.Seen
+	})
+}
+
 // BehindCompaction names the groups whose offset lies in the compacted part of a mirror. After a failover, such a group could miss the
 // tombstone of a value that it read at the source, or would reprocess only some of the records. If topics is nil, it checks all topics.
 func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topics []string) (found []string) {
@@ -150,11 +120,7 @@ func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topic
 		t := w.Local[p.Topic]
 		report := reports.Of(p.Topic, p.Partition, t.Link.SinceMs)
 		report.CompactedEnd = max(report.CompactedEnd, w.progress(p.Topic, p.Partition).CompactedEnd)
-		seen := at.Seen
-		if !at.Moved { // Seen is not stored after each poll, so a new coordinator may have an old value.
-			seen = max(seen, at.Here)
-		}
-		if seen < max(report.Start, 1) || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
+		if at.Seen < max(report.Start, 1) || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
 			return
 		}
 		_, retention := cleanupOf(t.Settings)
@@ -163,8 +129,8 @@ func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topic
 			retention = min(retention, *stored.LowestRetention)
 		}
 		isOlderThanLink := t.Link.Adopted || stored.OwnSinceMs > 0
-		mayMissTombstones := seen < report.CompactedEnd && (isOlderThanLink || now.Sub(time.UnixMilli(t.Link.SinceMs)) > retention)
-		if mayMissTombstones || !at.Moved && at.Here != NoOffset && seen >= report.CompactedEnd {
+		mayMissTombstones := at.Seen < report.CompactedEnd && (isOlderThanLink || now.Sub(time.UnixMilli(t.Link.SinceMs)) > retention)
+		if mayMissTombstones || !at.Moved && at.Here != NoOffset && at.Seen >= report.CompactedEnd {
 			found = append(found, fmt.Sprintf("%s (%v)", name, p))
 		}
 	})

@@ -4,7 +4,7 @@
 //   - The source is the cluster that is copied. "Local" and "here" mean this cluster, which has the mirrors.
 //   - A link is the topic setting that makes a topic a mirror (config.MirrorLink). A promotion removes it.
 //   - In a poll, the coordinator reads the source's metadata and offsets. Each poll begins a round.
-//   - A group has moved if its own consumers commit here. In a trial, it does so while it still runs at the source.
+//   - A group has moved once its own consumers have committed here. The mirror then no longer changes those offsets.
 //   - A gap is a range of offsets that the source had compacted away before the mirror could copy it.
 //   - A comparison is a run of `moldau mirror verify`.
 package plan

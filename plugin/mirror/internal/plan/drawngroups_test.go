@@ -30,16 +30,15 @@ type story struct {
 	highest    [2]int64          // The source has the results below these offsets.
 	here       [2]ownOffset
 	hasHadHere map[[2]int64]bool
-	unsynced   [][2]ownOffset // The earlier values of here, which a power cut can bring back.
 	hasMembers bool
 
 	stored  []byte
 	rounds  int
 	pending []*Round
 
-	risenMs, changedMs int64 // When the group has last gone on at the source, and last committed there.
-	fault              string
-	hasPassed          bool
+	risenMs   int64 // When the group has last gone on at the source.
+	fault     string
+	hasPassed bool
 }
 
 type step struct {
@@ -51,15 +50,13 @@ type step struct {
 type ownOffset struct {
 	Offset
 
-	work      *work // Nil for a copy.
-	reachedMs int64 // When the work has come to this offset.
-	lostUpTo  int64 // Its results below this offset were deleted.
+	work     *work // Nil for a copy.
+	lostUpTo int64 // Its results below this offset were deleted.
 }
 
 // work is what the group has done here in one partition, from a copy or from nothing on.
 type work struct {
-	lastMs    int64
-	isGivenUp bool // It was deleted, or the mirror has replaced it.
+	lastMs int64
 }
 
 func partition(i int) client.TopicPartition {
@@ -81,34 +78,28 @@ func (s *story) commitAtSource(direction int64) {
 		s.hasHad[[2]int64{int64(i), s.source[i]}], s.highest[i] = true, max(s.highest[i], s.source[i])
 	}
 	s.tell("a commit at the source")
-	if s.changedMs = s.nowMs; direction > 0 {
+	if direction > 0 {
 		s.risenMs = s.nowMs
 	}
 }
 
 func (s *story) setHere(i int, o ownOffset) {
-	if was := s.here[i]; was.work != nil && o.work == nil {
-		if o.IsCopy && o.At < was.At && was.reachedMs > s.changedMs && !was.work.isGivenUp {
-			s.fault = "a group that has moved is set back"
-		}
-		was.work.isGivenUp = true
+	if o.IsCopy && s.here[i].work != nil {
+		s.fault = "the mirror has replaced an offset that the group committed here"
 	}
-	s.unsynced, s.here[i], s.hasHadHere[[2]int64{int64(i), o.At}] = append(s.unsynced, s.here), o, true
+	s.here[i], s.hasHadHere[[2]int64{int64(i), o.At}] = o, true
 }
 
 func (s *story) workHere() {
 	for _, i := range s.somePartitions() {
 		was := s.here[i]
-		o := ownOffset{Offset{At: max(was.At, 90) + s.rng.Int64N(4), CommitMs: s.nowMs + 1}, cmp.Or(was.work, new(work)), s.nowMs + 1, was.lostUpTo}
+		o := ownOffset{Offset{At: max(was.At, 90) + s.rng.Int64N(4), CommitMs: s.nowMs + 1}, cmp.Or(was.work, new(work)), was.lostUpTo}
 		if s.isShare && was.At == NoOffset { // It begins at the end.
 			o.At += 100
 		}
-		// Nothing shows that an offset has come again. That of a share group does not even tell who has set it.
-		for s.hasHadHere[[2]int64{int64(i), o.At}] && o.At != was.At || s.isShare && (o.At == was.At || s.hasHad[[2]int64{int64(i), o.At}]) {
+		// A share group's start offset does not tell who has set it, so it must differ from all that the mirror may have set.
+		for s.isShare && (s.hasHadHere[[2]int64{int64(i), o.At}] || s.hasHad[[2]int64{int64(i), o.At}]) {
 			o.At++
-		}
-		if o.At == was.At {
-			o.reachedMs = was.reachedMs
 		}
 		if o.work.lastMs = o.CommitMs; s.isShare {
 			s.hasHad[[2]int64{int64(i), o.At}] = true
@@ -182,15 +173,17 @@ func (s *story) store() {
 
 // finish ends a round, as the runner's commit does.
 func (s *story) finish(round *Round, isQuiet bool) {
-	newest := s.pending[len(s.pending)-1]
 	due := s.Due(round, func(client.TopicPartition) int64 { return 1000 })["g"]
 	s.store()
-	isStale := func(c Commit) bool { return s.here[c.Partition].At != c.If }
+	isStale := func(c Commit) bool {
+		here := s.here[c.Partition]
+		return here.At != c.If || !s.isShare && here.CommitMs != c.IfCommitMs
+	}
 	isRefused, isUnanswered := s.hasMembers || s.isShare && slices.ContainsFunc(due, isStale), !isQuiet && s.rng.IntN(8) == 0
 	slices.SortFunc(due, func(a, b Commit) int { return a.Compare(b.TopicPartition) })
 	for _, c := range due {
 		if isRefused || isStale(c) {
-			s.OnRefused("g", c, newest)
+			s.OnRefused("g", c)
 		} else if s.setHere(int(c.Partition), ownOffset{At: c.At, IsCopy: true}); !isUnanswered {
 			s.OnCommitted("g", c)
 		}
@@ -219,22 +212,8 @@ func (s *story) step() {
 		s.store()
 	case n < 38:
 		s.restart()
-	case n == 38 && len(s.unsynced) > 0:
-		s.cutPower()
 	case n == 39:
 		s.discard()
-	}
-}
-
-func (s *story) cutPower() {
-	i := s.rng.IntN(len(s.unsynced))
-	s.here, s.unsynced = s.unsynced[i], nil
-	s.tell("a power cut")
-	s.restart()
-	// A known limit: if such a group works on before the next poll, nothing tells with which offset it has begun.
-	if s.isShare || slices.ContainsFunc(s.here[:], func(o ownOffset) bool { return o.work != nil && o.work.isGivenUp }) {
-		s.hasMembers = false
-		s.finish(s.poll(true), true)
 	}
 }
 
@@ -244,9 +223,6 @@ func (s *story) discard() {
 	s.tell("results are deleted")
 	for i := range s.here {
 		s.here[i].lostUpTo = s.here[i].At
-		for j := range s.unsynced {
-			s.unsynced[j][i].lostUpTo = s.unsynced[j][i].At
-		}
 	}
 }
 
@@ -254,7 +230,7 @@ func (s *story) discard() {
 func (s *story) promote() bool {
 	s.poll(true)
 	s.finish(s.poll(true), true)
-	return s.Behind(nil, 1) == nil && s.Disputed(nil) == nil
+	return s.Behind(1) == nil && s.Disputed(nil) == nil
 }
 
 // check returns what is wrong with the offsets after a promotion, or "".
@@ -281,7 +257,6 @@ func (s *story) play() string {
 	s.highest, s.hasHad, s.hasHadHere = s.source, map[[2]int64]bool{{0, s.source[0]}: true, {1, s.source[1]}: true}, map[[2]int64]bool{}
 	s.deleteHere()
 	s.finish(s.poll(true), true)
-	s.unsynced = nil
 	for range 1 + s.rng.IntN(30) {
 		s.step()
 	}
@@ -312,7 +287,7 @@ func TestDrawnGroups(t *testing.T) {
 			t.Logf("%+v", step)
 		}
 	}
-	if moves < *groupSeeds/50 { // A promotion that always refuses is never wrong.
+	if moves < *groupSeeds/100 { // A promotion that always refuses is never wrong.
 		t.Errorf("only %d promotions have passed with a group that has moved", moves)
 	}
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -13,8 +14,8 @@ type Offset struct {
 	At       int64
 	Metadata string
 	// IsCopy and CommitMs say whether the mirror or a client has committed a local offset. Both are zero for share groups.
-	IsCopy   bool  // A mirror has committed it.
-	CommitMs int64 // When a client has committed it, in Unix milliseconds.
+	IsCopy   bool  // A mirror has committed the offset.
+	CommitMs int64 // When a client committed the offset, in Unix milliseconds.
 	// Epoch is the leader epoch that the group committed with the offset at the source. Only values above 0 count, because the Go
 	// client sarama and Kafka's offset reset for share groups both write 0 when they know no epoch.
 	Epoch int32
@@ -70,30 +71,6 @@ func (g Group) IsShare() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
 
-// HasGivenUp reports whether an offset that the group itself committed here was later replaced or deleted.
-func (g Group) HasGivenUp() bool {
-	for _, t := range g {
-		for _, at := range t.Partitions {
-			if at.GivenUpMs > 0 {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// mayBeTrial reports whether the group's local commits may be only a test, because it has changed an offset at the source after them.
-func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
-	for _, t := range g {
-		for _, at := range t.Partitions {
-			if at.Moved && (at.MayBeTrial || hasChangedAtSource) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // Groups tracks the groups whose offsets are copied from one source. It is not safe for concurrent use.
 type Groups struct {
 	ByName map[string]Group
@@ -101,7 +78,6 @@ type Groups struct {
 	Changed map[string]bool
 
 	retention time.Duration
-	polled    map[string]RoundTopic // The topics of the last poll that has read all groups.
 }
 
 // NewGroups returns a Groups that tracks no group yet. retention is this cluster's offsets.retention.minutes.
@@ -120,60 +96,42 @@ func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) 
 // have read before the source's. In local, a group that was read and has no offsets must have an empty map.
 func (g *Groups) Observe(round *Round, local Offsets) {
 	for name, offsets := range round.Offsets {
-		hasGoneOn, hasChanged := g.changesAtSource(round, name)
-		mayBeTrial := g.ByName[name].mayBeTrial(hasChanged)
+		hasChanged := g.hasChangedAtSource(round, name)
 		for p, source := range offsets {
-			here, sinceMs := local.of(name, p), round.Topics[p.Topic].SinceMs
-			at := g.position(name, p, sinceMs)
+			here, t := local.of(name, p), round.Topics[p.Topic]
+			at := g.position(name, p, t.SinceMs)
 			if at == nil {
-				at = g.add(name, p, sinceMs, here.At)
+				at = g.add(name, p, t.SinceMs, here.At)
 				g.ByName[name][p.Topic].IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
 			}
-			if at.Moved && hasGoneOn[p.Topic] { // The group still reads the topic at the source, so its local commits were only a test.
-				at.Source = NoOffset
-			}
-			at.isSet, at.MayBeTrial = at.isSet && !hasGoneOn[p.Topic], mayBeTrial
-			if at.observe(round, p.Topic, here, source.At, hasChanged, round.Share[name]) {
+			if at.observe(here, source.At, at.isOwn(here, cmp.Or(t.OwnSinceMs, t.SinceMs), round.Share[name]), hasChanged) {
 				g.Changed[name] = true
 			}
 		}
 	}
-	if round.Incomplete != nil {
-		return
-	}
-	g.polled = round.Topics
-	// Once a group runs here, its offsets expire at the source. Keep reading its local offsets, because a new commit can clear IsDisputed.
+	// The source may no longer have the offsets of a group that has moved. Still notice if an operator deletes that group here.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, has := round.offset(name, p); has {
+		if _, has := round.offset(name, p); has || round.Incomplete != nil {
 			return
 		}
-		at.refusals = 0 // The mirror sends no further commit that could reset the count.
-		if at.Moved && local[name] != nil && at.observe(round, p.Topic, local.of(name, p), at.Seen, false, round.Share[name]) {
+		at.refusals = 0 // The source no longer has the offset, so the mirror has stopped trying to commit it.
+		if here := local.of(name, p); at.Moved && local[name] != nil && at.observe(here, at.Seen, here.At != NoOffset, false) {
 			g.Changed[name] = true
 		}
 	})
 }
 
-// changesAtSource returns the topics in which a group's offset at the source rose since the last poll, and whether any of its offsets there changed.
-func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bool, hasChanged bool) {
+// hasChangedAtSource reports whether a group has committed a new offset at the source since the last poll. The first offset that the
+// mirror sees in a topic does not count, because it may be old, for example if the topic was added to the mirror later.
+func (g *Groups) hasChangedAtSource(round *Round, name string) bool {
 	for p, source := range round.Offsets[name] {
-		t := g.ByName[name][p.Topic]
-		if t == nil || len(t.Partitions) == 0 || t.SinceMs != round.Topics[p.Topic].SinceMs {
-			// The group's first offset in a topic counts as a change only if the last poll covered that topic; otherwise the offset may be old.
-			before, wasAsked := g.polled[p.Topic]
-			hasChanged = hasChanged || t == nil && len(g.ByName[name]) > 0 && wasAsked && before.SinceMs == round.Topics[p.Topic].SinceMs
-			continue
-		}
-		at := t.Partitions[p.Partition]
-		hasChanged = hasChanged || at == nil || source.At != at.Seen
-		if at != nil && source.At > max(at.Seen, at.Source) {
-			if risen == nil {
-				risen = map[string]bool{}
+		if t := g.ByName[name][p.Topic]; t != nil && len(t.Partitions) > 0 && t.SinceMs == round.Topics[p.Topic].SinceMs {
+			if at := t.Partitions[p.Partition]; at == nil || at.Seen != source.At {
+				return true
 			}
-			risen[p.Topic] = true
 		}
 	}
-	return risen, hasChanged
+	return false
 }
 
 func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) *Position {
@@ -189,30 +147,19 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	return t.Partitions[p.Partition]
 }
 
-// Recall updates the tracked offsets from local, this cluster's group offsets, when the source is lost, because a power cut here may
-// have undone the last commits. It skips the groups in unread, whose offsets could not be read. It returns the groups whose own
-// consumers have begun to commit here since the source was last polled.
+// Recall updates the tracked offsets from local, this cluster's group offsets, when the source is lost and no poll can do that. It
+// skips the groups in unread, whose offsets could not be read. It returns the groups whose consumers have begun to commit here since
+// the last poll. Their positions stay unchanged, so that a repeated command reports them again.
 func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen []string) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		switch here, has := local[name][p]; {
-		case unread[name] != nil:
-		case !has: // The offset was lost, or an operator has deleted the group.
-			at.Here, at.Moved = NoOffset, false
-		case at.isRaisedTo(here): // Leave Here unchanged, so that Raised also reports the group to a repeated command.
-		case here.IsCopy || slices.Contains(at.Sent, here.At): // The coordinator may have crashed before it stored this commit.
-			at.Here, at.Moved = here.At, false
-		case !at.Moved && here.At > at.Here && w.IsMirror(p.Topic):
-			unseen = append(unseen, name)
-		} // Any other offset is the group's own. Here keeps its old value, so the mirror's conditional commits fail.
-	})
-	return slices.Compact(slices.Sorted(slices.Values(unseen)))
-}
-
-// Raised lists the groups whose copied offset the mirror has lowered, but which have the higher offset again because this cluster has lost
-// that commit, as in a power cut. The result is sorted. Call it before Observe.
-func (g *Groups) Raised(local Offsets) []string {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
-		return at.isRaisedTo(local.of(name, p))
+		here, has := local[name][p]
+		if unread[name] != nil {
+			return false
+		}
+		if !has || here.IsCopy || !at.Moved && slices.Contains(at.Sent, here.At) {
+			at.Here, at.Moved, at.IsDisputed, at.commitMs = local.of(name, p).At, false, false, 0
+		}
+		return !at.Moved && here.At > at.Here && has && w.IsMirror(p.Topic)
 	})
 }
 
@@ -221,11 +168,6 @@ func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
 			t.SinceMs, g.Changed[name] = sinceMs, true
-			for _, at := range t.Partitions {
-				if at.Moved { // The next round then sees the local offset as a new commit of the group, and keeps it.
-					at.Here, at.Source = NoOffset, NoOffset
-				}
-			}
 		}
 	}
 }
@@ -234,6 +176,14 @@ func (g *Groups) Relink(topic string, sinceMs int64) {
 func (r *Round) Mark(p client.TopicPartition) int64 {
 	if marks := r.Topics[p.Topic].Marks; int(p.Partition) < len(marks) {
 		return marks[p.Partition]
+	}
+	return -1
+}
+
+// Epoch returns the source's leader epoch of a partition, or mirrorstate.Unknown.
+func (r *Round) Epoch(p client.TopicPartition) int32 {
+	if epochs := r.Topics[p.Topic].Epochs; int(p.Partition) < len(epochs) {
+		return epochs[p.Partition]
 	}
 	return -1
 }
@@ -266,19 +216,6 @@ func (g *Groups) KeepTopics(w World, name string) {
 		if sinceMs := w.Local[topic].Link.SinceMs; w.IsMirror(topic) && sinceMs != t.SinceMs {
 			t.SinceMs, t.Partitions, g.Changed[name] = sinceMs, map[int32]*Position{}, true
 		}
-	}
-}
-
-// DropDeleted forgets the positions of a group in the partitions where it no longer has a local offset.
-func (g *Groups) DropDeleted(name string, local Offsets) {
-	for topic, t := range g.ByName[name] {
-		maps.DeleteFunc(t.Partitions, func(index int32, _ *Position) bool {
-			isDeleted := local.of(name, client.TopicPartition{Topic: topic, Partition: index}).At == NoOffset
-			if isDeleted {
-				g.Changed[name] = true
-			}
-			return isDeleted
-		})
 	}
 }
 

@@ -25,10 +25,10 @@ type Topic struct {
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// HandedOverEnds has the log end offsets at which the old primary stopped its producers for a failover with --reverse.
 	HandedOverEnds []int64 `json:"handed_over_ends,omitempty"`
-	// OwnSinceMs is the time after which a client's local offset commit takes precedence over the source's offset; 0 means SinceMs. It
-	// is later than SinceMs after a failover with --reverse, and earlier after a restore of the source.
+	// OwnSinceMs is the time after which an offset that a client commits here is never replaced by the source's; 0 means SinceMs.
+	// On the old primary of a failover with --reverse, it is when the handover ended. After a restore of the source, it is the old SinceMs.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
-	// CoveredMs equals SinceMs once the topic has caught up with a snapshot of the source from which group offsets were copied. Until then,
+	// CoveredMs is set to SinceMs when group offsets are first copied after waiting for this topic's records. While the two differ,
 	// the topic may lack records that a group produced before its copied offset.
 	CoveredMs int64 `json:"vouched_ms,omitempty"`
 	// NeededEnds has the source's high watermarks from when group offsets were last copied. A shorter local log may lack a group's output.
@@ -49,7 +49,8 @@ type Topic struct {
 	// synced has, by partition, the current values of Progress.SyncedAt and SyncedEnd. NoteSynced rarely updates those stored fields.
 	synced map[int32]syncState
 
-	// These times are not stored, because they only tell whether a verify run or a snapshot of the source that this coordinator began is outdated.
+	// The following times tell whether a poll or a run of `moldau mirror verify` began too early to count. They are not stored, because
+	// such work ends with its coordinator.
 	lossSeenAt   time.Time           // When a leader last reported a higher LossEpoch.
 	distrustedAt time.Time           // When RequireComparison was last called.
 	failedAt     map[int32]time.Time // By partition: a comparison that began before this time does not count.
@@ -65,8 +66,8 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
-	// HeldAt and HeldEnd say that the log had records up to the offset HeldEnd at the time HeldAt. They show a later leader with an empty log that
-	// records were lost, even if the mirror never caught up. They are renewed when the log start reaches HeldEnd, unless the source does not compact.
+	// At the time HeldAt, the log had records up to the offset HeldEnd. From that, a later leader with an empty log learns that the log
+	// was lost, and that this is no first copy. Both fields are renewed once those records are deleted, unless the source does not compact.
 	HeldAt  time.Time `json:"held_at,omitzero"`
 	HeldEnd int64     `json:"held_end,omitempty"`
 	// Retention is the source's lowest delete.retention.ms since the partition was last caught up, or 0.
@@ -79,8 +80,8 @@ type Progress struct {
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// ComparedEnd is the offset that the log had to reach when `moldau mirror verify` accepted its gaps, or 0. A shorter log must be verified again.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
-	// UnanchoredEnd is the highest offset at which a leader resumed copying without a batch to compare with the source's. HasReturned is
-	// true while the source's log starts below that offset again, because deleted records have come back.
+	// UnanchoredEnd is the highest offset at which a leader resumed copying although the earlier records were deleted, so that it could
+	// not compare them. HasReturned is true while the source has some of those records again, as after a crash that undid the deletion.
 	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
 	HasReturned   bool  `json:"has_returned,omitempty"`
 	// LossEpoch is the highest mirrorstate.Partition.LossEpoch reported; it rises when a leader may have lost committed records. MayBeShort
@@ -91,6 +92,8 @@ type Progress struct {
 	LostEnd int64 `json:"lost_end,omitempty"`
 	// CompactedEnd is the highest offset up to which a leader has compacted the log. It is stored because a new or restored replica does not know it.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`
+	// CheckedBelow is the highest mirrorstate.Partition.CheckedBelow that a leader has reported.
+	CheckedBelow int32 `json:"checked_below,omitempty"`
 }
 
 // IsPromoted reports whether the topic's promotion to a writable topic has begun or ended. t may be nil.
@@ -186,7 +189,7 @@ func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, nam
 			if limit.KeepsDeletions && r.stuckFor(now) <= maxSizeHold { // Keep the records that groups would read again after a failover.
 				limit.Below = min(mark, need.From())
 			}
-			if isRead { // The next limit comes with the next poll of the settings; allow it some delay.
+			if isRead { // Keep tombstones if no new limit arrives in time. One is due with the next poll of the settings.
 				limit.KeepsDeletionsAfter = (config.MirrorSettingsIntervals + 3) * interval
 			}
 			limits = append(limits, limit)
@@ -235,7 +238,7 @@ func (t *Topic) change(index int32) *Progress {
 // NewTopic returns the initial state of a topic that has just become a mirror.
 func NewTopic(link config.MirrorLink) *Topic {
 	t := &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster}
-	t.NoteAdopted(LocalTopic{Link: link, Partitions: 1}) // The next poll stores the true partition count.
+	t.NoteAdopted(LocalTopic{Link: link, Partitions: 1}) // The count is not known here. The next poll stores the true one.
 	return t
 }
 
@@ -259,8 +262,9 @@ func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	return next
 }
 
-// Unreplaced returns the reports of the partitions that have skipped records which the source had compacted away, and may not have
-// copied the newer records with the same keys. A partition that has skipped records and has no leader always counts.
+// Unreplaced returns the reports of the partitions that may lack both the old and the new value of a key. That happens if the source
+// compacted the old value away before it was copied, and the mirror has not reached the new one yet. A partition that has skipped
+// compacted records always counts while it has no leader.
 func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Partition) {
 	for i := range w.Local[name].Partitions {
 		was, p := w.progress(name, i), reports.Of(name, i, w.Local[name].Link.SinceMs)
@@ -290,7 +294,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
 	next.CompactedEnd = max(was.CompactedEnd, p.CompactedEnd)
-	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // Caught up. Lower GapsBelow, because a source that has lost records may never reach it.
+	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // The partition has caught up. Lower GapsBelow to its end, because a source that has lost records may never reach the old value.
 		next.GapsBelow, next.IsTrusted = min(next.GapsBelow, p.End), was.IsTrusted || p.End == 0
 	}
 	switch {
@@ -304,8 +308,9 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 	}
 	next.noteReplacements(p)
 	t.noteReturn(&next, now, p)
+	t.noteElections(&next, now, p)
 	t.noteLoss(&next, Compacts(source) || link.Adopted || t.OwnSinceMs > 0, now, p)
-	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, even if its last batch matches again later.
+	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // Earlier records may differ from the source's, even if the last batch matches again later.
 		next.IsTrusted = false
 	}
 	if next.Stop != was.Stop && next.Stop != "" || p.Reason == mirrorstate.OtherCluster || p.WantsGapsBelow > 0 {
@@ -356,7 +361,7 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
 	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, GapsBelow: was.GapsBelow}
-	h.LacksReplacements = was.LacksReplacements
+	h.LacksReplacements, h.CheckedBelow, h.IsChained = was.LacksReplacements, was.CheckedBelow, t.IsChained
 	if h.Cleanup, h.DeleteRetention = cleanupOf(source); was.Retention > 0 {
 		h.DeleteRetention = min(h.DeleteRetention, was.Retention)
 	}
@@ -398,7 +403,7 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, nee
 	}
 	start := r.Newest.Start(p.Topic, p.Partition)
 	need, isNeeded := needs[p]
-	if unseen := needs[anyPartitionOf(p.Topic)]; unseen.groups > need.groups && r.Newest.Incomplete != nil { // A group that could not be read may have its first offset here.
+	if unseen := needs[anyPartitionOf(p.Topic)]; unseen.groups > need.groups && r.Newest.Incomplete != nil { // A group whose offsets could not be read may have begun to read this partition.
 		need, isNeeded = unseen, true
 	}
 	needed := need.From()

@@ -11,7 +11,7 @@ type Need struct {
 	IsUnplaced bool // Some group has no local offset yet.
 
 	groups    int
-	mayGoBack bool // Some group has committed in both clusters, so its local offset may be set back.
+	mayGoBack bool // Some group has committed in both clusters, so an operator may give it the source's lower offset again.
 }
 
 // With returns the need after adding a group with the given offset, which may be NoOffset.
@@ -47,14 +47,13 @@ func (g *Groups) FinalNeeds(local Offsets) map[client.TopicPartition]Need {
 	for name, group := range g.ByName {
 		for topic, t := range group {
 			for index, at := range t.Partitions {
-				// Count a group that commits here itself too. If its commits are only a test, the mirror may later reset it to a lower offset.
 				p := client.TopicPartition{Topic: topic, Partition: index}
 				if own, has := local[name][p]; has && at.Moved {
 					needs[p] = needs[p].With(own.At)
 					continue
 				}
 				need := needs[p].With(at.Here)
-				need.mayGoBack = need.mayGoBack || at.Moved && (at.IsDisputed || at.MayBeTrial)
+				need.mayGoBack = need.mayGoBack || at.IsDisputed
 				needs[p] = need
 			}
 			if len(t.Partitions) > 0 {

@@ -30,8 +30,10 @@ type Promotion struct {
 	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
 	// SourceID is the topic id at the source. It is empty if the source has no topic ids.
 	SourceID string `json:"source_id,omitempty"`
-	// IsPending is true until the coordinator has seen the topic become writable. A topic that is deleted before then counts as a deleted mirror.
+	// IsPending is true until the coordinator has seen the topic become writable.
 	IsPending bool `json:"is_pending,omitempty"`
+	// PromotionsBefore is the cluster's number of promotions before this one. While that number is unchanged, the topic has not become writable.
+	PromotionsBefore int64 `json:"promotions_before,omitempty"`
 	// LocalID is the topic id in this cluster.
 	LocalID kafkaid.ID `json:"local_id,omitzero"`
 	// Reverse is the value of --reverse: the source name under which the old primary knows this cluster. IsFollowed is true once the
@@ -278,7 +280,7 @@ func (w World) Strayed(source, local Offsets) (groups []string) {
 // MayBeReverseMirrors lists the topics that this cluster does not copy, and in which a group's offset is higher at the source. The
 // source may mirror them from this cluster. The caller must read their settings at the source to find out, before it calls Strayed.
 func (w World) MayBeReverseMirrors(source, local Offsets) (topics []string) {
-	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
+	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated the pattern.
 	w.eachFurtherAtSource(source, local, func(_, topic string) {
 		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {
 			topics = append(topics, topic)

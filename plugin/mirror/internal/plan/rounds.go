@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
@@ -19,7 +20,7 @@ import (
 //  3. The last stable offset of the local out-0 reaches 80, and both local leaders have fetched from the source since step 1, still
 //     in epoch 3. The round ends, and the coordinator commits offset 100 here.
 //
-// Had the source answered in epoch 4, it might have lost records below 80. The round would not end, and a later one would replace it.
+// Had the source answered in epoch 4, it might have lost records below 80. The round ends only if the source shows that it has not.
 type Round struct {
 	Number   int // Rounds are numbered from 1.
 	Began    time.Time
@@ -27,8 +28,8 @@ type Round struct {
 	Topics   map[string]RoundTopic
 	Offsets  Offsets
 	Share    map[string]bool // Which groups in Offsets are share groups.
-	Strayed  []string        // See World.Strayed.
-	// FollowsDiscard is a copy of Spec.HasDiscarded. If it is true, each Position that is created from this round gets MayLackResults.
+	Strayed  []string        // The groups that still commit at the source in topics that are no longer mirrored.
+	// FollowsDiscard is true if this cluster has deleted records of its own producers. Any group first seen in this round may have written them.
 	FollowsDiscard bool
 	// Incomplete is not nil if some groups could not be read. The offsets of the other groups are still copied.
 	Incomplete error
@@ -37,7 +38,7 @@ type Round struct {
 // RoundTopic is what a round has read about one topic. The slices have a value for each partition, or mirrorstate.Unknown.
 type RoundTopic struct {
 	SinceMs       int64
-	OwnSinceMs    int64 // A copy of Topic.OwnSinceMs.
+	OwnSinceMs    int64 // Local commits after this time belong to their group; see Topic.OwnSinceMs.
 	Starts, Marks []int64
 	Epochs        []int32 // The source's leader epochs in which the high watermarks (Marks) were read.
 	// Problem says why the source's high watermarks (Marks) are missing. IsAbsent is true if the source's metadata lacks the topic, and
@@ -45,8 +46,6 @@ type RoundTopic struct {
 	Problem              string
 	IsAbsent, IsReplaced bool
 	Partitions           int32 // The local partition count.
-
-	lastMarked map[int32]time.Time // For partitions without a high watermark: when a round last read one.
 }
 
 // IsGone reports whether the source has deleted the topic that the mirror has copied.
@@ -84,7 +83,7 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
 	}
-	unheard := "" // Prefer any other reason, because each partition has this one for a moment.
+	unheard := "" // Report this reason only if there is no other, because each partition has it for a moment after a poll.
 	for _, name := range topics {
 		t := r.Topics[name]
 		// Skip an absent topic only if all its local leaders report it as deleted, because a missing permission also hides a topic from metadata.
@@ -164,7 +163,7 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, ep
 	mark = max(mark, p.ResumedEnd)
 	// Compaction at the source may have removed a group's output in favor of newer records with the same keys, so wait for those too.
 	switch mark = max(mark, p.ReplacementsEnd); {
-	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // The new leader may have lost records that were not copied yet.
+	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // The source's new leader may have lost records that were not copied yet.
 		return "its leader at the source has changed since the sync cycle began"
 	case isConfirmed && p.Stable >= mark:
 		return ""
@@ -191,7 +190,7 @@ func Explain(p mirrorstate.Partition) string {
 type Rounds struct {
 	pending []*Round
 	Newest  *Round // The last round that was added, even if it has ended, or nil.
-	Last    *Round // The last one that has ended with all groups, or nil.
+	Last    *Round // The last round that had all groups and whose offsets were committed here, or nil.
 	// incompleteSince is when the first round after Last began that could copy the offsets of only some groups, or zero if there is none.
 	incompleteSince time.Time
 }
@@ -200,7 +199,6 @@ const maxPending = 8
 
 // Add appends a new round to the waiting ones. If too many wait, it drops the one whose two neighbors began closest together.
 func (r *Rounds) Add(round *Round) {
-	round.noteUnconfirmed(r.Newest)
 	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
 	if r.pending, r.Newest = append(r.pending, round), round; len(r.pending) <= maxPending {
 		return
@@ -213,6 +211,19 @@ func (r *Rounds) Add(round *Round) {
 		}
 	}
 	r.pending = slices.Delete(r.pending, drop, drop+1)
+}
+
+// EachOutdated visits each partition of a waiting round whose high watermark comes from an earlier source leader than the newest round's.
+func (r *Rounds) EachOutdated(visit func(*Round, client.TopicPartition)) {
+	for _, round := range r.pending {
+		for name, t := range round.Topics {
+			for i, epoch := range t.Epochs {
+				if p := (client.TopicPartition{Topic: name, Partition: int32(i)}); t.Marks[i] >= 0 && 0 <= epoch && epoch < r.Newest.Epoch(p) {
+					visit(round, p)
+				}
+			}
+		}
+	}
 }
 
 // hasLessThan reports whether one of the source's high watermarks is lower in r than in earlier, without a new leader epoch at the source.
@@ -235,7 +246,7 @@ func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 	}
 	for group, offsets := range r.Offsets {
 		for p, o := range offsets {
-			if now := r.Topics[p.Topic].Epochs; o.Epoch > 0 && int(p.Partition) < len(now) && o.Epoch < now[p.Partition] && o != earlier.Offsets[group][p] {
+			if o.Epoch > 0 && o.Epoch < r.Epoch(p) && o != earlier.Offsets[group][p] {
 				return true
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -34,7 +35,7 @@ func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partit
 		}
 	}
 	for _, next := range []syncPoint{s.pending, newest} {
-		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Use the earlier time, because only the leader's fetch shows that the logs match.
+		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Use the earlier of the two times, because only the leader's own fetch shows that the logs match.
 			next.at = own
 		}
 		if p.SyncedAgo >= 0 && next.end <= p.Committed && next.at.After(s.at) {
@@ -69,62 +70,75 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 	return isDue
 }
 
-// SureLag returns an upper bound on how long ago a partition was caught up, or mirrorstate.Unknown, for `promote --source-is-lost`. t may be nil.
-func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
-	if p.MayBeShort {
+// confirmedSyncTime returns when a partition last had all records below a high watermark that the source's replicas had confirmed. It
+// returns the zero time if that is unknown.
+func (w World) confirmedSyncTime(name string, index int32) (at time.Time) {
+	t := w.Topics[name]
+	if t == nil || t.SinceMs != w.Local[name].Link.SinceMs {
+		return at
+	}
+	if at = t.synced[index].at; at.IsZero() && t.CoveredMs == t.SinceMs && !t.IsPassedOver { // A new coordinator knows only when its predecessor last copied group offsets.
+		return w.Spec.LastRound
+	}
+	return at
+}
+
+// lagSince returns the time lag in a leader's report p, raised to the time since confirmedAt. It is mirrorstate.Unknown if either is unknown.
+func lagSince(now, confirmedAt time.Time, p mirrorstate.Partition) time.Duration {
+	if p.SyncedAgo < 0 || confirmedAt.IsZero() {
 		return mirrorstate.Unknown
 	}
-	if t != nil { // Compaction may have removed an old record in favor of one that is not copied yet.
-		if gaps := t.progress(p.Index).GapsBelow; gaps > 0 && p.Stable < max(gaps, p.ReplacementsEnd) {
-			return mirrorstate.Unknown
-		}
-	}
-	if t == nil || p.SyncedAgo < 0 || t.synced[p.Index].at.IsZero() {
-		return p.SyncedAgo
-	}
-	return max(p.SyncedAgo, now.Sub(t.synced[p.Index].at))
+	return max(p.SyncedAgo, now.Sub(confirmedAt))
 }
 
-// noteUnconfirmed handles the partitions whose high watermark is missing from r, a snapshot of the source. It takes the time at which
-// each was last read from earlier, the previous snapshot, which may be nil.
-func (r *Round) noteUnconfirmed(earlier *Round) {
-	for name, t := range r.Topics {
-		if earlier == nil || earlier.Topics[name].SinceMs != t.SinceMs || !slices.Contains(t.Marks, mirrorstate.Unknown) {
-			continue
-		}
-		t.lastMarked = map[int32]time.Time{}
-		for i, mark := range t.Marks {
-			if mark == mirrorstate.Unknown {
-				t.lastMarked[int32(i)] = earlier.markedAt(name, int32(i))
-			}
-		}
-		r.Topics[name] = t
+// SureLag returns an upper bound on how long ago a partition was caught up, or mirrorstate.Unknown, for `promote --source-is-lost`.
+func (w World) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
+	// Compaction may have removed an old record in favor of one that is not copied yet.
+	if gaps := w.progress(p.Topic, p.Index).GapsBelow; p.MayBeShort || gaps > 0 && p.Stable < max(gaps, p.ReplacementsEnd) {
+		return mirrorstate.Unknown
 	}
+	return lagSince(now, w.confirmedSyncTime(p.Topic, p.Index), p)
 }
 
-// markedAt returns the start time of the latest snapshot, up to r, that has the source's high watermark of a partition, or the zero time.
-func (r *Round) markedAt(topic string, index int32) time.Time {
-	t := r.Topics[topic]
-	if int(index) < len(t.Marks) && t.Marks[index] >= 0 {
-		return r.Began
-	}
-	return t.lastMarked[index]
+// Confirmed is a copy of what the coordinator has confirmed at the source. It never changes, so any goroutine may read it.
+type Confirmed struct {
+	Round // A copy of the newest snapshot of the source, with only the fields Began and Topics.
+
+	syncedAt map[string][]time.Time // By topic and partition, when the mirror was last known to be caught up.
 }
 
-// CorrectLag raises the lag in a leader's report p to what r, the newest snapshot of the source, shows. If the partition's high
-// watermark at the source has been unreadable for longer than grace, the lag in time counts from when it was last read.
-func (r *Round) CorrectLag(now time.Time, grace time.Duration, p *mirrorstate.Partition) {
-	t := r.Topics[p.Topic]
-	if t.SinceMs != p.SinceMs || int(p.Index) >= len(t.Marks) {
+// Confirmed returns what is known from newest, the latest snapshot of the source, which may be nil.
+func (w World) Confirmed(newest *Round) *Confirmed {
+	c := &Confirmed{syncedAt: map[string][]time.Time{}}
+	if newest != nil {
+		c.Began, c.Topics = newest.Began, map[string]RoundTopic{}
+		for name, t := range newest.Topics {
+			t.Epochs = slices.Clone(t.Epochs) // The coordinator changes them after an election at the source.
+			c.Topics[name] = t
+		}
+	}
+	for _, name := range w.Mirrors() {
+		for i := range w.Local[name].Partitions {
+			c.syncedAt[name] = append(c.syncedAt[name], w.confirmedSyncTime(name, i))
+		}
+	}
+	return c
+}
+
+// CorrectLag corrects the lag in a leader's report p. The report counts only if a poll within maxAge has confirmed the source leader from
+// which p comes. Otherwise the lag in offsets is unknown, and the lag in time counts from the last confirmed high watermark.
+func (c *Confirmed) CorrectLag(now time.Time, maxAge time.Duration, p *mirrorstate.Partition) {
+	t, mark := c.Topics[p.Topic], c.Mark(client.TopicPartition{Topic: p.Topic, Partition: p.Index})
+	if t.SinceMs == p.SinceMs && mark >= 0 && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[p.Index] && now.Sub(c.Began) <= maxAge {
+		p.SourceEnd = max(p.SourceEnd, mark) // The poll may have seen a newer end than a leader whose fetches are throttled.
 		return
 	}
-	if p.Reason == "" && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[p.Index] { // A throttled leader may know only an older end.
-		p.SourceEnd = max(p.SourceEnd, t.Marks[p.Index])
+	if p.Reason == "" { // Any other state already tells the operator that the lag is outdated.
+		p.SourceEnd = mirrorstate.Unknown
 	}
-	switch at := r.markedAt(p.Topic, p.Index); {
-	case at.IsZero():
-		p.SyncedAgo = mirrorstate.Unknown
-	case p.SyncedAgo >= 0 && now.Sub(at) > grace:
-		p.SyncedAgo = max(p.SyncedAgo, now.Sub(at))
+	var at time.Time
+	if times := c.syncedAt[p.Topic]; int(p.Index) < len(times) {
+		at = times[p.Index]
 	}
+	p.SyncedAgo = lagSince(now, at, *p)
 }

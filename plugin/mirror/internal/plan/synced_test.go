@@ -17,7 +17,7 @@ func TestLagCountsFromTheLastConfirmedMark(t *testing.T) {
 		now := time.Unix(1, 0).Add(want)
 		rounds.Add(&Round{Began: now, Topics: map[string]RoundTopic{"t": {Marks: []int64{mark}, Epochs: []int32{0}}}})
 		topic.NoteSynced(config.MirrorLink{}, nil, rounds.Newest, now, p)
-		if told, history := topic.SureLag(now, p), topic.History(now, config.MirrorLink{}, nil, p); told != want || history.SyncedAgo != want {
+		if told, history := (World{Topics: map[string]*Topic{"t": topic}}).SureLag(now, p), topic.History(now, config.MirrorLink{}, nil, p); told != want || history.SyncedAgo != want {
 			t.Errorf("after %v a promotion tells %v, and the history %v", want, told, history.SyncedAgo)
 		}
 	}

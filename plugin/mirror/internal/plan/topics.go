@@ -102,7 +102,7 @@ func (w World) PausedByRestore() []string {
 // Unmirrored returns the source's topics that should have a mirror but have none, in two sorted lists. Those in taken cannot get one,
 // because a local topic has their name; missing has the others.
 func (w World) Unmirrored() (missing, taken []string) {
-	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated it.
+	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated the pattern.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
 		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) || w.ReverseMirrors[name] {
 			continue
@@ -149,7 +149,7 @@ func (w World) NoteTaken() string {
 
 // OnlyAtOldSide lists, on the old primary after a failover with --reverse, the writable topics that match --topics but that the new primary lacks, sorted.
 func (w World) OnlyAtOldSide() (own []string) {
-	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Topics[name] != nil && w.Topics[name].OwnSinceMs > 0 }) {
+	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { t := w.Topics[name]; return t != nil && t.OwnSinceMs > 0 && !t.IsHandedOver }) {
 		return nil
 	}
 	chosen, _ := w.Spec.Choice.TopicPattern()
@@ -223,7 +223,7 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 			dropped = append(dropped, name+"="+text)
 		}
 	}
-	if copied[config.MinCompactionLagMs] == forever { // The maximum must not be below the minimum.
+	if copied[config.MinCompactionLagMs] == forever { // The controller rejects a maximum compaction lag that is below the minimum.
 		copied[config.MaxCompactionLagMs] = forever
 	}
 	if config.IsTiered(source) { // A tiered topic is never compacted, even if it inherits that policy from the broker.

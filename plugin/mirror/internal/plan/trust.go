@@ -6,6 +6,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Equal log end offsets do not prove that a mirror has all records of its source. A partition is known to be complete only if it began
@@ -31,6 +32,17 @@ func (t *Topic) RequireComparison(now time.Time) {
 	}
 }
 
+// RequireMatch stops each partition as diverged until its leader finds that its last batch equals the source's. The coordinator calls
+// it if it may have forgotten that a partition had diverged.
+func (t *Topic) RequireMatch(partitions int32) {
+	for i := range partitions {
+		p := t.change(i)
+		if p.CheckedBelow = 0; p.Stop == "" {
+			p.Stop, p.Detail = mirrorstate.Diverged, config.MirrorsTopic+" has lost records, and nothing shows that the mirror still matches its source"
+		}
+	}
+}
+
 // voidComparisons makes the coordinator ignore a partition's success in any run of `moldau mirror verify` that began before the time at.
 func (t *Topic) voidComparisons(index int32, at time.Time) {
 	if t.failedAt == nil {
@@ -52,7 +64,7 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 		return was.IsTrusted
 	case was.isComplete() || began.Before(t.distrustedAt) || began.Before(t.failedAt[p.Index]) || p.Committed < max(was.GapsBelow, p.ReplacementsEnd):
 		return false
-	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A new leader does not know ReplacementsEnd yet.
+	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A leader that has not fetched yet does not know how far it must copy to make up for the gaps.
 		return false
 	}
 	next := t.change(p.Index)
@@ -95,8 +107,9 @@ func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
 }
 
-// NoteRound stores what the group offsets in a snapshot of the source need from this topic (NeededEnds, IsPassedOver). seen is the topic's part
-// of the snapshot. commits is true if those offsets are about to be committed here; if the result is true, the caller must store the topic first.
+// NoteRound records how far this topic must be copied for the group offsets in a snapshot of the source. seen is the topic's part of
+// that snapshot. commits is true if the caller is about to commit those offsets here. If the result is true, the caller must store
+// the topic before it commits.
 func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsGone(), seen.IsGone()
 	if commits && !seen.IsGone() && !slices.Equal(t.NeededEnds, seen.Marks) {
@@ -127,6 +140,16 @@ func (t *Topic) noteReturn(next *Progress, now time.Time, p mirrorstate.Partitio
 		next.IsTrusted = false
 		t.voidComparisons(p.Index, now)
 	}
+}
+
+// noteElections requires `moldau mirror verify` if a new leader has found its last batch in a leader epoch of the source that no earlier
+// leader has reported. The source may have lost that batch together with earlier ones, and a producer may have sent it again.
+func (t *Topic) noteElections(next *Progress, now time.Time, p mirrorstate.Partition) {
+	if next.CheckedBelow > 0 && p.FirstAnchorEpoch >= next.CheckedBelow {
+		next.IsTrusted = false
+		t.voidComparisons(p.Index, now)
+	}
+	next.CheckedBelow = max(next.CheckedBelow, p.CheckedBelow)
 }
 
 func (p Progress) isComplete() bool { return p.IsTrusted && p.GapsBelow == 0 }

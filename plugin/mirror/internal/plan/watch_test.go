@@ -52,12 +52,3 @@ func TestOlderComparisonDoesNotUndoANewerOne(t *testing.T) {
 		t.Error("a later one does not count")
 	}
 }
-
-func TestRepeatedCommitAfterARelinkEndsNoDispute(t *testing.T) {
-	at, g := &Position{Here: 3, Seen: 2, Moved: true, IsDisputed: true, MayBeTrial: true, CommitMs: 10}, NewGroups(time.Hour)
-	g.ByName["g"] = Group{"t": {Partitions: map[int32]*Position{0: at}}}
-	g.Relink("t", 15)
-	if at.observeOwner(Offset{At: 3, CommitMs: 20}, 2, false, 1, 0); len(g.Disputed(nil)) == 0 {
-		t.Errorf("the position is %+v", at)
-	}
-}

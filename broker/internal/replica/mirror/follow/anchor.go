@@ -15,14 +15,18 @@ const maxRecordBytes = 64 << 20
 // anchor compares the last batch of the local log with the source's batch at that offset. It needs neither leader epochs nor topic
 // ids. If the partition may continue, anchor switches it to copying, and returns the records after that batch.
 func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
-	ok := false
+	ok, eff := p.checkTruncations(log)
+	if !ok {
+		return nil, eff
+	}
+	ok = false
 	switch theirs, after, err := parseBatch(r.Records); {
 	case log.isEmpty() && (log.End == 0 || r.LogStart >= log.Start):
 		ok, rest, p.isProven = true, r.Records, true
 		p.unanchoredEnd = log.End
 	case log.isEmpty(): // The source has older records, so it may have recreated the topic.
 		rest = r.Records
-		ok, eff = p.mayGoOnUnproven(log) // A crash could bring back our deleted records at those offsets.
+		ok, eff = p.mayGoOnUnproven(log) // A crash could bring back the records that were deleted here, and they may differ from the source's.
 	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A size limit has truncated the batch, so fetch again.
 	case r.IsOffsetLost && hasRecords(log.Last) && (err != nil || theirs.BaseOffset() >= log.End || !hasRecords(theirs)):
 		// Do not treat the missing batch as compacted away, because the source may have lost a transaction marker that only this log still has.
@@ -34,6 +38,9 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	case theirs.BaseOffset() >= log.End:
 		rest = r.Records
 		ok, eff = p.mayGoOnWithoutAnchor(log)
+	case log.Last != nil && isSameEmptiedBatch(log.Last, theirs):
+		rest = after
+		ok, eff = p.mayGoOnWithAnchor(log, theirs)
 	case log.Last == nil || log.Last.IsFiller() || theirs.IsFiller():
 		// One log has only an empty batch here, so there is nothing to compare. That can happen because the source's replicas compact separately.
 		if rest = after; theirs.NextOffset() > log.End && theirs.IsFiller() {
@@ -46,7 +53,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok && shareARecord(log.Last, theirs) {
 			rest = after
 			ok, eff = p.mayGoOnWithAnchor(log, theirs)
-		} else if ok { // Equal headers alone prove nothing, because two clusters assign the same producer ids.
+		} else if ok { // The batches have no record in common. Equal headers prove nothing, because two clusters assign the same producer ids.
 			rest = after
 			ok, eff = p.mayGoOnUnproven(log)
 		}
@@ -61,6 +68,14 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 }
 
 func hasRecords(b batch.Batch) bool { return b != nil && b.RecordCount() > 0 }
+
+// isSameEmptiedBatch reports whether two batches are the same, although compaction has removed all records from at least one of them.
+// An emptied batch keeps its offsets, its producer and its newest timestamp. Two clusters can assign the same producer id, but
+// different writes do not also agree to the millisecond.
+func isSameEmptiedBatch(a, b batch.Batch) bool {
+	return (a.RecordCount() == 0 || b.RecordCount() == 0) && a.BaseOffset() == b.BaseOffset() && a.LastOffset() == b.LastOffset() &&
+		batch.HaveSameWriter(a, b) && a.MaxTimestamp() == b.MaxTimestamp() && a.MaxTimestamp() != batch.NoTimestamp
+}
 
 // compare reports whether two batches agree, and stops the partition if not. Compaction may have removed records from either batch. The
 // base offsets must still be equal, except for a compressed message of the old formats, whose base offset compaction can change.
@@ -90,13 +105,13 @@ func shareARecord(a, b batch.Batch) bool {
 			more = y.Next()
 		}
 	}
-	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil // Unreadable records count too, because compare has found their bytes equal.
+	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil // Two unreadable batches count as sharing a record, because the caller has found their bytes equal.
 }
 
 func (p *Partition) diverge(detail string) Effects {
 	p.conflict, p.isProven = stop{mirrorstate.Diverged, detail}, false
 	p.askForComparison()
-	p.pending, p.confirmed = mark{}, mark{} // Withdraw the confirmations, so that no round ends on this log.
+	p.pending, p.confirmed = mark{}, mark{} // Forget the successful fetches, so that the coordinator copies no group offsets that rely on this log.
 	return p.stopWith(p.conflict)
 }
 
@@ -106,6 +121,9 @@ func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effect
 	found := sourceBatch{theirs.NextOffset(), theirs.LeaderEpoch()}
 	if p.last.end == found.end && p.last != found { // The same batch has a new leader epoch, so the source lost it and a producer resent it.
 		p.askForComparison()
+	}
+	if p.last == (sourceBatch{}) && p.report == nil {
+		p.firstAnchorEpoch = found.leaderEpoch
 	}
 	if p.last = found; p.mustCompare && (p.history == nil || p.history.GapsBelow < min(log.End+1, p.sourceEnd)) {
 		p.isAtGap = true

@@ -35,7 +35,7 @@ func (p *Partition) OnEpochEnd(end int64) {
 
 func (p *Partition) loseReplacements() {
 	p.beginAnchor()
-	p.lacksReplacements, p.pending, p.confirmed = true, mark{}, mark{} // Withdraw the confirmations, so that no round ends on this log.
+	p.lacksReplacements, p.pending, p.confirmed = true, mark{}, mark{} // Forget the successful fetches, so that the coordinator copies no group offsets that rely on this log.
 }
 
 // checkCompactedRange reports whether copying may resume after this leader has skipped compacted records. The source must still have

@@ -123,14 +123,20 @@ func (p *Partition) isGapAtEnd() bool {
 }
 
 // mayPassGap decides whether the partition may skip a gap, which is a range of records at or before offset that the source has removed.
-// The source keeps tombstones and transaction markers for delete.retention.ms, so the gap hides none if the local log was caught up
-// within that time. isFirstAnswer is true if the local log is empty and this is its first response. Such a log may skip the gap at any
-// time, unless it once had records and lost them, because its consumers may then have read values whose tombstones they would now miss.
+// The gap must not hide a tombstone or a transaction marker. A Moldau source reports which of those it has removed. Any source keeps
+// them for delete.retention.ms, so the gap should hide none if the local log was caught up within that time.
+//
+// isFirstAnswer is true if the local log is empty and this is its first response. Such a log may skip the gap at any time, unless it
+// once had records and lost them. Its consumers may then have read values whose tombstones they would now miss.
 func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
-	if p.synced.leader != p.leader { // The previous leader at the source may have been isolated, so do not trust its high watermark.
+	if p.synced.leader != p.leader { // The source's previous leader may have been isolated, so use only the time that the coordinator has confirmed.
 		p.synced = p.verified
 	}
-	switch h := p.history; {
+	h := p.history
+	// A source that is itself a mirror does not report the tombstones that were removed before it could copy them.
+	isKnownSafe := p.report != nil && p.report.DeletionsEnd <= p.end && h != nil && !h.IsChained
+	isOverdue := !isKnownSafe && h != nil && (p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention)
+	switch {
 	case offset-p.end > maxGap:
 		return false, p.refuseBatch(p.end, fmt.Errorf("it begins only at offset %d", offset))
 	case h == nil || isFirstAnswer && p.end >= h.GapsBelow:
@@ -138,17 +144,19 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 		return false, p.waitForHistory()
 	case h.Stop == mirrorstate.Stale: // Stay stale, because a longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
-	case (isFirstAnswer || p.synced.isVacuous) && h.ReachedEnd > log.Start && now.Sub(p.historyAt)+h.ReachedAgo >= h.DeleteRetention:
+	case !isKnownSafe && (isFirstAnswer || p.synced.isVacuous) && h.ReachedEnd > log.Start && now.Sub(p.historyAt)+h.ReachedAgo >= h.DeleteRetention:
 		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has lost its records, and has been behind for more than delete.retention.ms (%v), "+
 			"so its readers and its own mirrors may miss tombstones or markers", h.DeleteRetention)})
 	case isFirstAnswer:
-	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // Ignore the present cleanup.policy: the gap proves that the source has compacted.
+	case isOverdue: // This applies whatever cleanup.policy says now, because the gap proves that the source has compacted.
 		detail := fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)
 		if p.synced.isVacuous {
 			detail += "; before a recopy, raise that setting at the source above the time that a whole copy takes"
 		}
 		return false, p.stopWith(stop{mirrorstate.Stale, detail})
+	case p.report != nil && p.report.DeletionsEnd > p.end && !p.synced.isVacuous: // A first copy does not need the tombstones from before it began.
+		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the source has removed a tombstone or a marker at offset %d before it was copied", p.report.DeletionsEnd-1)})
 	case p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
@@ -173,7 +181,7 @@ func appendFillers(dst []byte, from, to int64) []byte {
 // output collects the batches to append. As long as they are an unchanged prefix of the response, it refers to those bytes without copying them.
 type output struct {
 	records []byte
-	size    int // The length of that prefix.
+	size    int // How many bytes at the start of records are appended unchanged.
 	copied  []byte
 }
 

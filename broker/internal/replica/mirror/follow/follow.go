@@ -76,6 +76,8 @@ type Response struct {
 	// IsEndUnconfirmed is true unless the source's leader has answered ListOffsets before this fetch. A new leader rejects that request
 	// while its high watermark may be too low, even lower than records that it has already compacted.
 	IsEndUnconfirmed bool
+	// Report is nil unless the source is Moldau.
+	Report *SourceReport
 }
 
 // Effects says what the caller must do, in the order of the fields. The caller must report a failed write to OnWriteFailed.
@@ -100,38 +102,45 @@ type Partition struct {
 
 	isCopying bool
 	end       int64 // The expected log end offset while isCopying is true.
-	restart   mark  // A pending Effects.RestartAt, with the time of its fetch.
+	restart   mark  // The offset at which the log is about to start again (Effects.RestartAt), and when that fetch was sent.
 	probesEnd bool  // The next fetch tests whether the source's log is shorter, or only its high watermark.
-	isAtRest  bool  // The present anchor was started by RecheckAtRest.
+	isAtRest  bool  // The running comparison of the last batch is the final check before a planned promotion.
 	// emptyFetches counts the empty responses in a row, while the source's high watermark stays the same.
 	emptyFetches int
 	isProven     bool // The last batch has matched the source's, and no later check has failed.
-	conflict     stop // A difference that was seen. Only a matching anchor clears it.
+	conflict     stop // A difference from the source that this leader has seen. It lasts until the last batches match again.
 	// mustCompare is true if the source may have lost records, so that an equal last batch does not prove that the earlier ones are
 	// equal. A producer that resends its last batch after such a loss can put the same bytes at the same offset.
 	mustCompare bool
 	last        sourceBatch   // The last batch that this leader has copied or compared.
-	unobserved  time.Duration // The longest Response.Unobserved since the last anchor or records.
-	next        batchHead     // The head of the batch that is expected next; see acceptRecords.
+	unobserved  time.Duration // The longest Response.Unobserved since the partition last compared or copied a batch.
+	next        batchHead     // The first bytes of the batch that is expected next; see acceptRecords.
 
 	sourceStart, sourceEnd    int64
-	isEndUnconfirmed          bool  // See Response.
-	replacementsEnd           int64 // See mirrorstate.Partition. It starts at math.MaxInt64, because earlier leaders' gaps are unknown.
-	resumedEnd, unanchoredEnd int64 // See mirrorstate.Partition.
+	isEndUnconfirmed          bool  // The value of Response.IsEndUnconfirmed in the last response.
+	replacementsEnd           int64 // How far the log must be copied to make up for its gaps. It starts at math.MaxInt64, because earlier leaders' gaps are unknown.
+	resumedEnd, unanchoredEnd int64 // Reported to the coordinator as mirrorstate.Partition.ResumedEnd and UnanchoredEnd.
 	hasResumed                bool  // A response over the present connection has matched the log.
 	confirmed                 mark  // The last response that matched the log.
-	pending                   mark  // An earlier such response, whose high watermark is not committed here yet.
-	synced                    mark  // The last such response whose high watermark is committed here.
-	verified                  mark  // Like synced, but still valid after the source's leader has changed.
+	pending                   mark  // An earlier response that matched the log, and whose high watermark is not committed here yet.
+	synced                    mark  // The last response that matched the log, and whose high watermark is committed here.
+	verified                  mark  // A time of being caught up that stays valid when the source's leader changes.
 	heldStart                 mark  // The offset at which an open transaction holds the log start, and since when.
 
+	report *SourceReport // What a Moldau source has said about its losses in its last response, or nil.
+	// The source's elections before the epoch checkedBelow have removed no record of this log. wantsCheckedBelow is the value
+	// of checkedBelow that the coordinator must store before copying resumes.
+	checkedBelow, wantsCheckedBelow int32
+	firstAnchorEpoch                int32 // The source's leader epoch of the first batch that this leader has compared.
+	confirmedEpoch                  int32 // The source's leader epoch in the last response that matched the log.
+
 	compactedRange    compactedRange
-	lacksReplacements bool // See mirrorstate.Partition.
+	lacksReplacements bool // The source has lost records for which it had compacted away older values that this log lacks.
 
 	history      *mirrorstate.History
 	historyAt    time.Time
 	needsHistory bool
-	isAtGap      bool // The partition waits for the coordinator to raise History.GapsBelow.
+	isAtGap      bool // The partition waits until the coordinator has stored that it needs `moldau mirror verify` (History.GapsBelow).
 
 	stop      stop
 	stopPause time.Duration
@@ -179,7 +188,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	if reason == mirrorstate.Deleted && !p.isIdentified { // Without topic ids, a recreated topic would look the same.
 		p.conflict, p.isProven = p.stop, false
 	}
-	if reason == mirrorstate.Diverged { // Remember it, or a later outage would replace this reason.
+	if reason == mirrorstate.Diverged { // Remember the divergence, because a later outage overwrites p.stop.
 		p.conflict, p.isProven = p.stop, false
 	}
 	if reason == mirrorstate.OtherCluster || p.conflict == p.stop {
@@ -239,6 +248,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 		}
 	}
 	wasProbe := p.probesEnd
+	p.report = r.Report
 	if p.unobserved = max(p.unobserved, r.Unobserved); p.hasStartFallen(log, r.LogStart) {
 		return p.diverge(fmt.Sprintf("the source's log begins at offset %d, and began at %d, so the topic was made again", r.LogStart, p.sourceStart))
 	}
@@ -266,15 +276,18 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	return p.copyBatches(now, log, r)
 }
 
-// OnOutOfRange processes the source's log start and high watermark after a fetch was out of range. unobserved is as in Response.
-func (p *Partition) OnOutOfRange(log Log, sent time.Time, unobserved time.Duration, start, end int64) (eff Effects) {
+// OnOutOfRange processes the source's log start and high watermark after a fetch was out of range. The other parameters are as in Response.
+func (p *Partition) OnOutOfRange(log Log, sent time.Time, unobserved time.Duration, start, end int64, report *SourceReport) (eff Effects) {
 	p.noteRestart(log)
 	wasCopying := p.continues(log) && max(p.unobserved, unobserved) <= timeToReplace(log)
 	p.beginAnchor()
-	p.sourceStart, p.sourceEnd = start, end
-	switch {
-	case end < log.End:
+	if p.sourceStart, p.sourceEnd, p.report = start, end, report; end < log.End {
 		return p.diverge(fmt.Sprintf("the source's log ends at offset %d, and the mirror's at %d", end, log.End))
+	}
+	if ok, eff := p.checkTruncations(log); !ok {
+		return eff
+	}
+	switch {
 	case start < log.End || start > end || end > maxOffset:
 		return p.wait("the source's leader is changing")
 	case p.lacksReplacements:
@@ -316,7 +329,7 @@ func (p *Partition) OnLogCorrupt(why string) Effects {
 // SetHistory gives the partition what the mirror coordinator has stored about the findings of the partition's earlier leaders.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
-	if h.LacksReplacements {
+	if p.checkedBelow = max(p.checkedBelow, h.CheckedBelow); h.LacksReplacements {
 		p.loseReplacements()
 	}
 	// Use the stored catch-up time only if the log still reaches h.SyncedEnd: an unclean election or a power cut here may have shortened it.
@@ -361,7 +374,7 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	}
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
-	into.LacksReplacements = p.lacksReplacements
+	into.LacksReplacements, into.CheckedBelow, into.FirstAnchorEpoch = p.lacksReplacements, max(p.checkedBelow, p.wantsCheckedBelow), p.firstAnchorEpoch
 	into.ResumedEnd, into.UnanchoredEnd, into.SourceStart = p.resumedEnd, p.unanchoredEnd, p.sourceStart
 	// Ask the coordinator for its stored state again before our copy expires. Otherwise a lagging partition could have to wait before each fetch.
 	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
@@ -393,12 +406,15 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 }
 
 func (p *Partition) confirm(log Log, sent time.Time) {
-	p.conflict = stop{} // An empty log gets here without a matching anchor.
+	p.conflict = stop{} // Clear it here too, because an empty log resumes copying without comparing a batch.
 	p.settle(log)
 	p.replacementsEnd = min(max(p.replacementsEnd, p.compactedRange.end), p.sourceEnd)
-	if !p.hasResumed || p.sourceEnd < p.resumedEnd {
-		p.hasResumed, p.resumedEnd = true, p.sourceEnd
+	// An ordinary election at the source does not raise resumedEnd. Otherwise a mirror that always lags might never copy group offsets.
+	isElection := !p.confirmed.at.IsZero() && p.leaderEpoch > p.confirmedEpoch
+	if !p.hasResumed && !isElection || p.sourceEnd < p.resumedEnd {
+		p.resumedEnd = p.sourceEnd
 	}
+	p.hasResumed, p.confirmedEpoch, p.checkedBelow = true, p.leaderEpoch, max(p.checkedBelow, p.leaderEpoch+1)
 	if p.confirmed = (mark{at: sent, end: p.sourceEnd, leader: p.leader}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}

@@ -27,7 +27,7 @@ func TestRepeatedBatchIsNoProof(t *testing.T) {
 	}{
 		"nothing is lost":          {func(p *Partition) { p.Connect(true, 0) }, 0, false},
 		"the epoch shows it":       {func(p *Partition) { p.Connect(true, 0) }, 1, true},
-		"the log was shorter":      {func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0) }, 0, true},
+		"the log was shorter":      {func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0, nil) }, 0, true},
 		"it was another cluster":   {func(p *Partition) { p.Interrupt(mirrorstate.OtherCluster, "") }, 0, true},
 		"the source was only away": {func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }, 0, false},
 	} {
@@ -85,6 +85,23 @@ func TestEmptyAnswersAreAGapOnlyByNewSettings(t *testing.T) {
 	}
 }
 
+// The topic existed before it became a mirror, and compaction has emptied its last batch in one cluster.
+func TestEmptiedBatchProvesAnExistingTopic(t *testing.T) {
+	now := time.Unix(1, 0)
+	for timestampMs, want := range map[int64]mirrorstate.Reason{1000: "", 1001: mirrorstate.Diverged} {
+		emptied := batch.NewEmptyBatch(batch.DefaultHeaderFields(0, 0), 0, timestampMs)
+		for _, pair := range [][2]batch.Batch{{emptied, newBatch(0)}, {newBatch(0), emptied}} {
+			p, log := New(true), Log{End: 1, HighWatermark: 1, Last: pair[0]}
+			p.Connect(true, 0)
+			p.SetHistory(now, log, mirrorstate.History{Cleanup: mirrorstate.Compacted})
+			p.OnResponse(now, log, Response{Sent: now, HighWatermark: 1, Records: pair[1]})
+			if got, detail := p.Reason(); got != want {
+				t.Errorf("with the timestamp %d, the reason is %q: %s", timestampMs, got, detail)
+			}
+		}
+	}
+}
+
 // FuzzAnswer checks that whatever a source sends after the anchor, the log gets only valid batches that continue it.
 func FuzzAnswer(f *testing.F) {
 	f.Add(int64(2), []byte(newBatch(1)))
@@ -107,7 +124,7 @@ func FuzzAnswer(f *testing.F) {
 
 func TestWhichReasonAConflictReports(t *testing.T) {
 	now, log := time.Unix(1, 0), Log{End: 1, HighWatermark: 1}
-	diverge := func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0) }
+	diverge := func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0, nil) }
 	outage := func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }
 	deleted := func(p *Partition) { p.Interrupt(mirrorstate.Deleted, "") }
 	madeAgain := func(p *Partition) { p.Interrupt(mirrorstate.Diverged, "") }

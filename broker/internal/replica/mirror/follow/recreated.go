@@ -27,7 +27,7 @@ func (p *Partition) noteNext(records []byte) {
 func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	switch {
 	case len(records) < len(p.next):
-	case p.unobserved <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // In the third case, the source has no earlier batch to compare.
+	case p.unobserved <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // If the source's log starts at our end, it has no earlier batch to compare.
 		p.unobserved = 0
 	default:
 		// Remember this batch, so that it is accepted once the log's last batch has matched, even if that response does not include it.

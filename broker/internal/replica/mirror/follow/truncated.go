@@ -1,0 +1,48 @@
+package follow
+
+import (
+	"fmt"
+
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// SourceReport is what a Moldau source says about the records that it no longer has. With any other source, the partition
+// must infer that from its last batch and from the time that it has been behind.
+type SourceReport struct {
+	// Truncations lists the leaders that may have begun without some committed records.
+	Truncations metadata.Truncations
+	// DeletionsEnd is the offset after the last tombstone or transaction marker that compaction has removed, or 0.
+	DeletionsEnd int64
+}
+
+// checkTruncations reports whether copying may resume, and stops the partition if the source has lost records that were copied.
+//
+// A truncation concerns only the records that were copied before it, and the local log does not show which those are. So the
+// coordinator must store that a truncation was checked before the partition copies on. For example, a truncation at offset 100 is
+// harmless for a log that ends at 90. Once that log has grown to 120, the next leader must not check it again.
+func (p *Partition) checkTruncations(log Log) (bool, Effects) {
+	switch {
+	case p.report == nil || p.report.Truncations.NewestEpoch() < p.checkedBelow:
+		return true, Effects{}
+	case p.history == nil && (p.checkedBelow == 0 || p.conflict.reason == ""):
+		return false, p.waitForHistory()
+	case p.checkedBelow == 0: // No leader has copied from this source yet, so its earlier truncations do not concern this log.
+		return true, Effects{}
+	}
+	lastEpoch := int32(mirrorstate.Unknown)
+	if p.last.end == log.End {
+		lastEpoch = p.last.leaderEpoch
+	}
+	for _, t := range p.report.Truncations {
+		switch {
+		case t.Epoch < p.checkedBelow || log.isEmpty():
+		case t.Removes(lastEpoch, log.End):
+			return false, p.diverge(fmt.Sprintf("the source has lost records that were copied; its log ended at offset %d, and the mirror's ends at %d", t.End, log.End))
+		case p.history != nil && p.history.Cleanup == mirrorstate.Compacted && t.End < p.history.GapsBelow:
+			p.loseReplacements()
+		}
+	}
+	p.wantsCheckedBelow = p.report.Truncations.NewestEpoch() + 1
+	return false, p.waitForHistory()
+}
