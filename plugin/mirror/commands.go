@@ -72,9 +72,7 @@ func (c *command) note(format string, args ...any) {
 
 // noteIfAny adds a note to the command's reply unless names is empty. The %s in format stands for the first few names.
 func (c *command) noteIfAny(names []string, format string) {
-	if len(names) > 0 {
-		c.note(format, units.Abridge(names))
-	}
+	c.reply.Notes = appendIfAny(c.reply.Notes, names, format)
 }
 
 // selectMirrors returns the named topics, or all mirrors of the source if none is named. It fails if a named topic is no such mirror.
@@ -126,7 +124,7 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 		return err
 	}
 	if handedOver := w.HandedOver(topics); len(handedOver) > 0 && !paused {
-		return errors.New(describeHandedOver(handedOver))
+		return fmt.Errorf(handedOverText, units.Abridge(handedOver))
 	}
 	links, restored := map[string]config.MirrorLink{}, w.PausedByRestore()
 	for _, name := range topics {
@@ -203,7 +201,7 @@ func (c *command) recopy(ctx context.Context) error {
 		return nil
 	}
 	if handedOver := w.HandedOver(chosen); len(handedOver) > 0 {
-		return errors.New(describeHandedOver(handedOver))
+		return fmt.Errorf(handedOverText, units.Abridge(handedOver))
 	}
 	if err := c.checkSourceGivesRecords(ctx, w, chosen); err != nil {
 		return fmt.Errorf("nothing was deleted, because this may be the only copy: %w", err)

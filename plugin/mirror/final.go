@@ -213,7 +213,7 @@ func (c *command) checkOwnsBucket(ctx context.Context) (problem, advice string) 
 func (c *command) checkSourceIsNotReplaced(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	mirrorstate.ReplacedField.Put(&req.UnknownTags, topic)
-	versions, err := client.SendToBroker[*kmsg.ApiVersionsResponse](ctx, c.source, client.AnyBroker, kmsg.NewPtrApiVersionsRequest())
+	versions, err := client.SendToBroker[*kmsg.ApiVersionsResponse](ctx, c.source, client.AnyBroker, &kmsg.ApiVersionsRequest{ClientSoftwareName: "moldau", ClientSoftwareVersion: "0"})
 	if err == nil && !kversion.FromApiVersionsResponse(versions).HasKey(req.Key()) { // Kafka before 2.8 lacks the request.
 		return nil
 	}
@@ -237,20 +237,19 @@ func (c *command) refuseIfUnsafe(ctx context.Context, topics []string) error {
 		risks = append(risks, c.refuseUnlessLoose(problem, advice))
 	}
 	risks = append(risks, c.checkSourceIsNotReplaced(ctx, topics[0]))
-	if behind := c.groups.Behind(1); len(behind) > 0 { // Any group may produce to the promoted topics, so all groups count.
-		risks = append(risks, c.refuseUnlessLoose(describeBehind(behind), ", or add --allow-inconsistent"))
+	refuseIfAny := func(names []string, format, advice string) {
+		for _, problem := range appendIfAny(nil, names, format) {
+			risks = append(risks, c.refuseUnlessLoose(problem, advice))
+		}
 	}
-	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
-		risks = append(risks, c.refuseUnlessLoose("the source's topics "+units.Abridge(chained)+" are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --allow-inconsistent"))
-	}
-	if disputed := c.groups.Disputed(c.rounds.Newest); len(disputed) > 0 {
-		risks = append(risks, c.refuseUnlessLoose(describeDisputed(disputed), "; --allow-inconsistent keeps them as they are"))
-	}
+	// Any group may produce to the promoted topics, so all groups count.
+	refuseIfAny(c.groups.Behind(1), behindText, ", or add --allow-inconsistent")
+	refuseIfAny(c.groups.Disputed(c.rounds.Newest), disputedText, "; --allow-inconsistent keeps them as they are")
+	refuseIfAny(c.warnings.Names(plan.Strayed, plan.AtSource), strayedText, ", or add --allow-inconsistent")
+	refuseIfAny(slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }),
+		"the source's topics %s are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --allow-inconsistent")
 	if text := c.describeBeyondEpoch(topics, plan.AtSource); text != "" {
 		risks = append(risks, c.refuseUnlessLoose(text, "; do that at the source, or add --allow-inconsistent"))
-	}
-	if strayed := c.warnings.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 {
-		risks = append(risks, c.refuseUnlessLoose(describeStrayed(strayed), ", or add --allow-inconsistent"))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
 		risks = append(risks, c.refuseUnlessLoose(err.Error(), "; wait until it is compacted, raise the setting at the source, or add --allow-inconsistent"))

@@ -43,10 +43,8 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 		c.correctEnds(reports, synced)
 	}
-	behind := slices.Concat(c.groups.Behind(1), plan.Refused(groups.due))
-	if behind = union(behind); len(behind) > 0 {
-		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", units.Abridge(behind))
-	}
+	c.noteIfAny(union(c.groups.Behind(1), plan.Refused(groups.due)),
+		"WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets")
 	slices.Sort(c.reply.Notes)
 	return c.removeLinks(ctx, w, reports, topics)
 }
@@ -176,9 +174,8 @@ func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Parti
 		}
 	}
 	c.noteIfAny(copying, "WARNING: the copy of %s has not caught up since it began, so the groups that write to them may be ahead; reset their offsets")
-	if deleted := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsPassedOver }); len(deleted) > 0 {
-		c.note("WARNING: the source has deleted %s, perhaps before all was copied, so the groups that wrote to them may be ahead", units.Abridge(deleted))
-	}
+	c.noteIfAny(slices.DeleteFunc(w.Mirrors(), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsPassedOver }),
+		"WARNING: the source has deleted %s, perhaps before all was copied, so the groups that wrote to them may be ahead")
 }
 
 // commitLastOffsets commits the newest group offsets for which all records are copied. With --allow-inconsistent, it then commits the
@@ -229,15 +226,12 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	c.noteIfAny(c.groups.Recall(w, local, unread),
 		"WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets")
 	chosen, _ := mirrorstate.NewPattern(c.spec.Choice.Groups)
-	if left := local.GroupsIn(topics, func(group string, o plan.Offset) bool { return o.IsCopy && !chosen.Matches(group) }); len(left) > 0 {
-		c.note("WARNING: the groups %s keep old offsets, because --groups leaves them out; they repeat records, or skip some if the log now begins later", units.Abridge(left))
-	}
-	if readers := local.GroupsIn(w.MirrorsBeside(topics), func(_ string, o plan.Offset) bool { return o.IsCopy }); len(readers) > 0 {
-		c.note("WARNING: the groups %s read topics that stay mirrors; if they start here before those are promoted, they may skip records there", units.Abridge(readers))
-	}
-	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, false), topics); len(ahead) > 0 {
-		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", units.Abridge(ahead))
-	}
+	c.noteIfAny(local.GroupsIn(topics, func(group string, o plan.Offset) bool { return o.IsCopy && !chosen.Matches(group) }),
+		"WARNING: the groups %s keep old offsets, because --groups leaves them out; they repeat records, or skip some if the log now begins later")
+	c.noteIfAny(local.GroupsIn(w.MirrorsBeside(topics), func(_ string, o plan.Offset) bool { return o.IsCopy }),
+		"WARNING: the groups %s read topics that stay mirrors; if they start here before those are promoted, they may skip records there")
+	c.noteIfAny(w.BeyondEnd(local, c.askLeaders(ctx, false), topics),
+		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets")
 	g.needs, g.hasOffsets = c.groups.FinalNeeds(local), unlisted != nil || len(unread) > 0
 	g.round, g.due = c.groups.Unplaced(w, local, reports, topics)
 	for _, commits := range g.due {
@@ -280,18 +274,15 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.spec.HasNewGroups && c.spec.IsRoundOutdated() {
 		c.note("WARNING: no sync cycle has completed since --groups was changed, so the groups that it added may have no offsets")
 	}
-	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsChained }); len(chained) > 0 {
-		c.note("WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead", units.Abridge(chained))
-	}
+	c.noteIfAny(slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsChained }),
+		"WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead")
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)
 	}
 	if c.problems["records"] != "" {
 		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
 	}
-	if strayed := c.warnings.Names(plan.Strayed, plan.Here); len(strayed) > 0 {
-		c.note("WARNING: %s", describeStrayed(strayed))
-	}
+	c.noteIfAny(c.warnings.Names(plan.Strayed, plan.Here), "WARNING: "+strayedText)
 	goneOn := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
 		return !c.topics[name].IsPromoted() || len(c.topics[name].Promotion.Beyond)+len(c.topics[name].Promotion.Shortened) == 0
 	})
@@ -305,11 +296,9 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
 		c.note("WARNING: %s", text)
 	}
-	c.noteIfAny(union(c.warnings.Names(plan.Rewound, plan.Here), c.groups.AheadOfSource()),
+	c.noteIfAny(c.warnings.Names(plan.Rewound, plan.Here),
 		"WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets")
-	if orphans := c.warnings.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
-		c.note("WARNING: %s", describeOrphans(orphans))
-	}
+	c.noteIfAny(c.warnings.Names(plan.Orphan, plan.Here), "WARNING: "+orphansText)
 	if slices.Contains(topics, client.DefaultRegistryTopic) {
 		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
 	}
@@ -327,78 +316,51 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	all = slices.Clone(s.Partitions)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, corrupt, skipping, kept, unplaced, expired, undated, short, unchecked, late []string
-	retained := c.findRetained(ctx, w, s.Partitions)
+	retained, warnings := c.findRetained(ctx, w, s.Partitions), map[string][]string{}
 	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
+		warnIf := func(applies bool, text string) {
+			if applies {
+				warnings[text] = append(warnings[text], at.String())
+			}
+		}
 		_, isChecked := checked.Partitions[p.Key]
-		if !isChecked && bucketErr == nil && p.Reason != mirrorstate.NoLeader {
-			unchecked = append(unchecked, at.String())
-		}
 		p.MayBeShort = c.topics[p.Topic].MayBeShort(p)
-		s.Partitions[i].SyncedAgo = w.SureLag(time.Now(), p)
 		// If the local log is known to be complete, the operator needs to save only the source's records after the local log end.
-		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {
-			unproven = append(unproven, at.String())
-		}
-		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
-			alive = append(alive, at.String())
-		}
-		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index) {
-			stale = append(stale, at.String())
-		}
-		if p.Reason == mirrorstate.NoLeader {
-			leaderless = append(leaderless, at.String())
-		}
-		first, expires := retained[at]
-		if first.Err != nil {
-			undated = append(undated, at.String())
-		} else if expires && first.At < 0 {
-			expired, first.At = append(expired, at.String()), p.End
-		}
-		if w.HasCorruption(p) {
-			corrupt = append(corrupt, at.String())
-		}
-		if p.MayBeShort {
-			short = append(short, at.String())
-		}
-		if limit := w.Local[p.Topic].SizeOnDiskLimit(); tooLarge[at] || limit == 0 || sizeErr != nil && limit > 0 { // Assume that retention.bytes may delete any record.
+		s.Partitions[i].IsComplete, s.Partitions[i].SyncedAgo = w.IsComplete(p) && bucketErr == nil && isChecked, w.SureLag(time.Now(), p)
+		warnIf(!s.Partitions[i].IsComplete, "the source may have earlier records of %s that are not here; on the way back, save all their records")
+		warnIf(!isChecked && bucketErr == nil && p.Reason != mirrorstate.NoLeader,
+			"the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang")
+		warnIf(p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second, "the source is still serving %s; what its producers write from now on is not copied")
+		warnIf(p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index), "%s had stopped as stale or diverged before")
+		warnIf(p.Reason == mirrorstate.NoLeader, "%s have no leader, so the end of their copy is unknown")
+		warnIf(w.HasCorruption(p), "%s have lost records through corruption")
+		warnIf(p.MayBeShort, "%s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets")
+
+		first, expires := retained[at] // first.At is the first offset that retention keeps after the promotion.
+		hasExpired := first.Err == nil && expires && first.At < 0
+		warnIf(first.Err != nil, "the age of the records of %s is unknown, so retention may delete them after the promotion")
+		warnIf(hasExpired, "retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms")
+		// If the partition may exceed retention.bytes, assume that retention deletes all its records.
+		if limit := w.Local[p.Topic].SizeOnDiskLimit(); hasExpired || tooLarge[at] || limit == 0 || sizeErr != nil && limit > 0 {
 			first.At = p.End
 		}
 		need, has := groups.needs[at]
 		lowest, isRead := groups.lowest[at]
-		if need.IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start {
-			late = append(late, at.String())
-		}
-		switch {
-		case has && need.From() == 0 && p.Reason == mirrorstate.NoLeader:
-			unplaced = append(unplaced, at.String())
-		case has && need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
-			skipping = append(skipping, at.String())
-		case isRead && max(lowest.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
-			kept = append(kept, at.String())
-		}
+		isUnplaced := has && need.From() == 0 && p.Reason == mirrorstate.NoLeader
+		skips := !isUnplaced && (has && need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start)
+		warnIf(need.IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start, "groups without an offset in %s begin at the log start, and may skip earlier records")
+		warnIf(isUnplaced, "groups get the offset 0 in %s, and may skip records if the log begins later; reset them when it has a leader")
+		warnIf(skips, "groups skip records of %s, which were deleted before they have read them here")
+		warnIf(!isUnplaced && !skips && isRead && max(lowest.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)),
+			"groups need old records of %s, which retention now deletes; raise it until they have read them")
 	}
-	for text, partitions := range map[string][]string{
-		"WARNING: the source is still serving %s; what its producers write from now on is not copied":                                    alive,
-		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source; check them":                        c.groups.Disputed(c.rounds.Newest),
-		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
-		"WARNING: %s have lost records through corruption":                                                                               corrupt,
-		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
-		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
-		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,
-		"WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion":             w.LackingSettings(topics),
-		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
-		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
-		"WARNING: groups without an offset in %s begin at the log start, and may skip earlier records":                                   late,
-		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
-		"WARNING: groups get the offset 0 in %s, and may skip records if the log begins later; reset them when it has a leader":          unplaced,
-		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
-		"WARNING: the age of the records of %s is unknown, so retention may delete them after the promotion":                             undated,
-	} {
-		c.noteIfAny(partitions, text)
+	for text, partitions := range warnings {
+		c.noteIfAny(partitions, "WARNING: "+text)
 	}
+	c.noteIfAny(w.Unverified(topics), "WARNING: %s may lack tombstones or records, because the comparison that they need was not made")
+	c.noteIfAny(w.LackingSettings(topics), "WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion")
+	c.noteIfAny(c.groups.Disputed(c.rounds.Newest), "WARNING: the groups %s keep offsets of their own, which do not continue those of the source; check them")
 	return all
 }

@@ -342,12 +342,9 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 	c.warnOfAges(ctx, topics)
 	c.warnOfTombstones(c.askLeaders(ctx, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
-	if orphans := c.warnings.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
-		c.note("WARNING: %s", describeOrphans(orphans))
-	}
-	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
-		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
-	}
+	c.noteIfAny(c.warnings.Names(plan.Orphan, plan.AtSource), "WARNING: "+orphansText)
+	hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil })
+	c.noteIfAny(hidden, "WARNING: "+unreadSettingsText+". Nor does anything show whether they are mirrors at the source, which may lack records")
 	if len(round.Share) > 0 {
 		c.note("%s", describeShareGroups(round.Share))
 	}
@@ -360,18 +357,15 @@ func (c *command) warnOfUnchosenGroups(ctx context.Context, topics []string) {
 	chosen, _ := mirrorstate.NewPattern(c.spec.Choice.Groups)
 	listed, share, unlisted := listGroups(ctx, c.source, allGroups())
 	offsets, unread := readOffsets(ctx, c.source, slices.DeleteFunc(slices.Collect(maps.Keys(listed)), chosen.Matches), share, asCommitted)
-	if left := offsets.GroupsIn(topics, func(string, plan.Offset) bool { return true }); len(left) > 0 {
-		c.note("WARNING: the source's groups %s do not get their offsets here, because --groups leaves them out; if they move, they skip or repeat records", units.Abridge(left))
-	}
+	c.noteIfAny(offsets.GroupsIn(topics, func(string, plan.Offset) bool { return true }),
+		"WARNING: the source's groups %s do not get their offsets here, because --groups leaves them out; if they move, they skip or repeat records")
 	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
 		c.note("it is not known whether groups that --groups leaves out read these topics: %v", err)
 	}
 }
 
 func (c *command) warnOfTombstones(reports plan.Reports, topics []string) {
-	if behind := c.groups.BehindCompaction(time.Now(), c.world(), reports, topics); len(behind) > 0 {
-		c.note("WARNING: %s", describeBehindCompaction(behind))
-	}
+	c.noteIfAny(c.groups.BehindCompaction(time.Now(), c.world(), reports, topics), "WARNING: "+behindCompactionText)
 }
 
 // warnOfUnreadRecords warns if, after the promotion, retention.ms will delete records that a group has not read yet. The source may

@@ -39,14 +39,19 @@ type sourceMetadata struct {
 
 const groupsTopic = "__consumer_offsets"
 
-func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
-	ids := make([]int32, len(partitions))
+// byPartition returns one field of each partition, ordered by partition index. It is -1 for an index that the response lacks.
+func byPartition(partitions []kmsg.MetadataResponseTopicPartition, field func(kmsg.MetadataResponseTopicPartition) int32) []int32 {
+	values := slices.Repeat([]int32{-1}, len(partitions))
 	for _, p := range partitions {
-		if p.Partition >= 0 && int(p.Partition) < len(ids) {
-			ids[p.Partition] = p.Leader
+		if p.Partition >= 0 && int(p.Partition) < len(values) {
+			values[p.Partition] = field(p)
 		}
 	}
-	return ids
+	return values
+}
+
+func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
+	return byPartition(partitions, func(p kmsg.MetadataResponseTopicPartition) int32 { return p.Leader })
 }
 
 // lacksGroupCoordinator reports whether ListGroups may miss groups. It can tell only if the mirror's user may describe __consumer_offsets.
@@ -143,13 +148,7 @@ func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks ma
 }
 
 func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
-	epochs := slices.Repeat([]int32{mirrorstate.Unknown}, len(partitions))
-	for _, p := range partitions {
-		if p.Partition >= 0 && int(p.Partition) < len(epochs) {
-			epochs[p.Partition] = p.LeaderEpoch
-		}
-	}
-	return epochs
+	return byPartition(partitions, func(p kmsg.MetadataResponseTopicPartition) int32 { return p.LeaderEpoch })
 }
 
 // listOffsets returns the earliest, latest or logEnd offset of each partition of the topics, or mirrorstate.Unknown. The latest offset

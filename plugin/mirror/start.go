@@ -122,9 +122,8 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 		c.note("the source has schemas in the topic %s, which --topics or --exclude leaves out; records that name a schema need it", client.DefaultRegistryTopic)
 	}
 	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // The start command has validated the pattern.
-	if staying := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !excluded.Matches(name) }); len(staying) > 0 {
-		c.note("%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again", units.Abridge(staying))
-	}
+	c.noteIfAny(slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !excluded.Matches(name) }),
+		"%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again")
 	if reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
 		isOfBrokers := config.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
 		return isOfBrokers || !chosen.Matches(name) || chosen.MatchesTopic(name)
@@ -348,15 +347,12 @@ func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *source
 			}
 		}
 	}
-	if len(unread) > 0 {
-		c.note("%s", describeUnreadSettings(unread))
-	}
+	c.noteIfAny(unread, unreadSettingsText)
 	if len(dropped) > 0 {
 		c.note("these settings of the source's topics are not copied: %s", strings.Join(union(dropped), ", "))
 	}
-	if denied := c.unreadableTopics(ctx, topics); len(denied) > 0 {
-		c.note("the mirror's user at the source lacks Read permission on %s; they stay empty until it has that permission", units.Abridge(denied))
-	}
+	c.noteIfAny(c.unreadableTopics(ctx, topics),
+		"the mirror's user at the source lacks Read permission on %s; they stay empty until it has that permission")
 	return nil
 }
 

@@ -26,7 +26,7 @@ func (r *runner) publish() {
 			s.Notes = append(s.Notes, "retrying: "+r.problems[subject])
 		}
 	}
-	var unfinished, unread []string
+	var unfinished []string
 	for _, name := range slices.Sorted(maps.Keys(r.topics)) {
 		p := r.topics[name].Promotion
 		if p == nil {
@@ -63,15 +63,9 @@ func (r *runner) publish() {
 		s.Notes = append(s.Notes, fmt.Sprintf("this status cannot show whether a forgotten producer writes to the source: %v; "+
 			"if the source runs, for example after a restore, see whether its topics still grow", r.unwatched))
 	}
-	if own := w.OnlyAtOldSide(); len(own) > 0 {
-		s.Notes = append(s.Notes, "the failover is complete, but "+units.Abridge(own)+" still accept writes here, and the source does not have them")
-	}
-	if len(unfinished) > 0 {
-		s.Problems = append(s.Problems, "the promotion of "+units.Abridge(unfinished)+" was interrupted; run the same command again")
-	}
-	if topics := w.HandedOver(w.Mirrors()); len(topics) > 0 {
-		s.Problems = append(s.Problems, describeHandedOver(topics))
-	}
+	s.Notes = appendIfAny(s.Notes, w.OnlyAtOldSide(), "the failover is complete, but %s still accept writes here, and the source does not have them")
+	s.Problems = appendIfAny(s.Problems, unfinished, "the promotion of %s was interrupted; run the same command again")
+	s.Problems = appendIfAny(s.Problems, w.HandedOver(w.Mirrors()), handedOverText)
 	if paused := w.PausedByRestore(); !r.spec.Paused && len(paused) > 0 {
 		s.Problems = append(s.Problems, fmt.Sprintf("a repair of the metadata or a restore has paused %s, so neither "+
 			"their records nor the group offsets are copied; resume with moldau mirror resume %s, or confirm the pause "+
@@ -80,14 +74,8 @@ func (r *runner) publish() {
 	if _, taken := w.Unmirrored(); len(taken) > 0 {
 		s.Problems = append(s.Problems, r.describeTaken(taken))
 	}
-	for _, name := range w.Mirrors() {
-		if settings, isRead := r.settings[name]; isRead && settings == nil {
-			unread = append(unread, name)
-		}
-	}
-	if len(unread) > 0 {
-		s.Notes = append(s.Notes, describeUnreadSettings(unread))
-	}
+	unread := slices.DeleteFunc(w.Mirrors(), func(name string) bool { settings, isRead := r.settings[name]; return !isRead || settings != nil })
+	s.Notes = appendIfAny(s.Notes, unread, unreadSettingsText)
 	if unverified := w.Unverified(w.Mirrors()); len(unverified) > 0 {
 		s.Notes = append(s.Notes, describeUnverified(r.name, unverified))
 	}
@@ -97,30 +85,47 @@ func (r *runner) publish() {
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
-	if strayed := r.warnings.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 && len(w.Mirrors()) > 0 {
-		s.Notes = append(s.Notes, describeStrayed(strayed))
-	}
-	if disputed := r.groups.Disputed(r.rounds.Newest); len(disputed) > 0 {
-		s.Problems = append(s.Problems, describeDisputed(disputed))
-	}
+	s.Problems = appendIfAny(s.Problems, r.groups.Disputed(r.rounds.Newest), disputedText)
 	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
 		s.Notes = append(s.Notes, text)
 	}
-	if orphans := r.warnings.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 && len(w.Mirrors()) > 0 {
-		s.Notes = append(s.Notes, describeOrphans(orphans))
+	if len(w.Mirrors()) > 0 {
+		s.Notes = appendIfAny(s.Notes, r.warnings.Names(plan.Strayed, plan.AtSource), strayedText)
+		s.Notes = appendIfAny(s.Notes, r.warnings.Names(plan.Orphan, plan.AtSource), orphansText)
 	}
-	if len(r.behindCleaner) > 0 {
-		s.Notes = append(s.Notes, describeBehindCompaction(r.behindCleaner))
-	}
-	if behind := r.groups.Behind(refusalsForProblem); len(behind) > 0 {
-		s.Problems = append(s.Problems, describeBehind(behind))
-	}
+	s.Notes = appendIfAny(s.Notes, r.behindCleaner, behindCompactionText)
+	s.Problems = appendIfAny(s.Problems, r.groups.Behind(refusalsForProblem), behindText)
 	r.confirmed.Store(w.Confirmed(r.rounds.Newest))
 	r.summary.Store(s)
 }
 
 // refusalsForProblem is after how many rejected offset commits in a row the status shows a problem. A group that has just moved here causes a few.
 const refusalsForProblem = 3
+
+// These texts appear in the status and in the replies of commands. The %s stands for the names of some groups or topics.
+const (
+	behindText  = "these groups have members in this cluster, so they cannot get their newer offsets of the source: %s; stop those members for one sync cycle"
+	strayedText = "these groups have gone on at the source in topics that are no mirrors of it: %s" +
+		"; such offsets are not copied, so set them with moldau groups reset-offsets before the groups move here"
+	handedOverText = "a failover has not completed, and this cluster may have the only copy of some records of %s" +
+		"; run that promotion again. If the other cluster was promoted with --source-is-lost, follow it with moldau mirror start --existing"
+	disputedText = "these groups have offsets of their own here, which do not continue those of the source: %s" +
+		"; to get the source's offsets, stop them here and delete them here; if they have moved here for good, delete them at the source or leave them out of --groups, " +
+		"which does not help if a new copy has replaced records that were written here"
+	behindCompactionText = "these groups lag in records that are compacted here, and may miss the tombstones of values, or other records, that they have read at the source: %s" +
+		"; let them catch up there before they move, or let them build their state again here"
+	orphansText        = "these groups keep old offsets that the source lacks, or that --groups leaves out: %s; if they must start anew, delete them here, too"
+	unreadSettingsText = "the mirror's user at the source lacks DescribeConfigs on %s" +
+		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
+)
+
+// appendIfAny appends a line to lines unless names is empty. The %s in format stands for the first few names.
+func appendIfAny(lines, names []string, format string) []string {
+	if len(names) == 0 {
+		return lines
+	}
+	return append(lines, fmt.Sprintf(format, units.Abridge(names)))
+}
 
 func describeReplaced(round *plan.Round) string {
 	text := "the source has deleted " + units.Abridge(round.Replaced()) + " and made them again, and their new records are not copied until moldau mirror recopy; " +
@@ -129,26 +134,6 @@ func describeReplaced(round *plan.Round) string {
 		text += "; these groups read them, and get no newer offsets in any topic until then: " + units.Abridge(held)
 	}
 	return text
-}
-
-func describeBehind(groups []string) string {
-	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + units.Abridge(groups) + "; stop those members for one sync cycle"
-}
-
-func describeStrayed(groups []string) string {
-	return "these groups have gone on at the source in topics that are no mirrors of it: " + units.Abridge(groups) +
-		"; such offsets are not copied, so set them with moldau groups reset-offsets before the groups move here"
-}
-
-func describeHandedOver(topics []string) string {
-	return "a failover has not completed, and this cluster may have the only copy of some records of " + units.Abridge(topics) +
-		"; run that promotion again. If the other cluster was promoted with --source-is-lost, follow it with moldau mirror start --existing"
-}
-
-func describeDisputed(groups []string) string {
-	return "these groups have offsets of their own here, which do not continue those of the source: " + units.Abridge(groups) +
-		"; to get the source's offsets, stop them here and delete them here; if they have moved here for good, delete them at the source or leave them out of --groups, " +
-		"which does not help if a new copy has replaced records that were written here"
 }
 
 func describeUnverified(source string, topics []string) string {
@@ -162,15 +147,6 @@ func describeShareGroups(groups map[string]bool) string {
 		"; they may get records again, and need their settings here, such as share.isolation.level"
 }
 
-func describeBehindCompaction(groups []string) string {
-	return "these groups lag in records that are compacted here, and may miss the tombstones of values, or other records, that they have read at the source: " + units.Abridge(groups) +
-		"; let them catch up there before they move, or let them build their state again here"
-}
-
-func describeOrphans(groups []string) string {
-	return "these groups keep old offsets that the source lacks, or that --groups leaves out: " + units.Abridge(groups) + "; if they must start anew, delete them here, too"
-}
-
 func (r *runner) describeTaken(topics []string) string {
 	if former := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !r.unclearReverseMirrors[name] }); len(former) > 0 {
 		return "the source's topics " + units.Abridge(former) + " mirror this cluster as it was before its restore, and may have records that it lacks; " +
@@ -178,11 +154,6 @@ func (r *runner) describeTaken(topics []string) string {
 	}
 	return "not mirrored, because this cluster has other topics of these names: " + units.Abridge(topics) +
 		"; delete them, leave them out with --exclude, or start the mirror with --existing. If the source's are copies of these, leave them out, or grant the mirror's user DescribeConfigs"
-}
-
-func describeUnreadSettings(topics []string) string {
-	return "the mirror's user at the source lacks DescribeConfigs on " + units.Abridge(topics) +
-		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
 }
 
 // status returns the state that publish last stored, with fresh reports from the partition leaders. The caller need not hold r.turn.
@@ -207,9 +178,7 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 			}
 		}
 	}
-	if len(stalled) > 0 {
-		s.Notes = append(slices.Clone(s.Notes), "read_committed readers of "+units.Abridge(stalled)+" wait at an open transaction whose first records the source has deleted; "+
-			"if that outlasts the transaction's timeout, the source may have forgotten it, so use moldau mirror recopy")
-	}
+	s.Notes = appendIfAny(slices.Clone(s.Notes), stalled, "read_committed readers of %s wait at an open transaction whose first records the source has deleted; "+
+		"if that outlasts the transaction's timeout, the source may have forgotten it, so use moldau mirror recopy")
 	return s
 }

@@ -97,19 +97,10 @@ func (r *Round) LacksOffsetsOf(earlier *Round) bool {
 
 // Rewound lists the groups whose offset at the source is now below its local copy, or below its own value at the previous poll of the
 // source. Call it before Observe, which overwrites that previous value.
-func (g *Groups) Rewound(round *Round) (names []string) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if source, has := round.offset(name, p); has && !at.Moved && source.At < max(at.Here, at.Seen) {
-			names = append(names, name)
-		}
-	})
-	return names
-}
-
-// AheadOfSource lists the groups whose copied offset is above the last one that was read at the source, sorted.
-func (g *Groups) AheadOfSource() []string {
-	return g.where(func(_ string, _ client.TopicPartition, at *Position) bool {
-		return !at.Moved && at.Seen != NoOffset && at.Here > at.Seen
+func (g *Groups) Rewound(round *Round) []string {
+	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
+		source, has := round.offset(name, p)
+		return has && !at.Moved && source.At < max(at.Here, at.Seen)
 	})
 }
 

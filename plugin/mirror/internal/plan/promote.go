@@ -302,15 +302,7 @@ func (w World) eachFurtherAtSource(source, local Offsets, visit func(group, topi
 
 // GroupsOf lists the groups that have an offset at the source in one of the topics. topics and the result are sorted.
 func (r *Round) GroupsOf(topics []string) (groups []string) {
-	for group, offsets := range r.Offsets {
-		for p := range offsets {
-			if _, found := slices.BinarySearch(topics, p.Topic); found {
-				groups = append(groups, group)
-				break
-			}
-		}
-	}
-	return slices.Sorted(slices.Values(groups))
+	return r.Offsets.GroupsIn(topics, func(string, Offset) bool { return true })
 }
 
 // LooseLimit returns a limit function for Groups.Due, for committing r's group offsets even if not all records have been copied. It
