@@ -70,8 +70,9 @@ func (r *nodeRestore) checkOldClusterIsGone(ctx context.Context) error {
 // A search checks whether a cluster that uses the store is still running.
 type search struct {
 	*source
-	dial     func(ctx context.Context, network, address string) (net.Conn, error) // Nil for the real network.
-	interval time.Duration                                                        // Used if the restore point has no backup interval; 0 for the default.
+	dial func(ctx context.Context, network, address string) (net.Conn, error) // Nil for the real network.
+	// interval is the backup interval to assume if the restore point states none. 0 means defaultInterval.
+	interval time.Duration
 	out      io.Writer
 }
 
@@ -80,7 +81,7 @@ const (
 	// maxInterval caps the backup interval that a restore point states. The store is untrusted, and the interval decides how long to wait.
 	maxInterval = time.Hour
 	askTimeout  = 2 * time.Second
-	// maxAsked limits the number of connections, because the addresses are read from the untrusted store.
+	// maxAsked limits how many broker addresses are contacted, because the addresses come from the untrusted store.
 	maxAsked = 4 * parallel
 )
 
@@ -89,7 +90,8 @@ const (
 func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) {
 	name, _ := s.listing.Last()
 	last, im, err := s.load(ctx, name)
-	if err != nil && !errors.Is(err, catalog.ErrCorrupt) { // Go on if it is corrupt, so that an older one can be restored.
+	// A corrupt newest restore point is no reason to stop, because the user may be restoring an older one.
+	if err != nil && !errors.Is(err, catalog.ErrCorrupt) {
 		return "", err
 	}
 	if sign, err := s.askBrokers(ctx, from, last, im); sign != "" || err != nil {
@@ -122,19 +124,24 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 // points of a busy cluster. The parameter last is the store's newest restore point, or nil.
 func (s search) watchTime(last *catalog.RestorePoint) time.Duration {
 	interval := cmp.Or(s.interval, defaultInterval)
-	if last != nil && last.IntervalMs > 0 { // Release 0.1.0 did not store it.
+	if last != nil && last.IntervalMs > 0 { // Restore points of release 0.1.0 have no interval.
 		interval = time.Duration(min(last.IntervalMs, maxInterval.Milliseconds())) * time.Millisecond
 	}
 	if last != nil && !last.Name.Consistent {
-		interval *= 2 // A long upload stores a restore point only about every fourth interval.
+		// An inconsistent restore point suggests a long upload, during which the cluster stores one only about every fourth
+		// interval.
+		interval *= 2
 	}
 	return (min(max(interval, time.Second), maxInterval) * 5 / 2).Round(100 * time.Millisecond)
 }
 
-// askBrokers contacts the brokers in im, and returns a message that names one that answers, or "" if none does. The
-// parameter last is the store's newest restore point, and im is its metadata; im is nil if that restore point is
-// corrupt. askBrokers looks for two clusters at those addresses: the cluster that stored the restore point, unless
-// its generation is below the parameter from, and the newest cluster that was restored afterwards, if any.
+// askBrokers checks whether a cluster still runs at the broker addresses in im. It returns a message that names a broker that
+// answers, or "" if none does. last is the store's newest restore point, and im is its metadata, or nil if it is corrupt.
+//
+// A broker answers only if the request has its cluster id, so askBrokers tries up to two ids:
+//
+//   - The id of the cluster that stored last, unless its generation is below the parameter from.
+//   - The id of the newest cluster that was restored after last, if there is one.
 func (s search) askBrokers(ctx context.Context, from int32, last *catalog.RestorePoint, im *controller.Image) (string, error) {
 	if im == nil {
 		return "", nil

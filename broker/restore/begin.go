@@ -33,7 +33,8 @@ func (r *nodeRestore) checkDirectory(d *directory) error {
 	if missing := r.missingDirectories(d.path); len(missing) > 0 {
 		existing = filepath.Dir(missing[len(missing)-1])
 	}
-	if r.resumed == nil { // For a resumed restore, loadStore checks the free space.
+	// A resumed restore has already written some data, so loadStore checks the space for the rest.
+	if r.resumed == nil {
 		if _, usable, unknown := vfs.DiskUsage(r.fs, existing); unknown == nil && usable < d.sizeBytes {
 			return fmt.Errorf("%s needs %s, and has only %s free", d.path, units.FormatBytes(d.sizeBytes), units.FormatBytes(usable))
 		}
@@ -62,8 +63,12 @@ func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 	return missing
 }
 
-// begin creates the data directories and a file that marks the restore as unfinished. It then stores the restore marker, an object that stops
-// the old cluster's backup, which could otherwise delete the restore point. The files come first, because begin can remove them after an error.
+// begin makes the first changes of a restore, in two steps:
+//
+//  1. It creates the data directories, and a file that marks the restore as unfinished.
+//  2. It stores the restore marker. This object stops the old cluster's backup, which could otherwise delete the restore point.
+//
+// The local step comes first, because begin can take it back after an error.
 func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	text, err := json.Marshal(attempt{r.point.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers, r.mayHaveVoted})
 	if err != nil {
@@ -99,7 +104,8 @@ func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	return r.mark(ctx, -1)
 }
 
-// checkNamesDifferInMoreThanCase fails if two replicas planned for d have names that differ only in case. Call it if d ignores case.
+// checkNamesDifferInMoreThanCase fails if two replicas planned for d have names such as orders-0 and Orders-0. Call it if the file
+// system of d ignores case, because the two would then share a folder.
 func (p *plan) checkNamesDifferInMoreThanCase(d *directory) error {
 	byLowerName := map[string]string{}
 	for _, r := range p.replicas {

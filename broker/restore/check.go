@@ -81,7 +81,8 @@ func checkImage(im *controller.Image) error {
 	return nil
 }
 
-// checkRoomForGaps fails if epochs or producer ids would overflow when the restore adds epochGap and producerIDGap.
+// checkRoomForGaps fails if epochs or producer ids would overflow. A restore raises them by large amounts (epochGap and
+// producerIDGap), so that they exceed all values that the old cluster used.
 func (r *nodeRestore) checkRoomForGaps(context.Context) error {
 	highest := int64(r.point.Name.Generation) * epochGap
 	for t := range r.old.Topics() {
@@ -107,7 +108,8 @@ func (r *nodeRestore) checkTopicSettings(context.Context) error {
 	return nil
 }
 
-// checkDynamicSettings fails if the restored dynamic settings would keep the node from starting. Only a running node could correct them.
+// checkDynamicSettings fails if the restored dynamic settings would keep the node from starting. The operator could not repair that
+// afterwards, because changing a dynamic setting needs a running node.
 func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 	w := dynamic.Watcher{NodeID: r.settings.NodeID, Static: r.settings.Static, Logger: slog.New(slog.DiscardHandler)}
 	if err := w.CheckAtStart(p.image); err != nil {

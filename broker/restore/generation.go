@@ -44,8 +44,8 @@ type lastRestore struct {
 	generation int32
 	from       catalog.Name
 	hasRun     bool
-	hadNode    bool // This node was already restored in that generation, or has run in it.
-	isOurs     bool // This node may join that generation.
+	hadNode    bool // This node was already restored in that restore's cluster, or has joined it with empty disks.
+	isOurs     bool // The current restore is part of that same restore, so this node takes the same generation.
 }
 
 func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, err error) {
@@ -60,7 +60,8 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 		return last, nil
 	}
 	switch {
-	case !hasPoint && last.hadNode: // The cluster may have run with its backup off, so check tiered storage.
+	// The restored cluster has stored no restore point, but it may have run with its backup off. Tiered storage would show that.
+	case !hasPoint && last.hadNode:
 		last.hasRun, err = r.hasLeaderClaimed(ctx, r.point, last.generation)
 	case hasPoint && !last.hadNode:
 		last.hadNode, err = r.hasJoinedEmpty(ctx, newest)
@@ -69,15 +70,17 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 		return last, err
 	}
 	note, err := r.readNote(ctx, r.listing, last.generation)
-	// --start-over abandons the earlier restore. So with that flag, join only a restore that also had the flag and whose cluster has not run yet.
+	// The last restore is the same as this one if it gives the same cluster id. But --start-over asks for a new restore. With that
+	// flag, join the last restore only if another node began it with --start-over too, and its cluster has not run yet.
 	last.isOurs = note.ClusterID == r.idOfGeneration(last.generation) && (!r.StartOver || note.StartOver && !last.hasRun)
 	return last, err
 }
 
-// hasJoinedEmpty reports whether this node has joined the restored cluster without being restored, which means that it
-// started with empty disks. The parameter name is a restore point of that cluster. The caller knows that the node
-// finished no restore, so a registration of the node in that restore point's metadata proves such a start. For a broker,
-// only the broker registration counts, and only if the broker has replaced the registration that the restore wrote.
+// hasJoinedEmpty reports whether this node has joined a restored cluster by starting with empty disks. The parameter name is a
+// restore point of that cluster. Call it only for a node that has not finished a restore.
+//
+// The proof is that the node has registered itself in that restore point's metadata. A restore also writes registrations for
+// brokers, so those do not count. They are recognized by their incarnation id.
 func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
 	_, im, err := r.load(ctx, name)
 	if err != nil {
@@ -93,7 +96,8 @@ func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bo
 
 // chooseGeneration sets r.generation and r.newID. If other nodes have begun the same restore, it uses their generation, or else a new one.
 func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
-	if r.ReadOnly { // A read-only restore stores no marker, so all nodes derive the number from the restore point.
+	// A read-only restore cannot record its generation in the store, so each node derives the same number from the restore point.
+	if r.ReadOnly {
 		r.generation = r.point.Name.Generation + 1
 	} else if r.generation, err = r.chooseWritingGeneration(ctx); err != nil {
 		return err
@@ -127,16 +131,19 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	switch {
 	case err != nil:
 		return 0, err
-	case samePoint && last.hasRun && last.hadNode && !r.StartOver: // A startup script must not roll a live cluster back.
+	// Refuse, because a startup script that repeats its restore command would otherwise roll a live cluster back.
+	case samePoint && last.hasRun && last.hadNode && !r.StartOver:
 		return 0, fmt.Errorf("node %d was restored from this restore point before, or was started without it, and that "+
 			"cluster has run since. %s "+
 			"If all nodes are lost, choose a newer restore point, or add --start-over", r.settings.NodeID, lostNodesAdvice)
 	case r.isAlone():
 	case last.isOurs:
-		r.mayHaveVoted = last.hasRun && r.settings.Roles.Controller // It may have voted without registering as a broker.
+		// The restored cluster has run, so a controller may have voted in its elections even if the metadata does not list it.
+		r.mayHaveVoted = last.hasRun && r.settings.Roles.Controller
 		return newest, nil
 	case r.StartOver || last.hasRun || newest == 0:
-	case samePoint && last.hadNode: // A second restore would forget any vote that the node has cast since.
+	// Refuse, because the node may have voted in a controller election since. Restored again, it could vote twice in one epoch.
+	case samePoint && last.hadNode:
 		return 0, fmt.Errorf("node %d was restored from this restore point before. If only this node has lost its disk, "+
 			"start it empty after the others. Otherwise move the directories of all nodes away, and restore them with "+
 			"--start-over, this one first", r.settings.NodeID)

@@ -25,9 +25,9 @@ type layout struct {
 	brokers []int32 // The new brokers' ids, sorted. If empty, all replicas stay where they were.
 	// successors maps an old broker's id to the id of the broker that takes its replicas, which may be the same.
 	successors map[int32]int32
-	// registered maps the id of a broker in the restored cluster to the registration of the old broker whose place it takes, if any.
+	// registered maps the id of each new broker to the registration of the old broker that it replaces, if there is one.
 	registered map[int32]*controller.Broker
-	load       map[int32]int64    // The total weight of each new broker's replicas.
+	load       map[int32]int64    // For each new broker, the total size of its replicas, as the method weight counts it.
 	dropped    map[int32][]string // The dynamic settings that are not restored, by old broker id.
 	shrunk     int                // The number of partitions whose replication factor was reduced.
 }
@@ -101,8 +101,9 @@ func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
 // keepsSetting reports whether the restored cluster keeps a dynamic setting. It drops the settings of removed brokers.
 // It also drops a broker's listener, security and disk settings, because the broker may now run on another machine.
 func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
-	// Two kinds of internal state are stored as settings: where mirrored partitions restarted, and since when a topic waits
-	// for more brokers. Drop both, because the restore replaces the logs and the replica assignments that they describe.
+	// Some settings are really internal state: the offsets at which a mirror restarted its partitions, and the creation time of a
+	// topic that waits for more brokers. Drop them, because the restore replaces the logs and the replica assignments that they
+	// describe.
 	if r := (controller.ConfigResource{Kind: controller.ConfigResourceType(c.ResourceType), Name: c.ResourceName}); r.HasRestarts() || r.HasCreationTime() {
 		return false
 	}
@@ -153,7 +154,8 @@ func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
 	p.Replicas, p.Directories, p.AddingReplicas, p.RemovingReplicas = replicas, dirs, nil, nil
 }
 
-// chooseBroker picks a broker for one more replica of a partition. It prefers the rack with the fewest of its replicas, then the lowest load.
+// chooseBroker picks a broker for one more replica of a partition, given the brokers that already have its replicas. It prefers a
+// broker whose rack has the fewest of those replicas, and then the broker with the least data.
 func (l *layout) chooseBroker(replicas []int32) int32 {
 	neighbours := func(id int32) (n int) {
 		for _, other := range replicas {
@@ -169,8 +171,9 @@ func (l *layout) chooseBroker(replicas []int32) int32 {
 	})
 }
 
-// chooseDirectory picks one of the broker's registered log directories for a new replica, or returns the zero id. A
-// broker that starts without being restored lacks that directory, so the controller does not elect its empty replica.
+// chooseDirectory picks one of the broker's registered log directories for a new replica, or returns the zero id if it has none.
+// Naming a directory protects the records if somebody starts the broker without restoring it. That broker lacks the directory, so
+// the controller does not elect its empty replica.
 func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id kafkaid.ID) {
 	if b := l.registered[broker]; b != nil && len(b.Dirs) > 0 {
 		return b.Dirs[(uint32(p.TopicID[0])+uint32(p.PartitionID))%uint32(len(b.Dirs))]
@@ -186,8 +189,8 @@ func (r *nodeRestore) neededBrokers() []int32 {
 	return brokersWithReplicas(r.old)
 }
 
-// isAlone reports whether this node is the whole restored cluster. It also checks the brokers of the backup, because
-// the settings of the only controller of a larger cluster name no other node, just like those of a single node.
+// isAlone reports whether this node is the whole restored cluster. The node's settings are not enough to tell, because the only
+// controller of a larger cluster also names no other node in them. So isAlone also requires that no other broker is to be restored.
 func (r *nodeRestore) isAlone() bool {
 	s, brokers := r.settings, slices.Clone(r.neededBrokers())
 	if len(r.Brokers) == 0 && r.hasOnlyVoterAgain() {
@@ -227,7 +230,8 @@ func (r *nodeRestore) checkBrokers(context.Context) error {
 	return nil
 }
 
-// checkVoters fails if the voters in the restore point do not match the new nodes. Only a dynamic quorum takes its voters from there.
+// checkVoters fails if the controllers (voters) that the restore point lists do not match the new nodes. This matters only for a
+// dynamic quorum, which takes its voters from the restore point. A static quorum takes them from controller.quorum.voters.
 func (r *nodeRestore) checkVoters(context.Context) error {
 	s, voters := r.settings, r.point.Metadata.Voters
 	if s.IsSingleNode() || len(s.Quorum.Voters) > 0 {

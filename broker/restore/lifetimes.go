@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// A lifetime is the range of one cluster's restore points that contain one topic id. A topic name has several
-// lifetimes if the topic was deleted and created again, or if the cluster was restored.
+// A lifetime describes the span of restore points in which one topic existed, for finding the topic after its deletion. A topic name
+// gets a new lifetime each time the topic is created again, and each time the cluster is restored.
 type lifetime struct {
 	id    kafkaid.ID
 	first catalog.Name // The first restore point that contains the topic.
@@ -24,7 +24,7 @@ type lifetime struct {
 	// point that has them and matches the user's Choice. Either is zero if there is no such restore point.
 	last, chosen catalog.Name
 	partitions   int
-	offsets      int64 // The number of offsets that the topic has in last.
+	offsets      int64 // How many offsets the topic's partitions span in the restore point last.
 }
 
 // findLifetimes returns the range of restore points of each topic that has had the given name, oldest first. It reads all restore

@@ -42,7 +42,8 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 		return err
 	}
 	before := quorum.LogScan{Highest: r.point.Metadata.Offset + int64(r.gaps())*offsetGap, Epoch: r.generation * epochGap}
-	if !r.mayHaveVoted { // A controller that may have voted gets no metadata log, so it must catch up before it votes.
+	// If this controller may have voted before, write no metadata log. It must then catch up with the others before it votes again.
+	if !r.mayHaveVoted {
 		if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
 			return err
 		}
@@ -154,8 +155,9 @@ const corruptionAdvice = "Or add --skip-corrupt, which discards the records of t
 	"corruption. If the corruption is in new records, an older restore point (--at) loses less; after a restore " +
 	"has begun, that needs empty directories and --start-over"
 
-// appendPiece appends downloaded batches to a log. If they are missing or corrupt and SkipCorrupt is set, it empties the log, which then
-// continues after them. It does not keep the earlier records, because the lost batches could hold a tombstone or an abort marker for those.
+// appendPiece appends a downloaded range of batches to a log. If the range is missing or corrupt and SkipCorrupt is set, appendPiece
+// empties the log, which then continues after the range. The earlier records must go too, because the lost batches could hold a
+// tombstone or an abort marker for them.
 func (w *logWriter) appendPiece(log *logstore.Log, p replica, piece backup.Piece) error {
 	switch {
 	case piece.Err == nil:
@@ -180,7 +182,8 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 	}
 	missing := d.sizeBytes
 	for _, log := range store.Logs() {
-		// Empty a corrupt log. After an unclean stop, also empty a compacted log, because lost batches would look like gaps from compaction.
+		// Empty a log that cannot be trusted, so that it is restored from the start. That is a corrupt log, or a compacted log after
+		// an unclean stop. In a compacted log, batches that were lost in the crash would look like gaps from compaction.
 		if _, clean := store.WasCleanShutdown(); !clean && log.Config().Compact || log.Corruption() != nil {
 			err = errors.Join(err, log.TruncateFully(0))
 		}
@@ -218,7 +221,9 @@ func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replic
 func appendBatches(log *logstore.Log, data []byte) error {
 	limit := int(min(log.Config().SegmentBytes/2, 1<<20))
 	for b, rest, err := batch.ParseFirstBatch(data); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
-		b.ClearDeleteHorizon() // Keep the tombstones, because the backup may still have the values that they delete.
+		// Keep the log cleaner from removing the batch's tombstones at once, because the backup may still have the values that they
+		// delete.
+		b.ClearDeleteHorizon()
 	}
 	for len(data) > 0 {
 		first, rest, err := batch.ParseFirstBatch(data)
@@ -245,7 +250,9 @@ func appendBatches(log *logstore.Log, data []byte) error {
 // endLog aborts the open transactions and moves the high watermark to the log's end. All replicas of the partition
 // get the same bytes, because the appended batches depend only on the restore point.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
-	if log.EndOffset() < p.End() { // Pad with an empty batch, because groups may have committed these offsets.
+	// The last offsets have no batch, as after compaction. Append an empty batch, so that the log ends where it did before, because
+	// groups may have committed offsets up to there.
+	if log.EndOffset() < p.End() {
 		epoch := p.TieredEpoch
 		if n := len(p.Extents); n > 0 {
 			epoch = p.Extents[n-1].Epoch
@@ -262,14 +269,17 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		}
 		fields := batch.DefaultHeaderFields(log.EndOffset(), p.epoch)
 		fields.ProducerID, fields.ProducerEpoch = producer.ProducerID, producer.Epoch
-		at := max(producer.TimestampMs, 0) // Not the restore point's time, because a wrong clock would affect retention.
+		// Give the marker the time of the producer's last batch. The restore point's time may come from a wrong clock, which would
+		// affect retention.
+		at := max(producer.TimestampMs, 0)
 		if err := log.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(fields, false, max(producer.CoordinatorEpoch, 0), at)); err != nil {
 			return err
 		}
 		w.aborted.Add(1)
 	}
 	log.SetHighWatermark(log.EndOffset())
-	if log.LocalStartOffset() < p.LogStart { // A restore was killed before the start offset was on disk.
+	// An earlier attempt at this restore was killed before it had stored the log start offset.
+	if log.LocalStartOffset() < p.LogStart {
 		return log.AdvanceStartOffset(p.LogStart)
 	}
 	return nil

@@ -35,7 +35,7 @@ type plan struct {
 	layout *layout
 
 	brokerEpoch int64
-	dirs        []*directory // The first has the metadata log.
+	dirs        []*directory // The node's data directories. The first one holds the metadata log.
 	replicas    []replica
 	sizeBytes   int64
 }
@@ -43,7 +43,7 @@ type plan struct {
 type directory struct {
 	path        string
 	id          kafkaid.ID
-	hasReplicas bool // It is one of log.dirs.
+	hasReplicas bool // The directory is listed in log.dirs, so it may hold replicas.
 	sizeBytes   int64
 }
 
@@ -109,7 +109,8 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 	return slices.Concat(records, []metadata.Record{ids}, restored.Records()), nil
 }
 
-// pauseMirror pauses the mirror if c makes a topic a mirror. Otherwise the mirror could repeat a deletion that the restore is meant to undo.
+// pauseMirror edits the setting c so that the topic's mirror is paused, if c is the setting that makes a topic a mirror. A running
+// mirror could copy a deletion from its source, although the restore is meant to undo that deletion.
 func pauseMirror(c *metadata.ConfigRecord) {
 	if controller.ConfigResourceType(c.ResourceType) == controller.KindTopic && c.Name == config.Mirror && c.Value != nil {
 		if link := config.ParseMirrorLink(*c.Value); link.IsSet() {
@@ -161,8 +162,10 @@ func mirrorLinkOf(im *controller.Image, topic string) config.MirrorLink {
 	return config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, topic)[config.Mirror])
 }
 
-// restorePartition raises a partition's epochs and leaves it without a leader. It keeps the replicas' directory ids, because a
-// broker that starts without being restored lacks those directories, and so the controller does not elect its empty replicas.
+// restorePartition raises a partition's epochs and leaves it without a leader.
+//
+// It keeps the replicas' directory ids, which protects the records if somebody starts a broker without restoring it. That broker
+// lacks those directories, so the controller does not elect its empty replicas.
 func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	for i, dir := range p.Directories {
 		if r.SingleNode || dir == controller.LostDirID() {

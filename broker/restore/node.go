@@ -79,10 +79,10 @@ type nodeRestore struct {
 	old          *controller.Image // The cluster metadata in the restore point.
 	generation   int32
 	newID        string   // The cluster id after the restore.
-	mayHaveVoted bool     // The node is a controller, and the restored cluster has already run.
-	hasTakenOver bool     // This restore has stored its marker, which fences the old cluster.
-	unreadable   error    // Why the preview could not read a tiered storage manifest.
-	previewed    []string // The losses of tiered records that the preview has printed.
+	mayHaveVoted bool     // The node is a controller of a restored cluster that has already run, so it may have voted.
+	hasTakenOver bool     // This restore has stored the object that stops the old cluster's backup (the restore marker).
+	unreadable   error    // Why the list of a partition's tiered segments could not be read for the preview, or nil.
+	previewed    []string // The messages about lost tiered records that the preview has printed, so that none is repeated.
 }
 
 // Node fills the empty data directories of a stopped node from a backup. If it is interrupted, the node cannot start,
@@ -232,7 +232,8 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 	switch {
 	case isTiered && s.Roles.Broker && s.Remote.URL == "":
 		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store; give this node its URL in %s", config.RemoteURL)
-	case isTiered && s.Roles.Broker && r.From != "" && r.From != s.Remote.URL: // The restore writes its tiered storage manifests only to --from.
+	// The restore writes its lists of tiered segments to the store of --from, so the node must read from that same store.
+	case isTiered && s.Roles.Broker && r.From != "" && r.From != s.Remote.URL:
 		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store, and %[1]s of this node differs from --from; "+
 			"set %[1]s to the store with the backup, and leave out --from. To move to another store, copy all objects first", config.RemoteURL)
 	case r.SingleNode && len(r.Brokers) > 1:

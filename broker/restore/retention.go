@@ -23,7 +23,9 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	var topics, tables []string
 	for t := range r.old.Topics() {
 		c, own := configOf(t.Name).Log, live.Layers(p.image)
-		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" { // A mirror applies its retention once it is promoted.
+		// A mirror applies the topic's own retention only once it is promoted. Use that retention, so that the warning covers a
+		// promotion.
+		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" {
 			c.RetentionAge = own.TopicSettingGetter().DurationFromMillis(config.RetentionMs)
 		}
 		if own.TopicSettingGetter().Int(config.TableRetention) >= 0 { // Include a disabled table, which deletes rows once it is enabled.

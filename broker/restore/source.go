@@ -42,7 +42,8 @@ type source struct {
 	times     map[catalog.Name]time.Time // From Listing.Times, which corrects for wrong clocks.
 }
 
-// tries is the number of attempts for a call to the store, which last about a minute in total. parallel limits concurrent small reads.
+// tries is how often a call to the store is attempted; the attempts take about a minute in total. parallel is how many small reads
+// may run at once.
 const tries, parallel = 12, 16
 
 var errUnusedStore = fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)

@@ -61,7 +61,8 @@ func (s *source) hasLeaderClaimed(ctx context.Context, point *catalog.RestorePoi
 	err := forEach(ctx, slices.Collect(maps.Keys(point.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
 		prefix := remote.FolderOf(s.Store, id.Topic, id.Index).Prefix
 		objects, err := s.ListObjects(ctx, prefix+manifest.Folder, "")
-		for _, o := range objects { // Skip epoch 0, which the restore itself writes.
+		// A manifest with epoch 0 was written by the restore itself, so it does not prove that the cluster has run.
+		for _, o := range objects {
 			if v, ok := manifest.ParseVersion(strings.TrimPrefix(o.Key, prefix)); ok && v.Generation == generation && v.Epoch > 0 {
 				claimed.Store(true)
 			}
@@ -192,10 +193,12 @@ func (w *logWriter) maySkip(ctx context.Context, err error) bool {
 	return classifyObjectError(err) != "" || err != nil && w.SkipCorrupt && ctx.Err() == nil
 }
 
-// diskStart returns the first offset that the restore writes to the local log. That is normally t.end, the end of the tiered records.
-// pointEpoch is the partition's leader epoch in the restore point. If a leader with a higher epoch uploaded the last tiered segment,
-// that segment may list aborts from after the restore point. diskStart then returns the start of that segment, or of an earlier
-// segment in which a transaction begins that is still open at t.end, so that the restored leader uploads those segments again.
+// diskStart returns the first offset that the restore writes to the local log. That is normally t.end, the end of the tiered
+// records. pointEpoch is the partition's leader epoch in the restore point.
+//
+// If a leader with a higher epoch uploaded the last tiered segment, that segment may list aborts from after the restore point. The
+// restored leader must then upload it again, so diskStart returns the segment's first offset. If a transaction is still open at
+// t.end, diskStart goes further back, to the segment in which that transaction begins.
 func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, error) {
 	if t.manifest == nil {
 		return t.end, nil
@@ -247,7 +250,9 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 		return fmt.Errorf("finding the open transactions of %s-%d: %w; if that object cannot be read any more, add --skip-corrupt", p.topic.Name, p.index, err)
 	}
 	open = t.reopenLateAborts(open)
-	if !w.ReadOnly { // Store the manifest for the new leader, which would otherwise adopt the newest one, perhaps from another restore.
+	// Store the list of tiered segments (the manifest) that the restored leader must use. Otherwise it would adopt the newest one,
+	// which may come from another restore.
+	if !w.ReadOnly {
 		t.manifest.Version = manifest.Handover(w.generation)
 		if err := w.Retry(ctx, func() error { return t.folder.PutManifest(ctx, t.manifest) }); err != nil {
 			return err
@@ -256,9 +261,12 @@ func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica
 	return log.ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.manifest.Epochs), producer.EncodeSnapshot(open))
 }
 
-// reopenLateAborts adds transactions to the list of those open at t.end, and returns the list. It adds those that the tiered manifest
-// lists as aborted by a marker beyond the tiered records, and removes these aborts from the manifest, because they may have happened
-// after the restore point. If the restored log has the abort marker, the partition's leader adds the abort to the manifest again.
+// reopenLateAborts treats a transaction as still open if its abort marker lies after the tiered records, because that abort may have
+// happened after the restore point. It removes such aborts from t.manifest, adds their transactions to the list open, and returns
+// that list.
+//
+// For example, t.end is 100, and the manifest says that a transaction from offset 90 was aborted at offset 120. The transaction now
+// counts as open. If the restored log has the marker at offset 120, its leader records the abort again.
 func (t tieredPart) reopenLateAborts(open []producer.SnapshotEntry) []producer.SnapshotEntry {
 	for _, a := range t.manifest.TakeLateAbortsFrom(t.end) {
 		if i := slices.IndexFunc(open, func(p producer.SnapshotEntry) bool { return p.ProducerID == a.ProducerID }); i >= 0 {

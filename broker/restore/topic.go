@@ -25,7 +25,7 @@ type Topic struct {
 	Consistent   bool
 	Partitions   int32
 	Replicas     int16
-	Settings     map[string]string // The topic's own overrides.
+	Settings     map[string]string // The settings that are set on the topic itself, without the defaults.
 	WasMirror    bool
 	// Offsets is the number of offsets in all partitions. There may be fewer records, because of compaction and transactions.
 	Offsets int64

@@ -109,9 +109,11 @@ func (s *source) describeNextOwner(undone int32, out io.Writer) {
 	}
 }
 
-// warnOfUnprotectedRecords warns that the restored cluster may have deleted tiered records of the older cluster. The older cluster's
-// last restore points protect those records, but may have expired if its newest remaining restore point is a daily or weekly one.
-// listDeletedRecords cannot detect such a loss if the whole topic was deleted, because its tiered storage manifests are then gone.
+// warnOfUnprotectedRecords warns that the restored cluster may have deleted tiered records that the older cluster needs after the
+// undo. Such records are safe only while the older cluster's last restore points exist. If its newest remaining restore point is a
+// daily or weekly one, the later ones may have expired.
+//
+// listDeletedRecords reports such losses exactly, but it misses a topic that was deleted as a whole.
 func (s *source) warnOfUnprotectedRecords(undone int32, out io.Writer) {
 	if last, _ := s.listing.Newest(func(n catalog.Name) bool { return n.Generation < undone }); last.Keep != "" {
 		fmt.Fprintf(out, "WARNING: the last restore points of the older cluster may have expired, because its newest is "+
@@ -158,7 +160,8 @@ func (s *source) keysOfGeneration(generation int32) (points, marks []string) {
 func (s *source) listManifests(ctx context.Context, generation int32) ([]string, error) {
 	keys, err := s.listKeys(ctx, remote.TopicsFolder)
 	return slices.DeleteFunc(keys, func(key string) bool {
-		v, ok := manifest.ParseVersion(manifest.Folder + path.Base(key)) // This also matches the saved copies of a manifest.
+		// Parse only the file name, so that copies of a manifest in other folders match too.
+		v, ok := manifest.ParseVersion(manifest.Folder + path.Base(key))
 		return !ok || v.Generation != generation
 	}), err
 }

@@ -47,7 +47,8 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 	done, found := newProgress(out, "checked", total), new(findings)
 	for window := range s.ReadLogs(ctx, logs) {
 		for _, p := range window {
-			// A batch may begin before the offset p.Base only in a log's first extent, because the log start offset can be inside a batch.
+			// Only the first range of a log may begin inside a batch, because the log start offset can lie there. In any later
+			// range, a batch that begins before p.Base is corruption.
 			if b, _, err := batch.ParseStoredHeader(p.Data); err == nil && b.BaseOffset() < p.Base && p.Base > logs[p.Log][0].Base {
 				p.Err = cmp.Or(p.Err, catalog.ErrCorrupt)
 			}
@@ -82,8 +83,9 @@ func (s *source) verifyTiered(ctx context.Context, point *catalog.RestorePoint, 
 	return err
 }
 
-// findMissing records in the parameter found the tiered segments of t that are missing from the store or have the wrong size. It lists
-// the store after reading the list of segments (the manifest), because a leader uploads a segment before the manifest that names it.
+// findMissing adds to found each tiered segment of t that is missing from the store or has the wrong size. It lists the store only
+// after the list of segments (the manifest) has been read. A leader uploads a segment before it adds it to the manifest, so in this
+// order a new segment never looks missing.
 func (t tieredPart) findMissing(ctx context.Context, partition string, found *findings) error {
 	holds := func(e manifest.Entry) string {
 		return fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition)

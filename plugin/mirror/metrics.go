@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics is a prometheus.Collector. It has series only while this broker is the coordinator.
+// metrics is the prometheus.Collector for the mirrors' sources. It reports values only on the broker that coordinates the mirrors.
 type metrics struct {
 	service            *service
 	roundAge, problems *prometheus.Desc

@@ -13,8 +13,9 @@ import (
 // rights reports whether the ACLs allow a client an operation on a topic. If topic is "", it checks the operation on the cluster.
 type rights func(op kmsg.ACLOperation, topic string) bool
 
-// appliesTo reports whether a client's permissions on the topic name also apply to the table. The caller must check those
-// permissions before this call, so that the cluster metadata which appliesTo reads is not older than the ACLs.
+// appliesTo reports whether a client's permissions on a topic name also give it access to the table h of that name. Check those
+// permissions before this call. In the other order, the topic could be replaced in between, and ACLs for the new topic would open
+// the old topic's table.
 //
 // ACLs refer to topics by name, and a deleted topic's name may get a new owner. So for the table of a deleted topic, the
 // client also needs ALTER on the cluster, with which it could grant itself any permission anyway.
@@ -29,12 +30,15 @@ func (s *service) hasTopic(h *plan.Head) bool {
 
 var errIsolated = errors.New("this broker is isolated from the controller, so its ACLs and tables may be out of date; ask another one")
 
-// maxUnwatched is the longest allowed pause between two calls of watchContact. In a longer one, the broker may have been cut off unnoticed.
+// maxUnwatched is the longest pause between two calls of watchContact that still counts as continuous contact with the controller.
+// During a longer pause, the broker may have lost that contact and regained it unnoticed.
 const maxUnwatched = 4 * tick
 
-// mayHaveOldMetadata reports whether this broker may have missed changes of the cluster metadata, such as new ACLs. Access
-// to the topic __moldau_tables proves nothing, because a broker that is isolated from the controller can still use that
-// topic, or wrongly believe that it leads it. After a broker reconnects, it also needs time to apply the missed changes.
+// mayHaveOldMetadata reports whether this broker may have missed changes of the cluster metadata, such as new ACLs. That is so while
+// it is cut off from the controller, and after it reconnects, until it has confirmed that its metadata is current.
+//
+// Being able to read __moldau_tables is no proof of current metadata. A broker that is cut off from the controller can still use
+// that topic, or wrongly believe that it leads it.
 func (s *service) mayHaveOldMetadata(ctx context.Context) bool {
 	if s.watchContact() {
 		return false

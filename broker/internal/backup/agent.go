@@ -31,7 +31,8 @@ type Config struct {
 	NodeID              int32
 	Store               objectstore.Store
 	Interval, Retention time.Duration // moldau.backup.interval.ms and moldau.backup.retention.ms.
-	// DailyRetention and WeeklyRetention are 0 if disabled. Day is the time between two daily restore points.
+	// DailyRetention and WeeklyRetention say how long daily and weekly restore points are kept; 0 disables that kind. Day is the
+	// time between two daily restore points.
 	DailyRetention, WeeklyRetention, Day time.Duration
 	// IsLeftOut reports whether the settings exclude a topic from the backup. It may be nil.
 	IsLeftOut func(topic string) bool
@@ -42,7 +43,8 @@ type Config struct {
 	Parallel int
 	Logger   *slog.Logger
 	Metrics  *Metrics
-	Random   func() uint64 // Makes the names of packs unique. It must be safe for concurrent use.
+	// Random supplies the ids of backup rounds, and makes the names of uploaded objects unique. It must be safe for concurrent use.
+	Random func() uint64
 
 	Replicas     *replica.Manager
 	Transactions Transactions
@@ -68,7 +70,8 @@ type Cluster interface {
 	Call(ctx context.Context, node int32, request []byte) (reply []byte, err error)
 }
 
-// TransactionsTopic is not backed up, because a restore ends all transactions and fences their producers.
+// TransactionsTopic holds the state of the transaction coordinators. The backup skips its records, because a restore ends all
+// transactions and fences their producers.
 const TransactionsTopic = "__transaction_state"
 
 // holdLimit is the longest time that the backup may delay transaction markers while it reads offsets. It usually needs a few milliseconds.
@@ -105,14 +108,14 @@ type request struct {
 	Step  step
 	Round uint64 `json:",omitzero"`
 
-	Key string `json:",omitzero"` // The key of the object that stepProbe must find.
+	Key string `json:",omitzero"` // For stepProbe: the key of a test object, which the broker must find in its own store.
 
 	Jobs   []catalog.Job `json:",omitempty"`
-	Stamp  catalog.Stamp `json:",omitzero"` // The stamp with which the names of the new packs begin.
-	Budget time.Duration `json:",omitzero"` // After this time, the agent begins no more packs.
+	Stamp  catalog.Stamp `json:",omitzero"` // For stepUpload: the prefix for the names of the uploaded objects.
+	Budget time.Duration `json:",omitzero"` // For stepUpload: how long the broker may keep starting uploads.
 
 	State backupstate.State `json:",omitzero"` // The status of the backup, for stepAnnounce.
-	Lost  bool              `json:",omitzero"` // The store has lost the restore point that was announced before.
+	Lost  bool              `json:",omitzero"` // For stepAnnounce: the store has lost objects, so forget the last reported age.
 }
 
 type reply struct {
@@ -136,11 +139,11 @@ type Agent struct {
 		sync.Mutex
 		id    uint64
 		notes []pendingNote
-		quiet bool // All transactions that ended before the hold have their markers.
+		quiet bool // True once every transaction that ended before stepHold has written all its markers.
 	}
 	mu struct {
 		sync.Mutex
-		consistentAt time.Time // When the newest consistent restore point last matched the cluster, or else the startup time.
+		consistentAt time.Time // When the newest consistent restore point last matched the cluster. The startup time if known is false.
 		known        bool
 		trouble      string
 		announced    time.Time
@@ -190,8 +193,8 @@ func encode(message any) []byte {
 	return data
 }
 
-// note runs one of the five steps in which this broker reads the offsets for a restore point. After an error the
-// backup leader may continue with the next step, but the restore point is inconsistent.
+// note runs one of the five steps, stepBegin to stepFinish, in which this broker reads the offsets for a restore point. After an
+// error the backup leader may continue with the next step, but the restore point is inconsistent.
 func (a *Agent) note(ctx context.Context, q request) (r reply, err error) {
 	if !a.round.TryLock() { // Steps overlap only if two brokers act as the backup leader.
 		return r, errRival
@@ -245,10 +248,12 @@ func (a *Agent) begin(ctx context.Context) error {
 func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	log := p.Log()
 	n := &catalog.Note{ID: catalog.ID{Topic: p.ID().TopicID, Index: p.Index()}, LeaderEpoch: epoch, End: -1}
-	for _, e := range log.LocalEpochs() { // Read the epochs first, so that they cover the start offset below.
+	// Read the epochs before the start offset. Otherwise a deletion in between could remove the epoch of that offset.
+	for _, e := range log.LocalEpochs() {
 		n.Epochs = append(n.Epochs, catalog.EpochStart{Epoch: e.Epoch, Start: e.Start})
 	}
-	n.LogStart, n.Start = log.StartOffsets() // Read both at once, or a deletion in between would look like tiered records.
+	// Read both offsets in one call. Otherwise a deletion in between could leave LogStart below Start, as in a tiered log.
+	n.LogStart, n.Start = log.StartOffsets()
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
 	if n.LogStart < n.Start && (len(n.Epochs) == 0 || n.Epochs[0].Start >= n.Start) {
 		before := catalog.EpochStart{Epoch: manifest.EpochAt(remote.EpochsForManifest(log.Epochs()), n.Start-1), Start: n.Start - 1}
@@ -285,7 +290,8 @@ func (a *Agent) hold(ctx context.Context) error {
 func (a *Agent) noteEnds(s step) {
 	for _, n := range a.round.notes {
 		if stepOf(n.replica.Topic()) == s {
-			stable := reads.LastStableOffset(n.replica) // Read it first, so that it cannot exceed the high watermark.
+			// Read the last stable offset before the high watermark, so that it cannot be the higher of the two.
+			stable := reads.LastStableOffset(n.replica)
 			if end, err := reads.CommittedEnd(n.replica, n.LeaderEpoch); err == nil {
 				n.Stable, n.End = stable, end
 			}

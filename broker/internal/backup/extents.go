@@ -17,15 +17,16 @@ import (
 // A Piece is an extent (a range of one log's batches in the backup) that ReadLogs has read, with its data or its error.
 type Piece struct {
 	catalog.Extent
-	Log  int    // The index of the log.
-	Data []byte // Checked batches, unless there is an error.
+	Log  int    // The index of the extent's log in the slice that was passed to ReadLogs.
+	Data []byte // The batches, with their checksums verified. Valid only if Err is nil.
 	Err  error
 }
 
 const (
 	// windowBytes is the approximate size of a window, the group of pieces that ReadLogs yields at once.
 	windowBytes = 64 << 20
-	// maxGapBytes is the largest gap between two extents that one request reads. A second request would take as long as reading such a gap.
+	// maxGapBytes is how many unneeded bytes may lie between two ranges of an object that are read with one request. Downloading
+	// that many bytes takes about as long as a second request.
 	maxGapBytes = 1 << 20
 )
 
@@ -42,8 +43,11 @@ func (r Reader) ReadLogs(ctx context.Context, logs [][]catalog.Extent) iter.Seq[
 	}
 }
 
-// planWindows splits the extents into groups (windows) of about limit bytes, in the order in which their packs were uploaded. If an
-// extent is in a newer pack than a later extent of the same log, it is read with the older pack, so that each log stays in offset order.
+// planWindows splits the ranges of batches in logs into groups of about limit bytes, which ReadLogs downloads one after the other.
+// It orders the ranges by the age of their objects (packs), so that the ranges of one pack are downloaded together.
+//
+// Each log must also stay in offset order. For example, a log has its offsets 0-9 in the newer pack P2, and 10-19 in the older pack
+// P1. Then 0-9 is read early, along with P1.
 func planWindows(logs [][]catalog.Extent, limit int64) (windows [][]Piece) {
 	type planned struct {
 		Piece

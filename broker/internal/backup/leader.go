@@ -23,11 +23,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// UploadTimeout is how long the backup leader waits for a broker to answer an upload request. It far exceeds the
-// request's time budget, because a broker finishes the packs that it has begun, even on a slow link.
+// UploadTimeout is how long the backup leader waits for a broker to answer an upload request. It is far longer than the time that
+// the request allows for starting uploads, because the broker finishes each started upload, even on a slow link.
 const UploadTimeout = 10 * time.Minute
 
-// maxDiffs limits the number of diffs after a full restore point, because a restore must read them all.
+// maxDiffs limits how many restore points in a row are stored as diffs, which hold only the changes since the previous one. A
+// restore must read them all, back to the last full restore point.
 const maxDiffs = 360
 
 // Leader takes a restore point in each backup interval while this broker is the live broker with the lowest id. It is not safe for concurrent use.
@@ -37,17 +38,20 @@ type Leader struct {
 
 	consistentAt time.Time // When the newest consistent restore point last matched the cluster; zero if unknown.
 	failing      time.Time // When the current series of failed rounds began; zero after a successful round.
-	trouble      string    // Of the last round.
+	trouble      string    // Why the last round gave no consistent restore point, or empty.
 	tieredLoss   string    // Names a partition whose tiered records were missing from the store in the last round.
 	warned       time.Time // When the leader last logged that the backup is late; zero if it is not late.
 
 	// lost is set when objects of the newest restore point disappear, and cleared by the next consistent restore point.
 	lost bool
-	// metRival is true if a round has failed because another broker also stored a restore point. It is reset when this broker stops leading.
+	// metRival is true once this leader has found a new restore point of another broker in the store. That is normal the first time,
+	// so Round then retries instead of reporting an error. It is reset when this broker stops leading.
 	metRival bool
 
 	warnedTiered map[kafkaid.ID]bool // The tiered topics for which leaveOut has logged its warning.
-	probedEpochs map[int32]int64     // For each broker, the broker epoch in which it passed the check of probeStores.
+	// probedEpochs has, for each broker, the broker epoch at which it proved that it uses the same store as this leader. A restart
+	// changes the epoch, so probeStores then checks the broker again.
+	probedEpochs map[int32]int64
 
 	replaced atomic.Pointer[ReplacedError]
 	sweeper  sweeper
@@ -58,16 +62,18 @@ type term struct {
 	*catalog.Catalog
 	// head is the newest restore point that this leader has seen or tried to store. The next one gets a later stamp.
 	head catalog.Name
-	// last is the restore point that head names, if this leader stored it. If it is nil, the next restore point is stored in full, not as a diff.
+	// last is the previous restore point, against which the next one is stored as a diff. It is nil if this leader has not stored
+	// one yet, or cannot rely on it. The next restore point is then stored in full.
 	last *catalog.RestorePoint
-	full *catalog.RestorePoint // The full restore point at the start of last's chain of diffs.
-	// chain names the restore point that was last stored or loaded, and the earlier ones that it builds on as a diff. As
-	// long as these objects exist, no cleanup deletes the uploaded batches that Catalog refers to.
+	full *catalog.RestorePoint // The newest restore point that this leader has stored in full, and not as a diff.
+	// chain names the objects that make up the restore point that was last stored or loaded: a full restore point, then its diffs.
+	// As long as these objects exist, no cleanup deletes the uploaded batches that Catalog refers to.
 	chain    []catalog.Name
 	metadata *catalog.Metadata
-	offset   int64 // The metadata offset at the last call of setMetadata.
+	offset   int64 // The metadata log offset up to which the field metadata is known to be current.
 
-	// age is how long the backup had run at the time in the field aged. noted is when this round read the offsets. Both times are monotonic.
+	// age is the backup's total running time as of the moment aged; ageAt adds the time since. noted is when the brokers read the
+	// offsets of the current round. aged and noted come from the monotonic clock.
 	age         catalog.Age
 	aged, noted time.Time
 }
@@ -141,7 +147,8 @@ func (l *Leader) takeRestorePoint(ctx context.Context) (trouble string, err erro
 	}
 	m := l.observe(ctx, unshared)
 	for try := 1; try < 3 && m.trouble != "" && retry.Sleep(ctx, l.cfg.Interval/20) == nil; try++ {
-		m = l.observe(ctx, unshared) // Retry, because a new topic or leader fails only one attempt, and attempts do not call the store.
+		// Try again at once. A topic creation or a leader change spoils only one attempt, and an attempt makes no call to the store.
+		m = l.observe(ctx, unshared)
 	}
 	if ctx.Err() != nil {
 		return "", ctx.Err()
@@ -163,7 +170,8 @@ func (l *Leader) takeRestorePoint(ctx context.Context) (trouble string, err erro
 	return l.save(ctx)
 }
 
-// nextStamp returns the stamp that begins the next restore point's name. The parameter noted is when the brokers read the offsets for it.
+// nextStamp returns the generation and time for the name of the next restore point, whose offsets were read at the time noted. The
+// result is later than the previous stamp even if the clock was set back.
 func (t *term) nextStamp(noted time.Time) catalog.Stamp {
 	return catalog.Stamp{Generation: t.head.Generation, Ms: max(noted.UnixMilli(), t.head.Ms+1)}
 }
@@ -209,7 +217,9 @@ func (l *Leader) load(ctx context.Context) error {
 		return err
 	}
 	generation := l.cfg.Cluster.Image().Restored().Generation
-	var owner int32 // Also ask tiered storage, because the restore markers may have been deleted.
+	// owner is the generation that the store belongs to. Tiered storage records it too, which helps if somebody has deleted the
+	// restore markers in the listing.
+	var owner int32
 	if err := r.Retry(ctx, func() (err error) { owner, err = remote.NewestGeneration(ctx, r.Store); return err }); err != nil {
 		return err
 	}
@@ -217,7 +227,8 @@ func (l *Leader) load(ctx context.Context) error {
 		return errNotTakenOver
 	}
 	if err := checkGeneration(owner, generation); err != nil {
-		// A new cluster on empty disks has generation 0, like the cluster that a restore replaced. It must not get err's advice to undo the restore.
+		// err says that a restore has replaced this cluster, and advises undoing the restore. But a new cluster on empty disks also
+		// has generation 0, and for it that advice is wrong. So check which of the two this cluster is.
 		if newest, ok := listing.Last(); ok && l.Replaced() == nil {
 			if point, unread := r.Load(ctx, listing, newest); unread == nil && isOfOtherCluster(point, l.cfg.Cluster.Image()) {
 				return errOtherCluster
@@ -255,7 +266,9 @@ func (l *Leader) load(ctx context.Context) error {
 		bound.Ms = listing.Chain(name)[0].Ms - 1
 	}
 	if older, ok := listing.Last(); ok && older.Generation < generation {
-		t.head.Ms = older.Ms // Continue the old stamps, so that Name.AheadMs reveals a clock that is behind.
+		// Never go below the stamps of the cluster from before the restore. If this cluster's clock is behind them, the names of its
+		// restore points then show the difference in Name.AheadMs.
+		t.head.Ms = older.Ms
 		if t.age, err = inheritAge(ctx, r, older); err != nil {
 			return err
 		}
@@ -284,9 +297,11 @@ var errOtherCluster = errors.New("the store has the backup of an earlier cluster
 var errNotTakenOver = errors.New("this cluster was restored from another store, and the store of moldau.remote.url has the backup of an older " +
 	"generation, which may still run; name the store from which it was restored, or another prefix")
 
-// isOfOtherCluster reports whether a restore point has topics, but shares no topic id and no log directory id with
-// the cluster of im. The cluster id cannot tell, because nodes that start on empty disks after a disaster may get the
-// old one. Such a cluster must not run a backup, because that would expire the only copy of the old records.
+// isOfOtherCluster reports whether a restore point comes from another cluster than the one that im describes. That is so if the
+// restore point has topics, but shares no topic id and no log directory id with im.
+//
+// Comparing cluster ids is not enough, because nodes that start on empty disks after a disaster may be given the old id. Such a
+// cluster must not continue the backup, because it would expire the only copy of the old records.
 func isOfOtherCluster(point *catalog.RestorePoint, im *controller.Image) bool {
 	for id := range point.Partitions {
 		if _, ok := im.TopicByID(id.Topic); ok {
@@ -322,9 +337,12 @@ func checkGeneration(newest, ours int32) error {
 	return nil
 }
 
-// save stores the uploaded state as a restore point, unless nothing has changed. trouble says why it is inconsistent or lacks tiered records.
+// save stores a restore point that lists everything uploaded so far, unless nothing has changed since the last one. The result
+// trouble says why the restore point is inconsistent or lacks tiered records, or is empty.
 func (l *Leader) save(ctx context.Context) (trouble string, err error) {
-	if err := l.checkStore(ctx); err != nil { // Check even if idle, because the reported age relies on the last restore point.
+	// Check the store even if there is nothing new to save. The backup is reported as up to date below, which is true only if the
+	// last restore point still exists.
+	if err := l.checkStore(ctx); err != nil {
 		return "", err
 	}
 	l.abandonCorruptChain()
@@ -346,7 +364,8 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 		if fullIsDue || len(t.chain) >= maxDiffs {
 			parent, point.Name.Full, t.full = nil, true, point
 		}
-		t.head, t.last = point.Name, nil // If the upload fails, the object may not exist, so it must not become a parent.
+		// Clear t.last until the upload succeeds, so that the next restore point is not a diff against an object that may not exist.
+		t.head, t.last = point.Name, nil
 		if err := l.cfg.put(ctx, point.Name.Key(), point.Encode(parent)); err != nil {
 			return "", err
 		}
@@ -365,8 +384,9 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 
 var errRivalPoint = errors.New("has also stored a restore point; if this repeats, a copy of this cluster is running from cloned disks")
 
-// checkStore fails if another broker has added a restore point, or if an object of this leader's latest restore point is
-// gone. In both cases uploaded batches may have been deleted, so it clears l.term, and the leader then loads the store again.
+// checkStore verifies that the store is still as this leader left it. It fails if the cluster was restored elsewhere, if another
+// broker has added a restore point, or if an object of this leader's latest restore point is gone. Uploaded batches may then have
+// been deleted. So checkStore clears l.term, which makes the next round load the state from the store again.
 func (l *Leader) checkStore(ctx context.Context) error {
 	t := l.term
 	from := t.head
@@ -404,8 +424,10 @@ func (l *Leader) onLoss() {
 // announce logs it only once the backup is late, because a leader change, compaction or retention can make any single round fail.
 func (l *Leader) announce(ctx context.Context, trouble string) {
 	s := backupstate.State{Age: time.Since(l.consistentAt), Known: !l.consistentAt.IsZero(), Trouble: trouble}
-	isLate := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // Not s.Age, which a new leader may not know.
-	lasts := isLate || l.Replaced() != nil                                                     // A restore elsewhere is permanent, so log it at once.
+	// Measure from the first failed round, because a new leader may not know the age of the newest restore point.
+	isLate := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate()
+	// Log at once if a restored cluster has taken over the store, because that does not heal by itself.
+	lasts := isLate || l.Replaced() != nil
 	switch {
 	case trouble != "" && lasts && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
 		l.cfg.Logger.Error("the backup has no new consistent restore point, so the potential data loss is growing", slog.String("reason", trouble), slog.Time("newest", l.consistentAt),

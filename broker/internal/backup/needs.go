@@ -24,7 +24,8 @@ type Needs struct {
 	reader     Reader
 	generation func() int32
 	logger     *slog.Logger
-	// settleTime exceeds the time that a backup round needs to store a restore point. It is 0 if the backup is off.
+	// settleTime is longer than a backup round needs to store its restore point. So a listing includes all restore points that were
+	// begun at least this long before it. It is 0 if the backup is off.
 	settleTime time.Duration
 
 	wanted atomic.Bool
@@ -38,7 +39,7 @@ type Needs struct {
 // needed holds the lowest tiered offsets that a set of restore points refers to. It is immutable.
 type needed struct {
 	listed time.Time
-	all    bool // Keep all tiered records, because a restore point does not list its needs.
+	all    bool // True if all tiered records must stay, because a restore point of release 0.1.0 does not say which it needs.
 	lowest map[catalog.ID]int64
 	topics map[kafkaid.ID]bool
 }
@@ -155,7 +156,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 			switch full, err := n.reader.Load(ctx, listing, name); {
 			case err == nil:
 				n.read[name] = needsOf(full)
-			case errors.Is(err, objectstore.ErrNotFound): // A sweep has just deleted it, and its diffs before it.
+			case errors.Is(err, objectstore.ErrNotFound): // A cleanup has deleted it since the listing, so it needs no records.
 			case errors.Is(err, catalog.ErrCorrupt):
 				return nil, fmt.Errorf("%w; if that lasts, delete that restore point", err)
 			default:

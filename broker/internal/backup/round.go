@@ -17,12 +17,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// stepTimeout is how long the backup leader waits for a broker's reply. It exceeds holdLimit, the longest that a broker waits before replying.
+// stepTimeout is how long the backup leader waits for a broker's reply. It exceeds holdLimit, because a broker may wait that long
+// for transaction markers before it replies.
 const stepTimeout = holdLimit + time.Second
 
 // observation holds the offsets and the cluster metadata that the backup leader has collected for one restore point.
 type observation struct {
-	at, wall   time.Time // By the monotonic clock, and by Config.WallClock.
+	at, wall   time.Time // When the reading of offsets began: at by the monotonic clock, wall by Config.WallClock.
 	image      *controller.Image
 	expected   []catalog.Expected
 	notes      map[catalog.ID]*catalog.Note
@@ -44,8 +45,9 @@ func liveBrokers(im *controller.Image) (ids []int32) {
 	return ids
 }
 
-// observe has the live brokers read the offsets for a restore point, in the five steps that doc.go describes. It skips brokers that
-// have not passed probeStores, which makes the restore point inconsistent. unshared is the reason that probeStores gave, or is empty.
+// observe has the live brokers read the offsets for a restore point, in the five steps that doc.go describes. It skips a broker that
+// has not proved that it uses the leader's store (see probeStores), and the restore point is then inconsistent. The parameter
+// unshared says why that proof failed, or is empty.
 func (l *Leader) observe(ctx context.Context, unshared string) observation {
 	m := observation{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
 	var nodes []int32
@@ -98,8 +100,9 @@ func (l *Leader) observe(ctx context.Context, unshared string) observation {
 // destructiveSettings are the topic settings whose change can delete records, or stop a mirror or a table.
 var destructiveSettings = []string{config.RetentionMs, config.RetentionBytes, config.CleanupPolicy, config.Mirror, config.Table}
 
-// findNewDefault returns the name of a dynamic broker setting that differs between a and b and is the default for one of
-// destructiveSettings, or "". It checks only the brokers that have dynamic settings in a, so call it in both directions.
+// findNewDefault looks for a changed broker default that could delete records, such as log.retention.ms. It returns the name of a
+// dynamic broker setting that differs between a and b and is the default for one of destructiveSettings, or "". It checks only the
+// brokers that have dynamic settings in a, so call it a second time with a and b swapped.
 func findNewDefault(a, b *controller.Image) string {
 	for r := range a.ConfigResources() {
 		if r.Kind != controller.KindBroker {
@@ -141,8 +144,11 @@ func findLateChange(before, after *controller.Image) string {
 	return ""
 }
 
-// leaveOut changes notes so that the backup skips the records of t, if the settings exclude that topic. It never skips a tiered topic, because
-// a restored cluster would treat the tiered records as deleted. It never skips an internal topic, because services keep their state there.
+// leaveOut changes notes so that the backup skips the records of t, if the settings exclude that topic. Two kinds of topics are
+// backed up even then:
+//
+//   - Tiered topics, because a restored cluster would otherwise treat their tiered records as deleted.
+//   - Internal topics, because services keep their state there.
 func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Note) {
 	if l.cfg.IsLeftOut == nil || stepOf(t.Name) != stepRecords || t.Name == TransactionsTopic || config.IsJournalTopic(t.Name) || !l.cfg.IsLeftOut(t.Name) {
 		return

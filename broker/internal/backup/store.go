@@ -91,7 +91,8 @@ func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) 
 	return last, nil
 }
 
-// Walk yields the full restore point that name builds on, then the state after each diff up to name. Each step invalidates the previous value.
+// Walk yields each restore point that is needed to load name: first a full one, then the result of applying each diff, up to name
+// itself. A yielded value is valid only until the next one, which reuses its memory.
 func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) iter.Seq2[*catalog.RestorePoint, error] {
 	return func(yield func(*catalog.RestorePoint, error) bool) {
 		chain := l.Chain(name)
@@ -155,10 +156,10 @@ func inOrder[I, R any](ctx context.Context, items []I, n int, get func(context.C
 
 // Garbage lists the objects of a backup that no restore needs any more.
 type Garbage struct {
-	Points, Packs []string // Keys.
+	Points, Packs []string // The keys of the restore points, and of the objects with batches, to delete.
 	Bytes         int64    // The total size of Packs.
 
-	// PackSizes has the sizes of all packs, by their names.
+	// PackSizes has the size in bytes of every pack in the store, including those that stay, keyed by name.
 	PackSizes map[string]int64
 }
 
@@ -194,7 +195,8 @@ func (r Reader) Delete(ctx context.Context, g Garbage) error {
 	remove := func(ctx context.Context, key string) (struct{}, error) {
 		return struct{}{}, r.Retry(ctx, func() error { return r.Store.Delete(ctx, key) })
 	}
-	for _, err := range inOrder(ctx, g.Points, 1, remove) { // One by one, so that no restore point loses its parent.
+	// Delete the restore points one by one, in the given order, so that no diff outlives the restore point that it builds on.
+	for _, err := range inOrder(ctx, g.Points, 1, remove) {
 		if err != nil {
 			return err
 		}

@@ -26,20 +26,25 @@ func (c *Config) retention() catalog.Retention {
 
 // sweeper deletes expired objects in the background, because listing a large store takes minutes.
 type sweeper struct {
-	began         time.Time
-	head          catalog.Stamp // The newest restore point when the last sweep began.
-	shortInterval time.Duration // If not 0, it replaces sweepInterval after a loss of objects. It doubles with each sweep.
+	began time.Time
+	head  catalog.Stamp // The newest restore point when the last sweep began.
+	// shortInterval, if not 0, is the time between sweeps after objects were lost, so that further losses are found soon. It doubles
+	// with each sweep until it reaches the normal interval.
+	shortInterval time.Duration
 	running       atomic.Bool
 	done          sync.WaitGroup
 	found         atomic.Pointer[sweptPacks]
-	corrupt       atomic.Pointer[catalog.Name] // A corrupt object that the sweep found in the current chain of diffs.
+	// corrupt names a restore point that the sweep found corrupt, and that new ones may build on. The leader must then store its
+	// next restore point in full.
+	corrupt atomic.Pointer[catalog.Name]
 }
 
-// sweptPacks lists the packs that the background cleanup found in the store. It is valid only while Leader.term equals the field term.
+// sweptPacks lists the packs (objects with batches) that the background cleanup found in the store. The field term is the leader's
+// state when the cleanup began. The list is ignored if the leader has reloaded its state since.
 type sweptPacks struct {
 	catalog.Inventory
 	term    *term
-	young   catalog.Stamp // The newest restore point when the previous sweep began.
+	young   catalog.Stamp // Packs with this stamp or a later one are too new to be worth copying; see Catalog.Sparse.
 	checked bool          // The leader has checked this listing for lost packs.
 }
 
@@ -66,7 +71,8 @@ func (l *Leader) runUpkeep(ctx context.Context, until time.Time) {
 		defer l.sweeper.running.Store(false)
 		r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
 		for _, name := range chain {
-			if _, err := r.readObject(ctx, name); err != nil { // Only corruption matters here; other code reports the rest.
+			// Look only for corruption here. checkStore reports missing restore points and failures of the store.
+			if _, err := r.readObject(ctx, name); err != nil {
 				if errors.Is(err, catalog.ErrCorrupt) {
 					l.sweeper.corrupt.Store(&name)
 				}
@@ -141,8 +147,11 @@ func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool
 	return err == nil
 }
 
-// repack copies the extents in sparse, which is keyed by pack name, into one new pack. It reads them from the store, because compaction and
-// retention may have changed the logs on disk. If a pack is corrupt, repack only sets its size in found to 0, so that it counts as lost.
+// repack copies the parts that are still used of mostly unused packs (objects with batches) into one new pack, so that the old packs
+// can expire. sparse lists those parts by pack name. repack reads them from the store, because compaction and retention may have
+// changed the logs on disk.
+//
+// If a pack is corrupt, repack stops and sets its size in found to 0. The next call of useInventory then treats it as lost.
 func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent, found *sweptPacks) error {
 	name := catalog.PackName(l.term.head.Stamp, l.cfg.NodeID, l.cfg.Random())
 	var data []byte
@@ -155,7 +164,8 @@ func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent,
 		first := extents[0]
 		last := slices.MaxFunc(extents, func(a, b catalog.Extent) int { return cmp.Compare(a.Position+a.Size, b.Position+b.Size) })
 		span, err := l.cfg.Store.Get(ctx, catalog.PacksFolder+pack, first.Position, last.Position+last.Size-first.Position)
-		if errors.Is(err, catalog.ErrCorrupt) { // An encrypted store detects corruption before checkExtent can.
+		// An encrypted store reports corruption itself. Mark the pack as lost, so that its records are uploaded again.
+		if errors.Is(err, catalog.ErrCorrupt) {
 			found.Sizes[pack], found.checked = 0, false
 			return nil
 		}

@@ -48,7 +48,8 @@ func (f *Flush) Wait(ctx context.Context, report func(reason error)) (tablestate
 	least, movedAt, shownAt := int64(-1), began, began
 	for {
 		t, lacking, err := f.try(ctx)
-		// Retry "no table" for the first second, because the brokers may not know yet that the table was just turned on.
+		// For the first second, retry even if the topic seems to have no table. The brokers may not know yet that it was just turned
+		// on.
 		if err == nil || isFinal(err) && (!isNotFound(err) || time.Since(began) > 5*pause) {
 			return t, err
 		}
@@ -65,7 +66,8 @@ func (f *Flush) Wait(ctx context.Context, report func(reason error)) (tablestate
 	}
 }
 
-// try asks the brokers once to flush. Its error is nil if the table has reached the offsets in f.wanted. lacking counts the missing offsets.
+// try sends one flush request to all brokers. It returns a nil error if the table has reached the offsets in f.wanted. The result
+// lacking is the number of offsets that the table has yet to read, summed over all partitions.
 func (f *Flush) try(ctx context.Context) (t tablestate.Table, lacking int64, _ error) {
 	all, err := f.cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Flush, Topic: f.topic})
 	if err != nil {

@@ -81,7 +81,8 @@ func DescribeForgotten(folders []string) (notes []string) {
 	return notes
 }
 
-// DescribePartialRows returns a note about records that did not fit the table's columns completely. records is its subject, such as "3 records".
+// DescribePartialRows returns a note about records that did not fit the table's columns completely. The note begins with the text in
+// the parameter records, such as "3 records", and ends with the warnings, one on each line.
 func DescribePartialRows(records string, warnings []string) string {
 	return strings.Join(append([]string{records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"}, warnings...), "\n  ")
 }

@@ -70,7 +70,9 @@ func describeVerification(ctx context.Context, cl *client.Client, t Table) (keep
 			v.Source.Leaders = append(v.Source.Leaders, checkedread.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1})
 		}
 	}
-	if err := cl.ConfirmLeaders(ctx, topic); err != nil { // With a replaced leader, a correct table would seem to have extra rows.
+	// Make sure that the leaders are current. A former leader lacks the newest records, so a correct table would seem to have extra
+	// rows.
+	if err := cl.ConfirmLeaders(ctx, topic); err != nil {
 		return v, err
 	}
 	resource := client.TopicResource(t.Topic)

@@ -11,7 +11,8 @@ import (
 // Iceberg's manifests and manifest lists are Avro container files. This package writes them with at most one block, and uncompressed.
 const (
 	avroMagic = "Obj\x01"
-	// syncMarker is random in most Avro files. A constant works, because no query engine splits these files, and keeps the output reproducible.
+	// syncMarker is the 16 bytes that separate the blocks of an Avro file. Most writers choose them at random, so that a reader can
+	// start in the middle of a file. No query engine does that with manifests, and a constant keeps the output reproducible.
 	syncMarker = "moldau.iceberg.2"
 )
 

@@ -18,7 +18,8 @@ import (
 // maxForgotten limits the folders in plan.Head.Forgotten, to keep the stored state of a table small.
 const maxForgotten = 8
 
-// findForgotten returns the folders in the object store that hold earlier tables of the same topic, except for the tables in heads.
+// findForgotten searches the object store for earlier tables of the topic that id names, and returns their folders. It leaves out
+// the tables in heads, which the cluster still knows.
 func (k *Keeper) findForgotten(ctx context.Context, id plan.Identity, heads plan.Heads) (folders []string, _ error) {
 	var objects []objectstore.Object
 	err := k.retry(ctx, func() (err error) {

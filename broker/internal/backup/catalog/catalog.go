@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Expected is a partition that the cluster metadata lists when a backup round has read its offsets. The restore point must include it.
+// Expected names a partition that a restore point must include, because the cluster metadata lists it. It also has the partition's
+// leader according to that metadata.
 type Expected struct {
 	ID          ID
 	Topic       string
@@ -24,9 +25,10 @@ type Note struct {
 	// Start is the local log start offset, LogStart is Kafka's log start offset, and End is the high watermark.
 	Start, LogStart, End int64
 	// Stable is the last stable offset, read just before End. A restore may abort transactions that have records at or after this offset.
-	Stable  int64
-	Tiered  bool         `json:",omitzero"`
-	Epochs  []EpochStart `json:",omitempty"` // The leader epoch cache. For a tiered topic it also covers the offset Start-1.
+	Stable int64
+	Tiered bool `json:",omitzero"`
+	// Epochs is the log's leader epoch cache. If the records below Start are tiered, it includes the epoch of Start-1.
+	Epochs  []EpochStart `json:",omitempty"`
 	LeftOut bool         `json:"-"`
 	// Compaction is nil unless the log is compacted, or once was.
 	Compaction *Compaction `json:",omitempty"`
@@ -59,7 +61,8 @@ type Compaction struct {
 
 // Cleaning describes the log cleaner's progress on a replica. It is zero if the log was never compacted.
 type Cleaning struct {
-	// Count changes each time the log cleaner removes batches, and is -1 during a removal. Compare only counts from the same leader epoch.
+	// Count tells whether the cleaner has run between two readings. It changes each time the cleaner removes batches, and is -1
+	// during a removal. Each replica has its own count, so compare only counts from the same leader epoch.
 	Count int64
 	// Below is an offset. The log cleaner has compacted only records with lower offsets.
 	Below int64
@@ -86,19 +89,20 @@ type JobKind int8
 
 // The kinds of jobs.
 const (
-	Append JobKind = iota // The uploaded extents follow the partition's existing ones.
-	Merge                 // They replace the partition's last extents, but only if the job finishes.
-	Rebase                // They replace all of the partition's extents, once they reach the same end offset.
+	Append JobKind = iota // The uploaded extents are added after the partition's existing ones.
+	Merge                 // The uploaded extents replace the partition's last, small extents, but only if the job finishes.
+	Rebase                // The job uploads a compacted log again. The new copy replaces the old one when it has caught up.
 )
 
-// Result is the outcome of an upload job. The uploaded extents begin at Job.From and may end before Job.To. Catalog.Apply sets Extent.Epoch.
+// Result is the outcome of an upload job. Extents lists the uploaded ranges of batches, which begin at Job.From and may end before
+// Job.To. The uploader leaves their Epoch unset, and Catalog.Apply fills it in.
 type Result struct {
 	Job      Job
 	Extents  []Extent
 	Cleaning Cleaning // The cleaner's progress after the job read its last batch.
-	HasGaps  bool     // Some of the offsets have no record.
+	HasGaps  bool     // Some offsets in the uploaded range have no record, as after compaction.
 	Overlaps bool     // The first batch begins below Job.From.
-	Failure  string   // Why the log could not be read further.
+	Failure  string   // Why the job could not read the log up to Job.To, or empty.
 }
 
 // Catalog tracks which ranges of batches (extents) each partition has in the object store, including those that no
@@ -112,23 +116,25 @@ type Catalog struct {
 }
 
 type partitionState struct {
-	Partition // Its Extents, Unfinished and NeedsLater are unused, because main holds them.
+	Partition // Its fields Extents, Unfinished and NeedsLater are unused; the field main has their current values.
 
 	main   logCopy
 	rebase *logCopy // Nil unless a smaller copy of a compacted log is being uploaded.
 
 	at        Expected
-	note      *Note // Nil if the partition gets no further jobs in this round.
-	mergeFrom int64 // Merges must begin at this offset or later, because an earlier merge has failed.
+	note      *Note // The offsets that the leader reported in this round. Nil if the partition gets no more upload jobs.
+	mergeFrom int64 // Small extents below this offset are not merged, because a merge of them has failed.
 }
 
 type logCopy struct {
 	extents    []Extent // Restore points share this array, so never modify an element or append in place.
 	unfinished bool
-	needsLater bool // See Partition.NeedsLater.
-	// tail holds uploaded extents that begin beyond the end of the field extents. They move there once the offsets in between are uploaded.
+	needsLater bool // Compaction may have removed values whose newer replacements are not uploaded yet.
+	// tail holds uploaded ranges that are separated from the field extents by a gap. For example, extents ends at offset 50 and tail
+	// begins at 80. Once the offsets 50-79 are uploaded, tail is appended to extents.
 	tail []Extent
-	// leaderEpoch and cleaning describe the partition's leader at the time when this copy began, or last caught up with the high watermark.
+	// leaderEpoch and cleaning are the leader's epoch and compaction progress when this copy began, or last caught up with the high
+	// watermark. extend compares them with the current values to detect that tombstones may have been removed since.
 	leaderEpoch int32
 	cleaning    Cleaning
 }
@@ -144,7 +150,8 @@ func New(from *RestorePoint) *Catalog {
 	return c
 }
 
-// FindMissingNote returns a message about the first expected partition whose current leader has reported no offsets in notes, or "".
+// FindMissingNote checks that notes has offsets from the current leader of each expected partition. It returns a message about the
+// first partition that lacks them, or "" if none does.
 func FindMissingNote(expected []Expected, notes map[ID]*Note) string {
 	for _, e := range expected {
 		switch n := notes[e.ID]; {
@@ -199,13 +206,14 @@ func (t *partitionState) observe(n *Note) {
 	// It must upload them now, because a group that lost its offset commit in the same crash will read them again. It cannot
 	// rely on tiered storage for these records, because a later tiered upload may record other outcomes for their transactions.
 	isDeletionUndone := n.Start < t.LogStart
-	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater { // Keep the uploads, because any kill can cause this.
+	// Keep what is already uploaded, because even a plain kill of the broker can move the start offset back.
+	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater {
 		tail = extents[1:] // Drop the first extent, because its base offset may be inside a batch.
 	}
 	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
-		// Never move Start back. A new leader may have older records on its disk, but tiered storage already has those.
+		// Never move t.Start back. A new leader may have older records on its disk, but tiered storage already has those.
 		t.Start = max(t.Start, n.Start)
 		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
 	}
@@ -219,7 +227,7 @@ func (t *partitionState) observe(n *Note) {
 	t.noteProgress(false)
 }
 
-// begin discards the uploaded copy, so that the next job reads the log from its start.
+// begin discards what was uploaded of the partition, so that the next upload reads the log from its start.
 func (t *partitionState) begin(n *Note) {
 	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newLogCopy(n), nil
 	t.noteTieredEpoch(n)
@@ -267,7 +275,8 @@ func (c *Catalog) withNotes() []*partitionState {
 	return states
 }
 
-// Jobs returns the uploads that the backup still needs to reach this round's high watermarks, keyed by the id of the broker that must run them.
+// Jobs returns the uploads that are still needed to back up each partition up to the high watermark that Observe was given. The
+// map's key is the id of the broker that must run them.
 func (c *Catalog) Jobs() map[int32][]Job {
 	jobs := map[int32][]Job{}
 	for _, t := range c.withNotes() {
@@ -333,17 +342,24 @@ func (t *partitionState) applyAppend(r Result) (trouble string) {
 	return ""
 }
 
-// hasCleanerPassed reports whether the log cleaner has, since n was taken, compacted beyond the last stable offset in n. It may then have removed
-// a value whose replacement is not committed in this restore point. n.Compaction is nil if compaction was enabled only after n was taken.
+// hasCleanerPassed reports whether compaction may have removed a value that the restore point needs. That is so if the log cleaner
+// has run since the offsets in n were read, and has compacted beyond n.Stable.
+//
+// For example, n.Stable is 100, and a key has values at the offsets 90 and 105. The cleaner removes offset 90. Offset 105 is not
+// committed in the restore point, so a restore would have no value for the key.
 func (r Result) hasCleanerPassed(n *Note) bool {
 	isUnchanged := n.Compaction != nil && r.Cleaning.isUnchangedSince(n.Compaction.Cleaning)
 	return !isUnchanged && r.Cleaning.Below > n.Stable
 }
 
-// extend appends the extents that a job has uploaded to the copy. It returns false, and the caller must discard the copy,
-// if the log has diverged from the copy, or if the log cleaner may have removed a tombstone or a transaction marker from
-// the job's offsets. Without that record, the copy would keep a deleted key or aborted records forever. extend detects a
-// removal by the cleaner's counters and not by timestamps, because delete.retention.ms may have changed.
+// extend appends the ranges that a job has uploaded to the copy c. It returns false if they cannot safely follow the earlier ones,
+// and the caller must then discard c. There are two such cases:
+//
+//   - The log has diverged from c.
+//   - The log cleaner may have removed a tombstone or a transaction marker before the job uploaded it. Then c would keep
+//     a deleted key or aborted records forever.
+//
+// extend detects a removal by the cleaner's counters and not by timestamps, because delete.retention.ms may have changed.
 func (c *logCopy) extend(n *Note, r Result) bool {
 	if len(r.Extents) == 0 {
 		return true

@@ -15,7 +15,8 @@ import (
 
 // This file validates restore points, because the store is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
 
-// memoryFor returns how many bytes of memory the decoding of a stored restore point may use. Real ones need up to 40 times their stored size.
+// memoryFor returns how many bytes of memory the decoding of a restore point may use, given its compressed size. The limit stops zip
+// bombs. A valid restore point needs up to 40 times its compressed size.
 func memoryFor(storedBytes int64) int64 { return 8<<20 + 100*storedBytes }
 
 // valueBytes estimates the memory of one decoded JSON object or array element, without its text.
@@ -76,12 +77,13 @@ func (m *memoryMeter) Write(text []byte) (int, error) {
 // maxOffset keeps sums of offsets from overflowing. At a billion records a second, a partition reaches it in 146 years.
 const maxOffset = 1 << 62
 
-// maxPackBytes is S3's limit for one upload. A real pack is smaller: it exceeds Limits.PackBytes by at most one batch, which is under 2 GiB.
+// maxPackBytes is the largest size that a restore point may claim for a pack (an object with record batches). It is S3's limit for
+// one upload. A real pack exceeds Limits.PackBytes by at most one batch, which is under 2 GiB.
 const maxPackBytes = 5 << 30
 
 var packPattern = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
 
-// check verifies that each name and number in a decoded restore point is in its valid range. Object.Apply checks that the extents have no gaps.
+// check verifies that each name and number in a decoded restore point is in its valid range.
 func (o *Object) check() error {
 	isOffset := func(n int64) bool { return 0 <= n && n <= maxOffset }
 	switch m := o.Metadata; {

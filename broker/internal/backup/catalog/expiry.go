@@ -24,7 +24,8 @@ func (r Retention) of(k Keep) int64 {
 // Due returns Daily or Weekly if such a restore point is due at the age a, and otherwise "". It also returns a copy
 // of a in which the due times that have passed are moved to the next day or week. dayMs is the length of a day.
 func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
-	next := func(due, every int64) int64 { return due + ((a.RanMs-due)/every+1)*every } // A delay does not shift the schedule.
+	// next returns the first due time after now. It counts from the previous due time, so that a delay does not shift the schedule.
+	next := func(due, every int64) int64 { return due + ((a.RanMs-due)/every+1)*every }
 	var keep Keep
 	if r.DailyMs > 0 && a.RanMs >= a.NextDailyMs {
 		keep, a.NextDailyMs = Daily, next(a.NextDailyMs, dayMs)
@@ -37,24 +38,28 @@ func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
 
 // Expiry says which restore points a sweep may delete. The zero value keeps all of them.
 type Expiry struct {
-	// Floor is a consistent restore point that is older than the retention. A sweep keeps it and all later ones.
+	// Floor is the oldest point to which a restore must be able to go back. A sweep keeps this consistent restore point and all
+	// later ones.
 	Floor Name
 	// Spared holds the restore points before Floor that a sweep must also keep, such as daily ones.
 	Spared map[Name]bool
 }
 
-// Expire decides which restore points in l have expired. head is the caller's newest restore point; Expire ignores later ones.
-// ranMs is the backup's current Age.RanMs. The parameter own is the retention that the calling cluster is configured with. The
-// function read loads a full restore point, or returns nil if that restore point is unreadable. [Sweep] has an example.
+// Expire decides which restore points in l have expired. [Sweep] has an example. The parameters are:
 //
-// A restore point from before a restore (an older generation) expires only if both of these hold. First, the calling
-// cluster has stored a restore point that is now older than own.Ms. Second, the retention stored in the old restore
-// point has passed. The second rule exists because the restored cluster may have lost that setting.
+//   - head, the caller's newest restore point. Expire ignores later ones.
+//   - ranMs, the backup's current Age.RanMs.
+//   - own, the retention that the calling cluster is configured with.
+//   - read, which loads a full restore point, or returns nil if it is unreadable.
+//
+// If the calling cluster was restored, l may also have restore points of the old cluster. They stay until the calling cluster has a
+// restore point that is older than own.Ms. They also stay for the retention that is stored in them, because the restored cluster may
+// have lost that setting.
 func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *RestorePoint) Expiry {
 	e := Expiry{Spared: map[Name]bool{}}
-	var newestOld Name   // The newest full restore point of this generation that is older than the retention.
-	var chain []Name     // The last readable full restore point, and those after it.
-	var chainKeeps int64 // The retention of chain. It applies only to older generations.
+	var newestOld Name   // The calling cluster's newest full restore point that is older than the retention.
+	var chain []Name     // The last readable full restore point that the loop has seen, and the restore points since.
+	var chainKeeps int64 // How many milliseconds to keep the restore points in chain, if they are from before a restore.
 	for _, n := range l.Points {
 		if n.Compare(head.Stamp) > 0 {
 			break
@@ -64,11 +69,13 @@ func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *R
 			full = read(n)
 		}
 		if full == nil {
-			chain, e.Spared[n] = append(chain, n), n.Keep != "" // Only the operator deletes an unreadable daily or weekly one.
+			// Keep an unreadable daily or weekly restore point, because its age is unknown. The operator must delete it.
+			chain, e.Spared[n] = append(chain, n), n.Keep != ""
 			continue
 		}
 		age, r, isOwn := ranMs-full.Age.RanMs, full.Retention, n.Generation == head.Generation
-		for _, earlier := range chain { // A chain ages from the next full restore point, which superseded it.
+		// The restore points in chain were current until n replaced them, so they count as being as old as n.
+		for _, earlier := range chain {
 			e.Spared[earlier] = e.Spared[earlier] || age <= chainKeeps && earlier.Generation < head.Generation
 		}
 		if isOwn && age <= own.Ms {
@@ -85,8 +92,9 @@ func Expire(l Listing, head Name, ranMs int64, own Retention, read func(Name) *R
 	return e
 }
 
-// Covers reports whether c needs every offset in tiered storage that the given later restore point needs. If not, the caller must store
-// the later restore point in full and not as a diff, because tiered storage checks only full restore points before it deletes segments.
+// Covers reports whether the full restore point c protects all tiered records that the restore point later needs. Before tiered
+// storage deletes a segment, it checks only the full restore points. So if Covers returns false, the caller must store later in
+// full, and not as a diff against c.
 func (c *RestorePoint) Covers(later *RestorePoint) bool {
 	for id, p := range later.Partitions {
 		if was := c.Partitions[id]; p.Tiered && (!was.Tiered || p.LogStart < was.LogStart) {

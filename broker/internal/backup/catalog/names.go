@@ -59,11 +59,13 @@ type Name struct {
 	Node int32 // The broker that stored the restore point.
 	// Consistent is true if no transaction has only some of its markers, and no group offset is beyond its partition's end.
 	Consistent bool
-	// Full is false for a diff, which holds only the changes since the previous restore point of the same broker.
+	// Full is true if the stored object describes the whole cluster. It is false for a diff, which holds only the changes since the
+	// previous restore point of the same broker.
 	Full bool
 	// Keep is Daily or Weekly if the restore point has a longer retention. It is then consistent and full.
 	Keep Keep
-	// AheadMs is Stamp.Ms minus the broker's time when it took the restore point, or 0 if under a second. It is positive if a clock was set back.
+	// AheadMs is how far Stamp.Ms is ahead of the broker's clock, or 0 if by less than a second. Stamps never decrease, so they run
+	// ahead after a clock was set back. Ms minus AheadMs is what the clock showed.
 	AheadMs int64
 }
 

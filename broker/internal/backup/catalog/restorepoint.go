@@ -55,7 +55,8 @@ func (id ID) Compare(other ID) int {
 
 // An Extent locates one partition's batches, from the offset Base up to End, inside a pack: a stored object with batches of many partitions.
 type Extent struct {
-	Base     int64  `json:"base"` // The first batch begins below Base if the log start offset was inside that batch.
+	// Base is the first offset. If it was the log start offset, it may lie inside the first batch.
+	Base     int64  `json:"base"`
 	End      int64  `json:"end"`
 	Epoch    int32  `json:"epoch"`         // The leader epoch of the offset End-1.
 	Pack     string `json:"pack,omitzero"` // Empty if the offset range has no batch, as after compaction.
@@ -81,7 +82,8 @@ func SizeOf(extents []Extent) (n int64) {
 //
 // Invariants: each extent begins where the previous one ends, and the first extent contains Start.
 type Partition struct {
-	// Start is the first offset that a restore writes to disk. LogStart is Kafka's log start offset; tiered storage has the offsets between them.
+	// Start is the first offset that the backup holds. LogStart is Kafka's log start offset. If LogStart is lower, tiered storage
+	// has the records from LogStart up to Start.
 	Start    int64 `json:"start"`
 	LogStart int64 `json:"log_start"`
 	// HighWatermark is the latest high watermark that the partition's leader reported. In a consistent restore point it equals End().
@@ -89,10 +91,12 @@ type Partition struct {
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	// Unfinished is true until the upload of this partition has caught up with the high watermark for the first time.
 	Unfinished bool `json:"unfinished,omitzero"`
-	// NeedsLater is true if the extents may lack values that compaction removed, and the newer records with those keys are not uploaded yet.
+	// NeedsLater is true if the backup may have no value at all for some keys. Compaction may have removed their old values before
+	// the upload, and the newer records with those keys are not uploaded yet.
 	NeedsLater bool `json:"needs_later,omitzero"`
-	// Tiered is true if tiered storage holds, or may soon hold, the records below Start. TieredEpoch is then the leader epoch of the offset
-	// Start-1, or -1. A restore compares this epoch, so that it rejects tiered records that an unclean election has put at the same offsets.
+	// Tiered is true if tiered storage holds, or may soon hold, the records below Start.
+	// TieredEpoch is then the leader epoch of the offset Start-1, or -1 if unknown. A restore accepts only tiered records that match
+	// this epoch, because an unclean election may have put other records at the same offsets.
 	Tiered      bool  `json:"tiered,omitzero"`
 	TieredEpoch int32 `json:"tiered_epoch,omitzero"`
 	// LeftOut is true if the settings exclude the topic from the backup. A restore then creates an empty log that begins at HighWatermark.
@@ -175,8 +179,9 @@ type Object struct {
 	Pending    []string      `json:"pending,omitempty"`
 }
 
-// A change is a partition's entry in an Object. The partition's extents are its extents[Keep[0]:Keep[1]] in the
-// parent restore point, followed by the Extents of the change.
+// A change is one partition's entry in a stored restore point. To save space, it does not repeat the extents (ranges of batches)
+// that the parent restore point lists. For example, Keep = [1, 3] means: take the parent's extents 1 and 2, and then append the
+// Extents of the change.
 type change struct {
 	Partition
 	Keep [2]int `json:"keep,omitzero"`
@@ -208,7 +213,8 @@ func (c *RestorePoint) Encode(parent *RestorePoint) []byte {
 	}
 	slices.SortFunc(o.Removed, ID.Compare)
 	stored, needs := o.compress(gzip.BestSpeed)
-	if needs > memoryFor(int64(len(stored))) { // Compress less, or CheckSize would reject the object as a zip bomb.
+	// CheckSize rejects an object that expands too much as a zip bomb. If that would happen, compress less.
+	if needs > memoryFor(int64(len(stored))) {
 		stored, _ = o.compress(gzip.HuffmanOnly)
 	}
 	return stored

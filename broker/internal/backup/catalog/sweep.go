@@ -2,8 +2,9 @@ package catalog
 
 import "slices"
 
-// A Sweep decides which restore points and packs (objects with record batches) to delete. It need not read the diffs. A diff uses only
-// packs that the full restore point before it lists, and packs whose stamp lies between the stamps of that full restore point and the diff.
+// A Sweep decides which restore points and packs (objects with record batches) to delete. It reads only the full restore points, and
+// not the diffs that build on them. That is enough, because each pack that a diff uses is either listed in the full restore point,
+// or has a stamp (the time in its name) between those of the full restore point and the diff.
 //
 // Example: the backup has run for 30 hours, the retention is 24 hours, and daily restore points stay for a week.
 //
@@ -26,8 +27,10 @@ type Sweep struct {
 	// Full are the full restore points that stay. Pass each of them to Keep before asking IsGarbage.
 	Full []Name
 
-	spans [][2]Stamp // For each kept full restore point: its stamp, and that of its last kept diff.
-	floor Stamp      // Packs with this stamp or a later one stay, because a future restore point may use them.
+	// spans has a range for each full restore point that stays, from its stamp to that of its last diff that stays. Packs with a
+	// stamp in such a range stay too, because the diffs may use them.
+	spans [][2]Stamp
+	floor Stamp // Packs with this stamp or a later one stay, because a future restore point may use them.
 	kept  map[string]bool
 }
 
@@ -35,7 +38,9 @@ type Sweep struct {
 func NewSweep(l Listing, e Expiry) *Sweep {
 	s := &Sweep{floor: e.Floor.Stamp, kept: map[string]bool{}}
 	type writer struct{ generation, node int32 }
-	last := map[writer]Stamp{} // For each writer, the newest kept diff whose full restore point the loop has not reached.
+	// The loop goes from new to old. Once it keeps a diff, it must keep the same writer's restore points back to the full one that
+	// the diff builds on. last holds the stamp of that diff until the loop gets there.
+	last := map[writer]Stamp{}
 	for _, n := range slices.Backward(l.Points) {
 		w := writer{n.Generation, n.Node}
 		// Keep the restore point from which a recent restore began, because that restore may still be running, or may be repeated.

@@ -12,16 +12,22 @@ const clocksAgreeMs = 60_000
 
 // Times estimates when each restore point was taken, although clocks may have been wrong. The times never decrease.
 //
-// Times trusts the time that the broker noted if it agrees with the order of the restore points. If noted times contradict each
-// other, Times prefers those that lie in the past and match the object's modification time in the store, and then the largest set
-// that agrees. Any other restore point gets its modification time if that agrees with the order, or else the time of the next
-// restore point. So an uncertain restore point looks newer than it is, and a restore to a given time does not return later data.
+// Each restore point has two times: the broker's, and the object's modification time in the store. Times uses the first of these
+// choices that fits the order of the restore points:
+//
+//  1. The broker's time. If such times contradict each other, those win that lie in the past and match the store's time.
+//     Among the others, the largest set wins that is in order.
+//  2. The store's time.
+//  3. The time of the next restore point.
+//
+// So an uncertain restore point looks newer than it is, and a restore to a given time does not return later data.
 func (l Listing) Times(now time.Time) map[Name]time.Time {
 	noted := func(i int) int64 { return l.Points[i].Noted().UnixMilli() }
 	stored := func(i int) int64 { return l.Stored[l.Points[i]].UnixMilli() }
 	isPast := func(i int) bool { return noted(i) <= now.UnixMilli()+clocksAgreeMs }
 	isConfirmed := func(i int) bool { return max(noted(i)-stored(i), stored(i)-noted(i)) <= clocksAgreeMs }
-	// isBehind reports whether the broker's clock was behind the stamp of an earlier restore point. It works even if that one has expired.
+	// isBehind reports whether the broker's clock showed an earlier time than an older restore point has. The name records this, so
+	// it is known even after the older restore point has expired.
 	isBehind := func(i int) bool { return l.Points[i].AheadMs > clocksAgreeMs }
 	var good []int
 	for i := range l.Points {

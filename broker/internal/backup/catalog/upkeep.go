@@ -8,18 +8,23 @@ import (
 
 // Limits control the size of packs, and when small extents are merged.
 type Limits struct {
-	// PackBytes is the size at which a pack is closed. Only extents below a quarter of this size are merged.
+	// PackBytes is the size at which a broker stops adding batches to a pack, the object that it uploads. An extent (one partition's
+	// range in a pack) counts as small if it has less than a quarter of this size.
 	PackBytes int64
 	// SmallExtents is the number of consecutive small extents that triggers a merge.
 	SmallExtents int
 }
 
-// DefaultLimits suit S3, where one request costs as much as storing about 200 MB for a day. At the default interval, a
-// partition that receives less than 400 KB/s has small extents, and is uploaded again to merge them every five minutes.
+// DefaultLimits suit S3, where one request costs as much as storing about 200 MB for a day. With these limits and the default
+// interval of 10 seconds, a partition that receives less than 400 KB/s uploads only small ranges. About every five minutes, the
+// backup uploads them again as one range, so that a restore needs fewer requests.
 var DefaultLimits = Limits{PackBytes: 16 << 20, SmallExtents: 32}
 
-// Upkeep returns the jobs that replace uploaded extents by fewer or smaller ones (Merge and Rebase), keyed by broker id. Run them only after
-// the round has stored its restore point, because their results may reflect compaction that happened after the round read its offsets.
+// Upkeep returns the jobs that tidy the backup, keyed by the id of the broker that must run them. A Merge job joins small ranges of
+// batches, and a Rebase job uploads a log again after compaction has shrunk it.
+//
+// Run them only after the round has stored its restore point. They read the log as it is now, and compaction may since have removed
+// records that this restore point needs.
 func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 	jobs := map[int32][]Job{}
 	for _, t := range c.withNotes() {
@@ -39,7 +44,8 @@ func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 		}
 	}
 	for _, list := range jobs {
-		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.Kind, b.Kind) }) // Merges go first, because a rebase may use all the time.
+		// Run the merges first, because uploading a whole compacted log again may use up the time for uploads.
+		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.Kind, b.Kind) })
 	}
 	return jobs
 }
@@ -86,7 +92,8 @@ func (t *partitionState) mergeIsDue(l Limits) (from int64, due bool) {
 	if len(small) < l.SmallExtents {
 		return 0, false
 	}
-	// Begin at the first extent that is at most a fifth of the merged result, so that repeated merges do not upload the same bytes many times.
+	// Leave out leading extents that are more than a fifth of the merged size. Otherwise each merge would upload the result of the
+	// previous one again. For example, of the sizes 100, 1, 1, 1, 1 and 1, only the last five are merged.
 	for _, e := range small[:len(small)-1] {
 		if rest -= e.Size; 4*e.Size <= rest {
 			return e.Base, true
@@ -112,7 +119,8 @@ func (t *partitionState) applyMerge(r Result) {
 // Inventory lists the packs (objects with record batches) that the object store has.
 type Inventory struct {
 	Sizes map[string]int64 // In bytes, by name.
-	// Stored is what Catalog.Packs returned just before the listing. Only these packs can count as lost, because the listing may miss newer ones.
+	// Stored names the packs that the backup relied on just before the store was listed; see Catalog.Packs. Only these can count as
+	// lost if Sizes lacks them, because the listing may have missed packs that were uploaded later.
 	Stored map[string]bool
 }
 
@@ -126,8 +134,9 @@ func (c *Catalog) Packs() map[string]bool {
 	return packs
 }
 
-// DropLost finds each partition's first extent whose pack is missing from inv or too short. It removes that extent and all
-// later ones, so that the next backup round uploads those offsets again. It returns the names of the lost packs that it found.
+// DropLost makes the next backup round upload records again if the store has lost them. A pack (an object with batches) is lost if
+// inv lacks it or shows it too short. For each partition, DropLost forgets the first range of batches that is in a lost pack, and
+// all later ranges. It returns the names of the lost packs that it found.
 func (c *Catalog) DropLost(inv Inventory) []string {
 	lost := map[string]bool{}
 	isLost := func(e Extent) bool { return inv.Sizes[e.Pack] < e.Position+e.Size && inv.Stored[e.Pack] }
@@ -146,8 +155,9 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 	return slices.Sorted(maps.Keys(lost))
 }
 
-// Sparse chooses packs of which the backup uses less than half, and returns their used extents, keyed by pack name. These extents fill about
-// one new pack at most. Sparse skips packs whose stamp is not older than the parameter young, because merges will soon replace most of those.
+// Sparse chooses packs (objects with batches) of which the backup uses less than half, so that the caller can copy the used parts to
+// a new pack. It returns those parts, keyed by pack name, and stops when they would fill about one pack. It considers only packs
+// that are older than the stamp young, because merges will soon replace most of the newer ones.
 func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Extent {
 	point := c.RestorePoint()
 	live, chosen, total := point.Packs(), map[string][]Extent{}, int64(0)
@@ -172,7 +182,7 @@ func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Exte
 	return chosen
 }
 
-// Move makes the catalog refer to extents that were copied to another pack. The map copies leads from each old extent to its copy.
+// Move updates the catalog after ranges of batches were copied to another object. copies maps each old range to its copy.
 func (c *Catalog) Move(copies map[Extent]Extent) {
 	isCopied := func(e Extent) bool { return copies[e] != Extent{} }
 	for _, t := range c.states {

@@ -13,7 +13,8 @@ import (
 // minEpochEndVersion is the first version of OffsetForLeaderEpoch that a consumer may send.
 const minEpochEndVersion = 3
 
-// epochCheck is a question to the source: at which offset does a leader epoch end? The answer is dropped if the partition is rerouted meanwhile.
+// An epochCheck asks the source cluster at which offset one leader epoch of a partition ends. The answer is ignored if the partition
+// has left its connection to the source since the question was asked.
 type epochCheck struct {
 	*partition
 	fetchPosition

@@ -20,7 +20,9 @@ func (f failure) Error() string { return f.detail }
 
 var errRedirected = failure{mirrorstate.Unreachable, "the source sends the mirror to a follower; let its replica.selector.class choose the leader for a client without a rack"}
 
-// retryPause returns how long to wait after that many failures in a row. The wait stays short for the few seconds that a leader election takes.
+// retryPause returns how long a partition waits before it tries again, after the given number of failures in a row. The first 30
+// waits are short, so that copying resumes soon after a leader election. A failure that needs an operator gets only three short
+// waits.
 func (f failure) retryPause(failures int) time.Duration {
 	if failures > 30 || f.reason.NeedsOperator() && failures > 3 {
 		return 2 * time.Second

@@ -50,7 +50,9 @@ func (f *Fetchers) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	for _, reason := range mirrorstate.Reasons {
-		if reason != mirrorstate.NoLeader { // No broker leads such a partition, and other metrics count those.
+		// Skip NoLeader, because this broker reports only the partitions that it leads. Other metrics count partitions without a
+		// leader.
+		if reason != mirrorstate.NoLeader {
 			out <- prometheus.MustNewConstMetric(f.metrics.stopped, prometheus.GaugeValue, stopped[reason], string(reason))
 		}
 	}

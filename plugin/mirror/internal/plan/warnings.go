@@ -18,7 +18,7 @@ type FailoverWarning struct {
 // WarningKind says what a FailoverWarning is about. The values are stored, so they must not change.
 type WarningKind string
 
-// The kinds of failover warnings. Only BeyondEpoch uses the fields Topic, Index and From.
+// The kinds of failover warnings. Only a warning of the kind BeyondEpoch sets the fields Topic, Index and From of FailoverWarning.
 const (
 	BeyondEpoch WarningKind = "beyond-epoch" // The source has lost records that the group had read, from the offset From on.
 	Orphan      WarningKind = "orphan"       // The source has deleted the group's offsets, but their copies remain.
@@ -27,11 +27,17 @@ const (
 	Uncopied    WarningKind = "uncopied"     // The topic has partitions at the source that have no mirror.
 )
 
-// FailoverWarnings remembers the risks that the coordinator has found at the source, so that a promotion can report them when the
-// source is gone. A warning about a group ends only when a snapshot of all groups no longer shows it, and the offsets of that snapshot
-// or a later one are committed here. So a partial answer from a failing source cannot end a warning. The zero value is empty.
+// FailoverWarnings remembers the risks that the mirror coordinator has found at the source cluster, so that a promotion can report
+// them when the source is gone. The zero value is empty.
+//
+// A warning about a group ends in two steps, so that a partial answer from a failing source cannot end it:
+//
+//  1. A complete snapshot of the source's groups (a Round) no longer shows the risk. See Note.
+//  2. The group offsets of that snapshot, or of a later one, are committed in this cluster. See OnEnded.
 type FailoverWarnings struct {
-	goneIn map[FailoverWarning]int // The number of the first round that no longer found the warning, or 0.
+	// goneIn holds all warnings. The value is 0 while the source still shows the risk, and otherwise the number of the first
+	// snapshot that no longer showed it.
+	goneIn map[FailoverWarning]int
 }
 
 // LoadFailoverWarnings restores the warnings from a result of FailoverWarnings.Stored.
@@ -49,7 +55,8 @@ func (d *FailoverWarnings) add(found []FailoverWarning) {
 	}
 }
 
-// Note takes in found, the complete list of warnings of one kind in round, a snapshot of the source. OnEnded later drops the others of that kind.
+// Note records the warnings of one kind that were found in round, a snapshot of the source. If that snapshot is complete, the
+// earlier warnings of this kind that are not in found count as fixed at the source. They stay until OnEnded drops them.
 func (d *FailoverWarnings) Note(round *Round, kind WarningKind, found []FailoverWarning) {
 	for warning, goneIn := range d.goneIn {
 		if warning.Kind == kind && goneIn == 0 && round.Incomplete == nil {
@@ -68,8 +75,8 @@ func (d *FailoverWarnings) NoteNames(round *Round, kind WarningKind, names []str
 	d.Note(round, kind, found)
 }
 
-// NoteUncopied replaces the warnings about topics that are not fully mirrored (the kind Uncopied). They end at once, unlike warnings about
-// groups, which last until the corrected offsets are committed here.
+// NoteUncopied replaces the warnings of the kind Uncopied with one for each topic that w shows as not fully mirrored. So such a
+// warning ends at once, while a warning about a group lasts until the corrected offsets are committed in this cluster.
 func (d *FailoverWarnings) NoteUncopied(w World) {
 	maps.DeleteFunc(d.goneIn, func(warning FailoverWarning, _ int) bool { return warning.Kind == Uncopied })
 	d.NoteNames(&Round{}, Uncopied, w.Uncopied())
@@ -88,7 +95,7 @@ type WarningView bool
 // The values of WarningView.
 const (
 	AtSource WarningView = false // Only the warnings that the source still shows.
-	Here     WarningView = true  // Also those whose corrected offsets have not been copied yet.
+	Here     WarningView = true  // Also the warnings that are fixed at the source, but whose corrected offsets are not copied yet.
 )
 
 // Of returns the warnings of one kind, sorted.

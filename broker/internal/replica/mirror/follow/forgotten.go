@@ -7,8 +7,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A source can forget an open transaction whose records it has deleted, and then never writes its marker. If a new producer there
-// gets the same id, as on a promoted mirror, its first commit would also commit the old records here. This file prevents that.
+// This file guards against a reused producer id. Suppose that producer 7 has an open transaction, whose records the mirror has
+// copied. The source deletes those records and forgets the transaction, so it never writes a marker. Later, a new producer at the
+// source gets the id 7, which can happen if the source is a promoted mirror. Its first commit marker would also commit the old
+// records in the mirror's log.
 
 // OpenTxn describes the last batch of a transaction that is open in the local log.
 type OpenTxn struct {
@@ -17,8 +19,14 @@ type OpenTxn struct {
 	LastOffset   int64
 }
 
-// checkSameProducer returns a reason to stop copying if b comes from a new producer that reuses the id of a transaction which is open
-// here, and whose records the source has deleted. The caller must already have mapped b's producer id with MarkMirrored.
+// checkSameProducer checks that the batch b from the source cannot end another producer's transaction. It returns false and a reason
+// to stop copying if all of these hold:
+//
+//   - The local log has an open transaction with b's producer id.
+//   - The source has deleted the records of that transaction.
+//   - The epoch or the sequence number of b shows that it comes from a new producer.
+//
+// The caller must already have mapped b's producer id with MarkMirrored.
 func (p *Partition) checkSameProducer(log Log, b batch.Batch) (_ stop, ok bool) {
 	txn, isOpen := log.OpenTxns[b.ProducerID()]
 	delete(log.OpenTxns, b.ProducerID()) // Only the producer's first batch needs the check.
