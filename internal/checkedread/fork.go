@@ -10,233 +10,222 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file detects forks: cases in which a log has lost or replaced records that were read. The leader's own check compares
-// only leader epochs, so it misses some forks and reports some false ones. findFork finds the missed forks.
-// fetchOverEmptyEpochs and fetchOverCopy dismiss the false ones, in which no record differs.
+// Fork means that a log has diverged from what was read from it: it has lost or replaced records, as after an unclean election.
+type Fork struct {
+	// Epoch is the log's newest leader epoch that is not above the requested one, and End is the end offset of that epoch. If Epoch
+	// is -1, the log differs from what was read at the offset End, or already before it.
+	Epoch int32
+	End   int64
+	// IsRevival means that the records that were read are unchanged, but the log has lost later records. The older records with the
+	// same keys, which compaction had removed from the offset End on, may then be current again, and the caller has never read them.
+	IsRevival bool
 
-// findFork looks for lost or replaced records that the leader's epoch check misses, and returns nil if it finds none. from is the
-// position up to which the caller has read. resp is the response to a fetch from there, and must have passed the leader's check.
-func (r Reader) findFork(ctx context.Context, from position.End, resp *Response, maxBytes int32) (*Fork, error) {
-	if from.FollowsGap && resp.Start < from.Offset { // The log has offsets again that it had deleted, maybe with other records.
-		return &Fork{Epoch: -1, End: from.Offset - 1}, nil
+	// isExact means that the log is known to agree with what was read up to End.
+	isExact bool
+	// truncation is the loss that the leader has reported with the fork, or nil.
+	truncation *metadata.Truncation
+}
+
+// FindTruncated returns the fork if the leader reports a truncation that has removed batches below the position from.
+// Otherwise it returns r.Fork, the result of the leader's epoch check. It sends no request.
+func (r *Response) FindTruncated(from position.End) *Fork {
+	t, fork := r.Truncations.Since(from.NewestEpoch()), r.Fork
+	if t == nil {
+		return fork
 	}
-	switch isOther, err := r.hasOtherFormat(ctx, from, resp, maxBytes); {
-	case err != nil:
-		return nil, err
-	case isOther: // Old messages have no epochs, so nothing tells up to where they agree.
-		return &Fork{Epoch: -1}, nil
+	if kept := from.Truncate(*t); kept.Offset < from.Offset {
+		// If both logs have the last epoch up to that offset, one leader wrote both, so they agree below it too.
+		isExact := kept.Epoch == t.LastEpoch || kept.Offset == t.End && (kept.Epoch < 0 || t.LastEpoch < 0)
+		fork = &Fork{Epoch: -1, End: kept.Offset, isExact: isExact}
 	}
-	// Check from.Compacted even if retention has deleted the log beyond from.Offset. The caller then jumps to the log start, and
-	// its new position may no longer allow this check.
+	if fork != nil {
+		fork.truncation = t
+	}
+	return fork
+}
+
+// provesEpochs reports whether the leader's truncations prove that it descends from the log that the caller has read. A leader
+// epoch that such a log does not know is then no sign of a loss. A replica forgets an epoch if compaction has removed all
+// batches of that epoch, and the replica then rebuilds its epochs from the batches, as after a restore from a backup.
+func (r *Response) provesEpochs(from position.End) bool {
+	t := r.Truncations.Since(from.NewestEpoch())
+	return !r.IsForeign && (t == nil || t.LastEpoch >= from.NewestEpoch())
+}
+
+// Check looks for losses at or after the position from that change what was read before it, and returns nil if it finds none.
+// resp is the response to a fetch from there, for which [Response.FindTruncated] has returned nil. Check may set resp.LacksEpochEnd.
+func (r Reader) Check(ctx context.Context, from position.End, resp *Response) (*Fork, error) {
 	revived, err := r.findRevived(ctx, from, resp)
-	first := revived
-	if err == nil && from.Epoch >= 0 && len(resp.Batches) > 0 {
-		first, err = r.findOtherOutcome(ctx, from, resp)
+	if err != nil {
+		return nil, err
 	}
+	first, err := r.findOtherOutcome(ctx, from, resp)
 	if err != nil || min(first, revived) == from.Offset {
 		return nil, err
 	}
-	return &Fork{Epoch: -1, End: min(first, revived), IsRevival: revived < from.Offset && revived <= first}, nil
+	fork := &Fork{Epoch: -1, End: min(first, revived), IsRevival: revived <= first, isExact: true}
+	if revived < from.Offset { // A transaction that has lost its marker may still be open, and so lack an outcome to compare.
+		fork.truncation = resp.Truncations.Since(from.NewestEpoch())
+	}
+	return fork, nil
 }
 
-// hasOtherFormat reports whether the batch before end.Offset has a leader epoch now and had none when it was read, or the reverse.
-// Either means that the batch was replaced. The leader notices neither, because the message formats v0 and v1 have no leader epoch.
-func (r Reader) hasOtherFormat(ctx context.Context, end position.End, resp *Response, maxBytes int32) (bool, error) {
-	hadNone := end.Epoch < 0 && end.OldEnd == end.Offset
-	switch {
-	case resp.Start >= end.Offset, end.Epoch < 0 && !hadNone:
-		return false, nil
-	case len(resp.Batches) > 0 && resp.Batches[0].LeaderEpoch() == end.Epoch:
-		return false, nil
-	case end.OldEnd <= resp.Start && (len(resp.Batches) == 0 || resp.Batches[0].LeaderEpoch() >= 0): // There is no sign of old messages.
-		return false, nil
-	}
-	last, err := r.FetchAt(ctx, end.Offset-1, min(maxBytes, OneBatch))
-	if len(last.Batches) == 0 {
-		if err == nil && maxBytes > Peek && len(resp.Batches) > 0 && last.Start < end.Offset {
-			err = ErrNoRecords
-		}
-		return false, err
-	}
-	b := last.Batches[0] // A filler replaces batches of any format.
-	return b.BaseOffset() < end.Offset && !b.IsFiller() && b.LeaderEpoch() < 0 != hadNone, err
-}
-
-// HasOtherBatch reports whether the log has replaced the batch that holds the offset end.Offset-1. read identifies the batch
-// that the caller saw there earlier, and r is a new response for that offset. The leader's epoch check misses such a change if
-// an epoch was used twice, as after a disk was restored from a snapshot. readsOn means that the caller will fetch from end next.
-// A batch with a newer epoch is then not reported, because the leader's check of that fetch locates the divergence more exactly.
-func (r *Response) HasOtherBatch(end position.End, read position.BatchID, readsOn bool) bool {
-	found, epoch := position.BatchBefore(end.Offset, r.Batches), r.EpochBefore(end.Offset)
-	switch {
-	case read.IsOld || found.IsOld:
-		return read.Contradicts(found)
-	case epoch < 0:
-		return false
-	case epoch == end.Epoch:
-		return read.Contradicts(found)
-	case epoch < end.Epoch: // If compaction had removed the batch, the stored epoch is that of a later batch.
-		return read != position.BatchID{}
-	}
-	return !readsOn && r.Batches[0].BaseOffset() < end.Offset // Otherwise compaction has removed the batch since.
-}
-
-// findRevived checks the ranges in end.Compacted, in which compaction had removed records before the caller read them. If the log has since
-// lost the newer record with the same key, such a record may be current again. findRevived returns the first affected offset, or end.Offset.
-func (r Reader) findRevived(ctx context.Context, end position.End, resp *Response) (int64, error) {
-	for _, t := range end.Compacted {
-		if r.IsMirror || resp.IsUnchecked || !t.NeedsCheck(end.Offset, r.Epoch) {
+// findRevived checks the ranges in from.Compacted, in which compaction had removed records before the caller read them. If the log has since
+// lost the newer record with the same key, such a record may be current again. findRevived returns the first affected offset, or from.Offset.
+func (r Reader) findRevived(ctx context.Context, from position.End, resp *Response) (int64, error) {
+	t := resp.Truncations.Since(from.NewestEpoch())
+	for _, c := range from.Compacted {
+		if r.IsMirror || resp.IsUnchecked || !c.NeedsCheck(from.Offset, r.Epoch) {
 			continue
 		}
-		switch epoch, epochEnd, err := r.Log.EpochEnd(ctx, r.Partition, t.Epoch); {
+		if t != nil && t.Removes(c.Epoch, c.HighWatermark) {
+			return c.First, nil
+		}
+		// Also compare the end of that epoch, because a restore from a backup records no truncation.
+		switch epoch, end, err := r.Log.EpochEnd(ctx, r.Partition, c.Epoch); {
 		case err != nil:
-			return end.Offset, err
-		case epochEnd < 0:
+			return from.Offset, err
+		case end < 0:
 			resp.LacksEpochEnd = true
-		case epochEnd < t.HighWatermark, epoch != t.Epoch && r.mayBeOverruled(t.Epoch): // See fetchOverEmptyEpochs.
-			return t.First, nil
+		case end < c.HighWatermark || epoch != c.Epoch && !resp.provesEpochs(from):
+			return c.First, nil
 		}
 	}
-	return end.Offset, nil
+	return from.Offset, nil
 }
 
-// findOtherOutcome returns the first offset of the oldest transaction that was read as committed and is aborted now, or the
-// reverse. If there is none, it returns end.Offset. resp must have a batch.
-//
-// It adds to resp.Aborted the aborted transactions that the leader no longer lists, so that the caller's next position still has them.
-func (r Reader) findOtherOutcome(ctx context.Context, end position.End, resp *Response) (first int64, _ error) {
-	first, err := r.findUnlistedAbort(ctx, end, resp)
-	if err != nil {
-		return first, err
-	}
-	aborted, unlisted := end.Open.Compare(end.Offset, resp.Aborted)
-	for _, t := range aborted {
-		first = min(first, t.First)
-	}
-	if unverified, from := end.Open.Unverified(end.Offset, resp.Aborted); len(unverified) > 0 {
-		_, err := r.Scan(ctx, from, end.Offset, func(b client.FetchedBatch, _ int64) error {
-			if t, ok := position.Owner(unverified, b); ok && b.IsAborted {
-				first = min(first, max(t.First, from))
-			}
-			return nil
-		})
-		if err != nil {
-			return first, err
+// findLostMarker returns the first offset of the oldest transaction below the position from that may have lost its marker, or from.Offset.
+func (r Reader) findLostMarker(ctx context.Context, from position.End, resp *Response) (int64, error) {
+	switch t, seen := resp.Truncations.Since(from.NewestEpoch()), from.Open.Seen; {
+	case r.IsMirror: // A mirror copies the same markers again.
+	case t != nil:
+		return min(t.FirstOpen, from.Offset), nil
+	case resp.IsForeign && !resp.IsUnchecked && seen.HighWatermark > from.Offset && seen.Epoch != r.Epoch:
+		// The markers lay below the high watermark of that time. So ask whether the log still has all offsets below it.
+		if _, end, err := r.Log.EpochEnd(ctx, r.Partition, seen.Epoch); err != nil || 0 <= end && end < seen.HighWatermark {
+			return position.FirstOf(from.Open.All(), from.Offset), err
 		}
 	}
-	if len(unlisted) == 0 {
-		return first, nil
-	}
-	missing, err := r.scan(ctx, Request{Offset: unlisted[0].First}, end.Offset, func(b client.FetchedBatch, _ int64) error {
-		if t, ok := position.Owner(unlisted, b); ok && !b.IsAborted {
-			first = min(first, t.First)
-		}
-		return nil
-	})
-	for _, t := range unlisted {
-		if t.First >= max(missing.start, missing.lostEnd) {
-			break
-		}
-		// The transaction's records are deleted or lost, and a replica whose log began after them does not list the abort. So only the
-		// transaction's marker shows whether it is still aborted.
-		isCommitted, isLost := position.Follow(t, end.Offset, resp.Batches)
-		if isCommitted {
-			first = min(first, t.First)
-		}
-		if !isLost {
-			resp.Aborted = append(resp.Aborted, t)
-		}
-	}
-	return first, err
+	return from.Offset, nil
 }
 
-// findUnlistedAbort returns the first offset of the oldest transaction that was read as committed but has an abort marker now, or end.Offset.
-// It scans for the markers, because a leader does not list an abort whose records were compacted away or lie before the start of its replica.
-func (r Reader) findUnlistedAbort(ctx context.Context, end position.End, resp *Response) (first int64, _ error) {
-	first, seen, search := end.Offset, end.Open.Seen, end.Open.NewSearch()
-	if len(search) == 0 || resp.IsUnchecked || r.Epoch >= 0 && resp.newestEpoch(r.Epoch) <= seen.Epoch {
-		return first, nil
-	}
-	// Scan only if the log may have lost offsets, because otherwise the transactions are still committed. A needless scan could even be wrong:
-	// if compaction has removed a commit marker, the scan would take the abort marker of the producer's next transaction for this one's.
-	if epoch, epochEnd, err := r.Log.EpochEnd(ctx, r.Partition, seen.Epoch); err != nil || seen.IsKept(epoch, epochEnd) {
-		return first, err
-	}
-	// Read uncommitted, because the marker may lie beyond the last stable offset if another transaction is open.
-	_, err := r.scan(ctx, Request{Offset: end.Offset, IsUncommitted: true}, resp.HighWatermark, func(b client.FetchedBatch, _ int64) error {
-		if offset, isAborted := search.Step(b); isAborted {
-			first = min(first, offset)
-		}
-		if len(search) == 0 {
-			return errStop
-		}
-		return nil
-	})
-	return first, err
-}
-
-// mayBeOverruled reports whether an unclean election after the given leader epoch may have chosen a replica that lacks that epoch's records.
-func (r Reader) mayBeOverruled(epoch int32) bool {
-	since := r.UncleanEpoch - max(epoch, 0)
-	// A restore from a backup counts as an unclean election, and raises the leader epoch by RestoreEpochGap. Ignore it, because it
-	// resets all replicas and the Iceberg tables to the same state.
-	return r.IsUnclean || 0 < since && since < metadata.RestoreEpochGap
-}
-
-// fetchOverEmptyEpochs is like FetchByEpoch, but ignores a divergence that the leader reports only because compaction has removed all batches
-// of from.Epoch. A replica forgets such a leader epoch if it rebuilds its epoch cache from the batches, as after a restore from a backup.
-//
-// After an unclean election, a replica that really has other records looks the same once it has compacted them. So the
-// divergence is still reported if such an election may have happened.
-func (r Reader) fetchOverEmptyEpochs(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
-	resp, err := r.FetchByEpoch(ctx, from, maxBytes)
-	if err != nil || resp.Fork == nil || resp.Fork.End < from.Offset || r.mayBeOverruled(from.Epoch) {
-		return resp, err
-	}
-	shared, next, err := r.findShared(ctx, from, resp.Fork)
-	if err == nil && next.Start > shared.Offset && next.Start < from.Offset {
-		shared.Offset = next.Start
-		next, err = r.FetchAt(ctx, shared.Offset, OneBatch)
-	}
+// findOtherOutcome returns the first offset of the oldest transaction that was read as committed and is aborted now, or the reverse.
+// If the log has lost a marker, a transaction also counts if the log no longer shows its outcome. Without any, it returns from.Offset.
+func (r Reader) findOtherOutcome(ctx context.Context, from position.End, resp *Response) (int64, error) {
+	lost, err := r.findLostMarker(ctx, from, resp)
+	hasLost := lost < from.Offset
+	var aborted, doubted []position.Txn
 	switch {
 	case err != nil:
-		return Response{}, err
-	case next.Start > shared.Offset || next.Stable < from.Offset:
-		return resp, nil
-	case len(next.Batches) > 0 && (next.Batches[0].BaseOffset() < from.Offset || next.Batches[0].LeaderEpoch() < from.Epoch):
-		return resp, nil // No history can have both this batch and the last one that was read.
+		return from.Offset, err
+	case len(resp.Batches) > 0:
+		aborted, doubted = from.Open.Compare(from.Offset, resp.Aborted)
+	case max(resp.Start, resp.Stable) < from.Offset, resp.Start == from.Offset && resp.Stable < resp.HighWatermark:
+		return from.Offset, nil // A transaction is open again. The caller gets no batch until it ends, and the next fetch checks it.
 	}
-	return next, nil // If next has no batch, the position does not move, and the next fetch repeats this check.
+	if hasLost {
+		doubted = from.Open.All()
+	}
+	first := position.FirstOf(aborted, from.Offset)
+	now, err := r.readOutcomes(ctx, position.FirstOf(doubted, lost), from.Offset)
+	for _, t := range doubted {
+		if o, isShown := now[t.Producer]; isShown && o.isAborted != slices.Contains(from.Open.Aborted, t) || !isShown && hasLost {
+			first = min(first, t.First)
+		}
+		delete(now, t.Producer)
+	}
+	for _, o := range now { // The position does not list these. They were committed, unless they began before Open.Since.
+		if hasLost && (o.isAborted || o.first < from.Open.Since) {
+			first = min(first, o.first)
+		}
+	}
+	return first, err
 }
 
-// fetchOverCopy checks whether a divergence is harmless. forked is the response in which the leader has rejected from.Epoch. That
-// also happens if a mirrored partition has lost records and copied the same batches again, in a new leader epoch. So if the log's
-// batches match the checksums in from.Sums, fetchOverCopy repeats the fetch with the new epoch. Otherwise it returns forked.
-func (r Reader) fetchOverCopy(ctx context.Context, from position.End, forked Response, maxBytes int32) (Response, error) {
+// outcome is the first offset of a transaction, and how the transaction has ended.
+type outcome struct {
+	first     int64
+	isAborted bool
+}
+
+// readOutcomes returns the transactions that have records in the offsets [from, end) and their marker at or after end, by producer id.
+func (r Reader) readOutcomes(ctx context.Context, from, end int64) (map[int64]outcome, error) {
+	open := map[int64]outcome{}
+	_, err := r.Scan(ctx, from, end, func(b client.FetchedBatch, _ int64) error {
+		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
+			delete(open, b.ProducerID())
+		} else if !isOpen && b.IsTransactional() && b.RecordCount() > 0 {
+			open[b.ProducerID()] = outcome{b.BaseOffset(), b.IsAborted}
+		}
+		return nil
+	})
+	return open, err
+}
+
+// FindCommon returns the position from which the caller can read again after the log has lost or replaced records. from and fork are the position
+// and the result of the fetch that showed the loss. Below the returned position, the caller has read exactly the log's committed records.
+func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (position.End, error) {
+	shared, resp, err := r.findShared(ctx, from, fork)
+	// Go back further, to the oldest transaction that has lost its marker. It may end in the other way now.
+	end := shared.Offset
+	switch {
+	case fork.truncation != nil:
+		end = min(end, fork.truncation.FirstOpen)
+	case fork.isExact:
+	case resp.Start >= end: // No truncation is recorded, and a leader accepts any epoch at or below its log start.
+		end = 0
+	default:
+		end = position.FirstOf(slices.Concat(resp.Aborted, from.Open.All()), min(end, resp.Stable))
+	}
+	return shared.Rewind(end).BeforeRevived(), err
+}
+
+// findShared returns the newest position at which the log has the batches that were read up to the position from. Unless the fork is exact,
+// it steps back until the leader accepts a position's leader epoch, as a follower does (KIP-279), and also returns the leader's last response.
+func (r Reader) findShared(ctx context.Context, from position.End, fork *Fork) (_ position.End, resp Response, err error) {
+	if fork.isExact {
+		return from.Rewind(fork.End), resp, nil
+	}
+	for resp.Fork = fork; err == nil && resp.Fork != nil; {
+		before := from.Before(resp.Fork.Epoch, resp.Fork.End)
+		if before.Epoch < 0 { // The fork may lie before the first offset that was read.
+			before = before.Rewind(0)
+		}
+		if before.Offset == from.Offset {
+			return from, resp, errors.New("the leader contradicts itself about its epochs")
+		}
+		// Going back over offsets that the log has deleted would only report them as missing.
+		if resp, err = r.FetchByEpoch(ctx, before, OneBatch); fork.truncation != nil && resp.Start > before.Offset {
+			before = from.Rewind(min(resp.Start, fork.End))
+		}
+		from = before
+	}
+	return from, resp, err
+}
+
+// isCopiedAgain reports whether a fork is harmless, because a mirror has lost batches and has copied the same ones again. It
+// compares the log's batches with the checksums in from.Sums.
+func (r Reader) isCopiedAgain(ctx context.Context, from position.End, fork *Fork) (bool, error) {
 	last, err := r.FetchAt(ctx, from.Offset-1, OneBatch)
 	switch {
 	case err != nil:
-		return Response{}, err
+		return false, err
 	case last.HoldsBack(from.Offset - 1):
-		return Response{}, ErrNoRecords
+		return false, ErrNoRecords
 	case len(last.Batches) == 0 && last.Start < from.Offset && r.IsMirror:
-		return Response{}, errors.New("the mirror has lost records that the table has, and has not copied them again; see: moldau mirror status")
+		return false, errors.New("the mirror has lost records that the table has, and has not copied them again; see: moldau mirror status")
 	case len(last.Batches) == 0:
-		return forked, nil
+		return false, nil
 	}
-	shared, _, err := r.findShared(ctx, from, forked.Fork)
+	shared, _, err := r.findShared(ctx, from, fork)
 	behind := slices.IndexFunc(from.Sums, func(s position.Sum) bool { return s.Offset > shared.Offset })
 	if err != nil || behind < 1 {
-		return forked, err
+		return false, err
 	}
 	sum := from.Sums[behind-1]
 	_, err = r.Scan(ctx, sum.Offset, from.Offset, func(b client.FetchedBatch, _ int64) error {
 		sum = sum.Add(b, from.Offset)
 		return nil
 	})
-	if err != nil || sum != from.Sums[len(from.Sums)-1] {
-		return forked, err
-	}
-	from.Epoch = last.Batches[0].LeaderEpoch()
-	return r.FetchByEpoch(ctx, from, maxBytes)
+	return err == nil && sum == from.Sums[len(from.Sums)-1], err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 const (
@@ -62,11 +63,13 @@ func (send Kafka) Fetch(ctx context.Context, p Partition, q Request) (Response, 
 	}
 	start, err := send.ListOffset(ctx, p, client.Earliest)
 	if err != nil || start > q.Offset {
-		return Response{Start: start}, err
+		resp.Start = start
+		return resp, err
 	}
 	end, err := send.ListOffset(ctx, p, client.Latest)
 	if err == nil && end < q.Offset {
-		return Response{Fork: &Fork{Epoch: q.LastEpoch, End: end}}, nil
+		resp.Fork = &Fork{Epoch: q.LastEpoch, End: end}
+		return resp, nil
 	}
 	return Response{}, cmp.Or[error](err, kerr.OffsetOutOfRange)
 }
@@ -98,15 +101,16 @@ type Results struct {
 	IsThrottled bool     // A quota may be the reason for an empty part.
 }
 
-// FetchAll sends one Fetch request for several partitions, which must have the same topic, broker and isolation level. The only
-// check for lost records is the leader's epoch check, so the caller should pass each partition's response to [Reader.Check].
+// FetchAll sends one Fetch request for several partitions, which must have the same topic, broker and isolation level. To notice
+// lost records, the caller must check each partition's response with [Response.FindTruncated] and [Reader.Check].
 func (send Kafka) FetchAll(ctx context.Context, parts []Part, maxBytes int32, wait time.Duration) (Results, error) {
 	req, first := kmsg.NewPtrFetchRequest(), parts[0].Partition
 	req.Version, req.SessionEpoch, req.MinBytes, req.MaxBytes, req.MaxWaitMillis = firstIDVersion, -1, 1, maxBytes, int32(wait.Milliseconds())
 	if !parts[0].IsUncommitted {
 		req.IsolationLevel = 1
 	}
-	if maxBytes == Peek { // Apache Kafka ignores both tags.
+	req.UnknownTags.Set(tagged.Truncations, nil) // Apache Kafka ignores our tags.
+	if maxBytes == Peek {
 		req.UnknownTags.Set(tagged.NoColdWait, nil)
 	} else {
 		req.UnknownTags.Set(tagged.CheckedRead, nil)
@@ -133,12 +137,21 @@ func (send Kafka) FetchAll(ctx context.Context, parts []Part, maxBytes int32, wa
 		r := &all.Parts[i]
 		if p := byNumber[part.Partition.Partition]; p != nil {
 			r.Response, r.Err = decode(p, part.Request)
+			r.Err = cmp.Or(r.readTruncations(p), r.Err)
 		} else {
 			r.Err = cmp.Or(kerr.ErrorForCode(resp.ErrorCode), ErrOmitted)
 		}
 		r.IsUnchecked = resp.Version < firstCheckingVersion
 	}
 	return all, nil
+}
+
+func (r *Response) readTruncations(p *kmsg.FetchResponseTopicPartition) (err error) {
+	value, isReported := tagged.Find(&p.UnknownTags, tagged.Truncations)
+	if r.IsForeign = !isReported; isReported {
+		r.Truncations, err = metadata.ParseTruncations(value)
+	}
+	return err
 }
 
 func decode(p *kmsg.FetchResponseTopicPartition, q Request) (Response, error) {
@@ -168,7 +181,6 @@ func decode(p *kmsg.FetchResponseTopicPartition, q Request) (Response, error) {
 	if len(batches) > 0 {
 		for _, t := range p.AbortedTransactions {
 			resp.Aborted = append(resp.Aborted, position.Txn{Producer: t.ProducerID, First: t.FirstOffset})
-			resp.AbortedSpan = max(resp.AbortedSpan, next-t.FirstOffset)
 		}
 	}
 	return resp, nil

@@ -3,14 +3,15 @@
 //
 // The caller stores a [position.End] with its rows. Each later fetch from that position is checked, and reports a [Fork] if
 //
-//   - the leader does not confirm the leader epoch of the last batch that was read (KIP-595);
-//   - the log start offset has gone back down, so offsets that the caller skipped as deleted exist again;
+//   - the log has lost a batch below the position;
 //   - a transaction that was open at the position was read as committed and is aborted now, or the reverse;
 //   - the log has lost a record for which compaction had removed an older one with the same key, so that one may be current again.
 //
-// Apart from the first case, a broker does not report these losses, so the package infers them in fork.go. common.go searches
-// for the offset up to which the log still agrees with what was read. kafka.go builds the requests and decodes the responses.
-// Package position has the state that the caller stores, and the rules that update it.
+// A Moldau leader reports each possible loss in its response, as a metadata.Truncation. Apache Kafka does not, and nothing records
+// that a disk was rolled back. So each fetch also has the leader check the epoch of the last batch that was read (KIP-595).
+//
+// fork.go has the checks, and kafka.go builds the requests and decodes the responses. Package position has the state that the
+// caller stores, and the rules that update it.
 //
 // The package starts no goroutine and retries no error. The caller finds the leaders and decides what to read next.
 // Start reading at [Reader.Fetch].
@@ -44,13 +45,10 @@ const (
 // ErrNoRecords means that the leader has committed records at an offset, but does not send them.
 var ErrNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
 
-var errStop = errors.New("the scan has found all that it looks for")
-
 // Leader names a partition and its leader.
 type Leader struct {
 	Partition, Broker int32
 	Epoch             int32 // The leader rejects requests if it has another epoch. -1 matches any.
-	UncleanEpoch      int32 // The newest epoch whose leader may have lacked committed records, or 0.
 }
 
 // Partition addresses a request: it names a topic, one of its partitions, and that partition's leader.
@@ -71,10 +69,11 @@ type Log interface {
 
 // Request is a fetch from one partition.
 type Request struct {
-	Offset        int64
-	LastEpoch     int32 // The leader epoch of the batch before Offset. With -1, the leader does not check it.
-	MaxBytes      int32 // Only the first batch may exceed it.
-	IsUncommitted bool  // Read up to the high watermark, and not only up to the last stable offset.
+	Offset    int64
+	LastEpoch int32 // The leader epoch of the batch before Offset. With -1, the leader does not check it.
+	// MaxBytes limits the size of the response. The first batch is returned even if it is larger.
+	MaxBytes      int32
+	IsUncommitted bool // Read up to the high watermark, and not only up to the last stable offset.
 }
 
 // Reader reads one partition from one leader. All its requests carry the leader epoch, so they fail after a change of the
@@ -85,32 +84,36 @@ type Reader struct {
 
 	// IsMirror means that the partition is a copy of one in another cluster. If it loses records, it copies them again at the same offsets.
 	IsMirror bool
-	// IsUnclean means that any leader election may have been unclean, so the leader may lack committed records.
-	IsUnclean bool
 }
 
 // Fetch returns the batches from a position on. If the log has lost or replaced records read before that position, only [Response.Fork] is set.
 func (r Reader) Fetch(ctx context.Context, from position.End, maxBytes int32) (Response, error) {
-	resp, err := r.fetchOverEmptyEpochs(ctx, from, maxBytes)
-	if err == nil && resp.Fork != nil && len(from.Sums) > 0 {
-		resp, err = r.fetchOverCopy(ctx, from, resp, maxBytes)
-	}
-	if err != nil || resp.Fork != nil {
+	resp, err := r.FetchByEpoch(ctx, from, maxBytes)
+	if err != nil {
 		return resp, err
 	}
-	if fork, err := r.findFork(ctx, from, &resp, maxBytes); err != nil || fork != nil {
+	if fork := resp.FindTruncated(from); fork != nil {
+		// The log may only have forgotten an old epoch. An epoch that is newer than the leader's comes from a corrupt batch.
+		isHarmless := fork.End >= from.Offset && resp.provesEpochs(from) && (r.Epoch < 0 || from.Epoch < r.Epoch)
+		if !isHarmless && len(from.Sums) > 0 {
+			isHarmless, err = r.isCopiedAgain(ctx, from, fork)
+		}
+		if isHarmless {
+			resp, err = r.FetchAt(ctx, from.Offset, maxBytes)
+		}
+		if err != nil {
+			return Response{}, err
+		} else if !isHarmless {
+			return Response{Fork: fork}, nil
+		}
+	}
+	if fork, err := r.Check(ctx, from, &resp); err != nil || fork != nil {
 		return Response{Fork: fork}, err
 	}
 	if resp.LacksEpochEnd {
 		return Response{}, errors.New("the leader does not know the epoch of records that were read; it may have lost them")
 	}
 	return resp, nil
-}
-
-// Check looks for lost or replaced records that the leader's epoch check misses, and returns nil if it finds none. It is for a
-// caller that got resp from [Kafka.FetchAll] instead of [Reader.Fetch]. It may add to resp.Aborted, and may set resp.LacksEpochEnd.
-func (r Reader) Check(ctx context.Context, from position.End, resp *Response) (*Fork, error) {
-	return r.findFork(ctx, from, resp, OneBatch)
 }
 
 // FetchAt returns the batches from an offset on. It does not check whether the log still has the records that were read before.
@@ -146,23 +149,13 @@ type Visitor func(b client.FetchedBatch, first int64) error
 // Scan calls visit for each batch that has offsets in [from, end), and returns the log start offset. If visit fails, Scan
 // returns that error. If a fetch fails, it returns a [ScanError].
 func (r Reader) Scan(ctx context.Context, from, end int64, visit Visitor) (start int64, _ error) {
-	got, err := r.scan(ctx, Request{Offset: from}, end, visit)
-	return got.start, err
-}
-
-type scanned struct {
-	start   int64 // The log start offset.
-	lostEnd int64 // The end of the last range that the leader has lost to corruption, or 0.
-}
-
-func (r Reader) scan(ctx context.Context, q Request, end int64, visit Visitor) (got scanned, _ error) {
-	q.LastEpoch, q.MaxBytes = -1, scanBytes
+	q := Request{Offset: from, LastEpoch: -1, MaxBytes: scanBytes}
 	for empty := 0; q.Offset < end; {
 		resp, err := r.Log.Fetch(ctx, r.Partition, q)
-		switch got.start = max(got.start, resp.Start); {
+		switch start = max(start, resp.Start); {
 		case err != nil:
 		case resp.Fork != nil: // The log ends below the offset.
-			return got, nil
+			return start, nil
 		case resp.Start > q.Offset:
 			q.Offset = resp.Start
 		case len(resp.Batches) > 0:
@@ -175,22 +168,17 @@ func (r Reader) scan(ctx context.Context, q Request, end int64, visit Visitor) (
 			err = fmt.Errorf("its leader has committed only the offsets below %d; it may lack in-sync replicas, or wait for a transaction", resp.Stable)
 		}
 		if err != nil {
-			return scanned{}, &ScanError{q.Offset, err}
+			return 0, &ScanError{q.Offset, err}
 		}
 		for _, b := range resp.Batches {
-			if lost := resp.SkipLost(q.Offset); lost > q.Offset && q.Offset < end {
-				got.lostEnd = lost
-			}
 			if b.BaseOffset() >= end {
-				return got, nil
+				return start, nil
 			}
-			if err := visit(b, q.Offset); errors.Is(err, errStop) {
-				return got, nil
-			} else if err != nil {
-				return scanned{}, err
+			if err := visit(b, q.Offset); err != nil {
+				return 0, err
 			}
 			q.Offset = b.NextOffset()
 		}
 	}
-	return got, nil
+	return start, nil
 }

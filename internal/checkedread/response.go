@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // Response is the result of a fetch from one partition.
@@ -24,11 +25,13 @@ type Response struct {
 	Lost []Range
 	// Aborted lists the aborted transactions whose offsets overlap the batches. It may also list some that begin after the batches.
 	Aborted []position.Txn
-	// AbortedSpan is the number of offsets from the start of the oldest transaction in Aborted to the end of the batches, or 0.
-	AbortedSpan int64
 	// Fork is set if the log has lost or replaced records that the caller read before the requested offset.
 	Fork *Fork
 
+	// Truncations lists where the partition may have lost committed records. It is also set together with Fork, or a higher Start.
+	Truncations metadata.Truncations
+	// IsForeign means that the leader does not report truncations, because it runs Apache Kafka or Moldau 0.3.0.
+	IsForeign bool
 	// IsUnchecked means that the leader is older than Kafka 2.7, and cannot check epochs.
 	IsUnchecked bool
 	// LacksEpochEnd means that the leader knows no end offset for the epoch of a [position.CompactedRange], so that range could not be checked.
@@ -38,15 +41,23 @@ type Response struct {
 // Range is the offsets from Start up to End, which is not included.
 type Range struct{ Start, End int64 }
 
-// Fork means that a log has diverged from what was read from it: it has lost or replaced records, as after an unclean election.
-type Fork struct {
-	// Epoch is the log's newest leader epoch that is not above the requested one, and End is the end offset of that epoch. If Epoch
-	// is -1, the log differs from what was read at the offset End, or already before it.
-	Epoch int32
-	End   int64
-	// IsRevival means that the records that were read are unchanged, but the log may have lost later records. The older records with the
-	// same keys, which compaction had removed from the offset End on, may then be current again, and the caller has never read them.
-	IsRevival bool
+// HasOtherBatch reports whether the log has replaced the batch that holds the offset end.Offset-1. read identifies the batch
+// that the caller saw there earlier, and r is a new response for that offset. The leader's epoch check misses such a change if
+// an epoch was used twice, as after a disk was restored from a snapshot. readsOn means that the caller will fetch from end next.
+// A batch with a newer epoch is then not reported, because the leader's check of that fetch locates the divergence more exactly.
+func (r *Response) HasOtherBatch(end position.End, read position.BatchID, readsOn bool) bool {
+	found, epoch := position.BatchBefore(end.Offset, r.Batches), r.EpochBefore(end.Offset)
+	switch {
+	case read.IsOld || found.IsOld:
+		return read.Contradicts(found)
+	case epoch < 0:
+		return false
+	case epoch == end.Epoch:
+		return read.Contradicts(found)
+	case epoch < end.Epoch: // If compaction had removed the batch, the stored epoch is that of a later batch.
+		return read != position.BatchID{}
+	}
+	return !readsOn && r.Batches[0].BaseOffset() < end.Offset // Otherwise compaction has removed the batch since.
 }
 
 // HoldsBack reports whether the response has no batch although offset lies in the committed log, as while the leader loads tiered data.
@@ -70,17 +81,9 @@ func (r *Response) FindCompacted(from, to int64) int64 {
 }
 
 // Advance returns the transactions that are open at the end of the offset range [from, to). r must be the response to a fetch at the start
-// of that range, and open has the transactions that were open there. leaderEpoch is the leader's epoch, as far as the caller knows it.
+// of that range, and open has the transactions that were open there. leaderEpoch is the epoch that the fetch has named.
 func (r *Response) Advance(open position.Open, from, to int64, leaderEpoch int32) position.Open {
-	return position.Advance(open, from, to, r.Batches, r.Aborted, position.Seen{Epoch: r.newestEpoch(leaderEpoch), HighWatermark: r.HighWatermark})
-}
-
-// newestEpoch returns leaderEpoch, or the epoch of the last batch if that is higher, because leaderEpoch may come from outdated metadata.
-func (r *Response) newestEpoch(leaderEpoch int32) int32 {
-	if n := len(r.Batches); n > 0 {
-		return max(leaderEpoch, r.Batches[n-1].LeaderEpoch())
-	}
-	return leaderEpoch
+	return position.Advance(open, from, to, r.Batches, r.Aborted, position.Seen{Epoch: leaderEpoch, HighWatermark: r.HighWatermark})
 }
 
 // EpochBefore returns the leader epoch of the batch that holds offset-1, or of the next batch if that one is gone. Without either it returns -1.

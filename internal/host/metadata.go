@@ -117,7 +117,6 @@ type Topic struct {
 // PartitionLeader is the leader of a partition, or -1, and its epoch.
 type PartitionLeader struct {
 	Broker, Epoch int32
-	UncleanEpoch  int32 // The newest epoch whose leader may have lacked committed records, or 0.
 }
 
 // Topic returns one topic, or false if it does not exist.
@@ -130,7 +129,7 @@ func (m Metadata) Topic(name string) (topic Topic, ok bool) {
 	layers.Topic = m.im.ResourceConfig(controller.KindTopic, name)
 	topic.ID, topic.Settings = t.ID, layers.TopicSettingGetter()
 	for _, p := range t.Partitions {
-		topic.Partitions = append(topic.Partitions, PartitionLeader{p.Leader, p.LeaderEpoch, p.LastUncleanEpoch()})
+		topic.Partitions = append(topic.Partitions, PartitionLeader{p.Leader, p.LeaderEpoch})
 	}
 	return topic, true
 }

@@ -74,7 +74,7 @@ func (s *service) readSource(m host.Metadata, name string, mode columns.Mode) (k
 		source.Retention = max(t.Settings.Int(config.TableRetention), -1)
 	}
 	for i, l := range t.Partitions {
-		switch leader := (checkedread.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch, UncleanEpoch: l.UncleanEpoch}); {
+		switch leader := (checkedread.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch}); {
 		case l.Broker == s.node.ID:
 			source.Leaders = append(source.Leaders, leader)
 		case l.Broker >= 0:

@@ -3,6 +3,8 @@ package position
 import (
 	"reflect"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // End is a reader's position in a partition: the next offset, and what the reader needs to notice later that the log has lost
@@ -14,12 +16,8 @@ type End struct {
 	// Runs has the leader epochs of all offsets that were read, oldest first. Like a replica's epoch cache (KIP-279), it helps to
 	// find the offset at which the log diverged, even if that lies several epochs back.
 	Runs []Run `json:"runs,omitempty"`
-	// ReadEpoch is the epoch of the newest leader from which the partition was read. An older leader may lack some of the records read.
+	// ReadEpoch is the epoch of the leader from which the reader last got batches. Only later truncations concern the reader.
 	ReadEpoch int32 `json:"read_epoch,omitzero"`
-	// AbortedSpan is an upper bound of the length, in offsets, of any aborted transaction that the reader has seen.
-	AbortedSpan int64 `json:"aborted_span,omitzero"`
-	// TxnSpan is an upper bound of the length, in offsets, of any transaction whose records the reader has seen, committed or aborted.
-	TxnSpan int64 `json:"txn_span,omitzero"`
 	// Open has the outcomes of the transactions whose markers lie at or after Offset. A check of Epoch cannot show the loss of those markers.
 	Open Open `json:"open,omitzero"`
 	// Compacted lists the ranges in which compaction had removed records before the reader got there. The newest range is not
@@ -27,10 +25,6 @@ type End struct {
 	Compacted []CompactedRange `json:"thinned,omitempty"`
 	// Baseline is the partition's state when the topic's table was turned on. Only records that compaction removes later count as missing from the table.
 	Baseline Baseline `json:"baseline,omitzero"`
-	// FollowsGap means that the log start offset was at or above Offset when it was last seen, and that the reader has read no batch since.
-	FollowsGap bool `json:"follows_gap,omitzero"`
-	// OldEnd is the offset after the newest batch that was read and had no leader epoch (message formats v0 and v1), or 0.
-	OldEnd int64 `json:"old_end,omitzero"`
 	// Denied is nil unless the log has diverged and the search for the point of divergence has failed. This End is then only a safe
 	// lower bound, and Denied is the position that the leader rejected. The next search starts from Denied.
 	Denied *End `json:"denied,omitzero"`
@@ -62,6 +56,8 @@ func (e End) HasUndatedCompaction() bool {
 type Run struct {
 	Epoch int32 `json:"e"`
 	Start int64 `json:"s"`
+	// Newest is set if several old runs were joined to save space. It is the newest of their epochs, and Epoch is then -1.
+	Newest int32 `json:"n,omitzero"`
 }
 
 // A Sum is a running checksum of the batches below an offset. Only the difference between two sums has a meaning.
@@ -100,75 +96,73 @@ func WithSums[B Header](e, from End, batches []B) End {
 // Is reports whether two positions are equal in all fields.
 func (e End) Is(other End) bool { return reflect.DeepEqual(e, other) }
 
-// Advance returns the position after reading up to offset. epoch is the leader epoch of the batches read, or -1 if they have none.
-func (e End) Advance(offset int64, epoch int32) End {
-	if epoch < 0 && offset > e.Offset {
-		e.OldEnd = offset
+// NewestEpoch returns the newest leader epoch that the reader has seen. Older releases did not always store ReadEpoch.
+func (e End) NewestEpoch() int32 {
+	newest := max(e.ReadEpoch, e.Epoch, e.Open.Seen.Epoch)
+	for _, c := range e.Compacted {
+		newest = max(newest, c.Epoch)
 	}
-	return e.moveTo(offset, epoch)
+	return newest
 }
 
-func (e End) moveTo(offset int64, epoch int32) End {
+// Advance returns the position after reading up to offset. epoch is the leader epoch of the batches read, or -1 if they have none.
+func (e End) Advance(offset int64, epoch int32) End {
 	if epoch != e.Epoch {
-		e.Runs = append(slices.Clip(e.Runs), Run{epoch, e.Offset})
+		e.Runs = append(slices.Clip(e.Runs), Run{Epoch: epoch, Start: e.Offset})
 	}
-	e.Offset, e.Epoch, e.FollowsGap, e.Sums = offset, epoch, false, nil
+	e.Offset, e.Epoch, e.Sums = offset, epoch, nil
 	return e
 }
 
 // Skip returns the position after a jump to the log start offset start, for a log that has deleted the records from e.Offset up to there.
 func (e End) Skip(start int64) End {
-	e = e.moveTo(start, -1)
-	e.Open, e.FollowsGap = e.Open.Skip(start), true // Keep Compacted, because another replica may still have those offsets.
+	e = e.Advance(start, -1)
+	e.Open = e.Open.Skip(start) // Keep Compacted, because another replica may still have those offsets.
 	return e
 }
 
-// GapEnd returns the offset after the newest range in e.Runs without a leader epoch, such as deleted offsets that the reader skipped, or 0.
-func (e End) GapEnd() int64 {
-	end := e.Offset
-	for _, r := range slices.Backward(e.Runs) {
-		if r.Epoch < 0 {
-			return end
-		}
-		end = r.Start
-	}
-	return 0
-}
-
-// Rewind returns the newest position at or below offset whose leader epoch is known, so that a leader can check it. If none
-// exists, the result is at or below the first offset that was read. Rewind drops the transaction outcomes in Open.
+// Rewind returns the position at an earlier offset. It forgets the outcomes of the transactions that are open there.
+// If offset is not below e.Offset, it returns e.
 func (e End) Rewind(offset int64) End {
-	e = e.rewindRuns(offset)
-	var compacted []CompactedRange
-	for _, t := range e.Compacted {
-		if t.First < e.Offset {
-			compacted = append(compacted, t)
-		}
+	if offset >= e.Offset {
+		return e
 	}
-	e.Compacted = compacted
+	e.Offset, e.Epoch, e.Open, e.Sums = offset, -1, Open{Since: offset}, nil
+	e.Runs = keepWhile(e.Runs, func(r Run) bool { return r.Start < offset })
+	e.Compacted = keepWhile(e.Compacted, func(c CompactedRange) bool { return c.First < offset })
+	if n := len(e.Runs); n > 0 {
+		e.Epoch = e.Runs[n-1].Epoch
+	}
 	return e
 }
 
-func (e End) rewindRuns(offset int64) End {
-	e.Offset, e.Sums = min(e.Offset, offset), nil
-	for i, r := range slices.Backward(e.Runs) {
-		if r.Start < e.Offset && r.Epoch >= 0 {
-			e.Epoch, e.Runs, e.Open, e.FollowsGap = r.Epoch, e.Runs[:i+1], Open{Since: e.Offset}, false
-			return e
-		}
-		e.Offset = min(e.Offset, r.Start)
+// keepWhile returns a copy of the leading elements for which keep is true, or nil if there are none.
+func keepWhile[T any](list []T, keep func(T) bool) (kept []T) {
+	for i := 0; i < len(list) && keep(list[i]); i++ {
+		kept = append(kept, list[i])
 	}
-	e.Epoch, e.Runs, e.Open, e.FollowsGap, e.OldEnd = -1, nil, Open{}, true, 0
+	return kept
+}
+
+// Truncate returns the position before the first batch that the truncation has removed, or e if it has removed none.
+func (e End) Truncate(t metadata.Truncation) End {
+	if i := slices.IndexFunc(e.Runs, func(r Run) bool { return t.Removes(max(r.Epoch, r.Newest), 0) }); i >= 0 {
+		e = e.Rewind(e.Runs[i].Start)
+	}
+	if e = e.Rewind(t.End); t.Removes(e.Epoch, e.Offset) { // A reader without Runs knows only that its last batch is gone.
+		e = e.Rewind(e.Offset - 1)
+	}
 	return e
 }
 
-// Before returns the newest position up to which a log that has rejected e.Epoch may still agree with what was read. lastEpoch and lastEnd are
-// the leader's diverging epoch (-1 if unknown) and its end offset. The leader may reject the result too, so the caller must check it again.
+// Before returns the newest position with a known leader epoch up to which a log that has rejected e.Epoch may still agree with what was read.
+// lastEpoch and lastEnd are the leader's diverging epoch (-1 if unknown) and its end offset. The leader may reject the result too.
 func (e End) Before(lastEpoch int32, lastEnd int64) End {
-	if i := slices.IndexFunc(e.Runs, func(r Run) bool { return r.Epoch > lastEpoch }); i >= 0 && lastEpoch >= 0 {
-		lastEnd = min(lastEnd, e.Runs[i].Start)
+	e = e.Truncate(metadata.Truncation{LastEpoch: lastEpoch, End: lastEnd})
+	for e.Epoch < 0 && len(e.Runs) > 0 {
+		e = e.Rewind(e.Runs[len(e.Runs)-1].Start)
 	}
-	return e.Rewind(lastEnd)
+	return e
 }
 
 // WithCompacted returns e with a new compacted range, which must begin after the existing ones.

@@ -1,13 +1,9 @@
 // Package position has the state that a user of package checkedread stores with its offset, and the rules that update it. It
 // does no I/O. [End] is the whole state, and this file has the part for transactions.
 //
-// A read_committed reader can stop between a record and the marker of its transaction. A power failure or an unclean
-// election may then lose only the marker, and the transaction may get the other outcome. The leader epochs of the
-// records do not show that. But each Fetch response lists the aborted transactions that are open at its offset. So the
-// reader stores that list, and compares it with the next response.
-//
-// A leader may no longer list an abort by then, as after compaction. So the reader also stores the committed transactions that
-// are open at its offset, and looks for their markers if the log may have lost offsets beyond the reader's.
+// A read_committed reader can stop between a record and the marker of its transaction. An unclean election may then lose
+// only the marker, and the transaction may get the other outcome. So the reader stores the outcomes of the transactions
+// that are open at its offset, and compares them with the log later.
 //
 // Records that compaction has removed also depend on later offsets, namely on the newer records with their keys; see [CompactedRange].
 package position
@@ -30,11 +26,10 @@ type Open struct {
 	// because each replica forgets the aborted transactions there at a different time.
 	Since   int64 `json:"since,omitzero"`
 	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
-	// KnowsEarlier means that Aborted also lists the transactions that began before Since, if they have records at or after Since.
-	KnowsEarlier bool `json:"knows_earlier,omitzero"`
-	// Committed lists the committed transactions from which the reader got records, oldest first. Their markers were below Seen.HighWatermark.
+	// Committed lists the committed transactions from which the reader got records, oldest first.
 	Committed []Txn `json:"committed,omitempty"`
-	Seen      Seen  `json:"seen,omitzero"`
+	// Seen describes the leader that reported these outcomes. The markers were below its high watermark.
+	Seen Seen `json:"seen,omitzero"`
 }
 
 // Seen is the leader's epoch and high watermark at the time of a read.
@@ -43,20 +38,21 @@ type Seen struct {
 	HighWatermark int64 `json:"high_watermark"`
 }
 
-// IsKept reports whether a later leader certainly still has all offsets below s.HighWatermark. epoch and end are that leader's answer to
-// [EpochEnd] for s.Epoch. An older epoch in the answer proves nothing even if end is high enough, because its records may be different ones.
-func (s Seen) IsKept(epoch int32, end int64) bool {
-	return epoch == s.Epoch && end >= s.HighWatermark
+// All returns the aborted and the committed transactions.
+func (o Open) All() []Txn { return slices.Concat(o.Aborted, o.Committed) }
+
+// FirstOf returns the lowest first offset of the transactions, but at most limit.
+func FirstOf(txns []Txn, limit int64) int64 {
+	for _, t := range txns {
+		limit = min(limit, t.First)
+	}
+	return limit
 }
 
-// Begin returns the state of a reader that starts at an offset and has read nothing.
-func Begin(offset int64) Open { return Open{Since: offset, KnowsEarlier: offset > 0} }
-
-// Skip is like [Begin], for a reader that jumps over deleted offsets. It keeps o.Committed, because their markers may lie after the jump.
+// Skip returns the state of a reader that jumps over deleted offsets to the given one. It keeps o.Committed, because their
+// markers may lie after the jump.
 func (o Open) Skip(offset int64) Open {
-	next := Begin(offset)
-	next.Committed, next.Seen = o.Committed, o.Seen
-	return next
+	return Open{Since: offset, Committed: o.Committed, Seen: o.Seen}
 }
 
 // Batch is the header of a record batch.
@@ -67,7 +63,6 @@ type Batch interface {
 	ProducerID() int64
 	IsTransactional() bool
 	IsControl() bool
-	IsCommitMarker() bool
 }
 
 // Advance returns the transactions that are open after a reader has read the offsets [from, to). o has those that were open before. batches must
@@ -111,47 +106,16 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 			delete(open, t.Producer)
 		}
 	}
-	for producer, first := range open {
-		// Keep no transaction once the reader is at the high watermark. None is open there, even if compaction has removed its marker.
-		if to < seen.HighWatermark && seen.Epoch >= 0 {
-			o.Committed, o.Seen = append(o.Committed, Txn{producer, first}), seen
+	// No transaction is open at the high watermark, even if compaction has removed its marker.
+	if to < seen.HighWatermark && len(open)+len(o.Aborted) > 0 {
+		o.Seen = seen
+		for producer, first := range open {
+			o.Committed = append(o.Committed, Txn{producer, first})
 		}
 	}
 	slices.SortFunc(o.Aborted, byFirst)
 	slices.SortFunc(o.Committed, byFirst)
 	return o
-}
-
-// Span returns the length, in offsets, of the longest transaction up to the end of the batches. o has the transactions that are
-// open where the batches begin. gapEnd is the end of the last offsets that the reader skipped. A transaction that began below
-// gapEnd counts only if its producer appears in the batches, because its marker may have been among the skipped offsets.
-func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
-	open, beforeGap := map[int64]int64{}, map[int64]int64{} // The first offsets, by producer.
-	for _, t := range o.Committed {
-		if t.First >= gapEnd {
-			open[t.Producer] = t.First
-		} else {
-			beforeGap[t.Producer] = t.First
-		}
-	}
-	for _, b := range batches {
-		if first, mayBeOpen := beforeGap[b.ProducerID()]; mayBeOpen {
-			open[b.ProducerID()] = first
-			delete(beforeGap, b.ProducerID())
-		}
-		if first, isOpen := open[b.ProducerID()]; isOpen && b.IsControl() {
-			span = max(span, b.BaseOffset()-first)
-			delete(open, b.ProducerID())
-		} else if !isOpen && !b.IsControl() && b.IsTransactional() && b.RecordCount() > 0 {
-			open[b.ProducerID()] = b.BaseOffset()
-		}
-	}
-	if len(batches) > 0 {
-		for _, first := range open {
-			span = max(span, batches[len(batches)-1].NextOffset()-first)
-		}
-	}
-	return span
 }
 
 func byFirst(a, b Txn) int { return cmp.Compare(a.First, b.First) }
@@ -160,7 +124,7 @@ func byFirst(a, b Txn) int { return cmp.Compare(a.First, b.First) }
 // transactions that it drops, so that they do not count as committed.
 func (o Open) Keep(n int) Open {
 	if extra := len(o.Aborted) - n; extra > 0 {
-		o.Since, o.Aborted, o.KnowsEarlier = max(o.Since, o.Aborted[extra-1].First+1), o.Aborted[extra:], false
+		o.Since, o.Aborted = max(o.Since, o.Aborted[extra-1].First+1), o.Aborted[extra:]
 	}
 	o.Committed = o.Committed[max(len(o.Committed)-n, 0):]
 	return o
@@ -195,65 +159,4 @@ func (o Open) Compare(offset int64, listed []Txn) (aborted, unlisted []Txn) {
 		}
 	}
 	return aborted, unlisted
-}
-
-// Unverified returns the transactions that the leader now lists as aborted (listed), but whose earlier outcome o does not know,
-// because they began before o.Since. offset is the reader's offset. To learn their earlier outcome, the caller must read the offsets
-// [from, offset). If such a transaction has an aborted record there, the reader has read it as committed, so its outcome has changed.
-func (o Open) Unverified(offset int64, listed []Txn) (unverified []Txn, from int64) {
-	all, _ := Open{Aborted: o.Aborted}.Compare(offset, listed)
-	from = offset
-	for _, t := range all {
-		if offset > o.Since && t.First < o.Since && o.KnowsEarlier {
-			unverified, from = append(unverified, t), o.Since
-		}
-	}
-	return unverified, from
-}
-
-// Owner returns the transaction to which the batch's records belong. open lists the candidates, none of which may have ended before the batch does.
-func Owner(open []Txn, b Batch) (t Txn, ok bool) {
-	i := slices.IndexFunc(open, func(t Txn) bool { return t.Producer == b.ProducerID() && t.First < b.NextOffset() })
-	if i < 0 || b.IsControl() || b.RecordCount() == 0 {
-		return t, false
-	}
-	return open[i], true
-}
-
-// Follow looks for the marker of t in batches that start at the offset from, at which t is open. Both results are false if t is aborted or
-// still open. isLost means that compaction may have removed the marker, so the producer's next marker could belong to another transaction.
-func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) {
-	for _, b := range batches {
-		switch {
-		case b.BaseOffset() > from, b.RecordCount() == 0 && b.ProducerID() < 0: // A mirror writes empty batches for the gaps of its source.
-			return false, true
-		case b.IsControl() && b.ProducerID() == t.Producer:
-			return b.IsCommitMarker(), false
-		}
-		from = b.NextOffset()
-	}
-	return false, false
-}
-
-// A Search looks for the markers of transactions that were read as committed. It maps each producer id to its transaction's first offset.
-type Search map[int64]int64
-
-// NewSearch returns a search for the markers of o.Committed. Use it if the log may have lost offsets below o.Seen.HighWatermark.
-func (o Open) NewSearch() Search {
-	s := Search{}
-	for _, t := range o.Committed {
-		s[t.Producer] = t.First
-	}
-	return s
-}
-
-// Step examines the next batch. The caller passes each batch from the reader's offset on, until s is empty. A marker removes
-// its transaction from s. If it is an abort marker, Step returns that transaction's first offset and true.
-func (s Search) Step(b Batch) (first int64, isAborted bool) {
-	first, isOpen := s[b.ProducerID()]
-	if !isOpen || !b.IsControl() {
-		return 0, false
-	}
-	delete(s, b.ProducerID())
-	return first, b.RecordCount() > 0 && !b.IsCommitMarker() // A marker that compaction has emptied shows no outcome.
 }

@@ -19,7 +19,6 @@ func (h header) ProducerID() int64  { return h.producer }
 func (h header) IsControl() bool    { return h.isMarker }
 
 func (h header) IsTransactional() bool { return h.producer >= 0 }
-func (h header) IsCommitMarker() bool  { return false }
 
 func TestAdvance(t *testing.T) {
 	batches := []header{{10, 1, false, false}, {11, 1, true, false}, {12, 1, false, false}, {15, 2, false, false}, {16, 3, false, true}}
@@ -63,18 +62,6 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-func TestUnverified(t *testing.T) {
-	listed := []Txn{{1, 2}, {2, 3}, {3, 6}, {4, 7}}
-	o := Begin(5)
-	o.Aborted = listed[:1]
-	if got, from := o.Unverified(10, listed); !cmp.Equal(got, []Txn{{2, 3}}) || from != 5 {
-		t.Errorf("it doubts %v from offset %d", got, from)
-	}
-	if got, from := o.Keep(0).Unverified(10, listed); got != nil || from != 10 {
-		t.Errorf("a reader that has forgotten a transaction doubts %v from offset %d", got, from)
-	}
-}
-
 func TestAbortThatOneLeaderHasForgottenIsNoForkAtTheNext(t *testing.T) {
 	o := Advance(Open{Aborted: []Txn{{1, 3}}}, 10, 11, []header{{10, -1, false, false}}, nil, Seen{})
 	if aborted, _ := o.Compare(11, []Txn{{1, 3}}); aborted != nil {
@@ -92,49 +79,6 @@ func TestAdvanceKeepsCommitted(t *testing.T) {
 	} {
 		if diff := cmp.Diff(want, Advance(before, 10, to, batches, []Txn{{2, 11}}, seen)); diff != "" {
 			t.Errorf("at %d: %s", to, diff)
-		}
-	}
-}
-
-func TestSearch(t *testing.T) {
-	s := Open{Committed: []Txn{{1, 3}, {2, 4}}}.NewSearch()
-	var firsts []int64
-	for _, b := range []header{{10, 1, false, false}, {11, 2, true, true}, {12, 2, true, false}, {13, 3, true, false}, {14, 1, true, false}} {
-		if first, isAborted := s.Step(b); isAborted {
-			firsts = append(firsts, first)
-		}
-	}
-	if !cmp.Equal(firsts, []int64{3}) || len(s) > 0 {
-		t.Errorf("aborted are those from %v, and %v are left", firsts, s)
-	}
-}
-
-func TestIsKept(t *testing.T) {
-	for _, c := range []struct {
-		epoch int32
-		end   int64
-		want  bool
-	}{{3, 20, true}, {3, 25, true}, {2, 20, false}, {3, 19, false}, {2, 19, false}, {2, 200, false}, {-1, -1, false}} {
-		if got := (Seen{3, 20}).IsKept(c.epoch, c.end); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
-		}
-	}
-}
-
-func TestSpanCrossesAGapOnlyIfTheProducerGoesOn(t *testing.T) {
-	o, batches := Open{Committed: []Txn{{1, 5}}}, []header{{100, -1, false, false}, {101, 1, true, false}, {102, -1, false, false}}
-	for _, c := range []struct{ gapEnd, batches, want int64 }{{0, 1, 96}, {0, 3, 96}, {100, 1, 0}, {100, 3, 96}} {
-		if got := Span(o, c.gapEnd, batches[:c.batches]); got != c.want {
-			t.Errorf("%+v: it is %d", c, got)
-		}
-	}
-}
-
-func TestFollow(t *testing.T) {
-	marker := header{11, 1, true, false}
-	for first, want := range map[header]bool{{10, 2, false, false}: false, {10, 2, false, true}: false, {10, -1, false, true}: true, marker: true} {
-		if _, isLost := Follow(Txn{1, 3}, 10, []header{first, marker}); isLost != want {
-			t.Errorf("behind %+v: got %v", first, isLost)
 		}
 	}
 }

@@ -93,13 +93,12 @@ type cursor struct {
 }
 
 func newCursor(h *plan.Head, l checkedread.Leader) *cursor {
-	c := &cursor{Leader: l, To: position.End{Epoch: -1}, target: -1}
+	c := &cursor{Leader: l, To: position.End{Epoch: -1, ReadEpoch: max(l.Epoch, 0)}, target: -1}
 	if h != nil {
 		if end, ok := h.Shared(l.Partition); ok {
 			c.From, c.To = &end, end
 		}
 	}
-	c.To.ReadEpoch = max(c.To.ReadEpoch, l.Epoch)
 	return c
 }
 
@@ -125,6 +124,7 @@ func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !
 // advance moves the cursor to an offset within a record batch, or to the end of that batch. epoch is the batch's leader epoch.
 func (c *cursor) advance(offset int64, epoch int32) {
 	c.To = c.To.Advance(offset, epoch)
+	c.To.ReadEpoch = c.Epoch
 }
 
 // Appended is the result of Append.
@@ -350,6 +350,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case f.Start > c.To.Offset:
 		c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
 		c.To = c.To.Skip(f.Start)
+		c.To.ReadEpoch = c.Epoch
 		return nil
 	case c.target < 0:
 		c.target = f.Stable
@@ -366,9 +367,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	a.rows.use.LeaderEpoch = c.Leader.Epoch
 	a.rows.converter.ForgetRejected() // A schema was given up only for the records that one partition had then.
-	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
-	c.To.TxnSpan = max(c.To.TxnSpan, position.Span(c.To.Open, c.To.GapEnd(), f.Batches))
-	defer func(from position.End) { // Deferred, because the job may stop at any record.
+	defer func(from position.End) {   // Deferred, because the job may stop at any record.
 		c.To.Open = f.Advance(c.To.Open, from.Offset, c.To.Offset, c.Epoch)
 		if compacted.First < c.To.Offset {
 			c.To = c.To.WithCompacted(compacted)

@@ -101,8 +101,6 @@ type Source struct {
 	Newest func() *Source
 	// Leaders has the partitions to read, each with its leader. Others has the partitions that other brokers lead and read.
 	Leaders, Others []checkedread.Leader
-	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
-	IsUnclean bool
 	// Starts says where a new table begins to read each partition. It comes from FindStarts, and may be nil. An existing table ignores it.
 	Starts map[int32]position.End
 	// MetadataOffset is the offset of the cluster metadata from which this Source was built.
@@ -111,13 +109,13 @@ type Source struct {
 
 // SourceSettings returns the names of the topic settings that Source.Configure reads.
 func SourceSettings() []string {
-	return []string{config.TableContext, config.UncleanLeaderElection, config.Mirror, config.CleanupPolicy}
+	return []string{config.TableContext, config.Mirror, config.CleanupPolicy}
 }
 
 // Configure copies the topic settings that affect how records are read and checked. The callers of Append and Verify must
 // both use it, or the two could disagree on whether the log has diverged from the table.
 func (s *Source) Configure(settings config.SettingValueGetter) {
-	s.Context, s.IsUnclean = settings(config.TableContext), settings.Bool(config.UncleanLeaderElection)
+	s.Context = settings(config.TableContext)
 	link := config.ParseMirrorLink(settings(config.Mirror))
 	s.IsMirror, s.CompactingSource = link.IsSet(), ""
 	if strings.Contains(settings(config.CleanupPolicy), "compact") {
@@ -138,7 +136,7 @@ func (s *Source) settings() string { return fmt.Sprint(s.Mode, " ", s.Context) }
 
 // makesSameRows reports whether its argument is the same topic as s, with the same settings for reading and converting records. nil gives false.
 func (s *Source) makesSameRows(now *Source) bool {
-	return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings() && now.IsMirror == s.IsMirror && now.IsUnclean == s.IsUnclean
+	return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings() && now.IsMirror == s.IsMirror
 }
 
 // LastMode returns the value that moldau.table had at the table's last append, or "" if h is nil or has had no append.
@@ -161,7 +159,7 @@ func (s *Source) partition(l checkedread.Leader) checkedread.Partition {
 }
 
 func (k *Keeper) reader(s *Source, l checkedread.Leader) checkedread.Reader {
-	return checkedread.Reader{Log: k.Log, Partition: s.partition(l), IsMirror: s.IsMirror, IsUnclean: s.IsUnclean}
+	return checkedread.Reader{Log: k.Log, Partition: s.partition(l), IsMirror: s.IsMirror}
 }
 
 // A Cause is the kind of problem that keeps a table from getting new rows or maintenance.

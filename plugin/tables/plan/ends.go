@@ -34,7 +34,11 @@ const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 func shrink(e position.End, partitions int) position.End {
 	e.Open = e.Open.Keep(max(maxAbortedOfHead/partitions, 1))
 	if extra := len(e.Runs) - min(max(maxRunsOfHead/partitions, 2), maxRuns); extra > 0 {
-		e.Runs = append([]position.Run{{Epoch: -1, Start: e.Runs[0].Start}}, e.Runs[extra+1:]...)
+		joined := position.Run{Epoch: -1, Start: e.Runs[0].Start}
+		for _, r := range e.Runs[:extra+1] {
+			joined.Newest = max(joined.Newest, r.Epoch, r.Newest)
+		}
+		e.Runs = append([]position.Run{joined}, e.Runs[extra+1:]...)
 	}
 	if extra := len(e.Sums) - max(maxRunsOfHead/partitions, 2); extra > 0 {
 		e.Sums = slices.Concat(e.Sums[:1], e.Sums[extra+1:])

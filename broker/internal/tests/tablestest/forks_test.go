@@ -517,6 +517,27 @@ func TestForkBelowTheLogStart(t *testing.T) {
 	})
 }
 
+// The table is off while an unclean election takes the offset 2, and while the new record there and the next ones are deleted.
+func TestForkThatRetentionHasPassed(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		first, second := c.createUncleanTopic("moldau.table=raw")
+		c.produce("t", 0, "a", "b")
+		c.wantRows("t", "0:0 0:1")
+		c.must(c.Stop(second))
+		c.produce("t", 0, "lost")
+		c.awaitRowCount(3)
+		c.set("t", "moldau.table=off")
+		c.handOver(first, second)
+		c.must(c.Restart(first))
+		c.produce("t", 0, "deleted", "deleted", "c")
+		c.deleteRecords("t", 0, 4)
+		c.must(c.Restart(second)) // The leader that has noticed the loss forgets it, so only the metadata knows it.
+		pass(time.Minute)
+		c.resumeAt(2)
+		c.wantRows("t", "0:0 0:1 0:2 0:4")
+	})
+}
+
 // A power cut takes the last two batches of a mirror. The test writes the batches in the mirror's place.
 func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 	slow.Test(t)
@@ -772,6 +793,13 @@ func (c *cluster) loseSecondRecord(between func()) {
 	c.must(c.Restart(first))
 }
 
+// hideTruncations keeps the response to a fetch from reporting truncations, so that a loss looks like a disk that was rolled back.
+func hideTruncations(req kmsg.Request) {
+	if f, ok := req.(*kmsg.FetchRequest); ok {
+		f.UnknownTags = kmsg.Tags{}
+	}
+}
+
 // The new leader's first job has found no fork, and then waits for the store.
 func TestForkIsStoredWhileAJobHangs(t *testing.T) {
 	run(t, 3, "", func(c *cluster) {
@@ -779,7 +807,8 @@ func TestForkIsStoredWhileAJobHangs(t *testing.T) {
 		c.loseSecondRecord(func() {
 			hides.Store(true)
 			c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Delay: 5 * time.Minute} })
-			c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+				hideTruncations(req)
 				resp, err := send()
 				if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 && f.Topics[0].Partitions[0].DivergingEpoch.EndOffset >= 0 && hides.Load() {
 					p := &f.Topics[0].Partitions[0]
@@ -803,8 +832,9 @@ func TestForkIsStoredBeforeTheLogCanTellWhereItBegins(t *testing.T) {
 	run(t, 3, "", func(c *cluster) {
 		c.loseSecondRecord(func() {
 			c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+				hideTruncations(req) // With them, the table would need no second fetch to find the fork.
 				resp, err := send()
-				if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 && req.(*kmsg.FetchRequest).Topics[0].Topic == "t" && len(f.Topics[0].Partitions[0].RecordBatches) > 0 {
+				if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 && req.(*kmsg.FetchRequest).Topics[0].Topic == "t" && req.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset == 1 {
 					f.Topics[0].Partitions[0].ErrorCode = kerr.KafkaStorageError.Code
 				}
 				return resp, err

@@ -226,9 +226,9 @@ func (g *generation) source(broker int32) *keeper.Source {
 	for b, logs := range g.leads {
 		for p, l := range logs {
 			if l != nil && int32(b) == broker {
-				s.Leaders = append(s.Leaders, checkedread.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
+				s.Leaders = append(s.Leaders, checkedread.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch})
 			} else if l == g.logs[p] && g.leads[broker][p] == nil {
-				s.Others = append(s.Others, checkedread.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
+				s.Others = append(s.Others, checkedread.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch})
 			}
 		}
 	}

@@ -192,13 +192,10 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 // checkCommon requires that the leader which has stopped a table has all rows below the place where it would go on.
 func (s *sim) checkCommon(h *plan.Head, p int32, m *model) {
 	common := h.Diverged[p]
-	if common.Epoch < 0 && !common.FollowsGap {
-		s.failf("T7", "partition %d would go on at %d, which no leader can confirm", p, common.Offset)
-	}
 	l := s.leaders[leadership{int(p), common.ReadEpoch}]
 	s.checkPassed(p, m, l, common)
 	for _, r := range m.read[p] {
-		if r.offset < common.Offset && r.offset >= l.start && !slices.Contains(l.batches(), r.batch) {
+		if r.offset < common.Offset && !slices.Contains(l.batches(), r.batch) {
 			s.failf("T7", "partition %d would go on at %d, although its log has lost the record %d", p, common.Offset, r.offset)
 		}
 	}
@@ -319,8 +316,8 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 	}
 	namesGap := func(h *plan.Head, offset int64) bool { return namesGapOfKind(h, offset, false) }
 	isInGap := func(offset int64) bool { return namesGap(next, offset) }
-	hasGap, count := next.Totals.GapOffsets > old.Totals.GapOffsets && isInGap(from), 0
-	if hasGap {
+	count := 0
+	if next.Totals.GapOffsets > old.Totals.GapOffsets && isInGap(from) {
 		s.seen["a gap"]++
 	}
 	for row, n := range rows {
@@ -360,7 +357,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 		case isShort || len(found) != count || last == nil || to.Epoch >= 0 && last.LeaderEpoch() != to.Epoch:
 		case hasSilentGap:
 			rule = "T6"
-		case m.last[p] != nil && !hasGap && !slices.Contains(l.batches, m.last[p]):
+		case m.last[p] != nil && !slices.Contains(l.batches, m.last[p]):
 			rule = "T7"
 		default:
 			m.read[p], m.passed[p] = slices.Concat(m.read[p], read), slices.Concat(m.passed[p], passed)

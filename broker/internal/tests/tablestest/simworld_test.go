@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 var errFault = errors.New("a simulated fault")
@@ -71,7 +72,7 @@ type simLog struct {
 	start   int64
 	epoch   int32
 
-	uncleanEpoch int32 // See checkedread.Leader.
+	truncations metadata.Truncations
 
 	// The high watermark is behind lowCount batches until lowUntil, as after a restart with too few replicas.
 	lowCount int
@@ -105,9 +106,12 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 				l.start = s.random.Int64N(l.start + 1)
 			}
 		}
-		g.overruled[p], l.uncleanEpoch = g.logs[p], l.epoch
+		g.overruled[p] = g.logs[p]
 		s.branch(p, &l)
+		l.noteTruncation()
 		s.replaceLostMarker(&l)
+	} else if s.sometimes(4, "a truncation that takes nothing") {
+		l.noteTruncation()
 	}
 	if s.isCompacted {
 		s.drawProgress(&l)
@@ -125,6 +129,18 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 		}
 	}
 	g.logs[p], g.leads[broker][p] = &l, &l
+}
+
+// noteTruncation does what a leader does that may lack committed records.
+func (l *simLog) noteTruncation() {
+	t := metadata.Truncation{Epoch: l.epoch, LastEpoch: -1, End: l.end(), FirstOpen: l.end()}
+	if l.count > 0 {
+		last := l.batches()[l.count-1]
+		if t.LastEpoch = last.LeaderEpoch(); last.IsTransactional() && !last.IsControl() {
+			t.FirstOpen = last.BaseOffset()
+		}
+	}
+	l.truncations = l.truncations.With(t)
 }
 
 // replaceLostMarker ends a transaction that is open at the end of a log, maybe in the other way. For the checks, its
@@ -272,12 +288,13 @@ func (w world) Fetch(_ context.Context, p checkedread.Partition, from checkedrea
 		return f, err
 	}
 	if from.Offset < l.start {
-		return checkedread.Response{Start: l.start}, nil
+		return checkedread.Response{Start: l.start, Truncations: l.truncations}, nil
 	}
 	if fork := l.epochEnd(from.LastEpoch); fork.Epoch < from.LastEpoch || fork.End < from.Offset {
-		return checkedread.Response{Fork: &fork}, nil
+		return checkedread.Response{Fork: &fork, Truncations: l.truncations}, nil
 	}
 	stable := l.count
+	f.Truncations = l.truncations
 	if f.Start, f.Stable, f.HighWatermark = l.start, l.end(), l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && !from.IsUncommitted && w.sometimes(2, "an end before a marker") {
 		stable, f.Stable = stable-1, f.Stable-1 // As if another transaction were open there.
 	}
@@ -292,9 +309,7 @@ func (w world) Fetch(_ context.Context, p checkedread.Partition, from checkedrea
 			f.Aborted = append(f.Aborted, position.Txn{Producer: b.ProducerID(), First: b.BaseOffset()})
 		}
 		if b.NextOffset() > from.Offset && !l.hasRemoved(b) {
-			if f.Batches = append(f.Batches, b.FetchedBatch); b.IsAborted || f.AbortedSpan > 0 {
-				f.AbortedSpan += b.NextOffset() - b.BaseOffset()
-			}
+			f.Batches = append(f.Batches, b.FetchedBatch)
 		}
 	}
 	w.loseBehindGap(p.Leader, l, from.Offset, f.Batches)

@@ -316,6 +316,7 @@ func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
 		p.Epoch, p.Open, p.Batch = c.stateAt(p.Next)
+		p.ReadEpoch = new(c.leaderEpoch)
 		p.FollowsGap, p.Compacted = errors.Is(c.gap, ErrGap), c.compactedAt(p.Next)
 	}
 }

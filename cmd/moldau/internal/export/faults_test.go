@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -45,6 +46,7 @@ var faultCases = map[string]faultCase{
 	}, verdict{rows: 3}},
 	"an unclean election shortens the log":         {loseRecords(0), verdict{isFork: true}},
 	"an unclean election replaces records":         {loseRecords(5), verdict{isFork: true}},
+	"retention hides the replaced records":         {hideLoss, verdict{isFork: true}},
 	"a lost commit becomes an abort":               {loseMarker(true, false), verdict{isFork: true}},
 	"a lost abort becomes a commit":                {loseMarker(false, true), verdict{isFork: true}},
 	"a lost commit is written again":               {loseMarker(true, true), verdict{rows: 2}},
@@ -98,6 +100,26 @@ func loseMarker(wasCommitted, isCommitted bool) func(*rig) func() {
 			pass(time.Minute)
 		}
 	}
+}
+
+// hideLoss loses the offsets 1 and 2. The new leader then writes and deletes them, so that no batch and no epoch shows the loss.
+func hideLoss(r *rig) func() {
+	lose := loseRecords(5)(r)
+	return func() {
+		lose()
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 5, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+	}
+}
+
+// hideTruncations makes the brokers answer fetches without their truncations, as Apache Kafka does.
+func (r *rig) hideTruncations() {
+	r.On(kmsg.Fetch).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+		req.Body.(*kmsg.FetchRequest).UnknownTags = kmsg.Tags{}
+		return req.Serve(ctx)
+	})
 }
 
 // beginTransaction writes one record in a new transaction.

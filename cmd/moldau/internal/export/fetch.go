@@ -41,7 +41,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
 			f.left = append(f.left, &cursor{
-				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap,
+				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, readEpoch: p.ReadEpoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap,
 				compacted: p.Compacted, tracksCompacted: true, maxBytes: partitionBytes,
 			})
 		}
@@ -92,6 +92,7 @@ type cursor struct {
 	partition   int32
 	next, end   int64
 	epoch       int32                   // See [Partition.Epoch].
+	readEpoch   *int32                  // See [Partition.ReadEpoch].
 	batch       position.BatchID        // See [Partition.Batch].
 	open        position.Open           // See [Partition.Open].
 	followsGap  bool                    // See [Partition.FollowsGap].
@@ -100,8 +101,7 @@ type cursor struct {
 	connects    int64                   // The client's count of connections when batch was last compared.
 	maxBytes    int32
 	leader      int32
-	leaderEpoch int32     // By the metadata, which may be old.
-	namesEpoch  bool      // Fetches name leaderEpoch, so that they fail if it is outdated.
+	leaderEpoch int32     // From the metadata. Each fetch names it, and so fails if it is outdated.
 	emptySince  time.Time // Since when the leader has sent no records for no known reason, or zero.
 	hasMoved    bool      // In this round.
 
@@ -110,7 +110,13 @@ type cursor struct {
 }
 
 func (c *cursor) position() position.End {
-	return position.End{Offset: c.next, Epoch: c.epoch, Open: c.open, Compacted: []position.CompactedRange{c.compacted}}
+	at := position.End{Offset: c.next, Epoch: c.epoch, Open: c.open, Compacted: []position.CompactedRange{c.compacted}}
+	if c.readEpoch != nil {
+		at.ReadEpoch = *c.readEpoch
+	} else if c.epoch < 0 { // Nothing tells which truncations came after the read, so take none of them.
+		at.ReadEpoch = c.leaderEpoch
+	}
+	return at
 }
 
 // finalError wraps an error that a retry cannot fix.
@@ -226,9 +232,6 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 	parts := make([]checkedread.Part, len(cursors))
 	for i, c := range cursors {
 		parts[i] = checkedread.Part{Partition: f.partitionOf(c), Offset: c.next, LastEpoch: c.epoch, MaxBytes: c.maxBytes, IsUncommitted: f.isUncommitted}
-		if !c.namesEpoch {
-			parts[i].Partition.Epoch = -1
-		}
 	}
 	all, err := checkedread.Through(f.cl).FetchAll(ctx, parts, fetchBytes, fetchWait)
 	if err == nil {
@@ -298,7 +301,9 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isC
 	if f.isUncommitted {
 		readable = p.HighWatermark
 	}
-	switch err := p.Err; {
+	switch err, fork := p.Err, p.FindTruncated(c.position()); {
+	case fork != nil:
+		return explainFork(min(fork.End, c.next))
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		start, err := f.askLogStart(ctx, c)
 		if err != nil {
@@ -314,13 +319,12 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isC
 	case errors.Is(err, io.ErrUnexpectedEOF): // Only the first partition of a response is sure to get a whole batch.
 	case err != nil:
 		return err
-	case p.Fork != nil:
-		return explainFork(min(p.Fork.End, c.next))
 	case c.followsGap && p.Start < c.next:
 		return f.explainLowerStart(ctx, c)
 	case len(p.Batches) > 0:
 		out.trim(c.end)
-		out.isUnproven = !p.IsUnchecked && c.epoch >= 0 && p.Start == c.next && p.Batches[0].LeaderEpoch() != c.epoch
+		mayHideLoss := p.IsForeign || c.leaderEpoch < c.position().NewestEpoch() // A lower epoch means that the disks were rolled back.
+		out.isUnproven = mayHideLoss && !p.IsUnchecked && c.epoch >= 0 && p.Start == c.next && p.Batches[0].LeaderEpoch() != c.epoch
 	case readable < c.end:
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
@@ -334,13 +338,14 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isC
 	if out.next = min(out.next, c.end); out.next <= c.next {
 		return nil
 	}
-	if isReady, err := f.check(ctx, c, &out); !isReady {
+	if err := f.check(ctx, c, &out); err != nil {
 		return err
 	}
 	if err := f.use(c, out); err != nil {
 		return err
 	}
 	c.epoch, c.open, c.batch = out.stateAt(out.next)
+	c.readEpoch = new(c.leaderEpoch)
 	c.next, c.compacted, c.maxBytes = out.next, out.compactedAt(out.next), partitionBytes
 	c.followsGap, c.hasMoved, c.emptySince, f.movedAt = errors.Is(out.gap, ErrGap), true, time.Time{}, time.Now()
 	return nil

@@ -7,5 +7,5 @@ import (
 )
 
 func TestFrozenFormats(t *testing.T) {
-	formattest.CheckFrozenJSON[State](t, "export-state", stateVersion)
+	formattest.CheckFrozenJSON[State](t, "export-state", 2, "knows_earlier") // Both samples have stateVersion 1, because each release can read both.
 }

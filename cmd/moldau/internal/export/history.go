@@ -56,7 +56,11 @@ func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error
 		}
 	}
 	back.use = func(_ *cursor, got chunk) error {
-		if c := asked[got.partition]; got.HasOtherBatch(c.position(), c.batch, c.next < c.end) {
+		c := asked[got.partition]
+		if fork := got.FindTruncated(c.position()); fork != nil {
+			return explainFork(fork.End)
+		}
+		if got.HasOtherBatch(c.position(), c.batch, c.next < c.end) {
 			return explainFork(c.next - 1)
 		}
 		return nil
@@ -120,37 +124,29 @@ func explainFork(offset int64) error {
 }
 
 // check fails if the log that sent the chunk has lost or replaced records that were exported before. If compaction has removed
-// offsets of the chunk, check sets got.newlyCompacted. If isReady is false without an error, the caller must fetch the chunk again.
-func (f *fetcher) check(ctx context.Context, c *cursor, got *chunk) (isReady bool, _ error) {
+// offsets of the chunk, check sets got.newlyCompacted.
+func (f *fetcher) check(ctx context.Context, c *cursor, got *chunk) error {
 	first := got.FindCompacted(got.from, got.next)
 	if c.skipsCompacted {
 		first = got.from
 	}
-	isTracked := c.tracksCompacted && !got.IsUnchecked
-	hasRange := isTracked && first < got.next && !errors.Is(got.gap, ErrGap)
-	if !c.namesEpoch && (hasRange || isTracked && c.compacted != position.CompactedRange{}) {
-		// Fetch again with the leader epoch in the request. A CompactedRange stores that epoch, and a stale one would later look like data loss.
-		c.namesEpoch, c.hasMoved = true, true
-		return false, nil
-	}
-	// The export cannot see how the cluster elected its leaders, so it assumes that any election may have been unclean.
-	r := checkedread.Reader{Log: checkedread.Through(f.cl), Partition: f.partitionOf(c), IsUnclean: true}
+	r := checkedread.Reader{Log: checkedread.Through(f.cl), Partition: f.partitionOf(c)}
 	if !f.isUncommitted {
 		switch fork, err := r.Check(ctx, c.position(), &got.Response); {
 		case err != nil:
-			return false, err
+			return err
 		case fork != nil && fork.IsRevival:
-			return false, explainRevival(c.compacted)
+			return explainRevival(c.compacted)
 		case fork != nil:
-			return false, explainFork(fork.End)
+			return explainFork(fork.End)
 		}
 	}
-	if !hasRange {
-		return true, nil
+	if !c.tracksCompacted || got.IsUnchecked || first >= got.next || errors.Is(got.gap, ErrGap) {
+		return nil
 	}
 	found, err := r.NewCompactedRange(ctx, first, &got.Response)
 	got.newlyCompacted = &found
-	return err == nil, err
+	return err
 }
 
 func explainRevival(t position.CompactedRange) error {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"math"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
@@ -144,20 +144,32 @@ func TestARangeBeginsAmongUnsentRecords(t *testing.T) {
 	}, brokertest.Nodes(3))
 }
 
-func TestTheOldEndOfAReplacedLeaderIsNoFork(t *testing.T) {
+// The replaced leader has only the first record, and the other brokers are slow to say that it was replaced.
+func TestAReplacedLeaderNeitherShortensNorStopsAnExport(t *testing.T) {
+	slow.Test(t)
 	withRig(t, 1, func(r *rig) {
-		r.add(0, 1, 2)
+		r.add(0, 1, 1)
+		old := r.Leader("t", 0)
+		r.Isolate(old)
+		pass(time.Minute)
+		r.add(0, 1, 1)
 		r.goOnAfter(r.gives("0/0", "0/1"))
 		r.add(0, 1, 1)
-		var once sync.Once
-		r.On(kmsg.ListOffsets).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
-			resp, err := req.Serve(ctx)
-			once.Do(func() { resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset = 1 })
-			return resp, err
+		r.On(kmsg.Metadata, kmsg.ListOffsets).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			if req.Node != old {
+				pass(3 * time.Second)
+			}
+			return req.Serve(ctx)
 		})
-		r.fails("try again")
-		r.gives("0/2")
-	})
+		for range 10 { // The client draws the brokers that it asks.
+			r.moveTo(objectstore.NewMem())
+			r.options.Cluster = r.newClient(kgo.SeedBrokers(r.Addrs()[old-1]))
+			if s, err := Run(r.t.Context(), r.options); err == nil && s.Rows != 1 || strings.Contains(fmt.Sprint(err), errForked.Error()) {
+				r.t.Fatalf("the export has the state %+v, and the error %v", s, err)
+			}
+		}
+		r.Heal()
+	}, brokertest.Nodes(3))
 }
 
 func TestTheOnlyBrokerWithAnOldEpochHasLostRecords(t *testing.T) {

@@ -22,13 +22,16 @@ import (
 func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *State, warn func(string)) error {
 	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now()) // If Until is in the future, records of the range may still arrive.
 	// Read the high watermarks first. If the search for a time then finds no offset, all records below the high watermark are older than that time.
-	highs, stables, err := s.findEnds(ctx, cl)
+	bounds, err := cl.ConfirmedBounds(ctx, s.Topic, -1)
 	if err != nil {
-		return err
+		return fmt.Errorf("finding the ends of the partitions: %w", err)
 	}
-	firsts, err := s.listOffsets(ctx, cl, client.Earliest)
-	if err != nil {
-		return err
+	var firsts, highs []int64
+	for i := range int32(len(s.Partitions)) {
+		if bounds[i] == nil {
+			return fmt.Errorf("finding the end of partition %d: %w", i, kerr.UnknownTopicOrPartition)
+		}
+		firsts, highs = append(firsts, bounds[i].Start), append(highs, bounds[i].HighWatermark)
 	}
 	froms, err := s.findTime(ctx, cl, s.From, firsts, highs, true)
 	if err != nil {
@@ -48,14 +51,14 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 
 	var shortened, open, quiet, unbegun, wild []int32
 	for i, high := range highs {
-		p, first := Partition{Partition: int32(i), Start: firsts[i], End: high, Epoch: -1}, firsts[i]
+		p, first := Partition{Partition: int32(i), Start: firsts[i], End: high, Epoch: -1, ReadEpoch: &bounds[int32(i)].LeaderEpoch}, firsts[i]
 		switch {
 		case previous != nil && i < len(previous.Partitions):
 			before := previous.Partitions[i]
-			p.Batch, p.Compacted = before.Batch, before.Compacted
+			p.Batch, p.Compacted, p.ReadEpoch = before.Batch, before.Compacted, before.ReadEpoch
 			p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap
-			if p.explainBounds(first, high) != nil {
-				return s.confirmBounds(ctx, cl, p)
+			if err := p.explainBounds(first, high); err != nil {
+				return err
 			}
 		case previous != nil: // The partition is new. What retention has taken from it is a gap.
 			p.Start = 0
@@ -75,7 +78,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		if limit := s.Begun.Add(time.Hour); froms != nil && froms[i].time.After(limit) || untils != nil && untils[i].time.After(limit) {
 			wild = append(wild, p.Partition)
 		}
-		stable := stables[i]
+		stable := bounds[p.Partition].Stable
 		if min(first, high, stable) < 0 {
 			return fmt.Errorf("the leader of partition %d did not report its offsets", i)
 		}
@@ -122,22 +125,6 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	return nil
 }
 
-// findEnds returns the high watermark and the last stable offset of each partition. It makes sure that each broker it asks is
-// still the leader, because a former leader that is cut off from the cluster reports old values.
-func (s *State) findEnds(ctx context.Context, cl *client.Client) (highs, stables []int64, _ error) {
-	bounds, err := cl.ConfirmedBounds(ctx, s.Topic, -1)
-	if err != nil {
-		return nil, nil, fmt.Errorf("finding the ends of the partitions: %w", err)
-	}
-	for i := range int32(len(s.Partitions)) {
-		if bounds[i] == nil {
-			return nil, nil, fmt.Errorf("finding the end of partition %d: %w", i, kerr.UnknownTopicOrPartition)
-		}
-		highs, stables = append(highs, bounds[i].HighWatermark), append(stables, bounds[i].Stable)
-	}
-	return highs, stables, nil
-}
-
 // explainBounds returns an error that wraps errForked if the partition has lost records since the previous export (--after)
 // read it. first is the partition's current log start offset, and high is its high watermark.
 func (p Partition) explainBounds(first, high int64) error {
@@ -150,16 +137,6 @@ func (p Partition) explainBounds(first, high int64) error {
 		return fmt.Errorf("partition %d: %w", p.Partition, explainRevival(p.Compacted))
 	}
 	return nil
-}
-
-// confirmBounds is called after explainBounds has failed. It repeats that check with offsets from a broker that is verified to be the
-// leader, because a former leader reports old offsets. It always returns an error, which is permanent only if the check fails again.
-func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partition) error {
-	b, err := confirmedBounds(ctx, cl, s.Topic, p.Partition)
-	if err != nil {
-		return fmt.Errorf("partition %d does not continue the export of --after; the cluster may have lost records, but its leader cannot confirm that, so try again: %w", p.Partition, err)
-	}
-	return cmp.Or(p.explainBounds(b.Start, b.HighWatermark), fmt.Errorf("a replaced leader has responded for partition %d; try again", p.Partition))
 }
 
 // findLacksSince returns the value for [State.LacksSince]: a time after which all records beyond the export's end offsets were written. previous

@@ -62,9 +62,12 @@ type Partition struct {
 	End       int64 `json:"end"`
 	// Epoch is the leader epoch of the batch that holds the offset Next-1, or -1 if that is unknown.
 	Epoch int32 `json:"leader_epoch"`
+	// ReadEpoch is the epoch of the leader that confirmed the offset Next. Only later truncations of the log concern the export.
+	// It is nil in the state of an older release.
+	ReadEpoch *int32 `json:"read_epoch,omitempty"`
 	// Batch identifies the batch that holds the offset Next-1. It is zero if compaction has removed that batch's records.
 	Batch position.BatchID `json:"last_batch,omitzero"`
-	// Open has the outcomes of the transactions whose markers lie at or after Next. A later fetch verifies them only if Epoch is not -1.
+	// Open has the outcomes of the transactions whose markers lie at or after Next.
 	Open position.Open `json:"open_transactions,omitzero"`
 	// Compacted is set if compaction has removed records below Next, and the newer records with their keys may lie at or after Next.
 	Compacted position.CompactedRange `json:"thinned,omitzero"`

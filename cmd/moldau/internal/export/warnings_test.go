@@ -43,9 +43,12 @@ func TestAfterALongerExportStopsForGood(t *testing.T) {
 }
 
 func TestAHistoryThatCannotBeCheckedWarns(t *testing.T) {
-	for _, hasNewLeader := range []bool{false, true} {
+	for _, c := range []struct{ hasNewLeader, isKafka bool }{{false, true}, {true, true}, {true, false}} {
 		withRig(t, 1, func(r *rig) {
-			r.add(0, 1, 2)
+			hasNewLeader := c.hasNewLeader
+			if r.add(0, 1, 2); c.isKafka {
+				r.hideTruncations()
+			}
 			if r.goOnAfter(r.gives("0/0", "0/1")); hasNewLeader {
 				r.Restart(1)
 			}
@@ -55,7 +58,7 @@ func TestAHistoryThatCannotBeCheckedWarns(t *testing.T) {
 			_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
 			r.must(err)
 			r.gives("0/2")
-			r.expectWarning("cannot tell whether", hasNewLeader)
+			r.expectWarning("cannot tell whether", hasNewLeader && c.isKafka)
 		})
 	}
 }
@@ -118,6 +121,7 @@ func TestALeaderThatKnowsNoEndOfAnEpochWarns(t *testing.T) {
 		r.goOnAfter(s)
 		r.add(0, 1, 1)
 		r.Restart(1)
+		r.hideTruncations()
 		r.On(kmsg.OffsetForLeaderEpoch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
 			resp := req.Body.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
 			resp.Topics = []kmsg.OffsetForLeaderEpochResponseTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochResponseTopicPartition{{LeaderEpoch: -1, EndOffset: -1}}}}
