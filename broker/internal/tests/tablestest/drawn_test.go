@@ -2,6 +2,7 @@ package tablestest
 
 import (
 	"context"
+	"crypto/sha256"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,10 +24,14 @@ import (
 )
 
 // The simulation has only a model of the log. This file plays drawn faults on whole brokers, whose logs are replicated,
-// tiered, compacted and cut, and drawncheck_test.go compares the table with its topic. A seed fixes the operations, but
-// not the order of the brokers' goroutines.
+// tiered, compacted and cut, and drawncheck_test.go compares the table with its topic. A seed repeats exactly if the command
+// broker/internal/tests/repeatable has built the test.
 
 var drawnSeeds = flag.Uint64("tables.drawn", 0, "how many seeds TestDrawnFaults runs, from -tables.first on")
+
+var drawnLog = flag.Bool("tables.log", false, "print all that the brokers of TestDrawnFaults have logged")
+
+var drawnOrder = flag.Int("tables.order", 0, "another number plays the same faults with another order of the goroutines")
 
 const drawnPartitions, drawnSteps = drawn.Partitions, 40
 
@@ -51,6 +57,7 @@ func TestDrawnFaults(t *testing.T) {
 	}
 	for seed := *firstSeed; seed < *firstSeed+*drawnSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed)
 			r := rand.New(rand.NewPCG(seed, 0))
 			d := &drawing{random: r, isLossy: seed%2 == 1, isTiered: seed%3 == 1, isCompacted: seed%3 == 2, replicas: 2 + r.IntN(2)}
 			if seed%2 == 0 && seed%8 != 0 {
@@ -66,7 +73,13 @@ func TestDrawnFaults(t *testing.T) {
 			}
 			runWith(t, cfg, func(c *cluster) {
 				d.cluster = c
+				for range *drawnOrder {
+					rand.Uint64() //nolint:forbidigo // The repeatable runtime draws the order of selects and timers from the same sequence.
+				}
 				defer func() {
+					if t.Logf("digest of the run: %x", sha256.Sum256([]byte(c.log.String()))); *drawnLog {
+						t.Log(c.log.String())
+					}
 					if t.Failed() {
 						t.Logf("the steps were:\n%s\nrepeat it with: make check WHAT=tables/drawn SEED=%d SEEDS=1", strings.Join(d.steps, "\n"), seed)
 					}
