@@ -24,6 +24,9 @@ type Node struct {
 	Settings config.SettingValueGetter // The static settings, with defaults.
 	Logger   *slog.Logger
 	Metrics  prometheus.Registerer
+	// ClockLead returns how far the node's clock is ahead of all other nodes, or behind all of them if it is negative.
+	// It is 0 if they differ by a minute at most, or if there is no other node.
+	ClockLead func() time.Duration
 
 	Host
 }

@@ -139,6 +139,7 @@ func (s *service) ownsTable() bool {
 func (s *service) replaceWriters(prefix, own string) (others []string, _ error) {
 	ctx, cancel := context.WithTimeout(s.life, max(s.cloneRound(), 10*time.Second))
 	defer cancel()
+	began := time.Now()
 	if own != "" {
 		if err := objectstore.PutBytes(ctx, s.store.store, own, nil); err != nil {
 			return nil, err
@@ -146,6 +147,9 @@ func (s *service) replaceWriters(prefix, own string) (others []string, _ error) 
 	}
 	found, err := s.store.store.List(ctx, prefix, "", 100)
 	for _, o := range found {
+		if o.Key == own && !o.Modified.IsZero() {
+			s.storeClock.Store(&storeReading{o.Modified.Round(0), began})
+		}
 		if o.Key != own && strings.HasPrefix(o.Key, prefix) { // The store may list any key.
 			if err := s.store.store.Delete(ctx, o.Key); err != nil {
 				s.clones.aloneAt.Store(nil)

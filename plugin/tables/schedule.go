@@ -352,7 +352,7 @@ func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 }
 
 func (s *service) policyLocked(h *plan.Head) plan.Policy {
-	p := plan.Policy{Generation: s.keeper.Generation, HasBackup: s.keeper.Backup != "", Retention: -1}
+	p := plan.Policy{Generation: s.keeper.Generation, HasBackup: s.keeper.Backup != "", Retention: -1, ClockLead: s.clockLeadMillis()}
 	p.BackupReach, p.OldestRestorePoint = s.backupReach()
 	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
 	if f := s.mu.feeds[h.Topic]; f != nil {

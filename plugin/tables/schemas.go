@@ -25,7 +25,7 @@ const (
 	// registryTimeout limits one request to the registry. schemaTimeout limits all requests for a schema and the schemas it refers to.
 	registryTimeout, schemaTimeout = 5 * time.Second, 30 * time.Second
 	// If a request to the registry takes longer than slowFailure to fail, all further requests fail at once for the time
-	// registryRest. Otherwise each job would hold a thread while it waits, and delay even the tables that need no registry.
+	// registryRest. Otherwise each job would hold one of the maxAppends slots while it waits, and delay even the tables that need no registry.
 	registryRest, slowFailure = 15 * time.Second, 500 * time.Millisecond
 	// schemaRest is how long requests for one schema fail at once, after fetching that schema has taken longer than schemaTimeout.
 	schemaRest = 2 * time.Minute
@@ -102,11 +102,21 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	}
 	asking, cancel := context.WithTimeout(ctx, schemaTimeout)
 	defer cancel()
-	began := time.Now()
-	found, err := serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
-	took := time.Since(began)
-	hasFailedSlowly := asking.Err() == nil && took > slowFailure && isOutage(err)
-	isOnlyThisSchema := hasFailedSlowly && s.works(ctx)
+	var found *schema.Schema
+	var took time.Duration
+	var hasTimedOut, hasFailedSlowly, isOnlyThisSchema bool
+	ask := func() {
+		began := time.Now()
+		found, err = serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
+		took, hasTimedOut = time.Since(began), asking.Err() != nil
+		hasFailedSlowly = !hasTimedOut && took > slowFailure && isOutage(err)
+		isOnlyThisSchema = hasFailedSlowly && s.works(ctx)
+	}
+	if by.Idle == nil {
+		ask()
+	} else if err := by.Idle(ask); err != nil {
+		return nil, err
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +129,7 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	case errors.Is(err, serde.ErrNoSchema):
 		err = cmp.Or(s.awaitLocked(id, by, r), err)
 	case err == nil || ctx.Err() != nil:
-	case asking.Err() != nil:
+	case hasTimedOut:
 		s.mu.rests[key], err = rest{time.Now().Add(schemaRest), errSlowSchema}, errSlowSchema
 	case isOnlyThisSchema && len(s.mu.rests) < 2: // If more schemas fail, the registry itself is at fault.
 		s.mu.rests[key] = rest{time.Now().Add(max(registryRest, schemaRest/schemaTimeout*took)), err}

@@ -44,6 +44,13 @@ func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, wo
 	}
 }
 
+// without gives the caller's slot to others while wait runs, and then waits for a slot again. The caller must hold one.
+func (s semaphore) without(wait func()) {
+	<-s.slots
+	wait()
+	s.slots <- struct{}{}
+}
+
 // atOnce calls do concurrently for each i from 0 to n-1, and returns the first of their errors.
 func atOnce(n int, do func(int) error) error {
 	var running sync.WaitGroup

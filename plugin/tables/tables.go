@@ -95,6 +95,8 @@ type service struct {
 		err       error
 	}
 	clones cloneWatch
+	// storeClock is the newest reading of the object store's clock, or nil. watchForClone takes one in each round.
+	storeClock atomic.Pointer[storeReading]
 
 	inContactAt atomic.Pointer[time.Time] // See watchContact.
 	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until known, and zero if the backup neither has nor will keep one.
@@ -154,9 +156,9 @@ func (s *service) Start() error {
 	s.keeper = &keeper.Keeper{
 		Store: s.store, Place: place, Generation: metadata.Generation(), Backup: node.Backup().ID(), Journal: s.journal, Log: keeper.KafkaLog{Kafka: node.Request},
 		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
-		Rules: s.rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, AtOnce: atOnce,
+		Rules: s.rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, Idle: s.threads.without, AtOnce: atOnce,
 		NewFile: func() (keeper.File, error) { return node.NewTemporaryFile() },
-		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
+		Now:     time.Now, ClockLeadMillis: s.clockLeadMillis, Sleep: retry.Sleep, Random: rand.Uint64,
 	}
 	if strings.ContainsAny(place, "#?") {
 		s.log.Warn("PyIceberg cannot read tables whose path has # or ?; change moldau.tables.url before the first table", slog.String("place", place))

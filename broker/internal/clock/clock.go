@@ -73,6 +73,12 @@ func (c *Clock) Compare(o clocks.Others) {
 	})
 }
 
+// Lead returns how far the clock is ahead of all other nodes, or behind them if it is negative.
+func (c *Clock) Lead() (lead time.Duration) {
+	c.read(func(s *skew.State) { lead = s.Lead() })
+	return lead
+}
+
 // patience is how long a lead must last to be reported. One heartbeat that was delayed makes a clock look wrong.
 const patience = time.Minute
 

@@ -94,7 +94,7 @@ func (ss *services) create(context.Context) error {
 			continue
 		}
 		s, err := p.NewService(host.Node{
-			ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Metrics: n.Metrics, Host: pluginHost{n, p.Name},
+			ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Metrics: n.Metrics, ClockLead: n.Clock.Lead, Host: pluginHost{n, p.Name},
 		})
 		if err != nil {
 			return err

@@ -34,7 +34,8 @@ func (b *Batch) Widen(s *Schema) error {
 	return nil
 }
 
-// Widened is like [Batch.Widen], but yields the rows as several batches if one would take too much memory. It consumes b and stops at an error.
+// Widened is like [Batch.Widen], but yields the rows as several batches if one would take too much memory. It consumes b.
+// A single row that is too large comes in its old schema, with an error that wraps [ErrTooLarge]. Any other error ends the sequence.
 func (b *Batch) Widened(s *Schema) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		for stack := []*Batch{b}; len(stack) > 0; {
@@ -44,10 +45,10 @@ func (b *Batch) Widened(s *Schema) iter.Seq2[*Batch, error] {
 			case errors.Is(err, ErrTooLarge) && part.rows > 1:
 				first, rest := part.split(part.rows / 2)
 				stack = append(stack, rest, first)
-			case err != nil:
+			case err != nil && !errors.Is(err, ErrTooLarge):
 				yield(nil, err)
 				return
-			case !yield(part, nil):
+			case !yield(part, err):
 				return
 			}
 		}

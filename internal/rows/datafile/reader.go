@@ -189,7 +189,8 @@ func cutChunk(b []byte, leaf columns.Leaf, memory *budget) (c columns.Column, re
 }
 
 // Read yields the row groups of a file in order, converted to s, which must be the file's schema or a later schema of the same table. A group
-// that needs much more memory in s comes as several batches. Read stops at an error. It calls ReadAt twice for the footer and once per group.
+// that needs much more memory in s comes as several batches. Errors are as in columns.Batch.Widened.
+// Read calls ReadAt twice for the footer and once per group.
 func Read(f File, s *columns.Schema) iter.Seq2[*columns.Batch, error] {
 	return func(yield func(*columns.Batch, error) bool) {
 		meta, own, err := f.readFooter()
@@ -204,7 +205,7 @@ func Read(f File, s *columns.Schema) iter.Seq2[*columns.Batch, error] {
 				return
 			}
 			for part, err := range b.Widened(s) {
-				if !yield(part, err) || err != nil {
+				if !yield(part, err) || part == nil {
 					return
 				}
 			}

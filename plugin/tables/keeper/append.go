@@ -221,7 +221,7 @@ func (a *appending) run(ctx context.Context) error {
 	}
 	err = a.work(ctx, func() error {
 		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
-		a.rows.widen = a.widen
+		a.rows.widen, a.rows.use.Idle = a.widen, a.idle
 		defer func() { a.rows, a.writer = nil, nil }() // Release their memory, which the next job needs.
 		return a.read(ctx)
 	})
@@ -242,6 +242,23 @@ func (a *appending) work(ctx context.Context, do func() error) error {
 		return a.Work(ctx, do)
 	}
 	return a.source.Queue(ctx, func() error { return a.Work(ctx, do) })
+}
+
+// idle runs a function that waits for the schema registry, and lets another job have the CPU slot meanwhile. The slots also
+// limit the memory for rows, so idle first writes the job's rows to its file unless they are few.
+func (a *appending) idle(wait func()) error {
+	if a.Idle == nil {
+		wait()
+		return nil
+	}
+	if a.rows.batch.Size() > a.GroupBytes/16 {
+		if err := a.writeGroup(); err != nil {
+			return err
+		}
+		a.rows.batch.Reset()
+	}
+	a.Idle(wait)
+	return nil
 }
 
 // awaitRecords waits for records from tiered storage before the job takes a CPU slot, which other tables need. The job skips the

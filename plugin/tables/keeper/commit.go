@@ -44,7 +44,11 @@ func (k *Keeper) retry(ctx context.Context, call func() error) error {
 func (k *Keeper) now() int64 { return k.Now().UnixMilli() }
 
 func (k *Keeper) moment() plan.Moment {
-	return plan.Moment{Now: k.now(), SnapshotID: int64(k.Random()>>1) | 1, Rules: k.Rules, Backup: k.Backup}
+	m := plan.Moment{Now: k.now(), SnapshotID: int64(k.Random()>>1) | 1, Rules: k.Rules, Backup: k.Backup}
+	if k.ClockLeadMillis != nil {
+		m.ClockLead = k.ClockLeadMillis()
+	}
+	return m
 }
 
 // head returns the current state of a table. It fails if the table is dropped, or is not in this broker's object store.

@@ -43,10 +43,15 @@ type Keeper struct {
 	GroupBytes int
 	// Work calls the function as soon as a slot is free. The slots limit the CPU and the memory that jobs use for rows.
 	Work func(context.Context, func() error) error
+	// Idle gives up the slot of Work while the function runs. It may be nil.
+	Idle func(wait func())
 	// AtOnce calls do for each i from 0 to n-1, concurrently if it can. If calls fail, it returns one of their errors.
 	AtOnce func(n int, do func(i int) error) error
 	// NewFile returns an empty temporary file, which is deleted when it is closed.
 	NewFile func() (File, error)
+
+	// ClockLeadMillis returns the value for plan.Moment.ClockLead. Nil means 0.
+	ClockLeadMillis func() int64
 
 	Now    func() time.Time
 	Sleep  func(context.Context, time.Duration) error
@@ -69,6 +74,8 @@ type Use struct {
 	Partition      int32
 	LeaderEpoch    int32
 	Offset, Stable int64
+	// Idle, if not nil, must be called with each function that waits for the registry. It lets other tables use the CPU meanwhile.
+	Idle func(wait func()) error
 }
 
 // Journal stores the current state (plan.Head) of each table. In a broker, it is the topic __moldau_tables.

@@ -27,7 +27,7 @@ type Report struct {
 	Rows  int64 `json:"rows"`
 	// Equal counts the rows that match their records.
 	Equal int64 `json:"equal"`
-	// Undecoded counts the rows whose record exists, but cannot be decoded now.
+	// Undecoded counts the rows whose record exists, but cannot be decoded now, and those that are too large to compare.
 	Undecoded int64 `json:"undecoded"`
 	// Outlived counts the rows whose record the topic no longer has, because of retention, compaction or a log truncation.
 	Outlived int64 `json:"outlived"`
@@ -183,7 +183,8 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 		return err
 	}
 	for b, err := range datafile.Read(got.File, v.schema) {
-		if err != nil {
+		isTooLarge := b != nil && errors.Is(err, columns.ErrTooLarge) // The row is intact, but cannot be compared in the current columns.
+		if err != nil && !isTooLarge {
 			return fmt.Errorf("%s: %w", f.Path, err)
 		}
 		rows := map[int32]map[int64]columns.Row{}
@@ -198,6 +199,8 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 				v.problemf("partition %d, offset %d: the row is beyond the end of the table", row.Partition, row.Offset)
 			case v.Source == nil:
 				v.report.Outlived++
+			case isTooLarge:
+				v.report.Undecoded++
 			case rows[row.Partition] == nil:
 				rows[row.Partition] = map[int64]columns.Row{row.Offset: row}
 			default:

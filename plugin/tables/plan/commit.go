@@ -36,11 +36,16 @@ type Commit struct {
 
 // Moment has the inputs of a change that a pure function cannot get itself, such as the time.
 type Moment struct {
-	Now        int64 // Unix milliseconds.
-	SnapshotID int64 // Random and positive.
+	// Now is the broker's clock, in Unix milliseconds.
+	Now int64
+	// ClockLead is how many milliseconds Now is ahead of the true time, as far as the broker can tell. It is negative for a slow clock.
+	// The times in Iceberg's metadata are corrected by it, because query engines compare them with their own clocks.
+	ClockLead int64
+	// SnapshotID is a random positive number. It becomes the id of the Iceberg snapshot that the change may add.
+	SnapshotID int64
 	Rules      Rules
-	Backup     string // See Head.Backup.
-	Settings   string // See Head.Settings. Only Append needs it.
+	// Backup and Settings are stored in the Head's fields of the same names. Only Append needs Settings.
+	Backup, Settings string
 }
 
 // Create plans a table without rows. ends says where the table begins to read each partition; the default is offset 0.
@@ -62,13 +67,14 @@ type draft struct {
 func (t *Table) begin(m Moment) *draft {
 	content := *t.Content
 	content.Schemas, content.Snapshots = slices.Clone(content.Schemas), slices.Clone(content.Snapshots)
-	if content.LastUpdatedMillis > m.Now+maxSkewMillis {
-		setTimesBack(&content, m.Now)
+	now := m.Now - m.ClockLead
+	if content.LastUpdatedMillis > now+maxSkewMillis {
+		setTimesBack(&content, now)
 	}
-	content.LastUpdatedMillis = max(m.Now, content.LastUpdatedMillis+1) // Readers reject timestamps that decrease.
+	content.LastUpdatedMillis = max(now, content.LastUpdatedMillis+1) // Readers reject timestamps that decrease.
 	d := &draft{Commit{Table: Table{t.next(), &content, slices.Clone(t.Manifests)}}, m}
 	d.Version++
-	d.UpdatedAt, d.Head.Backup = m.Now, m.Backup
+	d.UpdatedAt, d.Head.Backup = now, m.Backup
 	return d
 }
 
@@ -80,7 +86,7 @@ func (d *draft) store(kind string, data []byte) Object {
 
 func (d *draft) finish() *Commit {
 	d.Content.Properties = d.properties()
-	expireSnapshots(d.Content, d.Now, d.Rules)
+	expireSnapshots(d.Content, d.UpdatedAt, d.Rules)
 	d.HasHistory = len(d.Content.Snapshots) > 1
 	o := d.store(kindMetadata, d.Content.Encode())
 	d.Metadata = Ref{o.Key, int64(len(o.Data))}

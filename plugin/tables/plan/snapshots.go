@@ -15,6 +15,10 @@ func (t *Table) Expire(m Moment) *Commit { return t.begin(m).finish() }
 // maxSkewMillis is how far the timestamps in a table's metadata may be ahead of a broker's clock before the broker lowers them.
 const maxSkewMillis = 1000
 
+// maxFutureMillis is how far the timestamps of a table may lie in the future before a commit is made just to lower them. Nodes
+// count their clocks as equal within a minute, so with a smaller limit one node could correct each commit of another.
+const maxFutureMillis = 60_000
+
 // setTimesBack lowers the snapshots' timestamps so that all lie in the past. It is needed after a broker with a fast clock has
 // committed. DuckDB ignores snapshots with a future timestamp, so its queries would miss the new rows until that time.
 func setTimesBack(m *iceberg.Metadata, now int64) {

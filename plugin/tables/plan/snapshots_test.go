@@ -53,3 +53,12 @@ func TestTimeOfTheOldestExpiredSnapshotGivesTheNext(t *testing.T) {
 		t.Errorf("%d snapshots are kept, and the time gives commit %d", len(table.Content.Snapshots), got)
 	}
 }
+
+func TestSlowClockExpiresNoSnapshot(t *testing.T) {
+	const begin, week = 1 << 40, 7 * 24 * 3600 * 1000
+	table := appendRow(t, appendRow(t, newTable(), begin), begin+1000)
+	c := table.Expire(Moment{Now: begin + 2000 - week, ClockLead: -week, Rules: DefaultRules()})
+	if table = appendRow(t, &c.Table, begin+3000); len(table.Content.Snapshots) != 3 || sequenceAt(t, table, begin) != 1 {
+		t.Errorf("the snapshots are %+v", table.Content.Snapshots)
+	}
+}

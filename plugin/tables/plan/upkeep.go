@@ -43,6 +43,8 @@ type Policy struct {
 	// OldestRestorePoint is the oldest state that the backup can restore, and files that this state needs must stay.
 	// BackupReach alone cannot ensure that, because it goes stale during a long job and depends on this broker's clock.
 	OldestRestorePoint RestorePoint
+	// ClockLead is as in Moment.
+	ClockLead int64
 	// KeepsFiles means that no file may be deleted for now.
 	KeepsFiles bool
 }
@@ -87,6 +89,8 @@ func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 	add(MarkChore, h.MarkedSerial != h.Serial && now >= h.MarkedAt+max(r.Grace, p.BackupReach/8))
 	add(RetainChore, p.Retention >= 0 && h.Totals.Files > 0 && h.FirstToGo < now-p.Retention && now >= h.RetainedAt+min(r.Grace, p.window()))
 	add(MergeChore, h.MergeIsDue || h.Unmerged >= r.Appends)
-	add(ExpireChore, h.HasHistory && now > h.UpdatedAt+r.History)
+	// Any commit also corrects the times that a fast clock has left in the metadata. An idle table would otherwise keep them.
+	age := now - p.ClockLead - h.UpdatedAt
+	add(ExpireChore, h.HasHistory && age > r.History || age < -maxFutureMillis)
 	return chores
 }

@@ -60,12 +60,19 @@ type cluster struct {
 	isStale  atomic.Bool
 	isBehind atomic.Bool // The services cannot catch up with the controller.
 	lastSeen atomic.Pointer[host.Metadata]
+	// storeLag is how far the store's clock is behind that of the brokers.
+	storeLag atomic.Int64
+	// registryDelay is how long the schema registry takes to answer the tables.
+	registryDelay atomic.Int64
 	// intercept, if set, sees each Kafka request of a node's service.
 	intercept atomic.Pointer[func(node int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error)]
 }
 
 // splitStore keeps the brokers' signs of life apart, so that the faults and the counts of the lake are about tables.
-type splitStore struct{ lake, writers *objectstore.Mem }
+type splitStore struct {
+	lake, writers *objectstore.Mem
+	lag           *atomic.Int64
+}
 
 func (s splitStore) of(key string) objectstore.Store {
 	return map[bool]objectstore.Store{false: s.lake, true: s.writers}[strings.HasPrefix(key, "_writers/")]
@@ -80,7 +87,11 @@ func (s splitStore) Get(ctx context.Context, key string, offset, length int64) (
 }
 
 func (s splitStore) List(ctx context.Context, prefix, after string, limit int) ([]objectstore.Object, error) {
-	return s.of(prefix).List(ctx, prefix, after, limit)
+	found, err := s.of(prefix).List(ctx, prefix, after, limit)
+	for i := range found {
+		found[i].Modified = found[i].Modified.Add(-time.Duration(s.lag.Load()))
+	}
+	return found, err
 }
 
 func (s splitStore) Delete(ctx context.Context, key string) error { return s.of(key).Delete(ctx, key) }
@@ -115,7 +126,7 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 			}
 		}
 		cfg.Plugins = []broker.Plugin{registry.Plugin(), mirror.Plugin(), withHost(tables.PluginWithRules(quickRules()), func(node host.Node) host.Host {
-			return faultyHost{storeHost{node.Host, splitStore{c.lake, c.writers}}, node.ID, c}
+			return faultyHost{storeHost{node.Host, splitStore{c.lake, c.writers, &c.storeLag}}, node.ID, c}
 		})}
 		var err error
 		c.Cluster, err = testcluster.Start(cfg)
@@ -167,6 +178,27 @@ func (h faultyHost) ListenHTTP(address string) (*host.HTTPListener, error) {
 		l.Listener, err = h.c.web.Listen("tcp", address)
 	}
 	return l, err
+}
+
+func (h faultyHost) SchemaRegistry() host.SchemaRegistry {
+	return slowRegistry{h.Host.SchemaRegistry(), h.c}
+}
+
+type slowRegistry struct {
+	host.SchemaRegistry
+
+	c *cluster
+}
+
+func (r slowRegistry) OwnHandler() http.Handler {
+	handler := r.SchemaRegistry.OwnHandler()
+	if handler == nil {
+		return nil
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		pass(time.Duration(r.c.registryDelay.Load()))
+		handler.ServeHTTP(w, req)
+	})
 }
 
 func (h faultyHost) IsCutOff() bool { return h.c.isStale.Load() || h.Host.IsCutOff() }

@@ -10,7 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -186,4 +188,23 @@ func TestTableOfACompactedMirrorNotesTheEndOfItsSource(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The new replica has never seen the topic compacted, and learns of the gaps only from its leader.
+func TestGapsOfFormerCompactionAreNoLoss(t *testing.T) {
+	run(t, 3, eagerCleaner, func(c *cluster) {
+		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 1, Configs: parse(compacted, "moldau.table.interval.ms=1000")})
+		c.must(err)
+		c.overwrite("t", 6)
+		c.set("t", "cleanup.policy=delete")
+		next := c.leader("t", 0)%3 + 1
+		_, err = c.admin.Reassign(c.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {int32(next)}}, true)
+		c.must(err)
+		c.awaitLeader("t", next)
+		c.must(c.Restart(next))
+		c.awaitLeader("t", next)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:4 0:5")
+		c.wantCompactedGaps("t")
+	})
 }

@@ -313,3 +313,21 @@ func (c *cluster) produceBatch(topic string, b batch.Batch) {
 	_, err = c.admin.Raw.Broker(1).Request(c.ctx(), req)
 	c.must(err)
 }
+
+func TestSlowRegistryDelaysNoOtherTable(t *testing.T) {
+	run(t, 1, "moldau.registry.listener=127.0.0.1:8081 moldau.tables.memory.bytes=16777216", func(c *cluster) { // That is enough for one job at a time.
+		c.register("slow-value", "int")
+		c.createTopic("slow", 1, "moldau.table=schema")
+		c.createTopic("t", 1)
+		c.wantRows("t", "")
+		c.registryDelay.Store(int64(4 * time.Second))
+		c.produce("slow", 0, "\x00\x00\x00\x00\x01\x02")
+		pass(1100 * time.Millisecond)
+		began := time.Now()
+		c.produce("t", 0, "a")
+		if c.awaitRowCount(1); time.Since(began) > 2*time.Second {
+			t.Errorf("the record has waited for %v", time.Since(began))
+		}
+		c.wantRows("slow", "0:0")
+	})
+}
