@@ -31,7 +31,8 @@ var errClone = keeper.Blame(keeper.CauseCopy, errors.New("another process with t
 
 // cloneWatch is the result of the periodic checks for a running copy (clone) of this broker. Any goroutine may read it.
 type cloneWatch struct {
-	aloneAt  atomic.Pointer[time.Time] // The start of the last round, if that round proved that no clone runs.
+	// aloneAt is when the last check began that proved that no clone runs. It is nil after a sign of a clone.
+	aloneAt  atomic.Pointer[time.Time]
 	hasClone atomic.Bool
 }
 
@@ -54,8 +55,10 @@ func (s *service) mayDelete(ctx context.Context) error {
 func (s *service) watchForClone() {
 	// Even a new broker starts with quietRounds checks to go, so that other brokers have time to warn it of a copy of the cluster.
 	token, seen, roundsLeft := rand.Uint64(), map[string]bool{}, quietRounds
-	var signedAt time.Time // When this process last stored its object, or last owned no table.
-	var stored string      // The prefix of this cluster's objects, if there may be any.
+	// signedAt is when this process last showed in the object store that it runs, or last had no table and so no need to.
+	var signedAt time.Time
+	// stored is the key prefix of the objects by which this cluster's brokers show that they run. It is "" if there are none.
+	var stored string
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		journal, ok := s.node.Metadata().Topic(config.TablesTopic)
 		if pause = tick; ok && s.journal.known() == nil {
@@ -96,7 +99,8 @@ func (s *service) watchForClone() {
 			}
 			seen[key] = true
 		}
-		if pause = s.cloneRound(); err != nil || len(others) > 0 { // The jobs report errors of the store.
+		// An error needs no log entry here, because the tables' jobs report a failing object store.
+		if pause = s.cloneRound(); err != nil || len(others) > 0 {
 			roundsLeft = quietRounds
 			continue
 		}
@@ -121,7 +125,8 @@ func (s *service) relayClone(stored string) {
 	defer cancel()
 	for _, id := range s.node.Metadata().Brokers() {
 		if id != s.node.ID {
-			_ = objectstore.PutBytes(ctx, s.store.store, fmt.Sprint(stored, id, relayed), nil) // The next round tries again.
+			// Ignore an error, because the next check for a clone sends the warning again.
+			_ = objectstore.PutBytes(ctx, s.store.store, fmt.Sprint(stored, id, relayed), nil)
 		}
 	}
 }
@@ -150,7 +155,8 @@ func (s *service) replaceWriters(prefix, own string) (others []string, _ error) 
 		if o.Key == own && !o.Modified.IsZero() {
 			s.storeClock.Store(&storeReading{o.Modified.Round(0), began})
 		}
-		if o.Key != own && strings.HasPrefix(o.Key, prefix) { // The store may list any key.
+		// Check the prefix again before deleting, because a faulty object store may list other keys.
+		if o.Key != own && strings.HasPrefix(o.Key, prefix) {
 			if err := s.store.store.Delete(ctx, o.Key); err != nil {
 				s.clones.aloneAt.Store(nil)
 				return others, err // Omit this key from others, because it would look like a clone's in the next round.

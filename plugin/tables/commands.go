@@ -127,7 +127,8 @@ func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 		err = s.keeper.Publish(ctx, h.ID)
 	}
 	if err != nil {
-		if ctx.Err() != nil { // The journal has just answered, so the store has taken the time.
+		if ctx.Err() != nil {
+			// Blame the object store for the timeout, because reading the table's state has just succeeded.
 			_, stall := s.store.stall()
 			err = cmp.Or(stall, fmt.Errorf("the store %s did not respond in time", s.store.place))
 		}
@@ -256,8 +257,9 @@ func presentMode(m host.Metadata, topic string, h *plan.Head) string {
 type entry struct {
 	head  *plan.Head
 	topic *topic
-	lag   keeper.Lag // The lag after the last job.
-	err   error
+	// lag is how far the table was behind its topic when the last append job ended.
+	lag keeper.Lag
+	err error
 	// failingSince is when the jobs began to fail.
 	failingSince time.Time
 	// mayLackFiles means that files of the table may be missing, so the topic may have the only copy of some rows.
@@ -297,7 +299,8 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 		}
 		if c := s.mu.chores[h.ID]; c != nil {
 			note(&e, &c.job)
-			e.mayLackFiles = e.mayLackFiles || c.isUnpublished // Upkeep has not checked the files yet.
+			// A maintenance job that must still publish the table has not yet checked that its files exist.
+			e.mayLackFiles = e.mayLackFiles || c.isUnpublished
 		}
 		entries = append(entries, e)
 	}
@@ -357,14 +360,16 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 			}
 			lag, err := s.poll(ctx, e.topic, named)
 			if cause := keeper.CauseOf(e.err); cause == keeper.CauseName || cause == keeper.CauseDiverged && (named == nil || named.Diverged == nil) {
-				e.err = nil // The last poll is newer than this error.
+				// Drop the last job's error, because the poll above has just checked the same condition again.
+				e.err = nil
 			}
 			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
 			if asked != "" && !e.mayLackFiles && journalErr == nil { // A cached head may belong to a table that was dropped since.
 				t.Confirmed = lag.Confirmed
 			}
 		}
-		if e.head != nil && e.head.Diverged != nil { // Report the fork even if the table is off, or its topic is gone.
+		if e.head != nil && e.head.Diverged != nil {
+			// Report that the table has diverged from its topic, even if the table is turned off or the topic is deleted.
 			e.err = cmp.Or(e.err, keeper.ExplainDivergence(t.Topic))
 		}
 		if err := cmp.Or(e.err, journalErr); err != nil {

@@ -80,10 +80,11 @@ func (j *headJournal) Write(ctx context.Context, id string, next *plan.Head, che
 
 // replayer implements journal.Machine. It builds the state of each table from the records of the topic __moldau_tables.
 type replayer struct {
-	log        *slog.Logger
-	heads      plan.Heads
-	unreadable map[string]error // By key.
-	published  journalState     // The cached result of Publish. Each change resets it.
+	log   *slog.Logger
+	heads plan.Heads
+	// unreadable has an error for each table id whose newest record cannot be decoded.
+	unreadable map[string]error
+	published  journalState // The cached result of Publish. Each change resets it.
 }
 
 func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
@@ -103,7 +104,9 @@ func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
 		return
 	}
 	if r.heads[id] == nil && h.Dropped == nil {
-		if old := r.heads.Named(h.Name); old != nil { // Keep the old table's files, because the lost record may not have been a drop.
+		if old := r.heads.Named(h.Name); old != nil {
+			// Two tables have one name, so the journal has lost a record.
+			// Forget the older table but keep its files, because nobody may have dropped it.
 			r.log.Error("the journal of the tables lacks the end of a table whose name a newer one has; if you have dropped it, delete its folder",
 				slog.String("table", h.Name), slog.String("folder", old.Location()), runbook.TableStopped.Attr())
 			delete(r.heads, old.ID)

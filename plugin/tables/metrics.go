@@ -69,7 +69,8 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It uses only cached state, and sends no request to other brokers or to the object store.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	s := m.service
-	metadata, troubled := s.node.Metadata(), map[string]bool{} // A topic may have two entries.
+	// troubled merges the entries of one topic. A recreated topic has two: its own, and that of the earlier topic's table.
+	metadata, troubled := s.node.Metadata(), map[string]bool{}
 	for _, e := range s.entries(s.journal.known(), func(string) bool { return true }) {
 		topic := e.topicName()
 		put := func(d *prometheus.Desc, value float64, labels ...string) {

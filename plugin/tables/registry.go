@@ -50,8 +50,9 @@ type partitionKey struct {
 // A wait records that, at the time wait.at, a partition had all records up to the offset wait.below. So the schemas of those
 // records were registered before that time, and a registry that has caught up to that time must have them.
 type wait struct {
-	below       int64
-	leaderEpoch int32 // Another leader may have other records there.
+	below int64
+	// leaderEpoch is the epoch in which the offset was seen. Under another leader, these offsets may hold newer records.
+	leaderEpoch int32
 	at          time.Time
 }
 
@@ -62,7 +63,9 @@ func (s *schemaSource) checkRegistry(ctx context.Context, topic string) (r regis
 	}
 	m, name := s.node.Metadata(), s.node.Settings(config.RegistryTopic)
 	own, ok := m.Topic(name)
-	if !ok { // An empty registry knows no id. If the producers use another registry, every row would permanently be an error row.
+	if !ok {
+		// Wait while the cluster's registry is empty.
+		// The producers probably use another one, and every record would become an error row for good.
 		return r, errNoRegistry
 	}
 	var ofRecords config.MirrorLink

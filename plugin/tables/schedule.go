@@ -36,10 +36,12 @@ const (
 
 // topic is an immutable view of a topic whose table is turned on.
 type topic struct {
-	keeper.Source // Leaders has the partitions that this broker leads.
+	// The field Leaders of the Source has only the partitions that this broker leads.
+	keeper.Source
 
-	interval       time.Duration
-	topicRetention int64 // Negative for none.
+	interval time.Duration
+	// topicRetention is the topic's retention.ms. It is negative if records never expire.
+	topicRetention int64
 	leaderless     error // An error that names a partition without a leader, or nil.
 }
 
@@ -105,7 +107,8 @@ type job struct {
 	// isUnpublished means that version-hint.text may not name the table's latest commit, so the next run must write that file.
 	isUnpublished bool
 
-	err          error // Of the last run.
+	// err is the error of the last run, or nil.
+	err          error
 	failures     int
 	failingSince time.Time
 	isLogged     bool
@@ -116,12 +119,14 @@ type job struct {
 type feed struct {
 	job
 	topic *topic
-	since int64 // The metadata offset at which this broker has made the feed.
+	// since is the offset in the cluster's metadata log at which this broker created this state.
+	since int64
 
 	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins soon after that saves the partitions'
 	// log start offsets in starts. Without them, the table would report every record that the topic has ever deleted as missed.
 	enabledAt time.Time
-	starts    map[int32]position.End // Kept until the table exists. Only the running job uses it.
+	// starts says where the new table will begin to read. It is cleared once the table exists. Only the running job uses it.
+	starts map[int32]position.End
 	// version is the highest plan.Head.Version that a job has seen; a lower one shows that commits were lost. It is 0 before
 	// the first append, and -1 after checkVersion has failed. Only the running job uses it.
 	version int64
@@ -130,14 +135,17 @@ type feed struct {
 	// a commit, before it updated version-hint.text.
 	hasInherited bool
 
-	isPolling bool      // pollForForks is running.
+	// isPolling means that pollForForks is running for this topic.
+	isPolling bool
 	polledAt  time.Time // When the last poll or job began.
 
-	took         time.Duration
-	hasMore      bool
-	refusals     int // How many jobs in a row have lost their commit.
-	lag          keeper.Lag
-	agelessSince map[tablestate.End]time.Time // When a poll first returned each end of lag.Ageless.
+	took    time.Duration
+	hasMore bool
+	// refusals counts the consecutive jobs whose commit was rejected, usually because another broker committed first.
+	refusals int
+	lag      keeper.Lag
+	// agelessSince has, for each position in lag.Ageless, when unread records were first seen there.
+	agelessSince map[tablestate.End]time.Time
 	// flushed is closed when the next append job ends. It is nil unless a flush request waits for that.
 	flushed chan struct{}
 	// hurry moves the running job ahead of other tables' jobs while it waits for a slot. A flush request calls it.
@@ -212,7 +220,8 @@ func (s *service) refreshLocked() host.Metadata {
 	for _, name := range m.TopicsWith(config.Table) {
 		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
 		if t == nil {
-			if source, ok := s.readSource(m, name, ""); ok && before == nil { // The table may have been on before this process began.
+			if source, ok := s.readSource(m, name, ""); ok && before == nil {
+				// The table is off at startup, but may have been on before. Remember that, so that records deleted since then count as missed.
 				s.mu.paused[name] = &feed{topic: &topic{Source: source}, since: m.Offset()}
 			}
 			continue
@@ -223,7 +232,8 @@ func (s *service) refreshLocked() host.Metadata {
 			f = &feed{since: m.Offset()}
 		case f == nil || f.topic.TopicID != t.TopicID:
 			f = &feed{since: m.Offset(), enabledAt: time.Now()}
-		case len(t.Leaders) == 0: // The new leader reports the errors from now on.
+		case len(t.Leaders) == 0:
+			// This broker leads no partition of the topic any more, so forget its errors. The new leaders report their own.
 			f = &feed{since: m.Offset(), enabledAt: f.enabledAt}
 		}
 		f.hasInherited = f.hasInherited || f.topic != nil && t.leadsMoreThan(f.topic)
@@ -233,7 +243,8 @@ func (s *service) refreshLocked() host.Metadata {
 		if s.mu.feeds[name] != f && (f.isRunning || f.isUnpublished) {
 			s.mu.ended = append(s.mu.ended, f)
 		}
-		if s.mu.feeds[name] == nil { // Keep the starts even if another broker leads now, because this broker may still create the table.
+		if s.mu.feeds[name] == nil {
+			// The table was turned off. Keep the saved log start offsets, because this broker may still create the table when it is turned on again.
 			s.mu.paused[name] = f
 		}
 	}
@@ -410,7 +421,8 @@ func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.He
 func (s *service) pollForForks(f *feed, t *topic) {
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil {
 		if lag, _ := s.poll(s.life, t, h); len(lag.Forked) > 0 {
-			_ = s.diverge(s.life, &t.Source, h, lag.Forked) // The job reports it.
+			// Ignore the error, because the next append job reports the divergence.
+			_ = s.diverge(s.life, &t.Source, h, lag.Forked)
 		}
 	}
 	s.mu.Lock()
@@ -434,7 +446,8 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
 		f.starts = nil
 	} else if deadline := f.enabledAt.Add(patience); f.starts == nil && time.Now().Before(deadline) {
-		f.starts = s.findStarts(ctx, t, deadline) // Do not queue behind other jobs, because retention keeps deleting.
+		// Ask at once, without waiting for a job slot, because records may be deleted in the meantime.
+		f.starts = s.findStarts(ctx, t, deadline)
 	}
 	source.Starts = f.starts
 	newest := &t.Source
@@ -491,25 +504,32 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	s.mu.Unlock()
 	var unread error
 	if s.journal.known() == nil || flushed != nil || checkHint {
-		_, unread = s.journal.Read(ctx) // Append reports the error.
+		// Refresh the cached states of the tables. If that fails, Append fails in the same way and reports it.
+		_, unread = s.journal.Read(ctx)
 	}
 	h := s.journal.known().Named(name)
 	lag, err := s.poll(ctx, t, h)
-	if keeper.CheckOwner(h, source) != nil { // The head is another topic's. An error about its files would reveal their location.
+	if keeper.CheckOwner(h, source) != nil {
+		// The table with this name belongs to another topic.
+		// Ignore it, because an error about its files would reveal their location to this topic's users.
 		h = nil
 	}
 	s.mu.Lock()
-	f.hasInherited = f.hasInherited || checkHint && unread != nil // The cached head may lack the previous leader's last commit.
-	f.setLag(lag)                                                 // Show the lag now, because the job may wait for long.
+	// If the tables' states could not be read, check version-hint.text again next time.
+	// The cached state may lack the previous leader's last commit.
+	f.hasInherited = f.hasInherited || checkHint && unread != nil
+	f.setLag(lag) // Show the lag now, because the job may wait for long.
 	isBehind := f.hasMore || lag.IsUndated
 	s.mu.Unlock()
-	if len(lag.Forked) > 0 && h != nil { // Store a fork at once, because the append may queue behind others.
+	// Record a divergence at once, because the append job may have to wait for a slot.
+	if len(lag.Forked) > 0 && h != nil {
 		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged && keeper.CauseOf(err) != keeper.CauseCopy {
 			lag.HasWork, err = false, stop
 		}
 	}
 
-	if checkHint && !publish && h != nil && s.mayPublish(h) { // Use an append slot, because a thousand tables may move here at once.
+	// Check version-hint.text in an append slot. That limits the requests if this broker has just become the leader for a thousand tables.
+	if checkHint && !publish && h != nil && s.mayPublish(h) {
 		_ = s.runAppend(ctx, false, urgent, func() error { publish = !s.keeper.IsPublished(ctx, h); return nil })
 	}
 	if source.IsCold = lag.IsUndated; isBehind {
@@ -537,7 +557,8 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		if h = s.journal.known().Named(name); h != nil && f.version > 0 {
 			f.version = max(f.version, h.Version)
 		}
-		lag, _ = s.poll(ctx, t, h) // The next run reports the error.
+		// Measure the lag again. Ignore an error, because the next run polls again and reports it.
+		lag, _ = s.poll(ctx, t, h)
 	}
 	s.metrics.countAppend(result)
 	for _, g := range result.Gaps {
@@ -618,13 +639,15 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 			return err
 		}
 		var unpublished error
-		if publish { // The process that changed the hint may also have deleted files, or written later versions.
+		if publish {
+			// Another process may have overwritten version-hint.text. It may also have deleted files or written later versions, so check for both.
 			unpublished = cmp.Or(s.checkPartitions(ctx, h), s.keeper.OvertakeCopies(ctx, h), s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
 			publish = unpublished != nil
 		}
 		s.mu.Lock()
-		c.isUnpublished = publish // A flush waits for the check of the files, but must not wait for a merge.
-		s.refreshLocked()         // The job may have waited for long, and the retention may be longer now.
+		// Record the result before the maintenance below. A flush waits for it, and must not wait for a long merge too.
+		c.isUnpublished = publish
+		s.refreshLocked() // The job may have waited for long, and the retention may be longer now.
 		p := s.policyLocked(h)
 		s.mu.Unlock()
 		result, err := s.keeper.Upkeep(ctx, h.ID, p)

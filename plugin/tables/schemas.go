@@ -42,9 +42,10 @@ var errSlowSchema = errors.New("the schema registry needs over " + schemaTimeout
 
 // schemaSource fetches schemas from the schema registry, and caches them. It is safe for concurrent use.
 type schemaSource struct {
-	client   *schemas.Client
-	node     host.Node
-	isOwn    bool // The registry is that of the cluster.
+	client *schemas.Client
+	node   host.Node
+	// isOwn means that the schemas come from this cluster's built-in registry.
+	isOwn    bool
 	maxBytes int
 
 	mu struct {
@@ -131,7 +132,8 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	case err == nil || ctx.Err() != nil:
 	case hasTimedOut:
 		s.mu.rests[key], err = rest{time.Now().Add(schemaRest), errSlowSchema}, errSlowSchema
-	case isOnlyThisSchema && len(s.mu.rests) < 2: // If more schemas fail, the registry itself is at fault.
+	case isOnlyThisSchema && len(s.mu.rests) < 2:
+		// Pause only the requests for this schema. If more than two schemas fail, the cases below pause all requests instead.
 		s.mu.rests[key] = rest{time.Now().Add(max(registryRest, schemaRest/schemaTimeout*took)), err}
 	case errors.Is(err, context.DeadlineExceeded):
 		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not responded within %v", took.Round(time.Second))

@@ -8,8 +8,9 @@ import (
 
 // A semaphore serves its callers in the order of arrival, but gives every second free slot to an urgent caller.
 type semaphore struct {
-	slots    chan struct{}
-	handover chan struct{} // Passes a slot to an urgent caller.
+	slots chan struct{}
+	// handover passes a slot directly from a caller that has finished to an urgent one.
+	handover chan struct{}
 }
 
 func newSemaphore(slots int64) semaphore {

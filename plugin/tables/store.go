@@ -110,7 +110,8 @@ type watchedBody struct {
 
 func (b watchedBody) ReadAt(p []byte, offset int64) (int, error) {
 	b.store.mu.Lock()
-	if b.store.mu.pending > 0 { // An HTTP client may still read after the call has failed.
+	// Count this only while a call is pending, because an HTTP client may go on reading the body after its call has failed.
+	if b.store.mu.pending > 0 {
 		b.store.mu.silentSince = time.Now()
 	}
 	b.store.mu.Unlock()

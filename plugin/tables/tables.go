@@ -61,7 +61,8 @@ type service struct {
 	isDrill      bool                                              // The cluster is a restore drill, and must not write to any store.
 	authenticate func(*http.Request) (principal string, err error) // Authenticates requests to the catalog.
 
-	life    context.Context // Ends in Stop.
+	// life is the context of all background work. Stop cancels it.
+	life    context.Context
 	end     context.CancelFunc
 	running sync.WaitGroup
 	wake    chan struct{}
@@ -76,8 +77,10 @@ type service struct {
 		sync.Mutex
 
 		metadataOffset int64
-		feeds          map[string]*feed  // By topic.
-		chores         map[string]*chore // By the id of the table.
+		// feeds has the append state of each topic whose table is turned on, by topic name.
+		feeds map[string]*feed
+		// chores has the state of the maintenance jobs, by table id.
+		chores map[string]*chore
 		// paused has, by topic, the state of tables that were turned off before they were created. It keeps their log start offsets.
 		paused map[string]*feed
 		// republished has, by table id, the value of s.foreignHints when this broker last scheduled a rewrite of the table's
@@ -98,7 +101,8 @@ type service struct {
 	// storeClock is the newest reading of the object store's clock, or nil. watchForClone takes one in each round.
 	storeClock atomic.Pointer[storeReading]
 
-	inContactAt atomic.Pointer[time.Time] // See watchContact.
+	// inContactAt is when this broker was last known to be in contact with the controller. watchContact sets it.
+	inContactAt atomic.Pointer[time.Time]
 	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until known, and zero if the backup neither has nor will keep one.
 	oldestRestorePoint atomic.Pointer[plan.RestorePoint]
 	// undone is the generation number of the newest restored cluster whose restore an operator has undone, or 0.
@@ -251,7 +255,8 @@ func (s *service) watchBackup() {
 		if undone, err := s.node.Backup().NewestUndone(s.life); err == nil && undone > s.keeper.Generation && s.undone.Swap(undone) != undone {
 			s.foreignHints.Add(1)
 		}
-		if mayHaveRival && time.Since(began) > 2*generationLifetime { // The replaced cluster has stopped by now.
+		if mayHaveRival && time.Since(began) > 2*generationLifetime {
+			// The cluster that this one has replaced must have noticed that by now. Write version-hint.text once more, in case it has overwritten it.
 			mayHaveRival = false
 			s.foreignHints.Add(1)
 		}
@@ -259,7 +264,8 @@ func (s *service) watchBackup() {
 			continue
 		}
 		at, storedAt, err := s.node.Backup().OldestRestorePoint(s.life)
-		if err != nil { // The backup reports the errors of its store.
+		if err != nil {
+			// Try again later without logging, because the backup itself reports the errors of its store.
 			continue
 		}
 		if pointsSeenAt = time.Now(); at == 0 && s.node.Backup().Retention() != 0 {

@@ -6,7 +6,8 @@ import "errors"
 // keys lie below HighWatermark. If a replica that lacks such a newer record and has not compacted yet becomes the leader, the
 // older record is current again, and the reader has never seen it. The zero value means that no such offsets were passed.
 type CompactedRange struct {
-	First         int64 `json:"first"` // A lower bound of the removed offsets.
+	// First is at or below the first offset whose record compaction had removed.
+	First         int64 `json:"first"`
 	HighWatermark int64 `json:"high_watermark"`
 	// Epoch is the leader epoch of the offset before HighWatermark, or -1.
 	Epoch int32 `json:"leader_epoch"`

@@ -37,7 +37,8 @@ type End struct {
 // then do not count as missing from the table. With the zero value, all removed records count as missing.
 type Baseline struct {
 	CompactedEnd int64 `json:"compacted_end,omitzero"` // The leader had compacted its log up to this offset.
-	End          int64 `json:"end,omitzero"`           // The high watermark.
+	// End was the partition's high watermark at that time.
+	End int64 `json:"end,omitzero"`
 	// SourceEnd is, for a mirror of a compacted topic, the source partition's high watermark as read soon after the table was
 	// turned on. So all records from that offset on were written while the table existed. It is valid only if HasSourceEnd is set.
 	SourceEnd    int64 `json:"source_end,omitzero"`

@@ -24,8 +24,9 @@ type Txn struct {
 type Open struct {
 	// Since is the offset from which Aborted lists every aborted transaction. It moves past offsets that compaction has removed,
 	// because each replica forgets the aborted transactions there at a different time.
-	Since   int64 `json:"since,omitzero"`
-	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
+	Since int64 `json:"since,omitzero"`
+	// Aborted is ordered from old to new.
+	Aborted []Txn `json:"aborted,omitempty"`
 	// Committed lists the committed transactions from which the reader got records, oldest first.
 	Committed []Txn `json:"committed,omitempty"`
 	// Seen describes the leader that reported these outcomes. The markers were below its high watermark.
@@ -34,7 +35,8 @@ type Open struct {
 
 // Seen is the leader's epoch and high watermark at the time of a read.
 type Seen struct {
-	Epoch         int32 `json:"leader_epoch"` // Of the leader, or -1.
+	// Epoch is the leader's epoch, or -1 if it is not known.
+	Epoch         int32 `json:"leader_epoch"`
 	HighWatermark int64 `json:"high_watermark"`
 }
 
@@ -72,7 +74,8 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 		return o
 	}
 	markers := map[int64]int64{} // The offset of each producer's last marker.
-	open := map[int64]int64{}    // The first offsets, by producer.
+	// This maps each producer id to the first offset of its open transaction.
+	open := map[int64]int64{}
 	for _, t := range o.Committed {
 		open[t.Producer] = t.First
 	}

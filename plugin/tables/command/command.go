@@ -36,7 +36,8 @@ func isNotFound(err error) bool {
 func untilAnswered(ctx context.Context, call func() error) (last error) {
 	_ = retry.Policy{Pause: retry.Every(pause), Tries: 25, IsFinal: isFinal}.Do(ctx, func() error {
 		err := call()
-		if last == nil || ctx.Err() == nil || err == nil { // The end of the time is not the reason.
+		// Keep the previous error if this call has failed only because ctx has ended. The previous one says what is really wrong.
+		if last == nil || ctx.Err() == nil || err == nil {
 			last = err
 		}
 		return err
@@ -106,7 +107,8 @@ func Read(ctx context.Context, cl *client.Client, topic string) (t Table, _ erro
 	if len(all.Tables) == 0 {
 		return t, NewNoTableError(topic)
 	}
-	if all.Tables[0].ID == "" { // A table sorts before a topic that waits.
+	// Existing tables come first in the list, so an empty id here means that the topic's table is not created yet.
+	if all.Tables[0].ID == "" {
 		return t, &NotFoundError{fmt.Sprintf("the topic %s has no table yet, but gets one as soon as it can; see `moldau tables status %[1]s`, or prevent it with: moldau topics alter %[1]s --unset %s",
 			topic, config.Table)}
 	}

@@ -7,7 +7,8 @@ import (
 
 // DataFile describes a Parquet file.
 type DataFile struct {
-	Path         string // A URL.
+	// Path is the full URL of the file.
+	Path         string
 	Rows, Bytes  int64
 	Columns      []Column
 	SplitOffsets []int64
@@ -15,10 +16,13 @@ type DataFile struct {
 
 // Column has the statistics of one column in a Parquet file. Query engines use them to skip files that cannot match a filter.
 type Column struct {
-	ID                         int32
-	Bytes, Values, Nulls, NaNs int64  // Values includes the nulls.
-	IsFloat                    bool   // NaNs is valid only if this is set.
-	Lower, Upper               []byte // In Iceberg's form for single values; nil if unknown.
+	ID int32
+	// Bytes is the column's size in the file. Values counts all its values, including the nulls and the NaNs.
+	Bytes, Values, Nulls, NaNs int64
+	// IsFloat means that the column has floating-point numbers. Only then is NaNs valid.
+	IsFloat bool
+	// Lower and Upper bound the column's values, in Iceberg's binary encoding of a single value. They are nil if unknown.
+	Lower, Upper []byte
 }
 
 // Status says whether the snapshot that wrote a manifest has added a data file, deleted it, or kept it.
@@ -76,7 +80,8 @@ func EncodeManifest(schema Schema, entries []Entry) []byte {
 			e.long(notNull)
 			e.long(n)
 		}
-		e.long(0) // The content is data.
+		// The field "content" is 0 for a file of rows, as opposed to a file of deletions.
+		e.long(0)
 		e.string(f.Path)
 		e.string("PARQUET")
 		e.long(f.Rows)
@@ -172,13 +177,15 @@ func (d *decoder) columns() (columns []Column) {
 
 // Manifest describes one manifest file in a manifest list.
 type Manifest struct {
-	Path  string // A URL.
+	// Path is the full URL of the file.
+	Path  string
 	Bytes int64
 	// SnapshotID and SequenceNumber are those of the snapshot that has written the manifest.
 	SnapshotID, SequenceNumber int64
 	// MinSequenceNumber is the lowest sequence number among the manifest's data files that are not deleted.
 	MinSequenceNumber int64
-	Files, Rows       [3]int64 // By Status.
+	// Files and Rows count the manifest's files and their rows. The index is the entries' Status, such as Added.
+	Files, Rows [3]int64
 }
 
 // Summarize returns the item of a manifest list for a new manifest with the given entries. by is the snapshot that has written it.
@@ -244,7 +251,8 @@ func DecodeList(file []byte) (manifests []Manifest, header map[string][]byte, er
 			*n = d.long()
 		}
 		d.require(d.long() == notNull)
-		d.array(func() { d.require(false) }) // There are no partitions.
+		// The list of partition summaries must be empty, because our tables are not partitioned.
+		d.array(func() { d.require(false) })
 		manifests = append(manifests, m)
 	})
 	if err != nil {

@@ -14,14 +14,17 @@ import (
 
 // Metadata is the content of a metadata.json.
 type Metadata struct {
-	UUID               string            `json:"table-uuid"`
-	Location           string            `json:"location"` // A URL without a slash at its end.
-	LastSequenceNumber int64             `json:"last-sequence-number"`
-	LastUpdatedMillis  int64             `json:"last-updated-ms"`
-	LastColumnID       int32             `json:"last-column-id"`
-	Schemas            []Schema          `json:"schemas"` // The last is the current one.
-	Properties         map[string]string `json:"properties"`
-	Snapshots          []Snapshot        `json:"snapshots"` // The oldest first. The last is the current one.
+	UUID string `json:"table-uuid"`
+	// Location is the URL of the table's folder, without a slash at its end.
+	Location           string `json:"location"`
+	LastSequenceNumber int64  `json:"last-sequence-number"`
+	LastUpdatedMillis  int64  `json:"last-updated-ms"`
+	LastColumnID       int32  `json:"last-column-id"`
+	// Schemas has the schemas that the snapshots use. The last one is the table's current schema.
+	Schemas    []Schema          `json:"schemas"`
+	Properties map[string]string `json:"properties"`
+	// Snapshots is ordered from old to new. The last one is the table's current snapshot.
+	Snapshots []Snapshot `json:"snapshots"`
 }
 
 // Schema is an entry of "schemas" in a metadata.json. This package reads only its id, and keeps the rest as raw JSON.
@@ -45,13 +48,14 @@ func (s *Schema) UnmarshalJSON(text []byte) error {
 
 // Snapshot is the set of a table's files at one moment.
 type Snapshot struct {
-	ID              int64             `json:"snapshot-id"`
-	ParentID        int64             `json:"parent-snapshot-id,omitzero"`
-	SequenceNumber  int64             `json:"sequence-number"`
-	TimestampMillis int64             `json:"timestamp-ms"`
-	ManifestList    string            `json:"manifest-list"` // A URL.
-	Summary         map[string]string `json:"summary"`
-	SchemaID        int32             `json:"schema-id"`
+	ID              int64 `json:"snapshot-id"`
+	ParentID        int64 `json:"parent-snapshot-id,omitzero"`
+	SequenceNumber  int64 `json:"sequence-number"`
+	TimestampMillis int64 `json:"timestamp-ms"`
+	// ManifestList is the full URL of the file.
+	ManifestList string            `json:"manifest-list"`
+	Summary      map[string]string `json:"summary"`
+	SchemaID     int32             `json:"schema-id"`
 }
 
 // Schema returns the current schema.
@@ -87,19 +91,22 @@ func (m *Metadata) Encode() []byte {
 	}{
 		FormatVersion: 2, Metadata: *m, CurrentSchemaID: m.Schema().ID, CurrentSnapshotID: -1, Refs: map[string]any{}, SnapshotLog: []logEntry{},
 		Specs: json.RawMessage(`[{"spec-id":0,"fields":[]}]`), SortOrders: json.RawMessage(`[{"order-id":0,"fields":[]}]`),
-		LastPartitionID: 999, // The first field of a partition would get 1000.
+		// Iceberg numbers partition fields from 1000 on, so 999 means that there is none.
+		LastPartitionID: 999,
 	}
 	if s := m.Current(); s != nil {
 		whole.CurrentSnapshotID, whole.Refs["main"] = s.ID, map[string]any{"snapshot-id": s.ID, "type": "branch"}
 	} else {
-		whole.Snapshots = []Snapshot{} // Readers refuse null.
+		// Encode an empty list, because query engines reject a JSON null here.
+		whole.Snapshots = []Snapshot{}
 	}
 	for i, s := range m.Snapshots {
 		// Query engines look up the snapshot for a given time in the snapshot log; DuckDB does so in each transaction. If the snapshot of that time
 		// has expired, they must get the following snapshot, because the preceding one lacks rows. So backdate a snapshot whose parent has expired.
 		since := s.TimestampMillis
 		if i == 0 && s.ParentID != 0 {
-			since = 1 // Before its first entry, a table is empty.
+			// Date the oldest kept snapshot to the beginning of time. A query for an earlier time would otherwise see an empty table.
+			since = 1
 		} else if i > 0 && s.ParentID != m.Snapshots[i-1].ID {
 			since = min(since, m.Snapshots[i-1].TimestampMillis+1)
 		}

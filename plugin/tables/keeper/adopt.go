@@ -43,10 +43,12 @@ func (k *Keeper) takeOver(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
 // claim takes a table over at an operator's request. Other clusters that use the table share no backup store with this one, so
 // claim stops them through a file in the table's folder. That file names the owner, and each cluster reads it before each job.
 func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
-	if _, err := k.load(ctx, h); err != nil { // If the owner has deleted this version, the claim fails and the owner keeps the table.
+	// Check that our version of the table still exists. If the other cluster has deleted its files, this cluster cannot take the table over.
+	if _, err := k.load(ctx, h); err != nil {
 		return err
 	}
-	if h.Backup == claimedElsewhere { // The owner keeps our newer metadata, but may have deleted the older files that it names.
+	if h.Backup == claimedElsewhere {
+		// The other cluster never deletes our metadata file, but may have deleted the older data files that it names.
 		if err := k.CheckFiles(ctx, h.ID); err != nil {
 			return err
 		}

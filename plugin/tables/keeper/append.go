@@ -35,7 +35,8 @@ const (
 
 // Lag describes how far a table is behind some partitions.
 type Lag struct {
-	Offsets int64 // Up to the high watermarks, as for a consumer group.
+	// Offsets counts the unread offsets below the partitions' high watermarks, like the lag of a consumer group.
+	Offsets int64
 	// Oldest is the timestamp of the oldest record batch that the table has not read. It is zero if that is unknown.
 	Oldest time.Time
 	// IsUndated means that a fetch did not return a partition's next batch, as with tiered storage. Then Oldest may be too recent.
@@ -85,7 +86,8 @@ type cursor struct {
 	checkedread.Leader
 	plan.Range
 
-	target       int64 // The job reads up to here: the last stable offset of the first response. -1 before that.
+	// target is the offset at which the job stops reading: the last stable offset in its first fetch response. It is -1 until then.
+	target       int64
 	emptyFetches int
 	isDone       bool
 	fork         *checkedread.Fork
@@ -108,7 +110,8 @@ func explainRead(partition int32, offset int64, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, kerr.KafkaStorageError): // A fetch response has only the code, and no message.
+	case errors.Is(err, kerr.KafkaStorageError):
+		// Add advice, because a fetch response has only an error code and no explanation.
 		err = fmt.Errorf("%w If that stays, run: moldau cluster", err)
 	case errors.Is(err, checkedread.ErrCorrupt):
 		err = fmt.Errorf("%w; run: moldau cluster scrub", err)
@@ -170,13 +173,15 @@ func (k *Keeper) appendUpTo(ctx context.Context, s *Source, maxBytes int64) (App
 
 type appending struct {
 	*Keeper
-	source   *Source
-	maxBytes int64 // The job ends with the row group that passes this size.
+	source *Source
+	// maxBytes limits the job's Parquet output. The job ends after the row group that exceeds it.
+	maxBytes int64
 	id       string
 	cursors  []*cursor
 	result   Appended
 
-	began   time.Time // When its turn began.
+	// began is when the job got its CPU slot. The job ends maxTurn after that.
+	began   time.Time
 	hasRows bool
 	rows    *rowMaker
 	spool   *spool
@@ -222,7 +227,8 @@ func (a *appending) run(ctx context.Context) error {
 	err = a.work(ctx, func() error {
 		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
 		a.rows.widen, a.rows.use.Idle = a.widen, a.idle
-		defer func() { a.rows, a.writer = nil, nil }() // Release their memory, which the next job needs.
+		// Release the buffered rows before giving up the CPU slot, because the slots also limit the memory.
+		defer func() { a.rows, a.writer = nil, nil }()
 		return a.read(ctx)
 	})
 	if err != nil {
@@ -288,7 +294,8 @@ func (a *appending) awaitRecords(ctx context.Context) {
 func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	var sound []checkedread.Leader
 	for _, c := range a.cursors {
-		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch { // A leader never denies its own epoch.
+		// Ask the leader only about a position with an older epoch, because it always accepts its own.
+		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch {
 			// If this extra check fails, ignore the error, so that the rows that were read can still be committed.
 			if f, err := a.reader(a.source, c.Leader).Fetch(ctx, c.To, checkedread.Peek); err == nil {
 				c.fork = f.Fork
@@ -383,8 +390,10 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	a.rows.use.LeaderEpoch = c.Leader.Epoch
-	a.rows.converter.ForgetRejected() // A schema was given up only for the records that one partition had then.
-	defer func(from position.End) {   // Deferred, because the job may stop at any record.
+	// Ask the registry again for schema ids that it did not know, because these newer records may use a schema registered since.
+	a.rows.converter.ForgetRejected()
+	// Update the position's other fields in a deferred call, because the job may return after any record.
+	defer func(from position.End) {
 		c.To.Open = f.Advance(c.To.Open, from.Offset, c.To.Offset, c.Epoch)
 		if compacted.First < c.To.Offset {
 			c.To = c.To.WithCompacted(compacted)
@@ -408,7 +417,8 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 			c.noteCompacted(&f, b.NextOffset(), a.source.IsMirror)
 		}
 		c.advance(b.NextOffset(), b.LeaderEpoch())
-		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() { // readBatch does not check the turn within such a batch.
+		// Check the job's time and size limits here, because readBatch never stops inside a batch with wrong offsets.
+		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() {
 			return err
 		}
 	}
@@ -459,7 +469,9 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Res
 		}
 		return nil
 	})
-	if CauseOf(err) == CauseRegistry && c.To.Offset > from && isIndivisible { // The batch names more schemas than the converter caches.
+	if CauseOf(err) == CauseRegistry && c.To.Offset > from && isIndivisible {
+		// The job has stopped inside a batch where it cannot continue later.
+		// That happens if the batch uses more schemas than the converter caches.
 		c.unsound = err
 	}
 	return err
@@ -474,7 +486,8 @@ func (a *appending) writeGroup() error {
 		a.writer, a.schema = datafile.NewWriter(a.spool, b.Schema()), b.Schema()
 	}
 	err := a.writer.Write(b)
-	if b.Clear(); b.Size() > 2*a.GroupBytes { // Free the buffers, because each group may fill another column.
+	// Free large buffers. Each row group may fill a different column, so the kept buffers would otherwise add up.
+	if b.Clear(); b.Size() > 2*a.GroupBytes {
 		b.Reset()
 	}
 	if err == nil && (a.writer.Groups() == maxGroups || a.writer.HasFullFooter()) {
@@ -516,10 +529,12 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 			err = blamef(CauseJournal, "the table has gone back to the schema %d", wider.ID)
 		}
 	}
-	if err != nil && !errors.Is(err, ErrNotPublished) { // The commit of the rows publishes again.
+	// A failure to write version-hint.text does not matter yet, because the commit of the rows writes it again.
+	if err != nil && !errors.Is(err, ErrNotPublished) {
 		return err
 	}
-	if err := a.endWriter(); err != nil { // A file has one schema.
+	// Finish the current Parquet file, because all rows of a file must have the same schema.
+	if err := a.endWriter(); err != nil {
 		return err
 	}
 	if err := a.rows.batch.Widen(wider); !errors.Is(err, columns.ErrTooLarge) {
@@ -551,7 +566,8 @@ func (a *appending) commitFiles(ctx context.Context) error {
 	if len(ranges) == 0 {
 		return nil
 	}
-	h, err := a.head(ctx, a.id) // Stamp the files with the newest head, so that a sweep is unlikely to refuse them.
+	// Read the table's newest state. The files' names include its serial number, and a commit rejects a file whose number is too old.
+	h, err := a.head(ctx, a.id)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,8 @@ func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Lead
 	req := kmsg.NewPtrDescribeClusterRequest()
 	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: s.CompactingSource})
 	resp, err := log.Kafka(ctx, l.Broker, req)
-	if err != nil { // The next append asks again.
+	if err != nil {
+		// Ignore the error, because the next append job asks for the source's end again.
 		return 0, false
 	}
 	reports, _ := mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)

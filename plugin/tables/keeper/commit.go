@@ -190,7 +190,8 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 
 // IsPublished reports whether version-hint.text in the object store names h.Version. It returns false if it cannot read the file.
 func (k *Keeper) IsPublished(ctx context.Context, h *plan.Head) bool {
-	hint, _ := objectstore.GetAll(ctx, k.Store, h.HintKey()) // Publish reports a store that is down.
+	// Ignore an error. The caller then calls Publish, which reports it.
+	hint, _ := objectstore.GetAll(ctx, k.Store, h.HintKey())
 	version, err := strconv.ParseInt(string(hint), 10, 64)
 	return err == nil && version == h.Version
 }
@@ -220,10 +221,12 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 // newestVersion returns the highest N of the table's vN.metadata.json files in the object store, but at least h.Version.
 func (k *Keeper) newestVersion(ctx context.Context, h *plan.Head) (int64, error) {
 	last := h.Version
-	if h.Generation != k.Generation { // The table will be adopted next, which raises its version far enough.
+	if h.Generation != k.Generation {
+		// This cluster was restored, and is about to take the table over. That step raises the version above all of the old cluster's.
 		return last, nil
 	}
-	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error { // List them, because the numbers may have gaps.
+	// List the files instead of trying the next version, because the version numbers may have gaps.
+	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error {
 		last = max(last, h.NewestCopy(keys))
 		return nil
 	})
@@ -336,12 +339,14 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	if isLost {
 		// Another broker has created the table first, under another id and in another folder. No cleanup will ever visit our
 		// folder, so delete the metadata file that we have uploaded.
-		_ = k.Store.Delete(ctx, c.Metadata.Key) // At worst 2 kB stay.
+		// Ignore an error, because it only leaves an unused file of 2 kB.
+		_ = k.Store.Delete(ctx, c.Metadata.Key)
 	}
 	if err != nil {
 		return nil, Blame(CauseJournal, err)
 	}
-	if len(s.Starts) > 0 { // These partitions may never get an append, which would publish the table.
+	// Write version-hint.text now. Normally the first append does that, but a topic whose records are all deleted may never get one.
+	if len(s.Starts) > 0 {
 		return c.Head, k.publish(ctx, c.Head, nil)
 	}
 	return c.Head, nil

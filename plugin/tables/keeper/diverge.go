@@ -40,7 +40,8 @@ func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []che
 // partitions. It must ask the controller, because this broker may not know a new partition yet.
 func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int, error)) error {
 	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
-		partitions, err := count() // Count after the head was read, so that the count is not older.
+		// Count after reading the table's state. Otherwise a partition that was added in between would seem to be lost.
+		partitions, err := count()
 		if err != nil {
 			return nil, Blame(CauseJournal, err)
 		}
@@ -67,10 +68,12 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		}
 		common, err := k.reader(s, c.Leader).FindCommon(ctx, *c.From, c.fork)
 		trouble = cmp.Or(trouble, c.explain(err))
-		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) { // The next leader decides.
+		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) {
+			// This broker no longer leads the partition, so leave the search to the new leader.
 			continue
 		}
-		if err != nil { // Store the lowest possible bound now, because retention may soon hide the fork.
+		if err != nil {
+			// The search has failed. Stop the table anyway, with offset 0 as a safe lower bound, and let a later call search again.
 			common = c.From.Rewind(0)
 			common.Denied = c.From
 		}
@@ -84,7 +87,8 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		hadDiverged = h.Diverged != nil
 		return h.Diverge(forks)
 	})
-	if trouble != nil && (err == nil || hadDiverged && errors.Is(err, plan.ErrTaken)) { // The head has only a lower bound of the fork.
+	if trouble != nil && (err == nil || hadDiverged && errors.Is(err, plan.ErrTaken)) {
+		// The table has stopped, but the offset at which it has diverged is still unknown.
 		return blamef(CauseDiverged, "%v; where the two differ is not known yet: %v", ExplainDivergence(s.Topic), trouble)
 	}
 	if errors.Is(err, plan.ErrTaken) {

@@ -34,7 +34,8 @@ type spool struct {
 	file    *scratch.File
 	size    int64
 
-	start int64 // The offset of the file that is being written.
+	// start is the byte position at which the Parquet file that is being written begins.
+	start int64
 	hash  hash.Hash
 }
 
@@ -93,7 +94,8 @@ func (s *spool) endFile(info datafile.Info) spooled {
 
 func (s *spool) close() {
 	if s.file != nil {
-		_ = s.file.Close() // The content is no longer needed.
+		// Ignore an error, because the temporary file's content is no longer needed.
+		_ = s.file.Close()
 	}
 }
 

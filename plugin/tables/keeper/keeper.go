@@ -25,9 +25,10 @@ type Keeper struct {
 	// Place is the URL of Store, in the form of plan.Identity.Place.
 	Place      string
 	Generation int32
-	Backup     string // See plan.Head.Backup.
-	Journal    Journal
-	Log        Log
+	// Backup is the id of this cluster's backup store, or "" if it has none.
+	Backup  string
+	Journal Journal
+	Log     Log
 	// FetchSchema gets a schema from the registry. Its error wraps serde.ErrNoSchema only if the schema certainly does not exist.
 	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
 	// MayDelete returns nil only if it is certain that no restored or copied version of this cluster uses the tables' files.
@@ -176,15 +177,21 @@ type Cause string
 const (
 	CauseStore    Cause = "store"
 	CauseRegistry Cause = "registry"
-	CauseLog      Cause = "log"     // The topic cannot be read.
-	CauseJournal  Cause = "journal" // The topic of the heads cannot be read or written.
-	CauseDisk     Cause = "disk"    // A temporary file cannot be written.
+	// CauseLog means that the table's topic cannot be read.
+	CauseLog Cause = "log"
+	// CauseJournal means that __moldau_tables, the topic with the tables' states, cannot be read or written.
+	CauseJournal Cause = "journal"
+	// CauseDisk means that the broker cannot write a temporary file.
+	CauseDisk     Cause = "disk"
 	CauseDiverged Cause = "diverged"
-	CauseName     Cause = "name"    // Another table has the name.
-	CauseRestore  Cause = "restore" // The cluster is a drill, or was replaced by a restored one.
+	// CauseName means that the table of another topic has the name that this table needs.
+	CauseName Cause = "name"
+	// CauseRestore means that this cluster is a read-only test restore, or that a restored cluster has replaced it.
+	CauseRestore Cause = "restore"
 	// CauseCopy means that another cluster may use the table, after a restore with another backup store or a copy of the disks.
 	CauseCopy Cause = "copy"
-	CauseSlow Cause = "slow" // Nothing has failed, but a job takes very long.
+	// CauseSlow means that nothing has failed, but a job takes very long.
+	CauseSlow Cause = "slow"
 )
 
 // Trouble is an error with its cause.

@@ -17,7 +17,8 @@ var recordLimits = columns.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
 // eachRecord calls use for each committed record of a batch, from the given offset on, until a call fails. A record is valid only during its call.
 func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*columns.Record) error) error {
 	for r, err := range checkedread.Records(b, recordLimits, partition, from) {
-		if err != nil { // The checksum is right, so no repair helps.
+		if err != nil {
+			// The batch has a valid checksum, so it was produced like this, and no other replica has a better copy.
 			return blamef(CauseLog, "the batch at offset %d of partition %d has invalid records (%w); it came through a "+
 				"mirror, in old files, or with %s=header. To continue with a gap, delete the records before offset %d; the "+
 				"topic then loses all earlier records, too", b.BaseOffset(), partition, err, config.ProduceValidation, b.NextOffset())
@@ -35,7 +36,8 @@ type rowMaker struct {
 	use       Use
 	converter *columns.Converter
 	batch     *columns.Batch
-	hasWaited bool // The last row has needed the registry or a commit.
+	// hasWaited means that the last call of add had to wait for the schema registry, or for the commit of a wider schema.
+	hasWaited bool
 	// widen switches batch to the given schema, which has more columns, or to a different new schema if another broker has committed that first.
 	widen func(context.Context, *columns.Schema) error
 }

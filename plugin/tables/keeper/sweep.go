@@ -43,7 +43,8 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 // checkHoldIsOver returns an error unless unused files have been kept long enough (plan.Policy.Hold). It measures by the object store's
 // clock, from storeSince, in Unix milliseconds. So a broker with a wrong clock cannot delete files that a query or a backup needs.
 func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
-	slack := k.Rules.Grace / 60 // Stores round their times.
+	// Allow a little less than the full time, because object stores round the times of their objects.
+	slack := k.Rules.Grace / 60
 	now, err := k.storeTime(ctx, h)
 	if age := now - storeSince; err == nil && age < p.Hold(k.Rules)-slack {
 		return blamef(CauseStore, "old files stay, because by the clock of the store they are old for only %v; check the clocks of the brokers",
@@ -241,7 +242,8 @@ func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result 
 func (k *Keeper) disown(ctx context.Context, h *plan.Head, why string, result *Tidied) error {
 	next := h.Emptied(k.now())
 	if next != nil {
-		next.Dropped.IsDisowned = true // Then the second pass also keeps the files.
+		// Store the decision, so that the second deletion pass, which follows later, keeps the files too.
+		next.Dropped.IsDisowned = true
 		result.WhyFilesStay = why
 	}
 	return k.replace(ctx, h, next)

@@ -54,7 +54,8 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	if err := k.checkUnclaimed(ctx, h); err != nil {
 		return err
 	}
-	if h.Dropped != nil { // Check first, because storeTime would overwrite a newer hint.
+	// Look for newer versions in the object store first, because the steps below overwrite version-hint.text.
+	if h.Dropped != nil {
 		if last, err := k.newestVersion(ctx, h); err != nil {
 			return err
 		} else if last > h.Version { // The journal has lost commits. The user dropped the table without knowing their rows, so keep the files.
@@ -251,7 +252,8 @@ func (k *Keeper) retain(ctx context.Context, h *plan.Head, p plan.Policy) error 
 			break
 		}
 	}
-	if len(r.Manifests) > 0 { // Confirm the setting last, so that it is newer than the time and the list of files.
+	// Ask the controller for the retention setting last. If a user has just raised it, no rows are then removed by the old value.
+	if len(r.Manifests) > 0 {
 		if err := k.confirm(ctx, h.Topic, func(s *Source) bool { return s.RetentionOf(h) == p.Retention }); err != nil {
 			return err
 		}

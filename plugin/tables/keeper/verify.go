@@ -39,8 +39,9 @@ type Report struct {
 	// Forgotten lists the folders of earlier tables of this topic that the cluster no longer knows; see plan.Head.Forgotten.
 	Forgotten []string `json:"forgotten,omitempty"`
 
-	ProblemCount int64    `json:"problem_count"`
-	Problems     []string `json:"problems"` // The first few.
+	ProblemCount int64 `json:"problem_count"`
+	// Problems describes the first maxProblems differences.
+	Problems []string `json:"problems"`
 }
 
 // Verification says what Verify compares.
@@ -83,7 +84,8 @@ type verifier struct {
 	*Keeper
 	Verification
 	schema *columns.Schema
-	makers []*rowMaker // One for each mode.
+	// makers has one converter for each mode in which the table has ever made rows.
+	makers []*rowMaker
 	seen   map[offsetBlock]*[blockOffsets / 64]uint64
 	report Report
 }
@@ -272,7 +274,8 @@ func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row column
 				v.report.Equal++
 				return nil
 			}
-			isUndecoded = isUndecoded || made.Error != "" && v.Head.Modes[i] == columns.ModeSchema // No other mode needs the registry.
+			// Only in the mode "schema" can a record that was once decoded fail now, because the registry may have lost its schema.
+			isUndecoded = isUndecoded || made.Error != "" && v.Head.Modes[i] == columns.ModeSchema
 		}
 	}
 	switch {
@@ -303,7 +306,8 @@ func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64,
 
 func (v *verifier) findMissingRows(ctx context.Context) error {
 	partitions := slices.Collect(maps.Keys(v.Head.Ends))
-	for _, l := range v.Source.Leaders { // Some may have been added while the table was off.
+	// Include partitions that the table has never read, such as those added while it was turned off.
+	for _, l := range v.Source.Leaders {
 		partitions = append(partitions, l.Partition)
 	}
 	slices.Sort(partitions)
@@ -333,9 +337,11 @@ const maxLackingKeys = 1 << 20
 // offset. In a compacted topic, the table may have been filled from a replica that had already removed more records than this
 // one. So there a record needs no row if it is a tombstone, or if a later record below the last stable offset has the same key.
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
-	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
+	// lacking has the offsets of records without a row, by the hash of the record's key.
+	lacking := map[[sha256.Size]byte]int64{}
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
-	mayBeReplaced := func(offset int64) bool { // The topic may have had another cleanup.policy.
+	// Also consult the table's own notes of compaction, because the topic may have been compacted in the past.
+	mayBeReplaced := func(offset int64) bool {
 		return v.IsCompacted || slices.ContainsFunc(v.Head.Ends[partition].Compacted, func(t position.CompactedRange) bool { return t.First <= offset && offset < t.HighWatermark })
 	}
 	replace := func(r *columns.Record) error {

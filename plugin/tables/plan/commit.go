@@ -31,7 +31,8 @@ type Table struct {
 // A Commit is a planned change of a table. To apply it, the caller uploads Objects, and then replaces the stored Head with the new one.
 type Commit struct {
 	Table
-	Objects []Object // The last is the metadata.json.
+	// Objects are the files to upload. The last one is the new metadata.json.
+	Objects []Object
 }
 
 // Moment has the inputs of a change that a pure function cannot get itself, such as the time.
@@ -172,7 +173,8 @@ func (h *Head) addGap(g Gap) {
 			break
 		}
 	}
-	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > h.maxGaps() { // Drop the oldest gap that is not a fork, because Totals does not count forks.
+	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > h.maxGaps() {
+		// The list is full, so drop its oldest gap. Keep the entries with IsFork if possible, because nothing else records them.
 		i := max(slices.IndexFunc(h.Gaps, func(g Gap) bool { return !g.IsFork }), 0)
 		h.Gaps = slices.Delete(h.Gaps, i, i+1)
 	}

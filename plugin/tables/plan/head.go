@@ -33,17 +33,20 @@ type Head struct {
 	Generation   int32 `json:"generation,omitzero"`
 	FirstVersion int64 `json:"first_version,omitzero"`
 	// Backup is the id of the writing cluster's backup store, or "". A restore uses that store to tell the old cluster to stop.
-	Backup    string `json:"backup,omitzero"`
-	UpdatedAt int64  `json:"updated_at"` // When the metadata.json was written.
+	Backup string `json:"backup,omitzero"`
+	// UpdatedAt is when the current metadata.json was written.
+	UpdatedAt int64 `json:"updated_at"`
 
 	// Settings has the topic's moldau.table and moldau.table.schema.context at the last append, with a space between them.
 	Settings string `json:"settings,omitzero"`
 	// Ends says, by partition, how far the table has read the topic. For a partition without an entry, reading begins at offset 0.
-	Ends   map[int32]position.End `json:"ends"`
-	Modes  []columns.Mode         `json:"modes,omitempty"` // All modes that have produced rows.
-	Totals Totals                 `json:"totals"`
-	Losses columns.Losses         `json:"losses,omitzero"` // Counts all rows ever appended whose columns lack a part of their record.
-	Gaps   []Gap                  `json:"gaps,omitempty"`  // The forks and the newest other gaps; see maxGaps.
+	Ends map[int32]position.End `json:"ends"`
+	// Modes lists each value of moldau.table with which rows were ever added.
+	Modes  []columns.Mode `json:"modes,omitempty"`
+	Totals Totals         `json:"totals"`
+	Losses columns.Losses `json:"losses,omitzero"` // Counts all rows ever appended whose columns lack a part of their record.
+	// Gaps lists offset ranges in which the table and its topic differ. Old entries are dropped beyond maxGaps.
+	Gaps []Gap `json:"gaps,omitempty"`
 	// Diverged is nil unless the table has stopped because partitions have lost records that are already rows. For each such
 	// partition, it has the position up to which the table and the log agree, also on which transactions were committed.
 	Diverged map[int32]position.End `json:"shared_ends,omitempty"`
@@ -51,23 +54,31 @@ type Head struct {
 	// Forgotten lists folders in the object store with earlier tables of this topic, which the cluster no longer knew when it created this one.
 	Forgotten []string `json:"forgotten,omitempty"`
 
-	Unmerged     int   `json:"unmerged,omitzero"`      // The number of appended manifests since the last merge.
-	MergeIsDue   bool  `json:"merge_is_due,omitzero"`  // Upkeep has left a merge for its next step.
-	HasHistory   bool  `json:"has_history,omitzero"`   // There is more than one snapshot.
-	FirstToGo    int64 `json:"first_to_go,omitzero"`   // The oldest file's newest timestamp, or lower. It tells when retention is due.
-	RetainedAt   int64 `json:"retained_at,omitzero"`   // When retention last checked all files.
-	MarkedAt     int64 `json:"marked_at"`              // The time of the last mark, or of the creation.
-	MarkedSerial int64 `json:"marked_serial,omitzero"` // Equals Serial if only marks and sweeps have happened since the last mark.
+	Unmerged int `json:"unmerged,omitzero"` // The number of appended manifests since the last merge.
+	// MergeIsDue means that the last maintenance step has left files or manifests that the next one should merge.
+	MergeIsDue bool `json:"merge_is_due,omitzero"`
+	// HasHistory means that the table has Iceberg snapshots besides the current one, which must expire later.
+	HasHistory bool `json:"has_history,omitzero"`
+	// FirstToGo tells when retention is due. Each data file has a row with this timestamp or a later one, so no file expires before it does.
+	FirstToGo int64 `json:"first_to_go,omitzero"`
+	// RetainedAt is when retention last checked all files for expired rows.
+	RetainedAt int64 `json:"retained_at,omitzero"`
+	// MarkedAt is when the newest Mark was added, or else when the table was created.
+	MarkedAt int64 `json:"marked_at"`
+	// MarkedSerial equals Serial if no file can have become unused since the newest Mark, so that no further Mark is needed.
+	MarkedSerial int64 `json:"marked_serial,omitzero"`
 
 	// Floors keeps commits from adding old files, which may already be deleted as unused (see Mark). Each file's name contains the
 	// Generation and the Serial that its writer knew. A commit rejects the file if that Serial is below the entry for that Generation.
 	Floors map[int32]int64 `json:"floors,omitempty"`
-	Marks  []Mark          `json:"marks,omitempty"` // The oldest first.
+	// Marks is ordered from old to new.
+	Marks []Mark `json:"marks,omitempty"`
 }
 
 // Identity is what never changes in a table's life.
 type Identity struct {
-	ID      string `json:"id"` // Iceberg's table-uuid, and the key in the journal.
+	// ID is Iceberg's table-uuid. It is also the key of the table's records in __moldau_tables.
+	ID      string `json:"id"`
 	Name    string `json:"name"`
 	Topic   string `json:"topic"`
 	TopicID string `json:"topic_id"`
@@ -77,7 +88,8 @@ type Identity struct {
 
 // Ref names a file of the table.
 type Ref struct {
-	Key   string `json:"key"` // In the store.
+	// Key is the file's key in the object store.
+	Key   string `json:"key"`
 	Bytes int64  `json:"bytes"`
 }
 
@@ -175,7 +187,8 @@ func (id Identity) Folder() string { return id.FolderPrefix() + id.ID[:8] }
 
 // FolderPrefix returns the prefix that the folders of all tables with this name share.
 func (id Identity) FolderPrefix() string {
-	return id.Name[:min(len(id.Name), 200)] + "-" // File systems allow 255 bytes.
+	// Shorten a long name, because file systems allow only 255 bytes for the name of a folder.
+	return id.Name[:min(len(id.Name), 200)] + "-"
 }
 
 // Location returns the URL of the table's folder in the object store.
@@ -257,7 +270,8 @@ func (h *Head) endsText() string {
 func (h *Head) properties() map[string]string {
 	p := map[string]string{
 		"moldau.topic": h.Topic, TopicIDProperty: h.TopicID, EndsProperty: h.endsText(),
-		"gc.enabled": "false", // Spark's procedures then refuse to delete files.
+		// This keeps Spark's maintenance procedures from deleting the table's files.
+		"gc.enabled": "false",
 	}
 	if len(h.Gaps) > 0 {
 		p[GapsProperty], p["moldau.gaps.offsets"] = string(mustEncode(h.Gaps)), strconv.FormatInt(h.Totals.GapOffsets, 10)

@@ -16,7 +16,8 @@ const maxRewrittenManifests = 256
 
 // An Excerpt holds the manifests that Table.Merge or Table.Retain will replace, and their entries except those of deleted files.
 type Excerpt struct {
-	Manifests []string // URLs.
+	// Manifests has the full URL of each manifest.
+	Manifests []string
 	Entries   []iceberg.Entry
 }
 
@@ -123,7 +124,8 @@ func (p Policy) IsExpired(f iceberg.DataFile, now int64) bool {
 
 // Retention collects the expired files of a table.
 type Retention struct {
-	Excerpt // The manifests that have expired files.
+	// Excerpt has the manifests that list at least one expired file.
+	Excerpt
 
 	serial    int64
 	firstToGo int64
@@ -169,7 +171,8 @@ func (t *Table) Retain(r *Retention, now int64, p Policy, m Moment) (*Commit, er
 	}
 	if !r.isPartial {
 		d.RetainedAt = m.Now
-		if t.Serial == r.serial { // Otherwise a file that was committed since may have older rows.
+		// Update FirstToGo only if the table has not changed since the scan, because a newer file may have older rows.
+		if t.Serial == r.serial {
 			d.FirstToGo = r.firstToGo
 		}
 	}

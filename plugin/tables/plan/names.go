@@ -21,9 +21,12 @@ import (
 const (
 	kindMetadata = ".metadata.json"
 	kindList     = ".list.avro"
-	kindAdded    = ".added.avro"  // The manifest of an append.
-	kindOpen     = ".open.avro"   // The manifest with the small files, which upkeep writes again and again.
-	kindSealed   = ".sealed.avro" // A full manifest of large files. Only retention changes it.
+	// kindAdded is the manifest that lists the files of one append.
+	kindAdded = ".added.avro"
+	// kindOpen is the manifest that lists the small data files. Each merge replaces it.
+	kindOpen = ".open.avro"
+	// kindSealed is a full manifest of large data files. Only retention replaces it.
+	kindSealed = ".sealed.avro"
 )
 
 const hashBytes = 16
@@ -62,9 +65,12 @@ func HasHash(key string, sum [sha256.Size]byte) bool {
 
 // Origin is what the name of a data file tells about its rows.
 type Origin struct {
-	Level int   // How often the rows were merged.
-	Born  int64 // When the oldest row was committed.
-	Span  int64 // How much later the newest row was committed.
+	// Level is how many merges the file's rows have been through.
+	Level int
+	// Born is when the file's oldest row was committed, in Unix milliseconds.
+	Born int64
+	// Span is how many milliseconds after Born the file's newest row was committed.
+	Span int64
 }
 
 // DataKey returns the key for a Parquet file with this SHA-256.

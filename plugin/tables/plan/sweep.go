@@ -9,9 +9,11 @@ import (
 // commits refuse to add files that were written before the mark; see Head.Floors. So if the saved state does not use such a
 // file, no later state can use it either, and the sweep may delete the file at any later time.
 type Mark struct {
-	At       int64 `json:"at"`
-	StoreAt  int64 `json:"store_at"` // The same moment, by the store's clock.
-	Serial   int64 `json:"serial"`   // The new floor of the head's generation.
+	At int64 `json:"at"`
+	// StoreAt is the same moment as At, by the object store's clock.
+	StoreAt int64 `json:"store_at"`
+	// Serial becomes the entry in Head.Floors. Commits then reject files whose names have a lower serial number.
+	Serial   int64 `json:"serial"`
 	Version  int64 `json:"version"`
 	Metadata Ref   `json:"metadata"`
 }
@@ -23,7 +25,9 @@ func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 	if n.Floors == nil {
 		n.Floors = map[int32]int64{}
 	}
-	if ripe, ok := h.RipeMark(now, p, r); ok { // Sweeps are failing. The next one needs only the newest ripe mark.
+	if ripe, ok := h.RipeMark(now, p, r); ok {
+		// A mark is old enough for its sweep, but still there, so sweeps are failing.
+		// Drop the older marks, because the next sweep does not need them.
 		n.Marks = slices.DeleteFunc(n.Marks, func(m Mark) bool { return m.Serial < ripe.Serial })
 	}
 	n.Floors[n.Generation], n.MarkedAt, n.MarkedSerial = n.Serial, now, n.Serial

@@ -52,17 +52,25 @@ type Policy struct {
 // A Chore is one step of a table's maintenance, such as merging small files or deleting unused ones.
 type Chore int
 
-// The comment beside each chore names the functions that do it.
+// These are the maintenance steps.
 const (
-	NoChore       Chore = iota
-	AdoptChore          // Table.Adopt.
-	SweepChore          // Head.RipeMark, Head.IsGarbage and Head.Swept.
-	MarkChore           // Head.Mark.
-	RetainChore         // Table.Retain.
-	MergeChore          // Table.Merge.
-	ExpireChore         // Table.Expire.
-	TimeDropChore       // Head.TimeDrop.
-	EmptyChore          // Head.Emptied.
+	NoChore Chore = iota
+	// AdoptChore takes the table over after a restore, with Table.Adopt.
+	AdoptChore
+	// SweepChore deletes unused files, with Head.RipeMark, Head.IsGarbage and Head.Swept.
+	SweepChore
+	// MarkChore notes which files are in use now, so that a later sweep can delete the others; see Head.Mark.
+	MarkChore
+	// RetainChore removes the files whose rows have expired, with Table.Retain.
+	RetainChore
+	// MergeChore merges small files and manifests, with Table.Merge.
+	MergeChore
+	// ExpireChore removes old snapshots, with Table.Expire.
+	ExpireChore
+	// TimeDropChore notes the time of a drop by the object store's clock, with Head.TimeDrop.
+	TimeDropChore
+	// EmptyChore deletes the files of a dropped table, and records that with Head.Emptied.
+	EmptyChore
 )
 
 // Due returns the maintenance steps that the table needs now, the most urgent first. The caller does the first one that it can.
