@@ -250,7 +250,7 @@ func appendBatches(log *logstore.Log, data []byte) error {
 // endLog aborts the open transactions and moves the high watermark to the log's end. All replicas of the partition
 // get the same bytes, because the appended batches depend only on the restore point.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
-	// The last offsets have no batch, as after compaction. Append an empty batch, so that the log ends where it did before, because
+	// If the last offsets have no batch, as after compaction, append an empty batch, so that the log ends where it did before, because
 	// groups may have committed offsets up to there.
 	if log.EndOffset() < p.End() {
 		epoch := p.TieredEpoch
@@ -278,7 +278,7 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		w.aborted.Add(1)
 	}
 	log.SetHighWatermark(log.EndOffset())
-	// An earlier attempt at this restore was killed before it had stored the log start offset.
+	// An earlier attempt at this restore may have been killed before it had stored the log start offset.
 	if log.LocalStartOffset() < p.LogStart {
 		return log.AdvanceStartOffset(p.LogStart)
 	}

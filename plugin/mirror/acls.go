@@ -14,7 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// aclChanges holds the results of comparing the ACLs of both clusters; see plan.ChangeACLs and plan.WantedACLs.
+// aclChanges is the result of comparing the ACLs of both clusters. create and remove are the changes to make here. keep lists the
+// ACLs that the mirror then manages, and adopted those that it has taken over in a failover (plan.AdoptACLs). left lists the
+// source's ACLs that are not copied, or only for single names.
 type aclChanges struct{ create, remove, keep, adopted, left []client.ACL }
 
 func (r *runner) listACLs(ctx context.Context) (source, local []client.ACL, err error) {
@@ -54,7 +56,9 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	if err == nil {
 		err = r.storeACLs(aclsKind, &r.acls, c.keep)
 	}
-	if err == nil { // The revoked ACLs move from adopted to keep. Store keep first, so that a crash cannot lose track of them.
+	// An adopted ACL that the source has revoked moves from c.adopted to c.keep. Store c.adopted second, so that after a crash the
+	// ACL is still in one of the two lists.
+	if err == nil {
 		err = r.storeACLs(adoptedKind, &r.adopted, c.adopted)
 	}
 	// Apply the changes that restrict access before those that grant it, so that no intermediate state allows more than the source does.
@@ -77,7 +81,8 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	return err
 }
 
-// aclBytes returns the size of an ACL for chunkBySize. It never returns less than maxRequestBytes/chunk, so a request has at most about 500 ACLs.
+// aclBytes returns the size with which an ACL counts toward a request's limit, maxRequestBytes. Short ACLs count as larger than they
+// are, so that a request has at most about 500 of them.
 func aclBytes(a client.ACL) int {
 	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
 }

@@ -131,7 +131,8 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 		if err := checkNotPromoted(w, name); err != nil && !paused {
 			return err
 		}
-		isConfirmation := len(c.Topics) > 0 && slices.Contains(restored, name) // An operator who pauses a topic by name accepts the pause that a restore has set.
+		// A restore pauses all mirrors, and marks them as Restored. Pausing such a topic by name turns that into an ordinary pause.
+		isConfirmation := len(c.Topics) > 0 && slices.Contains(restored, name)
 		if link := w.Local[name].Link; link.Paused != paused || isConfirmation {
 			link.Paused, link.Restored = paused, false
 			links[name] = link
@@ -235,7 +236,8 @@ func (c *command) recopy(ctx context.Context) error {
 	if err := c.storeSpec(spec); err != nil {
 		return err
 	}
-	c.rounds = plan.Rounds{} // The waiting rounds have the high watermarks of the old topics.
+	// Drop the group offsets that wait to be copied, because they wait for records of the topics that are now replaced.
+	c.rounds = plan.Rounds{}
 	if err := c.createTopics(ctx, w, chosen, false); err != nil {
 		return fmt.Errorf("not all topics were replaced, but some may be; moldau mirror status shows which: %w", err)
 	}
@@ -251,7 +253,9 @@ func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	local, share, err := c.readLocalGroups(ctx, allGroups())
 	moved := c.groups.Moved()
 	own := local.GroupsIn(topics, func(group string, o plan.Offset) bool {
-		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // Only the mirror's own state tells who has set a share group's offset.
+		// A share group's offset does not show who has set it. It counts as the group's own unless the mirror tracks the group, and
+		// has not seen it commit here.
+		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group))
 	})
 	c.noteIfAny(own, "WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records")
 	if err != nil {
@@ -259,8 +263,9 @@ func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
 	}
 }
 
-// describeDiscarded warns about groups that may have produced to the topics, whose local records are about to be replaced by a new
-// copy. converted lists the topics that the same command turns into mirrors.
+// describeDiscarded warns about groups that may lose their output when the given topics are replaced by a new copy. Such a group
+// keeps its offsets in its input topics, so it would not produce the output again. converted lists the topics that the same command
+// turns into mirrors.
 func (c *command) describeDiscarded(ctx context.Context, topics, converted []string) {
 	if !c.mayHaveOwnRecords(topics) {
 		return

@@ -15,9 +15,13 @@ import (
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
-// A committed offset carries the leader epoch of the last record that the group has read. If the source loses that record, a consumer
-// there rewinds to the end of that epoch (KIP-320). An offset that the mirror has copied has no epoch, so a consumer here would skip
-// records. The mirror only warns and does not rewind, because the Go client sarama keeps committing an old epoch even if nothing was lost.
+// This file warns of groups that would skip records after a failover, because the source has lost records that they had read.
+//
+// For example, a group commits offset 100 with leader epoch 3. The source then loses the offsets from 90 on, and writes new records
+// there. A consumer at the source notices that epoch 3 ends at 90, and rewinds (KIP-320). The copied offset has no epoch, so a
+// consumer here would skip the new records 90-99.
+//
+// The mirror only warns and does not rewind, because the Go client sarama keeps committing an old epoch even if nothing was lost.
 
 // findBeyondEpoch records a warning for each group offset in round that lies past the end of its leader epoch at the source.
 func (r *runner) findBeyondEpoch(ctx context.Context, round *plan.Round) error {
@@ -45,14 +49,17 @@ func (r *runner) findBeyondEpoch(ctx context.Context, round *plan.Round) error {
 	return nil
 }
 
-// renewRounds keeps the waiting rounds valid across the source's elections that have lost none of their records. Otherwise a mirror
-// that lags by more than the time between two elections would never copy group offsets.
+// renewRounds keeps waiting snapshots of the source (rounds) usable after an election there. Their group offsets are committed only
+// while the source has the leader epochs that they name. If the source shows that it has lost none of a round's records, renewRounds
+// gives the round the new epoch. Otherwise a mirror that lags by more than the time between two elections would never copy group
+// offsets.
 func (r *runner) renewRounds(ctx context.Context, newest *plan.Round) {
 	var asked []epochOf
 	r.rounds.EachOutdated(func(round *plan.Round, p client.TopicPartition) { asked = append(asked, epochOf{p, round.Epoch(p)}) })
 	ends, _ := r.askEpochEnds(ctx, newest, asked) // The next poll asks again for the missing answers.
 	r.rounds.EachOutdated(func(round *plan.Round, p client.TopicPartition) {
-		// The source answers with an older epoch if the asked one has no records. The log must then not have grown in between.
+		// Nothing was lost if the round's epoch ends at the round's high watermark or later. If that epoch has no records, the
+		// source answers for an older one. Accept such an answer only if it ends exactly at the high watermark.
 		if end, has := ends[epochOf{p, round.Epoch(p)}]; has && (end.EndOffset == round.Mark(p) || end.EndOffset > round.Mark(p) && end.LeaderEpoch == round.Epoch(p)) {
 			round.Topics[p.Topic].Epochs[p.Partition] = newest.Epoch(p)
 		}

@@ -344,7 +344,8 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	if err := c.checkBrokersAgree(ctx, m.brokers, round, topics); err != nil {
 		return err
 	}
-	if c.Reverse != "" { // The handover has already reported the log end offsets.
+	// With --reverse, the source has already stopped its producers and reported its log end offsets, which the caller has checked.
+	if c.Reverse != "" {
 		return nil
 	}
 	settings, err := readSettings(ctx, c.source, topics, []string{config.MinInsyncReplicas})
@@ -369,7 +370,7 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	for _, name := range topics {
 		for i, mark := range round.Topics[name].Marks {
 			switch {
-			case mark < 0: // The high watermark is unknown, for which the caller refuses later (Round.Unequal).
+			case mark < 0: // The high watermark is unknown. The caller refuses that later, with Round.Unequal.
 			case i >= len(ends[name]) || ends[name][i] == mirrorstate.Unknown: // Outdated metadata may lack the partition.
 				unknown = append(unknown, fmt.Sprintf("%s-%d", name, i))
 			case ends[name][i] > mark:
@@ -424,15 +425,18 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 	return err
 }
 
-// makeDurable advances the local log starts to the source's, and fsyncs all replicas. It then checks that the logs still end at the high
-// watermarks in round, a snapshot of the source, and that the groups still have their offsets. reports describes the logs at the fsync.
+// makeDurable is the last step before a planned promotion, and makes sure that a power cut cannot undo the copy. It advances the
+// local log starts to the source's, and fsyncs all replicas. It then checks that the logs still end at the high watermarks in round,
+// a snapshot of the source, and that the groups still have their offsets. reports describes the logs at the fsync.
 func (c *command) makeDurable(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
 		before := c.askLeaders(ctx, false) // Check the high watermarks before the fsync too, because a follower syncs only the records that it already has.
 		if hints := round.StartHints(before, topics); len(hints) > 0 {
 			return cmp.Or(c.giveHints(ctx, hints), errStartsBehind)
 		}
-		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // This read also fails if a group coordinator is fenced, which the fsync would skip silently.
+		// Read the group offsets before the fsync too. The read fails if a group's coordinator is fenced, while the fsync would skip
+		// that broker without an error.
+		if err := c.checkOffsetsStay(ctx, round, topics); err != nil {
 			return err
 		}
 		reports, err = c.flush(ctx, storageTime)

@@ -181,7 +181,8 @@ func (r *runner) noteDiscarded(topics []string) error {
 	}
 	r.groups.OnDiscarded()
 	spec := r.spec
-	spec.HasDiscarded = true // The flag makes a later poll mark the groups that the mirror does not track yet.
+	// Groups that the mirror does not track yet may be affected too. This flag makes a later poll mark them.
+	spec.HasDiscarded = true
 	return errors.Join(r.storeGroups(), r.storeSpec(spec))
 }
 
@@ -190,16 +191,19 @@ func (r *runner) mayHaveOwnRecords(topics []string) bool {
 	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() || slices.Contains(taken, name) })
 }
 
-// relink keeps the stored state of a mirror when the source was restored from a backup, and the topic gets link as its new mirror
-// setting. The caller must store the groups' state before the topic's. After a crash, the next coordinator repeats relink only if the
-// topic's stored state is still the old one.
+// relink carries the stored state of a mirror over to link, the topic's new mirror setting after the source was restored from a
+// backup.
+//
+// The caller must store the groups before the topic. If it crashes in between, the topic's stored state is then still the old one,
+// which makes the next coordinator repeat relink.
 func (r *runner) relink(name string, link config.MirrorLink) {
 	r.topics[name] = r.topics[name].Relink(link)
 	r.groups.Relink(name, link.SinceMs)
 }
 
-// noteLostState withdraws the trust in all mirrors if the stored state may be outdated. That is so after a restore, which gives the
-// cluster a new id, and after __moldau_mirrors has lost records.
+// noteLostState makes all mirrors require `moldau mirror verify` again if the coordinator's stored state may be outdated, because a
+// recorded difference from the source could then be missing. That is so after a restore, which gives the cluster a new id, and after
+// __moldau_mirrors has lost records.
 func (r *runner) noteLostState(w plan.World) error {
 	m := r.node.Metadata()
 	isNewID, lossMark := !slices.Contains(r.ownIDs, m.ClusterID()), m.LossMark(config.MirrorsTopic)
@@ -328,7 +332,9 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	}
 	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded && r.spec.Choice.Groups != ""
 	r.spec.LastRound, r.spec.IsRecopying, r.spec.HasNewGroups = round.Began.UTC(), false, false
-	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "") // The flag stays until a poll that began after the deletion has read the groups.
+	// Clear HasDiscarded only after a poll that began with the flag set, because only such a poll has marked the groups that may
+	// have lost their output.
+	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "")
 	if len(due) > 0 || wasOutdated || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}

@@ -49,8 +49,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	return c.removeLinks(ctx, w, reports, topics)
 }
 
-// correctEnds handles a log that became shorter during the promotion, as after a power cut. earlier has the leaders' reports from before
-// the fsync, and synced those from the fsync. It lowers the end offsets in earlier and in the command's reply, and adds a warning.
+// correctEnds checks whether a log became shorter during the promotion, as after a power cut. earlier has the leaders' reports from
+// the start of the command, and synced those from the final fsync. For each shorter log, it lowers the end offset in earlier and in
+// the command's reply, and adds a warning.
 func (c *command) correctEnds(earlier, synced plan.Reports) {
 	var unsure []string
 	for i := range c.reply.Sources[0].Partitions {
@@ -130,7 +131,9 @@ func (c *command) repeatEnds(w plan.World, topics []string) {
 				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
 			}
 			committed := end.End
-			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // In this case Stable is low because the source lost records, so do not show an open transaction.
+			// A Stable below End normally shows an open transaction. Here it is lower because the source has lost records, so report
+			// the same value as committed.
+			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) {
 				committed = end.Stable
 			}
 			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
@@ -210,8 +213,9 @@ type recalledGroups struct {
 	needs      map[client.TopicPartition]plan.Need // By partition, the lowest local offset of the groups that the mirror copies.
 	lowest     map[client.TopicPartition]plan.Need // The lowest offsets of all groups, including purely local ones.
 	hasOffsets bool                                // Some group has, or may have, a local offset.
-	round      *plan.Round                         // round and due are the results of plan.Groups.Unplaced.
-	due        map[string][]plan.Commit
+	// round and due hold the commits for groups that lack a local offset; see plan.Groups.Unplaced.
+	round *plan.Round
+	due   map[string][]plan.Commit
 }
 
 func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) (g recalledGroups) {

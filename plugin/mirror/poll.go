@@ -142,7 +142,9 @@ func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	describeTopics(w, m, round, starts, marks)
 	r.warnings.NoteNames(round, plan.Strayed, round.Strayed)
 	r.warnings.NoteUncopied(w)
-	rewound := r.groups.Rewound(round) // Ask before and after Observe, to compare with both the previous poll and the present local offsets.
+	// Look for rewound groups twice. Before Observe, the comparison is with the previous poll. After it, the comparison is with the
+	// present local offsets.
+	rewound := r.groups.Rewound(round)
 	r.groups.Observe(round, local)
 	r.warnings.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
 	if err := r.storeGroups(); err != nil { // Store the offsets now, so that the next coordinator can tell whether a group commits in both clusters.
@@ -226,7 +228,8 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 			local[name] = map[client.TopicPartition]plan.Offset{}
 		}
 	}
-	// A group that --groups no longer matches was read in this cluster only to notice when an operator deletes it.
+	// Do not read a group at the source if --groups no longer matches it. Its local offsets were read above only to notice when an
+	// operator deletes it here.
 	names = slices.DeleteFunc(names, func(name string) bool { return !chosen.Matches(name) })
 	maps.DeleteFunc(share, func(name string, _ bool) bool { return !chosen.Matches(name) })
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])

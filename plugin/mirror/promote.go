@@ -90,7 +90,8 @@ func (c *command) promote(ctx context.Context) error {
 
 // endMirror stores that all topics are promoted, and that the source's new topics are no longer copied.
 func (c *command) endMirror(ctx context.Context) error {
-	// Make the controller reject all delayed requests for new mirrors. It does so after each removal of a link, even of a missing one.
+	// Remove the mirror setting from __moldau_mirrors, which has none. This changes no topic, but the controller counts it as a
+	// promotion. It then rejects any delayed request to create a mirror that was sent before.
 	if err := c.setLinks(ctx, c.world(), map[string]config.MirrorLink{config.MirrorsTopic: {}}, false); err != nil {
 		return err
 	}
@@ -153,7 +154,8 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err == nil {
 		err = c.promoteAtRest(ctx, round, topics, named)
 	}
-	// Advise making the source writable again only if no promotion is stored here, because a delayed request could still complete that promotion.
+	// The error below explains how to make the source writable again. Give that advice only if no promotion is stored here. A
+	// delayed request could still complete a stored one, and both clusters would then accept writes.
 	if err != nil && c.Apply && !slices.ContainsFunc(topics, func(name string) bool { return c.topics[name].IsPromoted() }) {
 		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
 			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))
@@ -407,7 +409,9 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 		lagging = append(lagging, mirrorstate.Partition{Topic: p.Topic, Index: p.Partition, Start: lowest[p].Offset, End: round.Mark(p)})
 	}
 	var unread []string
-	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In a preview with --reverse, the newest records may not be copied yet.
+	// A negative first.At means that retention keeps no record. Ignore that in a preview with --reverse, where the newest records
+	// may just not be copied yet.
+	for p, first := range c.findRetained(ctx, c.world(), lagging) {
 		if err = cmp.Or(err, first.Err); first.Err == nil && (first.At < 0 && (c.Apply || c.Reverse == "") || lowest[p].Offset < first.At) {
 			unread = append(unread, p.String())
 		}

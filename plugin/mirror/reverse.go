@@ -57,7 +57,9 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
 	})
 	choice := c.spec.Choice
-	if !c.spec.Ended && choice.Groups == "" { // After a failover of some topics, the old primary mirrors new topics only if groups are copied, which may write to them.
+	// If only some topics fail over, the old primary mirrors just those. But if groups are copied, it keeps the whole --topics
+	// pattern, because those groups may write to any matching topic.
+	if !c.spec.Ended && choice.Groups == "" {
 		choice.Topics = ""
 	}
 	chosen, _ := choice.TopicPattern() // The start command has validated the pattern.
@@ -119,7 +121,8 @@ func (c *command) handOver(ctx context.Context) error {
 		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // A repeated handover keeps the topic's mirror setting, unless the new primary has recreated its topic since.
 			here.Link = w.NewLink(name, time.Now())
 		}
-		// Set Adopted, which makes the leaders compare their logs with the new primary's, because that may be promoted without our last records.
+		// Mark the mirror as Adopted, so that its leaders compare their logs with the new primary's before they copy. The new
+		// primary could be promoted without this cluster's last records.
 		here.Link.Paused, here.Link.Adopted, here.Link.Restored = true, true, w.Local[name].Link.Restored
 		links[name] = here.Link
 	}
@@ -263,7 +266,9 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 				restored = append(restored, name)
 			case link.Paused && !isPaused:
 				paused = append(paused, name)
-			default: // After a complete handover both logs are equal, so the leaders need no further proof of that (link.Adopted).
+			// Resume the mirror. If the handover was complete, both logs are equal, so clear Adopted, which would make the leaders
+			// require proof of that.
+			default:
 				link.Paused, link.Adopted = false, link.Adopted && !hasEnds
 				c.change("resume", "topic", name, "")
 			}

@@ -35,7 +35,7 @@ type runner struct {
 
 	name    string
 	log     *slog.Logger
-	summary atomic.Pointer[mirrorstate.Source] // The status without partitions, for readers that do not hold turn.
+	summary atomic.Pointer[mirrorstate.Source] // The source's status without its partitions. Goroutines that do not hold turn read it.
 	// confirmed has the high watermarks that the source last confirmed, for goroutines that do not hold turn.
 	confirmed atomic.Pointer[plan.Confirmed]
 	// endPoll cancels the running step of the periodic work, so that a command does not wait behind a request to a source that is gone.
@@ -54,7 +54,9 @@ type runner struct {
 	acls      []client.ACL // The local ACLs that the mirror has created.
 	adopted   []client.ACL // The local ACLs that this cluster shared with the new primary at a failover; see plan.AdoptACLs.
 	ownIDs    []string     // All ids that this cluster has had. Each restore gives it a new one.
-	lossMark  int64        // The value of host.Metadata.LossMark for __moldau_mirrors that the stored state accounts for.
+	// lossMark is the last value of host.Metadata.LossMark for __moldau_mirrors that the coordinator has handled. A higher value
+	// means that the topic has lost records since, so the stored state may be outdated.
+	lossMark int64
 
 	source         *client.Client // The client of the source, or nil while disconnected.
 	seen           map[string]plan.SourceTopic
@@ -71,8 +73,9 @@ type runner struct {
 	// settings has, by topic, the source's settings that the mirror copies. A value is nil if the source does not reveal that topic's settings.
 	settings       map[string]map[string]string
 	reverseMirrors map[string]bool // The source's topics that mirror this cluster.
-	// unclearReverseMirrors has the source's topics that mirror this cluster as it was before a restore, or whose original here is missing
-	// after a failed failover. Such a topic may have records that this cluster lacks. It is reported as not mirrored until the operator decides.
+	// unclearReverseMirrors has the source's topics that seem to mirror this cluster, but may have records that this cluster lacks.
+	// Either this cluster was restored since, or a failed failover has left it without the original topic. Such a topic is reported
+	// as not mirrored until the operator decides what to do.
 	unclearReverseMirrors map[string]bool
 	setsRetention         map[string]bool // The source's topics that had their own retention.ms at the last poll.
 	chained               map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
@@ -196,7 +199,8 @@ func (r *runner) disconnect() {
 }
 
 func (r *runner) run() {
-	// Ask the leaders before polling the source, which may hang. After a power cut, only they know of lost records, and only in memory.
+	// Collect the local leaders' reports before the first poll of the source, which may hang. After a power cut, only the leaders
+	// know that records were lost, and they would forget it in a restart.
 	r.work(r.finish, "cluster")
 	for r.life.Err() == nil {
 		began := time.Now()

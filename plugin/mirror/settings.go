@@ -82,7 +82,8 @@ func joinSettings(settings, other map[string]client.Setting) map[string]client.S
 		return settings
 	}
 	longer := plan.SettingsThatKeepMore(plan.LocalTopic{Settings: ours}, theirs)
-	delete(longer, config.DeleteRetentionMs) // Take the shorter value of this setting, because tombstones may be gone by then.
+	// For delete.retention.ms, the shorter value is the safe one, because one broker may remove tombstones after that time.
+	delete(longer, config.DeleteRetentionMs)
 	for name, value := range longer {
 		settings[name] = client.Setting{Value: value}
 	}

@@ -55,7 +55,9 @@ func (c *command) start(ctx context.Context) error {
 	isOwn := func(name string) bool {
 		return c.reverseMirrors[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
 	}
-	if c.Existing { // A topic that was promoted before the source was restored stays writable, unless no mirror is left, as in a failback.
+	// With --existing, leave out a topic that was promoted before the source was restored, so that it stays writable. The exception
+	// is a failback, which is recognized by this cluster having no mirror left.
+	if c.Existing {
 		existing = slices.DeleteFunc(existing, func(name string) bool {
 			t := c.topics[name]
 			stays := len(w.Mirrors()) > 0 && t.IsPromoted() && (t.Promotion.Cluster != m.cluster || t.Promotion.HasOutlivedCluster)
@@ -132,8 +134,9 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 	}
 }
 
-// findUnreplaced returns the partitions that cannot keep copying from a source that was restored from a backup. The backup may have old
-// values that the mirror skipped as compacted, and lack the records that replaced them. Comparing the last batch would not reveal that.
+// findUnreplaced returns the partitions that cannot keep copying from a source that was restored from a backup. These have skipped
+// old values that the source had compacted away, and have not yet copied the newer records that replaced them. The restored source
+// may have the old values and not the new ones. Comparing the last batch would not reveal that.
 func (c *command) findUnreplaced(ctx context.Context, links map[string]config.MirrorLink) (found []mirrorstate.Partition, _ error) {
 	w := c.world()
 	relinked := slices.DeleteFunc(w.Mirrors(), func(name string) bool {

@@ -69,8 +69,11 @@ func (t *term) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Re
 	return t.local.Raw.Broker(int(to)).Request(ctx, req)
 }
 
-// promotions returns the condition mirrorstate.IfPromotions for a request. If this broker is no longer the coordinator, it ends the
-// term and returns a value that the controller rejects, because the new coordinator may have promoted mirrors that this one does not know of.
+// promotions returns the cluster's count of mirror promotions, to be sent in a request as mirrorstate.IfPromotions. The controller
+// rejects the request if the count has changed by then.
+//
+// If this broker is no longer the coordinator, promotions ends the term and returns -1, which the controller always rejects. The new
+// coordinator may have promoted mirrors that this one does not know of.
 func (t *term) promotions() int64 {
 	m := t.node.Metadata()
 	if findCoordinator(m) != t.at {

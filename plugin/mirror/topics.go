@@ -25,8 +25,8 @@ import (
 const (
 	// maxRecords limits the metadata records that one request causes, to half of the controller's limit.
 	maxRecords = 5000
-	// recordsPerTopic is what a topic and its settings count toward maxRecords, without its partitions. The true number is lower.
-	// This one allows 100 topics in a request, which keeps the request below maxRequestBytes.
+	// recordsPerTopic is how many metadata records a topic and its settings are assumed to cause, without its partitions. It is set
+	// too high on purpose: a request then has at most 100 topics, which keeps it below maxRequestBytes.
 	recordsPerTopic = 50
 	changeTimeoutMs = 8000
 )
@@ -174,7 +174,9 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		}
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isOurs := r.isOwnID(link.Cluster)
-		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // Such a mirror may be the old primary's topic, which has the original records.
+		// A failover with --reverse first turns the old primary's topic into a paused, adopted mirror. Until the promotion here,
+		// that topic has the original records, so it must not be taken for a mere copy.
+		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted()
 		delete(r.reverseMirrors, name)
 		delete(r.unclearReverseMirrors, name)
 		delete(r.chained, name)
@@ -197,8 +199,9 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// isOwnID reports whether a cluster id is this cluster's, or was before a restore. It accepts any earlier generation of the id (see package lineage),
-// because r.ownIDs, restored from an old backup, lacks the ids from restores made after that backup. The id of a test restore does not count.
+// isOwnID reports whether a cluster id is this cluster's, or was before a restore. r.ownIDs alone is not enough, because it is
+// restored from a backup too, and lacks the ids of later restores. So isOwnID also accepts any earlier generation of the id (see
+// package lineage), except that of a test restore.
 func (r *runner) isOwnID(cluster string) bool {
 	return cluster == r.node.Metadata().ClusterID() || slices.Contains(r.ownIDs, cluster) ||
 		lineage.Succeeds(r.node.Metadata().ClusterID(), cluster) && !lineage.Of(cluster).Drill
@@ -258,7 +261,8 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		if len(req.Topics) == 0 {
 			break
 		}
-		// Use r.life, so that a command cannot cancel this request. Only its response proves that a mirror began empty, and needs no verification.
+		// Send the request with r.life and not ctx, so that an operator's command cannot cancel it. Only its response proves that a
+		// mirror began empty, and so needs no `moldau mirror verify`.
 		resp, err := r.request(r.life, host.AnyBroker, req)
 		if err != nil {
 			return fmt.Errorf("mirrors cannot be made: %w", err)

@@ -44,7 +44,8 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	}
 	var found, changed []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
-		if !r.topics[name].IsPromoted() { // The preceding poll has created a new mirror of that name.
+		// The topic is no longer a promoted one, because the preceding poll has created a new mirror of that name.
+		if !r.topics[name].IsPromoted() {
 			continue
 		}
 		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {

@@ -21,7 +21,7 @@ type buffers struct {
 	large      chan struct{} // A semaphore that limits the large buffers in use.
 	huge       chan struct{} // A semaphore that admits one response at a time which exceeds a large buffer.
 	free       sync.Pool
-	isLinkSlow atomic.Bool // A large fetch has timed out, so new lanes begin with small fetches.
+	isLinkSlow atomic.Bool // A large fetch has timed out, so new connections to this source begin with small fetches.
 }
 
 func newBuffers(maxResponseBytes int) *buffers {
@@ -33,7 +33,7 @@ type lease struct {
 	from  *buffers
 	small []byte
 	large *[]byte
-	slot  chan struct{} // The channel, large or huge, in which the lease holds a place, or nil.
+	slot  chan struct{} // The semaphore in which the lease holds a place: buffers.large, buffers.huge, or nil for neither.
 }
 
 // take implements peer.Options.Buffer. It returns a buffer for a response, and waits if none is free. The previous buffer becomes invalid.

@@ -10,11 +10,14 @@ const (
 	firstRecheckPause, maxRecheckPause = 10 * time.Second, 10 * time.Minute
 )
 
-// fetchGaps records how long the source's logs went unobserved between the fetches of a session. The source may read its log at any time between
-// request and response, so a gap lasts from sending one fetch until the response to the following fetch. It is not safe for concurrent use.
+// fetchGaps records the pauses between the fetches of one connection. In a long pause, the source could recreate a topic without the
+// mirror noticing. It is not safe for concurrent use.
+//
+// The source may read its log at any moment between a request and its response. So a gap lasts from sending one fetch until the
+// response to the following fetch.
 type fetchGaps struct {
 	sent         time.Time // When the last fetch was sent.
-	gaps         []gap     // Oldest first. A gap is dropped once a longer one follows.
+	gaps         []gap     // Oldest first. Only the longest pause matters, so a gap is dropped once a longer one follows.
 	hasStalled   bool      // A gap has exceeded stallTime since the last recheck.
 	recheckAt    time.Time // The earliest time of the next recheck.
 	recheckPause time.Duration
@@ -30,7 +33,9 @@ func (l *fetchGaps) add(sent, answered time.Time) bool {
 	if !l.sent.IsZero() {
 		length := answered.Sub(l.sent)
 		if length > stallTime && !l.hasStalled {
-			if l.hasStalled = true; l.sent.After(l.recheckAt) { // The connection has been healthy since the last recheck, so return to the shortest pause.
+			// If a stall begins after the pause between rechecks is over, the connection was healthy meanwhile. Return to the
+			// shortest pause.
+			if l.hasStalled = true; l.sent.After(l.recheckAt) {
 				l.recheckPause = 0
 			}
 		}
@@ -57,8 +62,12 @@ func (l *fetchGaps) longestGap(after, now time.Time) time.Duration {
 	return now.Sub(l.sent)
 }
 
-// unobservedTime returns for how long the source could have replaced a partition's log unnoticed (follow.Response.Unobserved). A partition
-// in the fetch session counts as observed even if a response omits it, because the source would report a deleted or shorter log.
+// unobservedTime returns the longest time for which the mirror has not watched the source's log of the partition m. The source could
+// have replaced the log in that time; see follow.Response.Unobserved. The result is 0 if the fetches have a topic id and a leader
+// epoch, which would reveal a replacement.
+//
+// A partition in the fetch session counts as watched even if a response omits it, because the source would report a deleted or
+// shorter log.
 func (l *lane) unobservedTime(m *member, now time.Time) time.Duration {
 	if l.version > lastFetchVersionWithNames && m.leaderEpoch >= 0 {
 		return 0

@@ -28,7 +28,8 @@ func (p *partition) awaitsOwnTxnCheckLocked(ctx context.Context) bool {
 	if c.hasBegun && c.err == nil {
 		return c.runs
 	}
-	if !p.log.MayHaveForgottenOwnTxn() { // This also clears an old error once the tiered records are deleted.
+	// If no search is needed, clear any earlier error, because the tiered records that caused it have been deleted.
+	if !p.log.MayHaveForgottenOwnTxn() {
 		c.err = nil
 	} else if !c.hasBegun {
 		c.runs = true
@@ -54,5 +55,6 @@ func (p *partition) askForOwnTxn(ctx context.Context) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.ownTxn = ownTxnCheck{hasBegun: ctx.Err() == nil, err: err} // If the lane has stopped, the next lane repeats the search.
+	// If the search was canceled because its connection has closed, clear hasBegun, so that the search is repeated.
+	p.mu.ownTxn = ownTxnCheck{hasBegun: ctx.Err() == nil, err: err}
 }

@@ -50,7 +50,7 @@ type partition struct {
 		isListening bool
 		pausedUntil time.Time
 		isBlocked   bool // The last write has failed.
-		lacksBucket bool // The last answer could not be compared, because the bucket is unavailable.
+		lacksBucket bool // The last response could not be compared with the log, because tiered storage is unavailable.
 		// wantedStart is the offset up to which the mirror coordinator allows deleting records while the log accepts no writes, or 0. If it is
 		// set, the leader fetches once despite the blocked log, because it must compare its log with the source's before it frees disk space.
 		wantedStart  int64
@@ -62,7 +62,9 @@ type partition struct {
 		// used only to report the lag, because it does not show that the source's log still matches the local log.
 		listedEnd int64
 
-		mustCommit int64 // The leader pauses while this offset is uncommitted, if laterBytes, the bytes appended after it, are too many.
+		// mustCommit and laterBytes keep the leader from getting too far ahead of its followers. laterBytes counts the bytes
+		// appended after the offset mustCommit. If they are too many, the leader pauses until that offset is committed.
+		mustCommit int64
 		laterBytes int
 	}
 }
@@ -110,7 +112,9 @@ func (p *partition) retire() {
 func (p *partition) localLog() follow.Log {
 	r := p.log.Partition
 	for {
-		end := r.Log().EndOffset() // Retry if the end moves, because another goroutine may restart the log.
+		// Read the log end before and after the other offsets, and retry if it has changed. Another goroutine may empty the log and
+		// restart it at a higher offset.
+		end := r.Log().EndOffset()
 		if log := (follow.Log{HighWatermark: r.Log().HighWatermark(), Start: r.Log().StartOffset(), End: r.Log().EndOffset()}); log.End == end {
 			return log
 		}
@@ -289,7 +293,8 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	if eff.RestartAt > 0 {
 		return p.log.RequestRestart(now, end, eff.RestartAt)
 	}
-	// A local producer's open transaction must keep the partition stopped even with nothing to append, unless it is stopped for another reason.
+	// If a local producer has left a transaction open, return that error even if there is nothing to append, so that the partition
+	// shows as stopped. But do not hide another reason for which it has already stopped.
 	if reason, _ := p.mu.state.Reason(); p.mu.ownTxn.err != nil && (reason == "" || len(eff.Append) > 0) {
 		return p.mu.ownTxn.err
 	}
@@ -309,7 +314,8 @@ func (p *partition) advanceStartLocked(now time.Time, allowed int64) {
 	}
 	log := p.localLog()
 	if start := p.mu.state.LimitStart(now, log, reads.LastStableOffset(p.log.Partition), allowed); start > log.Start {
-		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint, and a failed log reports its own error.
+		// Ignore the error: the coordinator sends its limit again, and a failed log reports its own error.
+		_ = p.log.AdvanceStart(now, start)
 	}
 }
 

@@ -26,7 +26,8 @@ import (
 )
 
 const (
-	// The router rereads the metadata every refreshInterval, in case a deposed leader still answers, and after overdueAfter if a fetch hangs.
+	// The router rereads the source's metadata every refreshInterval, because a replaced leader may still answer fetches without an
+	// error. If a fetch has had no response for overdueAfter, it rereads the metadata sooner.
 	refreshInterval, overdueAfter = 10 * time.Second, 2 * time.Second
 	// metadataBrokerLifetime is how long the router asks one source broker for metadata. It then changes brokers, because one may be outdated.
 	metadataBrokerLifetime = time.Minute

@@ -12,9 +12,14 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-// WantedACLs returns the source's ACLs on the mirror topics and on the given groups, sorted. A prefixed or wildcard ACL could also affect
-// unrelated local resources, so it is narrowed to one literal ACL for each matching name, unless the mirror copies all names with that
-// prefix. left lists the source's ACLs that were narrowed, and the ACLs on resources other than topics and groups, which are not copied.
+// WantedACLs returns the ACLs that this cluster should have: the source's ACLs on the mirror topics and on the given groups, sorted.
+//
+// A prefixed or wildcard ACL could also affect unrelated local resources. So it is replaced by one literal ACL for each matching
+// name. For example, an ACL on the prefix "orders" becomes one on the mirror orders-eu, and does not cover the local topic
+// orders-test. A prefixed ACL is copied as it is only if the mirror copies all names with that prefix.
+//
+// left lists the source's ACLs that were replaced in this way, and those on resources other than topics and groups, which are not
+// copied.
 func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
 	mirrors := w.Mirrors()
 	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
@@ -59,7 +64,9 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 	return slices.Compact(wanted), left
 }
 
-// narrowDenials returns, for each ALLOW ACL in wanted, the source's prefixed or wildcard DENY ACLs that cover it, narrowed to its name or prefix.
+// narrowDenials returns the DENY ACLs that must accompany the ALLOW ACLs in wanted, so that this cluster allows no more than the
+// source. If a prefixed or wildcard DENY ACL of the source covers an ALLOW ACL, the result has a copy of that DENY ACL with the
+// ALLOW ACL's name or prefix.
 func narrowDenials(wanted, source []client.ACL) (denials []client.ACL) {
 	for _, denial := range source {
 		if !denial.Deny || !denial.Prefix && denial.Name != "*" {
@@ -96,8 +103,12 @@ func coversPrefix(pattern, prefix string) (isCovered bool) {
 	return isCovered
 }
 
-// ChangeACLs returns the ACLs to create and to remove so that this cluster, whose ACLs are in local, has those in wanted. It removes only ACLs in made,
-// which the mirror has created, and preserves access to promoted topics. The caller must store keep, the next value of made, before it creates any ACL.
+// ChangeACLs returns the ACLs to create and to remove, so that this cluster has those in wanted. local lists this cluster's ACLs,
+// and made lists those of them that the mirror has created. ChangeACLs removes only ACLs in made, and keeps the access to promoted
+// topics.
+//
+// keep is the next value of made. The caller must store it before it creates any ACL, so that a crash cannot leave an ACL that the
+// mirror would never remove.
 func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
 	isWanted, isLocal, isMade := aclSet(wanted), aclSet(local), aclSet(made)
 	for _, a := range wanted {

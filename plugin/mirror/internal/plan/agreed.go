@@ -46,9 +46,12 @@ func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 	return changed
 }
 
-// StrayedBelow finds groups that may still run at the source although their offset there is below the local one. groups lists those whose
-// offset in a promoted topic has changed at the source. inReverseMirrors lists those with a lower offset in a topic that the source
-// mirrors from this cluster; the caller must find out whether that offset is only a lagging copy of the local one. Both lists are sorted.
+// StrayedBelow finds groups that may still run at the source, although their offset there is below the local one. It returns two
+// sorted lists:
+//
+//   - groups: their offset in a promoted topic has changed at the source.
+//   - inReverseMirrors: their offset is lower in a topic that the source mirrors from this cluster. That may be just a
+//     lagging copy of the local offset, which the caller must check.
 func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []string) {
 	for _, group := range slices.Sorted(maps.Keys(source)) {
 		sums := w.checksums(source[group])
@@ -66,9 +69,11 @@ func (w World) StrayedBelow(source, local Offsets) (groups, inReverseMirrors []s
 }
 
 // StrayedInChains finds groups that run at the source but read a topic of a third cluster, which both the source and this cluster
-// mirror. No mirror copies such a group's progress to this cluster. A group counts if a client has committed its offset at the source,
-// and that offset is above the local one or below a copied local one. isChained reports whether the source's topic is a mirror. The
-// results are those groups and their topics, sorted.
+// mirror. No mirror copies such a group's progress to this cluster. It returns those groups and their topics, sorted. isChained
+// reports whether the source's topic is a mirror.
+//
+// A group counts only if a client, and not a mirror, has committed its offset at the source. That offset must also be above the
+// local one, or below a local one that is only a copy.
 func (w World) StrayedInChains(source, local Offsets, isChained func(topic string) bool) (groups, topics []string) {
 	for group, offsets := range source {
 		for p, there := range offsets {

@@ -17,7 +17,9 @@ type Commit struct {
 	If, IfCommitMs int64
 	position       *Position
 	began          time.Time
-	isFirst        bool // This is the first attempt to set this start offset of a share group, so a rejection proves that it was not set.
+	// isFirst is true if the mirror tries to set this start offset of a share group for the first time. If the attempt is rejected,
+	// the mirror then knows that it has never set that offset.
+	isFirst bool
 }
 
 // Due returns, by group, the local commits that copy the group offsets of round, a snapshot of the source. limit returns the highest

@@ -9,9 +9,10 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// Disputed lists the groups that have moved here, but would skip or repeat records if they continued from their local offsets, sorted.
-// newest is the latest snapshot of the source, or nil. A group that has no offsets in that snapshot runs only here, so it counts only
-// if its output here was deleted.
+// Disputed lists the groups whose consumers have committed in this cluster, but would skip or repeat records if they continued from
+// those offsets. The result is sorted. newest is the latest snapshot of the source, or nil.
+//
+// A group without offsets in that snapshot runs only here. It is listed only if records that it may have produced here were deleted.
 func (g *Groups) Disputed(newest *Round) []string {
 	return g.where(func(name string, _ client.TopicPartition, at *Position) bool {
 		isAtSource := newest == nil || newest.Incomplete != nil || newest.Offsets[name] != nil

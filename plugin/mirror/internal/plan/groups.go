@@ -121,8 +121,9 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 	})
 }
 
-// hasChangedAtSource reports whether a group has committed a new offset at the source since the last poll. The first offset that the
-// mirror sees in a topic does not count, because it may be old, for example if the topic was added to the mirror later.
+// hasChangedAtSource reports whether a group has committed a new offset at the source since the last poll. Offsets in a topic that
+// the mirror sees the group read for the first time do not count. They may be old, for example if the topic was added to the mirror
+// later.
 func (g *Groups) hasChangedAtSource(round *Round, name string) bool {
 	for p, source := range round.Offsets[name] {
 		if t := g.ByName[name][p.Topic]; t != nil && len(t.Partitions) > 0 && t.SinceMs == round.Topics[p.Topic].SinceMs {
@@ -147,9 +148,11 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	return t.Partitions[p.Partition]
 }
 
-// Recall updates the tracked offsets from local, this cluster's group offsets, when the source is lost and no poll can do that. It
-// skips the groups in unread, whose offsets could not be read. It returns the groups whose consumers have begun to commit here since
-// the last poll. Their positions stay unchanged, so that a repeated command reports them again.
+// Recall brings the tracked offsets up to date when the source is lost, so that no poll can do that. local has this cluster's group
+// offsets, and unread names the groups whose offsets could not be read, which Recall skips.
+//
+// It returns the groups whose consumers have begun to commit here since the last poll. It does not record those commits, so that a
+// repeated command warns about the same groups again.
 func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen []string) {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
 		here, has := local[name][p]
@@ -209,8 +212,9 @@ func (g *Groups) Drop(w World, listed map[string]bool) {
 	})
 }
 
-// KeepTopics is for a group whose offsets cannot be read. If a topic that the group reads has a new config.MirrorLink, it clears the
-// positions in that topic but keeps the topic's entry, so that Drop does not forget that the group reads the topic.
+// KeepTopics makes the mirror remember which topics a group reads, while the group's offsets cannot be read. If such a topic was
+// replaced by a new mirror, Drop would forget it. KeepTopics instead assigns the group's entry to the new mirror, without its
+// outdated offsets.
 func (g *Groups) KeepTopics(w World, name string) {
 	for topic, t := range g.ByName[name] {
 		if sinceMs := w.Local[topic].Link.SinceMs; w.IsMirror(topic) && sinceMs != t.SinceMs {

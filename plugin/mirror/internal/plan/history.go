@@ -25,11 +25,14 @@ type Topic struct {
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// HandedOverEnds has the log end offsets at which the old primary stopped its producers for a failover with --reverse.
 	HandedOverEnds []int64 `json:"handed_over_ends,omitempty"`
-	// OwnSinceMs is the time after which an offset that a client commits here is never replaced by the source's; 0 means SinceMs.
-	// On the old primary of a failover with --reverse, it is when the handover ended. After a restore of the source, it is the old SinceMs.
+	// OwnSinceMs is the time, in Unix milliseconds, from which a client's commit in this cluster makes the offset the group's own.
+	// The mirror never overwrites such an offset. 0 stands for SinceMs, the time at which the topic became a mirror.
+	//
+	// It is set in two cases. On the old primary of a failover with --reverse, it is when the handover ended. After a restore of the
+	// source, it is the SinceMs from before that restore.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
-	// CoveredMs is set to SinceMs when group offsets are first copied after waiting for this topic's records. While the two differ,
-	// the topic may lack records that a group produced before its copied offset.
+	// CoveredMs equals SinceMs once the topic has caught up with a snapshot of the source whose group offsets were then copied.
+	// Until then, the groups' copied offsets did not wait for this topic, so it may lack records that they had produced.
 	CoveredMs int64 `json:"vouched_ms,omitempty"`
 	// NeededEnds has the source's high watermarks from when group offsets were last copied. A shorter local log may lack a group's output.
 	NeededEnds []int64 `json:"needed_ends,omitempty"`
@@ -66,8 +69,9 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
-	// At the time HeldAt, the log had records up to the offset HeldEnd. From that, a later leader with an empty log learns that the log
-	// was lost, and that this is no first copy. Both fields are renewed once those records are deleted, unless the source does not compact.
+	// HeldAt and HeldEnd say that the log had records up to the offset HeldEnd at the time HeldAt. If a later leader finds its log
+	// empty, they tell it that the records were lost, and that it is not making the first copy. That matters only if the source may
+	// compact the topic. In that case both fields are renewed whenever the log start reaches HeldEnd.
 	HeldAt  time.Time `json:"held_at,omitzero"`
 	HeldEnd int64     `json:"held_end,omitempty"`
 	// Retention is the source's lowest delete.retention.ms since the partition was last caught up, or 0.
@@ -78,7 +82,9 @@ type Progress struct {
 	// LacksReplacements is true if the mirror has skipped values that the source had compacted away, and the source then lost the newer
 	// records with the same keys before they were copied, as in a restore. The partition stays stopped.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
-	// ComparedEnd is the offset that the log had to reach when `moldau mirror verify` accepted its gaps, or 0. A shorter log must be verified again.
+	// ComparedEnd is the offset that the log must reach for the last successful `moldau mirror verify` to stay valid, or 0. The
+	// records below it replace the values that the mirror has skipped because of compaction. A log that becomes shorter must be
+	// verified again.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
 	// UnanchoredEnd is the highest offset at which a leader resumed copying although the earlier records were deleted, so that it could
 	// not compare them. HasReturned is true while the source has some of those records again, as after a crash that undid the deletion.
@@ -92,7 +98,8 @@ type Progress struct {
 	LostEnd int64 `json:"lost_end,omitempty"`
 	// CompactedEnd is the highest offset up to which a leader has compacted the log. It is stored because a new or restored replica does not know it.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`
-	// CheckedBelow is the highest mirrorstate.Partition.CheckedBelow that a leader has reported.
+	// CheckedBelow is a leader epoch of the source. The elections of all lower epochs have been checked for lost records, so a new
+	// leader need not check them again. It is the highest value that any leader has reported.
 	CheckedBelow int32 `json:"checked_below,omitempty"`
 }
 
@@ -186,10 +193,14 @@ func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, nam
 			need, isRead := needs[client.TopicPartition{Topic: name, Partition: int32(i)}]
 			key := mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}
 			limit := mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead}
-			if limit.KeepsDeletions && r.stuckFor(now) <= maxSizeHold { // Keep the records that groups would read again after a failover.
+			// While group offsets cannot be copied, do not compact the records that the groups would read again after a
+			// failover.
+			if limit.KeepsDeletions && r.stuckFor(now) <= maxSizeHold {
 				limit.Below = min(mark, need.From())
 			}
-			if isRead { // Keep tombstones if no new limit arrives in time. One is due with the next poll of the settings.
+			// Tell the leader to stop removing tombstones if it gets no new limit within this time, which is a little more than the
+			// time until the next one is due.
+			if isRead {
 				limit.KeepsDeletionsAfter = (config.MirrorSettingsIntervals + 3) * interval
 			}
 			limits = append(limits, limit)
@@ -206,8 +217,9 @@ func (w World) HandedOver(mirrors []string) []string {
 	})
 }
 
-// PausedByHandover reports whether a failover with --reverse has paused a topic on this old primary, and whether the topic's final log end
-// offsets are recorded for the new primary. Topic.IsHandedOver alone is not enough, because it is cleared before the mirror is resumed.
+// PausedByHandover reports whether a failover with --reverse has paused a topic on this cluster, the old primary. hasEnds is true if
+// the topic's final log end offsets were recorded, so that the handover was complete. The method also looks at those offsets because
+// Topic.IsHandedOver is cleared before the mirror is resumed.
 func (w World) PausedByHandover(name string) (isPaused, hasEnds bool) {
 	t, link := w.Topics[name], w.Local[name].Link
 	if t == nil || t.SinceMs != link.SinceMs || !link.Paused || !link.Adopted {
@@ -294,7 +306,9 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
 	next.CompactedEnd = max(was.CompactedEnd, p.CompactedEnd)
-	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // The partition has caught up. Lower GapsBelow to its end, because a source that has lost records may never reach the old value.
+	// Once the partition has caught up, lower GapsBelow to its log end. A source that has lost records may never reach the old
+	// value, and a verify could then never pass.
+	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 {
 		next.GapsBelow, next.IsTrusted = min(next.GapsBelow, p.End), was.IsTrusted || p.End == 0
 	}
 	switch {
@@ -336,8 +350,9 @@ func (p *Progress) noteReplacements(report mirrorstate.Partition) {
 	}
 }
 
-// CorrectReport corrects the report of a new leader that does not know yet that Progress.LacksReplacements is set. The corrected report
-// makes the coordinator send that leader the stored state, and keeps it from copying group offsets meanwhile.
+// CorrectReport returns the report p, corrected if it comes from a leader that does not know yet that its partition lacks records
+// (Progress.LacksReplacements). The corrected report makes the coordinator send the stored state to that leader, and copy no group
+// offsets meanwhile.
 func (t *Topic) CorrectReport(p mirrorstate.Partition) mirrorstate.Partition {
 	if t.progress(p.Index).LacksReplacements && !p.LacksReplacements {
 		p.NeedsHistory, p.ConfirmedAgo = true, mirrorstate.Unknown

@@ -10,8 +10,10 @@ type Need struct {
 	HasOffset  bool
 	IsUnplaced bool // Some group has no local offset yet.
 
-	groups    int
-	mayGoBack bool // Some group has committed in both clusters, so an operator may give it the source's lower offset again.
+	groups int
+	// mayGoBack is true if some group has committed in both clusters. An operator may then reset it to its offset at the source,
+	// which may be lower.
+	mayGoBack bool
 }
 
 // With returns the need after adding a group with the given offset, which may be NoOffset.
@@ -40,8 +42,9 @@ func anyPartitionOf(topic string) client.TopicPartition {
 // Needs returns a Need for each partition that one of the tracked groups reads.
 func (g *Groups) Needs() map[client.TopicPartition]Need { return g.FinalNeeds(nil) }
 
-// FinalNeeds is like Needs, for a promotion after the source is lost. local has this cluster's present group offsets. FinalNeeds uses
-// them for the groups whose own consumers have committed here.
+// FinalNeeds returns, for each partition, which records the tracked groups would still read after a promotion without the source.
+// For a group whose own consumers have committed here, it uses the present offset in local, this cluster's group offsets. For other
+// groups, it uses the offset that the mirror last saw.
 func (g *Groups) FinalNeeds(local Offsets) map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
 	for name, group := range g.ByName {

@@ -25,13 +25,15 @@ type Position struct {
 	// IsDisputed is true if the group has moved, but may not have continued where it stopped at the source. Either it has also
 	// committed at the source since, or its consumers began here without a current copy of their offset.
 	IsDisputed bool `json:"is_disputed,omitempty"`
-	// MayLackResults is true if records that the group may have produced here were deleted. It lasts while the local offset is above the source's.
+	// MayLackResults is true if this cluster has deleted records that the group may have produced. The group's local offset then
+	// claims work whose output is gone. The flag is cleared once that offset is a copy, or is no higher than the source's.
 	MayLackResults bool `json:"may_lack_results,omitempty"`
 
 	metadata string
 	commitMs int64 // When a client committed Here, or 0 if Here is a copy.
-	// isSet is true if this mirror coordinator has committed the offset, and the source's offset has not changed since. If it is
-	// false, a share group's start offset is set again even if unchanged, because the group may have acknowledged later records here.
+	// isSet is true if this mirror coordinator has committed the offset, and none of the group's offsets has changed at the source
+	// since. While it is false, the mirror sets a share group's start offset even if the value is the same. That discards any later
+	// records that the group has acknowledged here.
 	isSet       bool
 	isSeen      bool      // This mirror coordinator has read the local offset.
 	refusals    int       // How many commits in a row the group coordinator has rejected.

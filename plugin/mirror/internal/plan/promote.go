@@ -20,7 +20,8 @@ const WatchTime = 24 * time.Hour
 type Promotion struct {
 	At   time.Time `json:"at"`
 	Ends []int64   `json:"ends"` // The log end offsets at the promotion, or mirrorstate.Unknown.
-	// Stable has each partition's last stable offset at the promotion, which aborts the open transactions even if the source has committed them.
+	// Stable has each partition's last stable offset at the promotion. The promotion aborts the transactions that are open from
+	// there on, even if the source has committed them.
 	Stable []int64 `json:"stable,omitempty"`
 	// Told has the end offsets of the partitions as `promote --source-is-lost` reported them, so that a repeated command can report them again.
 	Told []CopyEnd `json:"told,omitempty"`
@@ -32,7 +33,8 @@ type Promotion struct {
 	SourceID string `json:"source_id,omitempty"`
 	// IsPending is true until the coordinator has seen the topic become writable.
 	IsPending bool `json:"is_pending,omitempty"`
-	// PromotionsBefore is the cluster's number of promotions before this one. While that number is unchanged, the topic has not become writable.
+	// PromotionsBefore is the number of promotions that the controller had counted before this one. If its count is still the same,
+	// this promotion has not taken effect.
 	PromotionsBefore int64 `json:"promotions_before,omitempty"`
 	// LocalID is the topic id in this cluster.
 	LocalID kafkaid.ID `json:"local_id,omitzero"`
@@ -40,7 +42,8 @@ type Promotion struct {
 	// old primary mirrors the topic, or the operator has stopped waiting for that with `promote --source-is-lost`.
 	Reverse    string `json:"reverse,omitempty"`
 	IsFollowed bool   `json:"is_followed,omitempty"`
-	// Agreed has a checksum of each group's offsets at the source, taken at the promotion or when they last equaled the local offsets.
+	// Agreed has, by group, a checksum of the group's offsets at the source. It is taken at the promotion, and again whenever they
+	// equal the local offsets. A different checksum shows that the group still runs at the source.
 	Agreed map[string]uint32 `json:"agreed,omitempty"`
 	// Beyond lists the partitions in which the source has records at or above Ends, which were never copied.
 	Beyond []int32 `json:"beyond,omitempty"`
@@ -50,7 +53,8 @@ type Promotion struct {
 	Shortened []int32 `json:"shortened,omitempty"`
 }
 
-// CopyEnd tells the operator which records to rescue if a lost source returns: those past these offsets. See mirrorstate.Partition for the fields.
+// CopyEnd says how far one partition was copied when its source was lost. If the source returns, the operator must rescue the
+// records past these offsets. See mirrorstate.Partition for the fields.
 type CopyEnd struct {
 	Partition  int32 `json:"partition"`
 	End        int64 `json:"end"`
@@ -63,8 +67,9 @@ func (p *Promotion) IsWatched(now time.Time) bool {
 	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
 }
 
-// Watches is like Promotion.IsWatched, but has no time limit while the mirror still copies group offsets. A group that keeps producing
-// to the promoted topic at the source would otherwise get offsets here, unnoticed, although its output is missing here.
+// Watches reports whether the coordinator must still check the source for new records in a promoted topic. It checks for WatchTime
+// after the promotion, and beyond that for as long as it copies group offsets. A group that still produces to the topic at the
+// source would otherwise get its offsets copied without a warning, although its output is missing here.
 func (s Spec) Watches(p *Promotion, now time.Time) bool {
 	return p.IsWatched(now) || p != nil && p.Reverse == "" && !s.Ended && s.Choice.Groups != ""
 }

@@ -83,7 +83,9 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
 	}
-	unheard := "" // Report this reason only if there is no other, because each partition has it for a moment after a poll.
+	// unheard names a partition that only awaits its next fetch. Return it only if no partition has a worse reason, because each one
+	// is in that state for a moment after a poll.
+	unheard := ""
 	for _, name := range topics {
 		t := r.Topics[name]
 		// Skip an absent topic only if all its local leaders report it as deleted, because a missing permission also hides a topic from metadata.
@@ -159,7 +161,8 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, ep
 	if mark == mirrorstate.Unknown {
 		return "the source did not report its end, or one of its replicas does not confirm its leader"
 	}
-	// Also wait for the source's high watermark at the last reconnect, because a source restored from a disk snapshot reuses leader epochs.
+	// Also wait until the log has all that the source had when the leader last reconnected. The source may have gone back to a disk
+	// snapshot meanwhile, and its leader epochs would not show that.
 	mark = max(mark, p.ResumedEnd)
 	// Compaction at the source may have removed a group's output in favor of newer records with the same keys, so wait for those too.
 	switch mark = max(mark, p.ReplacementsEnd); {
@@ -191,7 +194,8 @@ type Rounds struct {
 	pending []*Round
 	Newest  *Round // The last round that was added, even if it has ended, or nil.
 	Last    *Round // The last round that had all groups and whose offsets were committed here, or nil.
-	// incompleteSince is when the first round after Last began that could copy the offsets of only some groups, or zero if there is none.
+	// incompleteSince is when the mirror began to copy the offsets of only some groups, because the others could not be read. It is
+	// zero if the last round that ended had all groups.
 	incompleteSince time.Time
 }
 
@@ -226,7 +230,8 @@ func (r *Rounds) EachOutdated(visit func(*Round, client.TopicPartition)) {
 	}
 }
 
-// hasLessThan reports whether one of the source's high watermarks is lower in r than in earlier, without a new leader epoch at the source.
+// hasLessThan reports whether the source seems to have lost records between the snapshots earlier and r, without an election. That
+// is so if a high watermark is lower in r, and its leader epoch is not known to have risen.
 func (r *Round) hasLessThan(earlier *Round) bool {
 	for name, t := range earlier.Topics {
 		for i, was := range t.Marks {

@@ -35,7 +35,9 @@ func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partit
 		}
 	}
 	for _, next := range []syncPoint{s.pending, newest} {
-		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Use the earlier of the two times, because only the leader's own fetch shows that the logs match.
+		// The leader reports when its own fetch last showed the log to be caught up. If that is earlier than the poll, use it,
+		// because only a fetch proves that the two logs match.
+		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) {
 			next.at = own
 		}
 		if p.SyncedAgo >= 0 && next.end <= p.Committed && next.at.After(s.at) {
@@ -77,7 +79,8 @@ func (w World) confirmedSyncTime(name string, index int32) (at time.Time) {
 	if t == nil || t.SinceMs != w.Local[name].Link.SinceMs {
 		return at
 	}
-	if at = t.synced[index].at; at.IsZero() && t.CoveredMs == t.SinceMs && !t.IsPassedOver { // A new coordinator knows only when its predecessor last copied group offsets.
+	// A new coordinator has measured nothing yet. Use the time of the last copied group offsets, which have waited for this topic.
+	if at = t.synced[index].at; at.IsZero() && t.CoveredMs == t.SinceMs && !t.IsPassedOver {
 		return w.Spec.LastRound
 	}
 	return at
@@ -125,8 +128,11 @@ func (w World) Confirmed(newest *Round) *Confirmed {
 	return c
 }
 
-// CorrectLag corrects the lag in a leader's report p. The report counts only if a poll within maxAge has confirmed the source leader from
-// which p comes. Otherwise the lag in offsets is unknown, and the lag in time counts from the last confirmed high watermark.
+// CorrectLag corrects the lag in a local leader's report p. The leader may be fetching from a source broker that has been replaced,
+// and would then report too little lag.
+//
+// So the report is trusted only if a poll within the last maxAge has confirmed that broker's leader epoch. Otherwise the lag in
+// offsets becomes unknown, and the lag in time counts from when the partition was last known to be caught up.
 func (c *Confirmed) CorrectLag(now time.Time, maxAge time.Duration, p *mirrorstate.Partition) {
 	t, mark := c.Topics[p.Topic], c.Mark(client.TopicPartition{Topic: p.Topic, Partition: p.Index})
 	if t.SinceMs == p.SinceMs && mark >= 0 && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[p.Index] && now.Sub(c.Began) <= maxAge {

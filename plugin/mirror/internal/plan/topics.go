@@ -27,7 +27,8 @@ type Spec struct {
 	IsRecopying bool `json:"is_recopying,omitempty"`
 	// HasDiscarded is true from when records of local producers are deleted until the offsets of all groups have next been read and copied.
 	HasDiscarded bool `json:"has_discarded,omitempty"`
-	// IsHandingOver is true while a failover with --reverse may have turned local topics into mirrors without having stored their Topic state.
+	// IsHandingOver is true while a failover with --reverse is turning this cluster's topics into mirrors. If the coordinator
+	// crashes before it has stored those topics' state, the flag tells the next one that they were handed over.
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
 	// Taken lists, space-separated, the source's topics that got no mirror because a local topic had the name. A name stays until its mirror exists.
 	Taken string `json:"taken,omitempty"`
@@ -130,8 +131,8 @@ func (w World) HasLostPromoted(name string) bool {
 	return t.IsPromoted() && (!exists || t.Promotion.LocalID != (kafkaid.ID{}) && t.Promotion.LocalID != here.ID)
 }
 
-// WereOwnAfter reports whether each of the mirrors was still a writable topic after the time at. If so, the offsets that groups have in
-// these topics at the source were copied from this cluster.
+// WereOwnAfter reports whether all the given mirrors were still ordinary, writable topics of this cluster after the time at. If so,
+// the offsets that groups have in these topics at the source were copied from this cluster.
 func (w World) WereOwnAfter(mirrors []string, at time.Time) bool {
 	return !slices.ContainsFunc(mirrors, func(name string) bool {
 		t, link := w.Topics[name], w.Local[name].Link
@@ -147,7 +148,8 @@ func (w World) NoteTaken() string {
 	return strings.Join(slices.Sorted(slices.Values(slices.Concat(missing, taken))), " ")
 }
 
-// OnlyAtOldSide lists, on the old primary after a failover with --reverse, the writable topics that match --topics but that the new primary lacks, sorted.
+// OnlyAtOldSide lists the topics that a failover with --reverse has left behind on this cluster, the old primary. They are writable
+// here and match --topics, but the new primary does not have them. The result is sorted.
 func (w World) OnlyAtOldSide() (own []string) {
 	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { t := w.Topics[name]; return t != nil && t.OwnSinceMs > 0 && !t.IsHandedOver }) {
 		return nil

@@ -64,7 +64,9 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 		return was.IsTrusted
 	case was.isComplete() || began.Before(t.distrustedAt) || began.Before(t.failedAt[p.Index]) || p.Committed < max(was.GapsBelow, p.ReplacementsEnd):
 		return false
-	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A leader that has not fetched yet does not know how far it must copy to make up for the gaps.
+	// The partition has skipped compacted records. Until its leader has fetched once, it is unknown how far the log must reach to
+	// have their replacements, so the verify cannot count.
+	case was.GapsBelow > 0 && p.ConfirmedAgo < 0:
 		return false
 	}
 	next := t.change(p.Index)
@@ -107,9 +109,9 @@ func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
 }
 
-// NoteRound records how far this topic must be copied for the group offsets in a snapshot of the source. seen is the topic's part of
-// that snapshot. commits is true if the caller is about to commit those offsets here. If the result is true, the caller must store
-// the topic before it commits.
+// NoteRound prepares the topic for committing the group offsets of a snapshot of the source. It records the snapshot's high
+// watermarks in NeededEnds, so that a later loss of those records is noticed. seen is the topic's part of the snapshot, and commits
+// is true if there are offsets to commit. If the result is true, the caller must store the topic before it commits.
 func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
 	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsGone(), seen.IsGone()
 	if commits && !seen.IsGone() && !slices.Equal(t.NeededEnds, seen.Marks) {
@@ -142,8 +144,9 @@ func (t *Topic) noteReturn(next *Progress, now time.Time, p mirrorstate.Partitio
 	}
 }
 
-// noteElections requires `moldau mirror verify` if a new leader has found its last batch in a leader epoch of the source that no earlier
-// leader has reported. The source may have lost that batch together with earlier ones, and a producer may have sent it again.
+// noteElections requires `moldau mirror verify` if the source may have lost records while no local leader was watching. The sign is
+// that the source has the mirror's last batch in a newer leader epoch than any that the mirror has seen. The source may then have
+// lost that batch together with earlier ones, and a producer may have sent only that batch again.
 func (t *Topic) noteElections(next *Progress, now time.Time, p mirrorstate.Partition) {
 	if next.CheckedBelow > 0 && p.FirstAnchorEpoch >= next.CheckedBelow {
 		next.IsTrusted = false

@@ -26,7 +26,9 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		p.unanchoredEnd = log.End
 	case log.isEmpty(): // The source has older records, so it may have recreated the topic.
 		rest = r.Records
-		ok, eff = p.mayGoOnUnproven(log) // A crash could bring back the records that were deleted here, and they may differ from the source's.
+		// The local records are deleted, so nothing can be compared. A crash could bring them back, and they may differ from the
+		// source's.
+		ok, eff = p.mayGoOnUnproven(log)
 	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A size limit has truncated the batch, so fetch again.
 	case r.IsOffsetLost && hasRecords(log.Last) && (err != nil || theirs.BaseOffset() >= log.End || !hasRecords(theirs)):
 		// Do not treat the missing batch as compacted away, because the source may have lost a transaction marker that only this log still has.
@@ -105,13 +107,16 @@ func shareARecord(a, b batch.Batch) bool {
 			more = y.Next()
 		}
 	}
-	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil // Two unreadable batches count as sharing a record, because the caller has found their bytes equal.
+	// Two batches that cannot be decoded count as sharing a record, because the caller has found their bytes equal.
+	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil
 }
 
 func (p *Partition) diverge(detail string) Effects {
 	p.conflict, p.isProven = stop{mirrorstate.Diverged, detail}, false
 	p.askForComparison()
-	p.pending, p.confirmed = mark{}, mark{} // Forget the successful fetches, so that the coordinator copies no group offsets that rely on this log.
+	// Forget the successful fetches. Otherwise the coordinator could take them as proof that this log is current, and copy group
+	// offsets.
+	p.pending, p.confirmed = mark{}, mark{}
 	return p.stopWith(p.conflict)
 }
 
@@ -119,7 +124,9 @@ func (p *Partition) diverge(detail string) Effects {
 // records, it first waits until the mirror coordinator has stored that the partition needs `moldau mirror verify`.
 func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effects) {
 	found := sourceBatch{theirs.NextOffset(), theirs.LeaderEpoch()}
-	if p.last.end == found.end && p.last != found { // The same batch has a new leader epoch, so the source lost it and a producer resent it.
+	// If the batch that ends at this offset now has another leader epoch, the source has lost it, and a producer has sent it again.
+	// Earlier records may then differ.
+	if p.last.end == found.end && p.last != found {
 		p.askForComparison()
 	}
 	if p.last == (sourceBatch{}) && p.report == nil {
@@ -148,7 +155,8 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 		return true, Effects{}
 	}
 	ok, eff := p.checkNoConflict(log)
-	// Wait until the coordinator has stored that offsets past the log end need verifying (GapsBelow), so that a running verify cannot clear that.
+	// Before copying further, wait until the coordinator has stored that the partition needs `moldau mirror verify`. The stored
+	// limit (GapsBelow) must lie past the log end, so that a verify which is already running cannot clear it.
 	if p.history == nil && p.conflict.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()

@@ -37,7 +37,8 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may truncate the last batch of a response.
 			break
 		}
-		// A batch may begin before the expected offset only if it merely fills skipped offsets, or if the local log is empty and starts within it.
+		// Reject a batch that overlaps what is already copied. There are two exceptions, if the batch also has new offsets: an empty
+		// batch that only fills skipped offsets, and the first batch for an empty log, which may start in the middle of it.
 		if err == nil && (b.NextOffset() <= p.end || b.BaseOffset() < p.end && !b.IsFiller() && (!log.isEmpty() || p.end > log.End)) {
 			err = fmt.Errorf("it has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
 		}
@@ -57,7 +58,8 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
 			ok := false
 			if ok, eff = p.mayPassGap(now, log, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && (p.needsHistory || p.NeedsEndConfirmed()) {
-				p.end = log.End // Append nothing, because an empty log cannot become stale while it waits.
+				// Keep the log empty while the partition waits. An empty log cannot miss a tombstone, however long the wait takes.
+				p.end = log.End
 				return eff
 			} else if !ok {
 				break
@@ -107,13 +109,15 @@ func (p *Partition) refuseBatch(offset int64, why error) Effects {
 	return p.stopWith(stop{mirrorstate.Corrupt, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
 }
 
-// SuspectsGap reports whether one more empty response would count as proof that the source has compacted the next offsets away. If so, the
-// caller must first fetch the source's last offset. A batch there shows that the source only delays its records, so the caller sets
-// Response.IsHeldBack, and the count of empty responses starts again.
+// SuspectsGap reports whether one more empty response would count as proof that the source has compacted the next offsets away.
+//
+// If so, the caller must first test that by fetching the source's last offset. If the source has a batch there, it is only delaying
+// its records. The caller then sets Response.IsHeldBack, which restarts the count of empty responses.
 func (p *Partition) SuspectsGap() bool { return p.emptyFetches+1 >= emptyFetchesForGap }
 
-// isGapAtEnd reports whether compaction has removed all batches up to the source's high watermark. A broker also answers empty while
-// it loads tiered records, so the topic must be known to be compacted; Apache Kafka does not tier such topics.
+// isGapAtEnd reports whether the source has compacted away all batches between the local log end and its high watermark. The sign of
+// that is several empty responses in a row. But a broker also answers empty while it loads tiered records. So the topic must also be
+// known to be compacted, because Apache Kafka does not tier compacted topics.
 func (p *Partition) isGapAtEnd() bool {
 	if p.emptyFetches < emptyFetchesForGap {
 		return false
@@ -122,14 +126,18 @@ func (p *Partition) isGapAtEnd() bool {
 	return p.history != nil && p.history.Cleanup == mirrorstate.Compacted
 }
 
-// mayPassGap decides whether the partition may skip a gap, which is a range of records at or before offset that the source has removed.
-// The gap must not hide a tombstone or a transaction marker. A Moldau source reports which of those it has removed. Any source keeps
+// mayPassGap decides whether the partition may skip a gap: records at or before offset that the source has removed. Skipping is safe
+// only if the gap held no tombstone or transaction marker that the local log needs.
+//
+// A Moldau source reports up to which offset it has removed those. With other sources, the partition relies on time. A source keeps
 // them for delete.retention.ms, so the gap should hide none if the local log was caught up within that time.
 //
 // isFirstAnswer is true if the local log is empty and this is its first response. Such a log may skip the gap at any time, unless it
 // once had records and lost them. Its consumers may then have read values whose tombstones they would now miss.
 func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
-	if p.synced.leader != p.leader { // The source's previous leader may have been isolated, so use only the time that the coordinator has confirmed.
+	// After a leader change at the source, do not trust our own record of when the log was last caught up. The previous leader may
+	// have been cut off from its cluster, and have reported an old end. Use the time that the coordinator has confirmed.
+	if p.synced.leader != p.leader {
 		p.synced = p.verified
 	}
 	h := p.history
@@ -142,7 +150,8 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 	case h == nil || isFirstAnswer && p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
-	case h.Stop == mirrorstate.Stale: // Stay stale, because a longer retention brings no tombstone back.
+	// A partition that has once stopped as stale stays so. Raising delete.retention.ms now brings no removed tombstone back.
+	case h.Stop == mirrorstate.Stale:
 		return false, p.stopWith(stop{h.Stop, h.Detail})
 	case !isKnownSafe && (isFirstAnswer || p.synced.isVacuous) && h.ReachedEnd > log.Start && now.Sub(p.historyAt)+h.ReachedAgo >= h.DeleteRetention:
 		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has lost its records, and has been behind for more than delete.retention.ms (%v), "+

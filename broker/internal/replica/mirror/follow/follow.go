@@ -50,7 +50,8 @@ type Log struct {
 	HighWatermark int64
 	// Last is the last batch. It is nil if the log has none, and needed only if Partition.NeedsLastBatch is true.
 	Last batch.Batch
-	// IsBlocked is true if the log accepts no writes now. A response is then only compared with the log, so that the log start can still advance.
+	// IsBlocked is true if the log accepts no writes now, as on a full disk. OnResponse then appends nothing, but still compares the
+	// response with the log. Old records may be deleted only after such a comparison.
 	IsBlocked bool
 	// OpenTxns has the open transactions by producer id. The caller must set it if the source's log starts later than the local one.
 	// OnResponse modifies the map.
@@ -102,9 +103,11 @@ type Partition struct {
 
 	isCopying bool
 	end       int64 // The expected log end offset while isCopying is true.
-	restart   mark  // The offset at which the log is about to start again (Effects.RestartAt), and when that fetch was sent.
-	probesEnd bool  // The next fetch tests whether the source's log is shorter, or only its high watermark.
-	isAtRest  bool  // The running comparison of the last batch is the final check before a planned promotion.
+	restart   mark  // The pending Effects.RestartAt: its offset, and the send time of the fetch that caused it.
+	// probesEnd is true after the source has reported a high watermark below the local log end. The next fetch then asks for the
+	// local log end, to tell whether the source has lost records or its high watermark only lags.
+	probesEnd bool
+	isAtRest  bool // The running comparison of the last batch is the final check before a planned promotion.
 	// emptyFetches counts the empty responses in a row, while the source's high watermark stays the same.
 	emptyFetches int
 	isProven     bool // The last batch has matched the source's, and no later check has failed.
@@ -116,26 +119,32 @@ type Partition struct {
 	unobserved  time.Duration // The longest Response.Unobserved since the partition last compared or copied a batch.
 	next        batchHead     // The first bytes of the batch that is expected next; see acceptRecords.
 
-	sourceStart, sourceEnd    int64
-	isEndUnconfirmed          bool  // The value of Response.IsEndUnconfirmed in the last response.
-	replacementsEnd           int64 // How far the log must be copied to make up for its gaps. It starts at math.MaxInt64, because earlier leaders' gaps are unknown.
-	resumedEnd, unanchoredEnd int64 // Reported to the coordinator as mirrorstate.Partition.ResumedEnd and UnanchoredEnd.
-	hasResumed                bool  // A response over the present connection has matched the log.
-	confirmed                 mark  // The last response that matched the log.
-	pending                   mark  // An earlier response that matched the log, and whose high watermark is not committed here yet.
-	synced                    mark  // The last response that matched the log, and whose high watermark is committed here.
-	verified                  mark  // A time of being caught up that stays valid when the source's leader changes.
-	heldStart                 mark  // The offset at which an open transaction holds the log start, and since when.
+	sourceStart, sourceEnd int64
+	isEndUnconfirmed       bool // The value of Response.IsEndUnconfirmed in the last response.
+	// replacementsEnd is the offset that the log must reach to have the newer records for all values that the source had compacted
+	// away. It starts at math.MaxInt64, because a new leader does not know what earlier leaders have skipped.
+	replacementsEnd int64
+	// resumedEnd is the source's high watermark when copying last resumed. unanchoredEnd is the log end at which copying last
+	// resumed with no batch to compare. Both are reported to the coordinator in mirrorstate.Partition.
+	resumedEnd, unanchoredEnd int64
+	hasResumed                bool // A response over the present connection has matched the log.
+	confirmed                 mark // The last response that matched the log.
+	pending                   mark // Like confirmed, but kept until the local high watermark reaches the source's in that response.
+	synced                    mark // The last matching response whose high watermark is committed here: when the log was last caught up.
+	verified                  mark // Like synced, but still valid after a leader change at the source.
+	heldStart                 mark // The offset at which an open transaction holds the log start, and since when.
 
 	report *SourceReport // What a Moldau source has said about its losses in its last response, or nil.
-	// The source's elections before the epoch checkedBelow have removed no record of this log. wantsCheckedBelow is the value
-	// of checkedBelow that the coordinator must store before copying resumes.
+	// checkedBelow is a leader epoch of the source. The elections of all lower epochs are known to have removed no record that this
+	// log has copied. wantsCheckedBelow is a new value for it, which the coordinator must store before copying resumes.
 	checkedBelow, wantsCheckedBelow int32
 	firstAnchorEpoch                int32 // The source's leader epoch of the first batch that this leader has compared.
 	confirmedEpoch                  int32 // The source's leader epoch in the last response that matched the log.
 
-	compactedRange    compactedRange
-	lacksReplacements bool // The source has lost records for which it had compacted away older values that this log lacks.
+	compactedRange compactedRange
+	// lacksReplacements is true if this log can never become complete. It has skipped old values that the source had compacted away,
+	// and the source has since lost the newer records that replaced them.
+	lacksReplacements bool
 
 	history      *mirrorstate.History
 	historyAt    time.Time
@@ -196,7 +205,8 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	}
 }
 
-// askForComparison notes that the log needs `moldau mirror verify`. It drops the coordinator's cached state, which a verify may have reset since.
+// askForComparison notes that the log needs `moldau mirror verify`. It also drops p.history, the cached state from the coordinator.
+// That copy may still say that a verify is already required, although one has passed since.
 func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
@@ -255,7 +265,8 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	p.sourceStart, p.sourceEnd, p.isEndUnconfirmed, p.probesEnd = r.LogStart, r.HighWatermark, r.IsEndUnconfirmed, false
 	switch {
 	case r.HighWatermark < log.End:
-		// A new source leader's high watermark can lag. Fetch at the local log end next: that fails as out of range if the source lost records.
+		// The source seems to have fewer records than this log. It may have lost some, or a new leader's high watermark may just
+		// lag. To find out, fetch at the local log end next, which is out of range only if records were lost.
 		p.beginAnchor()
 		p.probesEnd = !wasProbe
 		return p.wait(fmt.Sprintf("the source's high watermark is %d, and the mirror has copied up to %d", r.HighWatermark, log.End))
@@ -340,9 +351,11 @@ func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	}
 }
 
-// LimitStart returns the offset up to which the leader may delete old records. That is at most allowed, the mirror coordinator's
-// limit. For up to maxStartHold it is also at most stable, the last stable offset, because a replica that lacks an open transaction's
-// records could not abort that transaction when the mirror is promoted.
+// LimitStart returns the offset up to which the leader may delete old records. The result never exceeds allowed, which is the mirror
+// coordinator's limit.
+//
+// It also keeps the records of an open transaction, which begin at stable, the last stable offset. A replica without them could not
+// abort the transaction when the mirror is promoted. After maxStartHold, LimitStart gives up waiting for that transaction.
 func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) int64 {
 	if !p.continues(log) {
 		return log.Start
@@ -409,7 +422,8 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	p.conflict = stop{} // Clear it here too, because an empty log resumes copying without comparing a batch.
 	p.settle(log)
 	p.replacementsEnd = min(max(p.replacementsEnd, p.compactedRange.end), p.sourceEnd)
-	// An ordinary election at the source does not raise resumedEnd. Otherwise a mirror that always lags might never copy group offsets.
+	// The coordinator copies group offsets only once the log has reached resumedEnd. So do not raise it after an ordinary election
+	// at the source. With frequent elections, a mirror that always lags might otherwise never get group offsets.
 	isElection := !p.confirmed.at.IsZero() && p.leaderEpoch > p.confirmedEpoch
 	if !p.hasResumed && !isElection || p.sourceEnd < p.resumedEnd {
 		p.resumedEnd = p.sourceEnd
@@ -424,8 +438,10 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	}
 }
 
-// settle updates p.synced, the time at which the log was last caught up: that of the newest fetch whose source high watermark is committed
-// here. It also checks an older fetch (p.pending), because under constant load the log never reaches the newest fetch's high watermark.
+// settle updates p.synced, which says when the log was last caught up. The log was caught up at the time of a fetch once the local
+// high watermark reaches the source's high watermark in that fetch.
+//
+// Under constant load, the log never reaches that of the newest fetch. So settle also checks an older one, p.pending.
 func (p *Partition) settle(log Log) {
 	for _, m := range []mark{p.pending, p.confirmed} {
 		if m.end <= log.HighWatermark && (m.at.After(p.synced.at) || p.synced.isVacuous && m.at.Equal(p.synced.at)) {

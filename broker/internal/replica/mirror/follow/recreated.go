@@ -27,7 +27,9 @@ func (p *Partition) noteNext(records []byte) {
 func (p *Partition) acceptRecords(log Log, records []byte) bool {
 	switch {
 	case len(records) < len(p.next):
-	case p.unobserved <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End: // If the source's log starts at our end, it has no earlier batch to compare.
+	// Accept the records in three cases: the source has had no time to replace its log, they begin with the batch that was expected
+	// next, or the source's log starts at the local log end, so that there is no earlier batch to compare.
+	case p.unobserved <= timeToReplace(log), batchHead(records) == p.next, p.sourceStart == log.End:
 		p.unobserved = 0
 	default:
 		// Remember this batch, so that it is accepted once the log's last batch has matched, even if that response does not include it.

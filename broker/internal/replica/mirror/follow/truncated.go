@@ -18,9 +18,12 @@ type SourceReport struct {
 
 // checkTruncations reports whether copying may resume, and stops the partition if the source has lost records that were copied.
 //
-// A truncation concerns only the records that were copied before it, and the local log does not show which those are. So the
-// coordinator must store that a truncation was checked before the partition copies on. For example, a truncation at offset 100 is
-// harmless for a log that ends at 90. Once that log has grown to 120, the next leader must not check it again.
+// A truncation is a point at which a new leader of the source may have dropped records. It concerns only records that were copied
+// before it happened, and the local log does not show which those are.
+//
+// For example, a truncation at offset 100 is harmless for a log that ends at 90. Once that log has grown to 120, the same truncation
+// would look like a loss to the next leader. So copying resumes only after the coordinator has stored that the truncation was
+// checked.
 func (p *Partition) checkTruncations(log Log) (bool, Effects) {
 	switch {
 	case p.report == nil || p.report.Truncations.NewestEpoch() < p.checkedBelow:
