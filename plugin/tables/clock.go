@@ -2,7 +2,8 @@ package tables
 
 import "time"
 
-// storeClockSlack is how far the object store's clock may seem to be behind without counting. S3 rounds its times down to a second.
+// storeClockSlack is the difference between a broker's and the object store's clock that is ignored, because S3 rounds its times
+// down to a second.
 const storeClockSlack = 2 * time.Second
 
 // storeReading is one reading of the object store's clock.
@@ -15,8 +16,8 @@ type storeReading struct {
 
 // clockLeadMillis returns how much this broker must subtract from its clock when it dates an Iceberg snapshot.
 //
-// DuckDB ignores a snapshot whose time lies in the future, so a date that is too late hides rows. The result therefore leads
-// to the earlier of two witnesses: the clocks of the other nodes, and the clock of the object store.
+// DuckDB ignores a snapshot whose time lies in the future, so a date that is too late hides rows. The broker therefore compares its
+// clock with those of the other nodes and with that of the object store, and goes by the earlier time.
 func (s *service) clockLeadMillis() int64 {
 	lead := s.node.ClockLead()
 	if r := s.storeClock.Load(); r != nil {

@@ -15,10 +15,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A clone is a second process with this broker's identity, started from a copy of the cluster's disks. Each of the two would
-// delete the other's table files as unused, and nothing on the disks tells them apart. So at regular intervals (rounds), each
-// process writes an empty object with its node id and a random token to the object store, and deletes the objects with the same
-// node id and another token. An object that reappears belongs to a clone. An object that stays deleted was left by an earlier run.
+// This file detects a clone: a second process with this broker's identity, started from a copy of the cluster's disks. Each of the
+// two would delete the other's table files as unused, and nothing on the disks tells them apart.
+//
+// So each process repeats a check at regular intervals (rounds). It writes an empty object, named with its node id and a random
+// token, to the object store. It then deletes the objects with the same node id and another token. If such an object reappears, a
+// clone has written it. If it stays deleted, an earlier run of this broker had left it.
 //
 // While this process writes no such objects, a clone cannot notice it, and may delete its files. So after each such pause,
 // the maintenance job checks that the tables' files still exist.
@@ -159,7 +161,9 @@ func (s *service) replaceWriters(prefix, own string) (others []string, _ error) 
 		if o.Key != own && strings.HasPrefix(o.Key, prefix) {
 			if err := s.store.store.Delete(ctx, o.Key); err != nil {
 				s.clones.aloneAt.Store(nil)
-				return others, err // Omit this key from others, because it would look like a clone's in the next round.
+				// Do not add this key to others. The object is still there, so in the next round it would seem to have reappeared,
+				// like a clone's.
+				return others, err
 			}
 			others = append(others, o.Key)
 		}

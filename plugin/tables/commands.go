@@ -56,7 +56,8 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	needed := []kmsg.ACLOperation{kmsg.ACLOperationRead}
 	switch q.Action {
 	case tablestate.Status, tablestate.Flush, tablestate.Check:
-	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, so it needs the permission to turn a table on.
+	// A preview shows the topic's schemas. So it needs the same permission as turning a table on, which would show them too.
+	case tablestate.Resume, tablestate.Preview:
 		needed = append(needed, kmsg.ACLOperationAlterConfigs)
 	case tablestate.Drop:
 		needed = append(needed, kmsg.ACLOperationDelete, kmsg.ACLOperationAlterConfigs)
@@ -66,7 +67,8 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	if q.Topic == "" && q.Action != tablestate.Status {
 		return r, refusef("the request names no topic")
 	}
-	if s.node.Authorizer() != nil && s.mayHaveOldMetadata(ctx) { // Without ACLs, even an isolated broker may respond.
+	// Old metadata matters only if there are ACLs, because a permission may have been revoked since.
+	if s.node.Authorizer() != nil && s.mayHaveOldMetadata(ctx) {
 		return r, errIsolated
 	}
 	for _, op := range needed {
@@ -364,7 +366,9 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 				e.err = nil
 			}
 			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
-			if asked != "" && !e.mayLackFiles && journalErr == nil { // A cached head may belong to a table that was dropped since.
+			// If the table's state could not be read, confirm nothing. The cached state may belong to a table that was dropped
+			// since.
+			if asked != "" && !e.mayLackFiles && journalErr == nil {
 				t.Confirmed = lag.Confirmed
 			}
 		}

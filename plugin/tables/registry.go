@@ -47,8 +47,8 @@ type partitionKey struct {
 	partition int32
 }
 
-// A wait records that, at the time wait.at, a partition had all records up to the offset wait.below. So the schemas of those
-// records were registered before that time, and a registry that has caught up to that time must have them.
+// A wait is a table's wait for a schema that the registry lacks. It records that, at the time at, the partition had all records up
+// to the offset below. Their schemas were registered before that time, so a registry that has caught up to that time must have them.
 type wait struct {
 	below int64
 	// leaderEpoch is the epoch in which the offset was seen. Under another leader, these offsets may hold newer records.
@@ -119,9 +119,11 @@ func (s *schemaSource) readMirror(ctx context.Context, topic string, link config
 	return report
 }
 
-// awaitLocked is called if the registry lacks the schema that a record needs. It returns an error while that schema may still arrive, as
-// through a mirror, so that the job retries the record later. If it returns nil, the schema counts as missing for good. One waiting
-// period covers all records that the partition has when the period begins, so many unknown ids delay a table no longer than a single one.
+// awaitLocked decides what happens to a record whose schema the registry lacks. It returns an error while the schema may still
+// arrive, as through a mirror, so that the job retries the record later. If it returns nil, the schema counts as missing for good.
+//
+// One wait covers all records that the partition has when the wait begins. So many unknown ids delay a table no longer than a single
+// one.
 func (s *schemaSource) awaitLocked(id schemaid.ID, by keeper.Use, r registryState) error {
 	if by.Stable == 0 || s.isOwn && r.source == "" {
 		return nil

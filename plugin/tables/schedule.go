@@ -179,8 +179,8 @@ func (f *feed) isDue(now time.Time) bool {
 	case f.err != nil:
 		return !now.Before(f.retryAt)
 	default:
-		// A record that just misses one job is committed only when the next job ends. So start that job early by the duration of the
-		// last job (f.took), which commits the record within the topic's commit interval.
+		// Start the next job early by the duration of the last one (f.took). A record that has just missed one job is committed only
+		// when the next one ends, and that should be within the topic's commit interval.
 		return f.hasMore || since >= max(f.topic.interval-f.took, f.topic.interval/2)
 	}
 }
@@ -270,8 +270,9 @@ func (s *service) renewDroppedFeedsLocked() {
 	}
 }
 
-// forgetMadeTablesLocked removes from s.mu.paused each topic whose table has been created by now. An entry there saves the log start
-// offsets, which only the creation needs. A table that was dropped before the entry's topic metadata was read does not count as created.
+// forgetMadeTablesLocked removes the entries of s.mu.paused that are no longer needed. An entry keeps a topic's log start offsets
+// for the creation of its table, so it can go once that table was created. An earlier table of the topic, which was dropped before
+// the entry was made, does not count.
 func (s *service) forgetMadeTablesLocked() {
 	if len(s.mu.paused) == 0 {
 		return
@@ -349,8 +350,9 @@ func (s *service) startDueJobs() {
 	}
 }
 
-// handOverLocked is called for a topic's append state f, for which no more jobs will start. If the last job has failed to write
-// version-hint.text, it leaves that task to the maintenance job of the table h, which may be nil. It reports whether the caller can forget f.
+// handOverLocked winds up f, the append state of a topic for which no more append jobs will start. If the last job has failed to
+// write version-hint.text, it passes that task to the maintenance job of the table h, which may be nil. It returns true if the
+// caller can forget f, and false if it must call again because a job still runs.
 func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 	if f.isRunning || !f.isUnpublished || h == nil {
 		return !f.isRunning

@@ -30,7 +30,8 @@ const (
 	// schemaRest is how long requests for one schema fail at once, after fetching that schema has taken longer than schemaTimeout.
 	schemaRest = 2 * time.Minute
 	// Cached schemas must expire, because a new schema context, an import or another registry can change the meaning of an id. The
-	// cache lives lifetimeFactor times as long as it took to fill, which limits the share of time that jobs spend on fetching.
+	// cache is cleared after lifetimeFactor times the time that it took to fill, and at the latest after maxLifetime. So jobs spend
+	// only about a tenth of their time on fetching schemas again.
 	lifetimeFactor = 10
 	maxLifetime    = 10 * time.Minute
 )

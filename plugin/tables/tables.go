@@ -68,8 +68,8 @@ type service struct {
 	wake    chan struct{}
 
 	appends, upkeeps, polls, threads semaphore
-	// The job of a lagging table must get a slot in these semaphores before it waits for the semaphore s.appends or s.threads.
-	// Otherwise all lagging tables could queue there ahead of a table that is up to date.
+	// behindAppends and behindThreads limit how many jobs of lagging tables may wait for the semaphores appends and threads. Without
+	// them, all lagging tables could queue there ahead of a table that is up to date.
 	behindAppends, behindThreads semaphore
 	commands, previews, loads    *slots.Pool
 
@@ -103,7 +103,8 @@ type service struct {
 
 	// inContactAt is when this broker was last known to be in contact with the controller. watchContact sets it.
 	inContactAt atomic.Pointer[time.Time]
-	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until known, and zero if the backup neither has nor will keep one.
+	// oldestRestorePoint is the oldest state that the backup can restore. It is nil until the backup store has answered. It points
+	// to zero if the store has no restore point, and this cluster's backup is off.
 	oldestRestorePoint atomic.Pointer[plan.RestorePoint]
 	// undone is the generation number of the newest restored cluster whose restore an operator has undone, or 0.
 	undone atomic.Int32
@@ -138,7 +139,8 @@ func (s *service) openStore() (_ objectstore.Store, place string, _ error) {
 
 // Start implements host.Service.
 func (s *service) Start() error {
-	store, place, err := s.openStore() // Open it again, because only now can it be compared with the data directory.
+	// Open the store again, although the plug-in did so at its creation. Only now can its path be compared with the data directory.
+	store, place, err := s.openStore()
 	if err != nil {
 		return err
 	}
@@ -256,7 +258,8 @@ func (s *service) watchBackup() {
 			s.foreignHints.Add(1)
 		}
 		if mayHaveRival && time.Since(began) > 2*generationLifetime {
-			// The cluster that this one has replaced must have noticed that by now. Write version-hint.text once more, in case it has overwritten it.
+			// By now, the cluster that this one has replaced must have noticed the restore and stopped. It may have overwritten
+			// version-hint.text until then, so write that file once more.
 			mayHaveRival = false
 			s.foreignHints.Add(1)
 		}

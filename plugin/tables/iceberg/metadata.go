@@ -101,8 +101,10 @@ func (m *Metadata) Encode() []byte {
 		whole.Snapshots = []Snapshot{}
 	}
 	for i, s := range m.Snapshots {
-		// Query engines look up the snapshot for a given time in the snapshot log; DuckDB does so in each transaction. If the snapshot of that time
-		// has expired, they must get the following snapshot, because the preceding one lacks rows. So backdate a snapshot whose parent has expired.
+		// Query engines look up the snapshot for a given time in the snapshot log; DuckDB does so in each transaction. If the
+		// snapshot of that time has expired, they must get the next one that is kept, because the previous one lacks rows. So
+		// backdate a snapshot whose parent has expired. For example, of snapshots at the times 10, 20 and 30, the second has
+		// expired. The third is then logged at time 11.
 		since := s.TimestampMillis
 		if i == 0 && s.ParentID != 0 {
 			// Date the oldest kept snapshot to the beginning of time. A query for an earlier time would otherwise see an empty table.

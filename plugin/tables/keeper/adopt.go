@@ -68,8 +68,10 @@ func ownerText(backup string) string {
 // claimedElsewhere is the value of plan.Head.Backup after another cluster, with a different backup store, has taken the table over.
 const claimedElsewhere = "other"
 
-// checkUnclaimed returns an error if another cluster may own the table. Call it before each job that changes the table's files. If the
-// owner file in the table's folder names another cluster, it records that in the table's state, so that CheckAdoption fails from then on.
+// checkUnclaimed returns an error if another cluster may own the table. Call it before each job that changes the table's files.
+//
+// A cluster that takes a table over writes its name to an owner file in the table's folder. If that file names another cluster,
+// checkUnclaimed records this in the table's state, so that CheckAdoption fails from then on.
 func (k *Keeper) checkUnclaimed(ctx context.Context, h *plan.Head) error {
 	if err := k.CheckAdoption(h); err != nil {
 		return err

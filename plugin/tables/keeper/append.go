@@ -39,7 +39,8 @@ type Lag struct {
 	Offsets int64
 	// Oldest is the timestamp of the oldest record batch that the table has not read. It is zero if that is unknown.
 	Oldest time.Time
-	// IsUndated means that a fetch did not return a partition's next batch, as with tiered storage. Then Oldest may be too recent.
+	// IsUndated means that the age of some partition's unread records could not be read yet, as when they are in tiered storage. The
+	// true oldest timestamp may then be earlier than Oldest.
 	IsUndated bool
 	// Ageless has the table's next offset in each partition for which the age of the unread records is unknown. Such a
 	// partition cannot be read, or its next batch has no timestamp or is in an open transaction.
@@ -91,7 +92,7 @@ type cursor struct {
 	emptyFetches int
 	isDone       bool
 	fork         *checkedread.Fork
-	unsound      error // The reason why To must not be committed, or nil.
+	unsound      error // Why the job must not commit what it has read from this partition, or nil.
 }
 
 func newCursor(h *plan.Head, l checkedread.Leader) *cursor {
@@ -121,7 +122,8 @@ func explainRead(partition int32, offset int64, err error) error {
 
 func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(position.End)).Offset }
 
-// hasDiverged reports whether the leader has rejected the table's committed position. It is false if this job had already read past that position.
+// hasDiverged reports whether the partition's log differs from what the table has already committed. It is false if the leader has
+// only rejected a position that this job reached later, because those rows can still be discarded.
 func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !c.hasMoved() }
 
 // advance moves the cursor to an offset within a record batch, or to the end of that batch. epoch is the batch's leader epoch.
@@ -188,8 +190,8 @@ type appending struct {
 	writer  *datafile.Writer // Nil until the file has a row group.
 	files   []spooled
 	schema  *columns.Schema // The schema of the last file, which extends those of the earlier files.
-	// hasPassedOld means that began was reset, because the job spent time skipping records that the table already has. It is
-	// reset only once, or each failing partition would extend the job's time limit again.
+	// hasPassedOld is true once the job has restarted its time limit, to make up for the time spent on skipping records that the
+	// table already has. That is allowed only once, or each failing partition would extend the limit again.
 	hasPassedOld bool
 	// emptyFetches counts the consecutive fetches without a batch, across all partitions.
 	emptyFetches int
@@ -267,8 +269,9 @@ func (a *appending) idle(wait func()) error {
 	return nil
 }
 
-// awaitRecords waits for records from tiered storage before the job takes a CPU slot, which other tables need. The job skips the
-// partitions whose records do not arrive. The first successful wait ends all waiting, because it shows that tiered storage works.
+// awaitRecords waits until tiered storage delivers the next records. It runs before the job takes a CPU slot, so that the wait does
+// not block other tables. It returns as soon as one wait succeeds, because that shows that tiered storage works. Otherwise it marks
+// the partitions without records as done, so that the job skips them.
 func (a *appending) awaitRecords(ctx context.Context) {
 	isEmpty := func(c *cursor, maxBytes int32) bool {
 		f, err := a.reader(a.source, c.Leader).FetchByEpoch(ctx, c.To, maxBytes)
@@ -288,9 +291,11 @@ func (a *appending) awaitRecords(ctx context.Context) {
 	}
 }
 
-// checkNewEnds returns an error if the position that the job has reached in some partition must not be committed. For example, the
-// leader rejects that position if the last batch has a corrupt leader epoch. If the job committed it anyway, the table would stop as
-// diverged, and each `moldau tables resume` would add the same rows again. With an error, a.sound lists the unaffected partitions.
+// checkNewEnds makes sure that the next job can continue from the position that this job has reached in each partition. If not, it
+// returns an error, and sets a.sound to the unaffected partitions.
+//
+// For example, the leader rejects a position whose last batch has a corrupt leader epoch. If the job committed it anyway, the table
+// would stop as diverged, and each `moldau tables resume` would add the same rows again.
 func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	var sound []checkedread.Leader
 	for _, c := range a.cursors {
@@ -352,7 +357,8 @@ func (a *appending) checkTurn() error {
 }
 
 func (a *appending) readOnce(ctx context.Context, c *cursor) error {
-	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch { // This leader was replaced, and may have records that the partition has lost.
+	// If the table has already read from a later leader, this one was replaced. It may have records that the partition has lost.
+	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch {
 		return c.explain(fmt.Errorf("this broker leads it in the epoch %d, and the table has read the epoch %d; is the broker isolated from the controller?", c.Epoch, c.To.ReadEpoch))
 	}
 	r := a.reader(a.source, c.Leader)
@@ -433,8 +439,9 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	return nil
 }
 
-// readBatch converts the records of a batch to rows. It may stop in the middle of the batch, unless the records have wrong
-// offsets (see client.FetchedBatch.HasWrongOffsets), because the next job could not continue there.
+// readBatch converts the records of a batch to rows. It may stop in the middle of the batch when the job's time or size limit is
+// reached. The exception is a batch whose records have wrong offsets (see client.FetchedBatch.HasWrongOffsets), because the next job
+// could not find the place to continue.
 func (a *appending) readBatch(ctx context.Context, c *cursor, f *checkedread.Response, b client.FetchedBatch) error {
 	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
 	if isIndivisible {

@@ -16,7 +16,8 @@ import (
 
 const (
 	sourceEndTimeout = 30 * time.Second
-	// maxSourceEndAge is how old a mirror's view of its source's end offset may be. An older view could make old records look new.
+	// maxSourceEndAge limits the age of the end offset that a mirror reports for its source. Records above that offset count as
+	// written after the table was turned on, so an outdated offset would make old records look new.
 	maxSourceEndAge = 2 * time.Second
 )
 
@@ -68,8 +69,9 @@ func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Lead
 	return 0, false
 }
 
-// learnSourceEnd stores in c.To.Baseline the end offset of the remote partition, if the topic is a compacted mirror and that offset is still
-// unknown. It is unknown if the mirror was not copying when the topic's table was turned on. After a failure, the next append tries again.
+// learnSourceEnd completes c.To.Baseline for a compacted mirror topic. The baseline needs the end offset of the mirror's source, to
+// tell which records are newer than the table. That offset is missing if the mirror was not copying when the table was turned on.
+// After a failure, the next append tries again.
 func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	if a.source.CompactingSource == "" || c.To.Baseline.HasSourceEnd {
 		return
@@ -79,8 +81,9 @@ func (a *appending) learnSourceEnd(ctx context.Context, c *cursor) {
 	}
 }
 
-// noteCompacted records in c.Gaps that compaction has removed the records from the cursor's offset up to the offset next, if they count
-// as missed (plan.Missed). It extends the last entry of c.Gaps if it can, because removed and remaining records may alternate very often.
+// noteCompacted is called when the cursor is about to skip to the offset next, because the offsets in between have no records. It
+// adds those to c.Gaps that the table has missed through compaction; see plan.Missed. It extends the last entry of c.Gaps if it can,
+// because removed and remaining records may alternate very often.
 func (c *cursor) noteCompacted(f *checkedread.Response, next int64, isMirror bool) {
 	if next <= c.To.Offset {
 		return

@@ -383,7 +383,8 @@ func (k *Keeper) findStart(ctx context.Context, s *Source, l checkedread.Leader)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	first := position.End{Epoch: -1, ReadEpoch: l.Epoch}
-	f, err := k.reader(s, l).FetchAt(ctx, -1, checkedread.Peek) // Offset -1 is below any log start, so only the start is returned.
+	// Offset -1 is below any log start, so the response has the log start offset and no records.
+	f, err := k.reader(s, l).FetchAt(ctx, -1, checkedread.Peek)
 	if err != nil {
 		return first, err
 	}
@@ -402,8 +403,9 @@ func toIceberg(s *columns.Schema) iceberg.Schema {
 	return iceberg.Schema{ID: s.ID, JSON: text}
 }
 
-// Resume takes a table over if it has stopped because another cluster may use it. Otherwise it restarts a table that has diverged
-// from its topic; see plan.Table.Resume. q.OnlyTakeOver forbids the restart, so that a repeated request has no further effect.
+// Resume carries out `moldau tables resume`, which has two uses. If the table has stopped because another cluster may use it, Resume
+// takes it over. Otherwise it restarts a table that has diverged from its topic; see plan.Table.Resume. The client sets
+// q.OnlyTakeOver for the first use, so that a repeated request cannot cause the second.
 func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
 	h, err := k.head(ctx, q.TableID)
 	switch {

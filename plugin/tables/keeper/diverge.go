@@ -12,8 +12,10 @@ import (
 )
 
 // Diverge stops the table with the given id, and records the offset at which each partition in forked has diverged from the table.
-// It works even if the object store is down or the table has already stopped, because retention soon deletes the records that show
-// the divergence. It returns the error of ExplainDivergence if it has recorded a divergence, and nil if no partition has diverged.
+// It returns the error of ExplainDivergence if it has recorded a divergence, and nil if no partition has diverged.
+//
+// Retention soon deletes the records that show that offset, so Diverge must not wait. It therefore works even if the object store is
+// down or the table has already stopped.
 func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []checkedread.Leader) error {
 	h, err := k.headInAnyPlace(ctx, id)
 	var cursors []*cursor

@@ -58,7 +58,8 @@ type Keeper struct {
 	Sleep  func(context.Context, time.Duration) error
 	Random func() uint64
 
-	// leftOut has the data files that merges skip, because an earlier merge could not read them. It maps a URL to the type leftOut.
+	// leftOut remembers the data files that merges skip, because an earlier merge could not read them. Its keys are the files' URLs,
+	// and its values have the type leftOut.
 	leftOut sync.Map
 }
 
@@ -70,7 +71,8 @@ type leftOut struct {
 // A Use identifies the record that needs a schema.
 type Use struct {
 	Topic, Context string
-	// Stable is the partition's last stable offset from before the schema was requested. It is 0 in Preview and Verify.
+	// TopicID, Partition, LeaderEpoch and Offset locate the record. Stable is the partition's last stable offset from before the
+	// schema was requested. It is 0 in Preview and Verify.
 	TopicID        kafkaid.ID
 	Partition      int32
 	LeaderEpoch    int32
@@ -84,8 +86,10 @@ type Journal interface {
 	// Read returns the state of each table. The result is usually current, and callers must stay correct if it is not.
 	Read(context.Context) (plan.Heads, error)
 	// Write stores next as the state of the table with the given id, or removes the table if next is nil. It first calls check with
-	// the states of all tables, and writes only if check returns nil and no other write comes in between. Write may retry, and call
-	// check again, for example after a lost response. So after any error, even one from check, an earlier try may have stored next.
+	// the states of all tables, and writes only if check returns nil and no other write comes in between.
+	//
+	// An error does not prove that nothing was stored, even if it comes from check. After a lost response, Write tries again, and
+	// check then sees the result of the first try.
 	Write(ctx context.Context, id string, next *plan.Head, check func(plan.Heads) error) error
 }
 

@@ -40,8 +40,9 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
 }
 
-// checkHoldIsOver returns an error unless unused files have been kept long enough (plan.Policy.Hold). It measures by the object store's
-// clock, from storeSince, in Unix milliseconds. So a broker with a wrong clock cannot delete files that a query or a backup needs.
+// checkHoldIsOver returns an error unless unused files have been kept long enough (plan.Policy.Hold). storeSince is when the wait
+// began, in Unix milliseconds by the object store's clock. That clock also gives the present time, so that a broker with a wrong
+// clock cannot delete files that a query or a backup needs.
 func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
 	// Allow a little less than the full time, because object stores round the times of their objects.
 	slack := k.Rules.Grace / 60
@@ -79,8 +80,9 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	return millis, err
 }
 
-// namedBy returns the keys of the given metadata.json and of all files that its newest snapshots use. snapshots is the number of snapshots to
-// include. It fails if a manifest or a manifest list is unreadable. If dataBytes is not nil, namedBy fills it with the data files' sizes, by key.
+// namedBy returns the keys of the files that a version of the table uses: its metadata.json, and the files of its newest snapshots.
+// The parameter snapshots says how many of those to include. If dataBytes is not nil, namedBy fills it with the data files' sizes,
+// by key. It fails if a manifest or a manifest list is unreadable.
 func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int, dataBytes map[string]int64) (map[string]bool, error) {
 	content, err := k.readMetadata(ctx, metadata)
 	if err != nil {

@@ -58,7 +58,9 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	if h.Dropped != nil {
 		if last, err := k.newestVersion(ctx, h); err != nil {
 			return err
-		} else if last > h.Version { // The journal has lost commits. The user dropped the table without knowing their rows, so keep the files.
+			// The store has a newer version, so the cluster has lost commits. Keep the files, because the user dropped the table without
+			// knowing of those rows.
+		} else if last > h.Version {
 			return k.disown(ctx, h, fmt.Sprintf("the folder has version %d of the table, and this cluster knows only version %d", last, h.Version), result)
 		}
 	}

@@ -185,7 +185,9 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 		return err
 	}
 	for b, err := range datafile.Read(got.File, v.schema) {
-		isTooLarge := b != nil && errors.Is(err, columns.ErrTooLarge) // The row is intact, but cannot be compared in the current columns.
+		// The error ErrTooLarge means that the row is intact, but too large to read into the table's current columns, so it cannot
+		// be compared.
+		isTooLarge := b != nil && errors.Is(err, columns.ErrTooLarge)
 		if err != nil && !isTooLarge {
 			return fmt.Errorf("%s: %w", f.Path, err)
 		}
@@ -225,7 +227,8 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 		return err
 	}
 	start, err := v.scanBatches(ctx, v.Source, l, offsets[0], offsets[len(offsets)-1]+1, func(b client.FetchedBatch, first int64) error {
-		if b.IsAborted || b.IsControl() { // A row at such an offset is wrong even in a compacted topic.
+		// Aborted records and markers must never have a row. Unlike a missing record, compaction cannot explain this.
+		if b.IsAborted || b.IsControl() {
 			for i, _ := slices.BinarySearch(offsets, first); i < len(offsets) && offsets[i] < b.NextOffset(); i++ {
 				if offsets[i] >= b.BaseOffset() {
 					v.problemf("partition %d, offset %d: the row is that of an aborted record, or of one that the topic has lost", partition, offsets[i])
@@ -334,8 +337,10 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 const maxLackingKeys = 1 << 20
 
 // findMissingRowsIn reports the partition's records below the offset end that have no row. stable is the partition's last stable
-// offset. In a compacted topic, the table may have been filled from a replica that had already removed more records than this
-// one. So there a record needs no row if it is a tombstone, or if a later record below the last stable offset has the same key.
+// offset.
+//
+// In a compacted topic, the table may have read from a replica that had removed more records than the one that is read now. So a
+// record of such a topic needs no row if it is a tombstone, or if a later record below stable has the same key.
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
 	// lacking has the offsets of records without a row, by the hash of the record's key.
 	lacking := map[[sha256.Size]byte]int64{}

@@ -308,14 +308,18 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 }
 
 // versionGap is added to the N of vN.metadata.json after a restore, to skip the versions that the old cluster wrote after the
-// backup. Query engines find the newest version by trying N+1 until a file is missing, so the unused numbers keep them from
-// crossing between the two clusters' versions. Before you raise the gap, note that Iceberg's Java library limits N to 31 bits.
+// backup. For example, the backup has version 40, and the old cluster went on to 45. The restored cluster continues at 1,000,041.
+//
+// Query engines find the newest version by trying N+1 until a file is missing, so they never cross from one cluster's versions to
+// the other's. Before you raise the gap, note that Iceberg's Java library limits N to 31 bits.
 const versionGap = 1_000_000
 
 // Adopt takes a table over for a cluster that was restored from a backup, and must be that cluster's first change to the table.
-// generation is the restored cluster's number, which is higher than the old cluster's. The old cluster's entry in Head.Floors
-// then stops rising, so the files that the old cluster wrote after the backup are never deleted as unused. Adopt also clears
-// Head.Marks, which delays all deletions of unused files, so that an operator can still undo the restore.
+// generation is the restored cluster's number, which is higher than the old cluster's.
+//
+// An operator can still undo the restore afterwards, for two reasons. The files that the old cluster wrote after the backup are
+// never deleted as unused, because its entry in Head.Floors stops rising. And all other deletions are delayed, because Adopt clears
+// Head.Marks.
 func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	if generation <= t.Generation {
 		return nil, ErrTaken

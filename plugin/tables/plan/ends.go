@@ -7,9 +7,12 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 )
 
-// Missed takes offsets [from, to) whose records compaction has removed, and returns the part that the table must report as
-// missed. Records that were already removed when the table was turned on do not count; b describes the partition at that time.
-// compactedEnd is the offset up to which the leader has compacted its log by now. If no offset counts, g.Compacted is 0.
+// Missed tells which of the offsets [from, to), whose records compaction has removed, the table must report as a gap. Records that
+// were already removed when the table was turned on do not count; b describes the partition at that time. compactedEnd is the offset
+// up to which the leader has compacted its log by now. If no offset counts, g.Compacted is 0.
+//
+// For example, the log was compacted up to offset 100 when the table was turned on, and is now compacted up to 200. If the offsets
+// 90-119 have no records, the table has missed 100-119.
 func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g Gap) {
 	// Records can also be missing above compactedEnd, if this replica has copied a compacted log. They count as a gap if they were
 	// written after the table was turned on, that is from firstNew on. A mirror knows that offset only from its source's end offset.
@@ -25,8 +28,9 @@ func Missed(b position.Baseline, from, to, compactedEnd int64, isMirror bool) (g
 	return g
 }
 
-// These constants limit the lists in each position.End, to keep a Head small. maxRuns limits the leader epochs (End.Runs) of one partition.
-// maxRunsOfHead and maxAbortedOfHead limit the epochs and the transactions of all partitions together. An entry takes about 30 bytes.
+// These constants keep a Head small, by limiting what it remembers about the history of the partitions' logs. maxRuns limits the
+// leader epochs of one partition (position.End.Runs). maxRunsOfHead limits those of all partitions together, and maxAbortedOfHead
+// their transactions (position.End.Open). An entry takes about 30 bytes.
 const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 
 // shrink shortens the lists in e to one partition's share of the limits for a whole Head. It joins the oldest leader

@@ -59,7 +59,8 @@ type Head struct {
 	MergeIsDue bool `json:"merge_is_due,omitzero"`
 	// HasHistory means that the table has Iceberg snapshots besides the current one, which must expire later.
 	HasHistory bool `json:"has_history,omitzero"`
-	// FirstToGo tells when retention is due. Each data file has a row with this timestamp or a later one, so no file expires before it does.
+	// FirstToGo is a lower bound for the newest timestamp in each data file. A file expires when its newest row does, so retention
+	// has nothing to do until this time is older than the table's retention.
 	FirstToGo int64 `json:"first_to_go,omitzero"`
 	// RetainedAt is when retention last checked all files for expired rows.
 	RetainedAt int64 `json:"retained_at,omitzero"`
@@ -68,8 +69,9 @@ type Head struct {
 	// MarkedSerial equals Serial if no file can have become unused since the newest Mark, so that no further Mark is needed.
 	MarkedSerial int64 `json:"marked_serial,omitzero"`
 
-	// Floors keeps commits from adding old files, which may already be deleted as unused (see Mark). Each file's name contains the
-	// Generation and the Serial that its writer knew. A commit rejects the file if that Serial is below the entry for that Generation.
+	// Floors keeps a slow writer from committing a file that may already be deleted as unused; see Mark. Each file's name contains
+	// the Generation and the Serial that its writer knew. A commit rejects the file if that Serial is below the entry for that
+	// Generation.
 	Floors map[int32]int64 `json:"floors,omitempty"`
 	// Marks is ordered from old to new.
 	Marks []Mark `json:"marks,omitempty"`

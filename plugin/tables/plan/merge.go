@@ -212,7 +212,9 @@ func (d *draft) rewrite(operation string, x Excerpt, isRemoved func(iceberg.Data
 	if len(large)+len(open) > 0 {
 		d.addManifest(kindOpen, s, append(large, open...))
 	}
-	d.Manifests, d.Unmerged = append(d.Manifests, untouched...), 0 // Put the open manifest first, so that the next merge finds it.
+	// Put the new manifests first. A merge reads only the first few hundred, and the next one must find the small files that they
+	// list.
+	d.Manifests, d.Unmerged = append(d.Manifests, untouched...), 0
 	for _, m := range untouched {
 		if strings.HasSuffix(m.Path, kindAdded) {
 			d.Unmerged++

@@ -13,7 +13,7 @@ import (
 //
 //	data/STAMP-LEVEL-BORN-SPAN-HASH.parquet
 //	metadata/STAMP-HASH.KIND
-//	metadata/vN.metadata.json, metadata/version-hint.text    copies for readers without a catalog; we never read them
+//	metadata/vN.metadata.json, metadata/version-hint.text    copies for readers without a catalog
 //
 // A table's Head names its metadata.json, which leads to the other files. HASH is a hash of the content, so a broker can verify each file it reads.
 

@@ -5,9 +5,11 @@ import (
 	"slices"
 )
 
-// A Mark is a saved state of a table, from which a later cleanup (sweep) learns which files it may delete. Once a mark exists,
-// commits refuse to add files that were written before the mark; see Head.Floors. So if the saved state does not use such a
-// file, no later state can use it either, and the sweep may delete the file at any later time.
+// A Mark is a saved state of a table, from which a later cleanup (sweep) learns which files it may delete.
+//
+// For example, a mark is made at serial number 20. From then on, commits reject files whose names have a number below 20; see
+// Head.Floors. So if the saved state does not use a file with the number 17, no later state can use it either. The sweep may delete
+// it at any later time.
 type Mark struct {
 	At int64 `json:"at"`
 	// StoreAt is the same moment as At, by the object store's clock.
@@ -42,7 +44,8 @@ func (p Policy) Hold(r Rules) int64 { return r.Grace + p.BackupReach }
 // StoreAt by the backup store's clock. 0 means that there is no such time.
 type RestorePoint struct{ At, StoreAt int64 }
 
-// follows reports whether the restore point is at least r.Grace later than an event, both by the brokers' clock (at) and the store's (storeAt).
+// follows reports whether the restore point c is at least r.Grace later than an event. at and storeAt are the event's time by the
+// brokers' clock and by the store's, and both clocks must agree. A time of 0 in c always counts as later.
 func (c RestorePoint) follows(at, storeAt int64, r Rules) bool {
 	return (c.At == 0 || at+r.Grace <= c.At) && (c.StoreAt == 0 || storeAt+r.Grace <= c.StoreAt)
 }

@@ -6,7 +6,8 @@ import "time"
 type Rules struct {
 	// FileBytes is the size at which a Parquet file is closed. A file of at least half this size is never merged.
 	FileBytes int64
-	// FanIn[n] is how many small files start a merge, among files whose rows were merged n times. The last entry also holds for higher n.
+	// FanIn says how many small files must pile up before they are merged. Files are counted by how often their rows were merged
+	// before: FanIn[0] is for new files, FanIn[1] for the results of one merge, and so on. The last entry holds for all the rest.
 	FanIn []int
 	// Appends is how many manifests the appends may add before a merge of the manifests is due. Each append of rows adds one.
 	Appends int
