@@ -82,7 +82,7 @@ func (s stoppedLog) open(t *testing.T, base int64, harm func([]byte) []byte, del
 func copyLog(t *testing.T, leader, follower *Log) error {
 	t.Helper()
 	for {
-		span, err := readChecked(leader, follower.EndOffset(), 300)
+		span, err := readSpan(leader, follower.EndOffset(), 300, ToEnd)
 		if err != nil || span.Len() == 0 {
 			return err
 		}
@@ -557,7 +557,7 @@ func TestCorruptRangeStaysKnownAfterATruncationAndARoll(t *testing.T) {
 	l.closeIdleFiles() // corruptFile has made a new file.
 	wantCorruption := func(when string) {
 		t.Helper()
-		span, err := readChecked(l, corrupt, 1000)
+		span, err := readSpan(l, corrupt, 1000, ToEnd)
 		defer span.Release()
 		if _, is := errors.AsType[*CorruptRangeError](err); !is {
 			t.Errorf("%s: a read of the damaged batch got %d bytes and the error %v", when, span.Len(), err)

@@ -15,7 +15,7 @@
 // (durable.go, rounds.go). It copies small appends to the write-ahead log, which Open replays after a crash (walreplay.go).
 //
 // View.Read finds the segment and the last index entry before the offset, and reads batch headers from
-// there. It returns a BatchSpan, which is a byte range of the segment file. The broker sends this
+// there. It verifies the batches, and returns a BatchSpan, which is a byte range of the segment file. The broker sends this
 // range with sendfile or from a mapping (BatchSpan.Mapped), or copies it with BatchSpan.ReadAt.
 //
 // # Who may do what
@@ -91,8 +91,8 @@
 // # Corruption
 //
 // The journal records what each segment holds (seals.go, and docs/internals/adr/0040-seals.md). Bytes that do not match that
-// record are a corrupt range. Startup finds corrupt ranges, and so do reads, which verify older bytes before they first return
-// them (package verify), and the scrub. A read at a corrupt range fails until Log.Refill has written the batches of another
+// record are a corrupt range. Startup finds corrupt ranges, and so do reads, which verify each batch that they
+// return (package verify), and the scrub. A read at a corrupt range fails until Log.Refill has written the batches of another
 // replica back, or a Salvage has given them up. Nothing is derived across a corrupt range (snapshots.Replay). Corrupt indexes,
 // sums, checkpoints and leader epoch files are rebuilt. If a log cannot be opened at all, only that partition is offline.
 //

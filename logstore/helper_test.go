@@ -195,11 +195,6 @@ func readSpan(l *Log, from int64, maxBytes int, upTo ReadLimit) (BatchSpan, erro
 	return readWithView(l, ReadRequest{From: from, UpTo: upTo, MaxBytes: maxBytes, MinOne: true})
 }
 
-// readChecked is like readSpan up to the end of the log, but checks all batches.
-func readChecked(l *Log, from int64, maxBytes int) (BatchSpan, error) {
-	return readWithView(l, ReadRequest{From: from, UpTo: ToEnd, MaxBytes: maxBytes, MinOne: true, Check: true})
-}
-
 func readWithView(l *Log, q ReadRequest) (BatchSpan, error) {
 	for {
 		v := l.View()

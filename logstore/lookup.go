@@ -10,18 +10,13 @@ type TimestampAndOffset = segment.TimestampAndOffset
 // also works if the timestamps in the log are out of order. The result is exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
 	err = l.search(func(st *logState) error {
-		switch f, ok, err = l.offsetByTime(st, tsMs); {
-		case err != nil:
-			return err
-		case ok:
-			return l.check(st).BatchBefore(f.Offset)
-		}
-		return l.check(st).BatchBefore(st.end.Offset)
+		f, ok, err = l.offsetByTime(st, tsMs)
+		return err
 	})
 	return f, ok, err
 }
 
-// search is withView for a search by time. Its checks pass once corruption is known, and another reader may find that meanwhile.
+// search is withView for a search by time. The search passes known corrupt ranges, and another reader may record one meanwhile.
 func (l *Log) search(find func(*logState) error) error {
 	wasSound := l.Corruption() == nil
 	err := l.withView(find)
@@ -41,13 +36,13 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 			continue
 		}
 		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.maxReadPositionInSegment(i, st.end))
-		if err != nil {
-			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
+		if err = l.checkSearch(st, i, f, err); err != nil {
+			return TimestampAndOffset{}, false, err
 		}
 		// If all matching records in this segment are below the log start offset, ok is false, and
 		// the search continues in the next segment. Kafka would stop here instead.
 		if ok {
-			return f.TimestampAndOffset, true, l.check(st).FoundRecord(i, f)
+			return f.TimestampAndOffset, true, nil
 		}
 	}
 	return TimestampAndOffset{}, false, nil
@@ -75,11 +70,13 @@ func (l *Log) offsetOfMaxTimestamp(st *logState) (TimestampAndOffset, bool, erro
 		}
 	}
 	f, ok, err := st.segments[best].FindMaxTimestampRecord(bestTS, bestOffset, st.maxReadPositionInSegment(best, st.end))
-	if err != nil {
-		return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
+	return f.TimestampAndOffset, ok, l.checkSearch(st, best, f, err)
+}
+
+// checkSearch takes the result of a search in the i-th segment. It prefers a corrupt range to the error of the search, which it explains.
+func (l *Log) checkSearch(st *logState, i int, f segment.FoundRecord, err error) error {
+	if corruption := l.check(st).Search(i, f); corruption != nil || err == nil {
+		return corruption
 	}
-	if ok {
-		err = l.check(st).FoundRecord(best, f)
-	}
-	return f.TimestampAndOffset, ok, err
+	return l.wrapIOError("look up a timestamp", err)
 }

@@ -199,7 +199,7 @@ func TestMoveDisturbsNobody(t *testing.T) {
 		},
 		func() error {
 			l.closeIdleFiles()
-			span, err := readChecked(l, 0, 200)
+			span, err := readSpan(l, 0, 200, ToEnd)
 			span.Release()
 			return err
 		},

@@ -17,25 +17,14 @@ type ReadRequest struct {
 	UpTo     ReadLimit
 	MaxBytes int
 	MinOne   bool // Return the first batch even if it exceeds MaxBytes.
-	// Check makes Read check all batches that it returns, which costs a copy of them. Otherwise it checks only those
-	// that were on disk before the store was opened, once.
-	Check bool
+	// MaxOffsets ends the read with the batch that completes this number of offsets. 0 means no limit.
+	MaxOffsets int64
 
-	sizeOnly bool // Check nothing, because nobody gets the batches.
-}
-
-func (q ReadRequest) depth() verify.Depth {
-	switch {
-	case q.sizeOnly:
-		return verify.NoBatches
-	case q.Check:
-		return verify.AllBatches
-	}
-	return verify.OldBatches
+	sizeOnly bool // Check no batch, because nobody gets them.
 }
 
 // Read returns whole batches from a single segment. The result is empty if the first batch does not fit, or if there is
-// no record below the limit.
+// no record below the limit. Read verifies each batch that it returns, with its offset and its leader epoch.
 //
 // If q.From is below the log start offset or above the log end offset, the error is an *OffsetOutOfRangeError. If the
 // records there are corrupt, it is a *CorruptRangeError.
@@ -83,6 +72,12 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 		n = 0
 	}
 	limit = seg.NextCorruptRangePosition(p.Position, limit)
+	if first := max(from, p.Base); q.MaxOffsets > 0 && q.MaxOffsets < upTo.Offset-first {
+		// The check below finds the cause of an error.
+		if last, ok, _ := seg.FindBatchByOffset(first+q.MaxOffsets-1, limit); ok && last.Position >= p.Position {
+			limit = last.Position + last.SizeBytes
+		}
+	}
 	if n = min(n, limit-p.Position); n <= 0 {
 		return BatchSpan{}, nil
 	}
@@ -93,7 +88,12 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 		}
 		n = end - p.Position
 	}
-	if err := l.check(st).Read(from, q.depth(), seg, p, n); err != nil {
+	if q.sizeOnly {
+		err = l.check(st).Gap(from, p.Base)
+	} else {
+		err = l.check(st).Read(from, seg, p, n)
+	}
+	if err != nil {
 		return BatchSpan{}, err
 	}
 	handle, err := seg.PinDataFile()
@@ -182,9 +182,10 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				if corruption = l.staleOr(st, corruption); corruption != nil {
 					return false
 				}
-				// No checksum covers an offset, so only the batches around it tell a flipped bit from a gap of compaction.
+				// A batch's checksum covers neither its offset nor its epoch, so only the sums tell a flipped bit from a gap of compaction.
 				// There may be a gap after each batch, so a check reaches as far ahead as the walk has come.
-				if reach := max(b.NextOffset(), next+1); b.BaseOffset() != next && reach > checkedTo {
+				isOdd := b.BaseOffset() != next || b.LeaderEpoch() != l.EpochForOffset(b.LastOffset())
+				if reach := max(b.NextOffset(), next+1); isOdd && reach > checkedTo {
 					checkedTo = min(reach+(next-from), to, st.endOfSegment(st.segmentIndexOf(reach-1)))
 					corruption = l.check(st).OffsetsSince(known, next, checkedTo)
 				}
@@ -237,18 +238,4 @@ func (v View) ForEachBatchHeaderInSpan(s BatchSpan, visit func(batch.Batch) bool
 		return v.log.staleOr(v.st, v.log.wrapIOError("read", err))
 	}
 	return v.log.staleOr(v.st, nil)
-}
-
-// CheckSpan checks the batches of a span that this view has read, as ReadRequest.Check does. If it
-// finds new corruption, the error is ErrStale, and the next read meets that corruption.
-func (v View) CheckSpan(s BatchSpan) error {
-	if s.r == nil || s.r.seg == nil {
-		return nil
-	}
-	at := s.r.at
-	err := v.log.check(v.st).Located(v.st.segmentIndexOf(at.Segment), at.Offset, at.Position, s.r.n)
-	if errors.Is(err, verify.ErrNewRange) {
-		return ErrStale
-	}
-	return v.log.staleOr(v.st, err)
 }

@@ -49,7 +49,7 @@ func TestRollOfASegmentWithOnlyCorruption(t *testing.T) {
 					s, l = openLog(t, disk, cfg)
 				}
 				l.closeIdleFiles()
-				span, err := readChecked(l, 1, 1000)
+				span, err := readSpan(l, 1, 1000, ToEnd)
 				if err == nil && span.Len() > 0 {
 					t.Fatal("the damaged batch was read")
 				}

@@ -62,13 +62,13 @@ func TestCorruptRangeHasExactOffsets(t *testing.T) {
 		want    [2]int64
 	}{
 		"a bit of the records":              {harm: flip(100), want: [2]int64{5, 6}},
-		"a bit of the offset":               {harm: flip(7), want: [2]int64{4, 8}},
-		"a bit of the length":               {harm: flip(11), want: [2]int64{4, 8}},
-		"a bit of the leader epoch":         {harm: flip(15), want: [2]int64{4, 8}},
-		"a bit of the checksum":             {harm: flip(20), want: [2]int64{4, 8}},
-		"the end of the file":               {harm: func(b []byte, f fetchedBatch) []byte { return b[:f.position] }, want: [2]int64{4, chunkedBatches}},
+		"a bit of the offset":               {harm: flip(7), want: [2]int64{5, 6}},
+		"a bit of the length":               {harm: flip(11), want: [2]int64{5, 6}},
+		"a bit of the leader epoch":         {harm: flip(15), want: [2]int64{5, 6}},
+		"a bit of the checksum":             {harm: flip(20), want: [2]int64{5, 6}},
+		"the end of the file":               {harm: func(b []byte, f fetchedBatch) []byte { return b[:f.position] }, want: [2]int64{5, chunkedBatches}},
 		"a bit of the records and the sums": {flip(100), []string{logfiles.SumsSuffix}, [2]int64{5, 6}},
-		"a bit of the offset and the sums":  {flip(7), []string{logfiles.SumsSuffix}, [2]int64{0, chunkedBatches}},
+		"a bit of the offset and the sums":  {flip(7), []string{logfiles.SumsSuffix}, [2]int64{5, 6}},
 	} {
 		for _, isClean := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, ", clean ", isClean), func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestRefillTakesOnlyTheSealedBytes(t *testing.T) {
 	// Each of two replicas has only one of the two chunks.
 	for i, part := range [][]fetchedBatch{stopped.batches[8:], stopped.batches[:8]} {
 		mustSucceed(t, refillFrom(l, joinBatches(part)))
-		if got := fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())); got != []string{"[[4 8]]", "[]"}[i] {
+		if got := fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())); got != []string{"[[5 8]]", "[]"}[i] {
 			t.Fatalf("after replica %d, the holes are %s", i, got)
 		}
 	}
@@ -178,7 +178,7 @@ func afterCrash(i int, disk *vfs.MemFS) vfs.FS {
 
 func TestTruncationIntoACorruptRangeLeavesACorruptRange(t *testing.T) {
 	stopped := newChunkedLog(t, true)
-	s, l := stopped.open(t, 0, func(b []byte) []byte { b[stopped.batches[4].position+15] ^= 1; return b })
+	s, l := stopped.open(t, 0, func(b []byte) []byte { clear(b[stopped.batches[4].position:stopped.batches[7].position]); return b })
 	mustSucceed(t, l.Truncate(6))
 	mustAppend(t, l, plainBatch(1, t0, "new"))
 	for range 2 {
@@ -317,7 +317,7 @@ func TestAdoptionSealsInTheBackground(t *testing.T) {
 	mustAppend(t, l, plainBatch(1, t0, "after the seal"))
 	closeStore(t, s)
 	_, l = stopped.open(t, 0, func(b []byte) []byte { b[stopped.batches[5].position+15] ^= 2; return b })
-	if scrubAll(t, l); fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())) != "[[4 8]]" {
+	if scrubAll(t, l); fmt.Sprint(offsetsOfCorruptRanges(l.CorruptRanges())) != "[[5 6]]" {
 		t.Errorf("the holes are %v", l.CorruptRanges())
 	}
 }

@@ -585,7 +585,7 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	l.verifier.Init(verifiedLog{logAccess{l}})
 	l.snapshots.Init(snapshotLog{logAccess{l}})
 	l.dir = segment.NewDirAt(s.pool, firstPath{l})
-	l.dir.KeepsNoSums, l.writer.announcedEpoch = topic == metadataTopic, noEpoch
+	l.dir.KeepsNoSums, l.dir.History, l.writer.announcedEpoch = topic == metadataTopic, l, noEpoch
 	shared := s.shareConfig(cfg)
 	l.config.Store(shared)
 	l.mu.producers = producer.New(shared.ProducerIDExpiry)

@@ -77,8 +77,8 @@ func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	_, err := l.Scrub(0, ScrubOptions{})
-	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 18 {
-		t.Errorf("holes %+v, want the chunk from 0 to 18: %v", ranges, err)
+	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 17 {
+		t.Errorf("holes %+v, want one from 0 to 17: %v", ranges, err)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestStrayCopyOfTheEndOfASegmentBeforeAGap(t *testing.T) {
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	_, err := l.Scrub(0, ScrubOptions{})
-	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 6 {
-		t.Errorf("holes %+v, want the chunk from 0 to 6: %v", ranges, err)
+	if ranges := l.CorruptRanges(); err != nil || len(ranges) != 1 || ranges[0].From != 1 || ranges[0].To != 5 {
+		t.Errorf("holes %+v, want one from 1 to 5: %v", ranges, err)
 	}
 }

@@ -145,7 +145,7 @@ func TestCorruptSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		f, _ := disk.OpenFile(st.segments[st.segmentIndexOf(offset)].DataFilePath(), os.O_RDWR, 0)
 		f.WriteAt([]byte("damage"), 80)
 		f.Close()
-		span, _ := readChecked(l, offset, 1000)
+		span, _ := readSpan(l, offset, 1000, ToEnd)
 		if span.Release(); l.Corruption() == nil {
 			t.Fatal("the log has not found the damage")
 		}

@@ -21,9 +21,6 @@ const (
 	controlAttribute  = 0x20
 )
 
-// sealedHeaderBytes is how much of a batch the checksum of its chunk covers.
-const sealedHeaderBytes = 21
-
 // storedBatch is the place of a record batch in a segment file.
 type storedBatch struct {
 	file        string

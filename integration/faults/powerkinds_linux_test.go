@@ -172,11 +172,7 @@ func (r *powerRun) cutAndFlipBits(nodes []int) {
 			continue
 		}
 		b := batches[r.random.IntN(len(batches))]
-		skipBytes := 0
-		if len(r.Nodes) == 1 { // Only b may be lost, but a corrupt header would take the only copy of its whole chunk.
-			skipBytes = sealedHeaderBytes
-		}
-		r.corruption(i, o.disks[i].held[b], skipBytes)
+		r.corruption(i, o.disks[i].held[b])
 		if delete(o.disks[i].held, b); len(r.Nodes) == 1 {
 			r.counts.destroyed += len(b.records())
 			r.quiet.AddLoss(history.Loss{Destroyed: b.records()})
@@ -205,9 +201,7 @@ func (r *powerRun) cutLeaderAndCorruptFollowers(nodes []int) {
 	if older := len(batches) / 2; older >= len(followers) { // A consumer of the newest batches would get them before the scrub.
 		for n, place := range r.random.Perm(older)[:len(followers)] {
 			i := followers[n]
-			// These are three faults, and the leader may lose both batches. A corrupt header would make its whole chunk
-			// unreadable, so neither follower could repair the other, and the partition would rightly wait for a salvage.
-			r.corruption(i, o.disks[i].written[batches[place]], sealedHeaderBytes)
+			r.corruption(i, o.disks[i].written[batches[place]])
 			cluster.Retry(r.t, "a scrub", func(ctx context.Context) error { return r.startScrub(ctx, int32(i+1), r.target.Topic) })
 		}
 	}
@@ -216,12 +210,12 @@ func (r *powerRun) cutLeaderAndCorruptFollowers(nodes []int) {
 	r.restorePower(o)
 }
 
-// corruption flips a bit of a batch of r.target, in place. It spares the first skipBytes of the batch.
-func (r *powerRun) corruption(i int, b storedBatch, skipBytes int) {
+// corruption flips a bit of a batch of r.target, in place.
+func (r *powerRun) corruption(i int, b storedBatch) {
 	f, err := os.OpenFile(b.file, os.O_RDWR, 0)
 	r.must(err)
 	defer f.Close()
-	at, one := skipBytes+r.random.IntN(b.bytes-skipBytes), make([]byte, 1)
+	at, one := r.random.IntN(b.bytes), make([]byte, 1)
 	_, err = f.ReadAt(one, int64(b.at+at))
 	r.must(err)
 	one[0] ^= 1 << r.random.IntN(8)

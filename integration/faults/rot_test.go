@@ -27,13 +27,8 @@ func (r *faultRun) rotAndScrub([]int) {
 		for _, id := range p.Replicas {
 			logs = append(logs, listStoredBatches(r.t, r.ReplicaDir(p, id)))
 		}
-		// A corrupt header costs its chunk, which here can be the whole segment. One replica must keep each batch.
-		skipBytes := 0
-		if segmentsOverlap(logs, places) {
-			skipBytes = sealedHeaderBytes
-		}
 		for n, log := range logs {
-			r.harmBatch(log[places[n]], skipBytes)
+			r.harmBatch(log[places[n]])
 		}
 		for _, id := range p.Replicas {
 			r.must(r.startScrub(r.t.Context(), id, p.Topic))
@@ -44,20 +39,6 @@ func (r *faultRun) rotAndScrub([]int) {
 	r.t.Fatal("no partition has enough batches")
 }
 
-// segmentsOverlap reports whether a batch lies, in each log n, in the same segment as the batch places[n].
-func segmentsOverlap(logs [][]storedBatch, places []int) bool {
-	for i := range logs[0] {
-		inAll := true
-		for n, log := range logs {
-			inAll = inAll && i < len(log) && log[i].file == log[places[n]].file
-		}
-		if inAll {
-			return true
-		}
-	}
-	return false
-}
-
 // startScrub sends the request of moldau cluster scrub, with the login of the test's client.
 func (r *faultRun) startScrub(ctx context.Context, id int32, topic string) error {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
@@ -66,9 +47,9 @@ func (r *faultRun) startScrub(ctx context.Context, id int32, topic string) error
 	return err
 }
 
-// harmBatch flips a bit of a batch, or zeroes it. It spares the first skipBytes of the batch.
-func (r *faultRun) harmBatch(b storedBatch, skipBytes int) {
-	from, to := b.at+skipBytes, b.at+b.bytes
+// harmBatch flips a bit of a batch, or zeroes it.
+func (r *faultRun) harmBatch(b storedBatch) {
+	from, to := b.at, b.at+b.bytes
 	harm, how := make([]byte, to-from), "zeroed"
 	if r.random.IntN(2) == 0 {
 		harm, how = integration.ReadFile(r.t, b.file)[from:to], "flipped a bit of"
@@ -79,5 +60,5 @@ func (r *faultRun) harmBatch(b storedBatch, skipBytes int) {
 	defer f.Close()
 	_, err = f.WriteAt(harm, int64(from))
 	r.must(err)
-	r.logf("  %s the batch at %d in %s, sparing %d bytes", how, b.at, b.file, skipBytes)
+	r.logf("  %s the batch at %d in %s", how, b.at, b.file)
 }

@@ -113,7 +113,7 @@ func (send Kafka) FetchAll(ctx context.Context, parts []Part, maxBytes int32, wa
 	if maxBytes == Peek {
 		req.UnknownTags.Set(tagged.NoColdWait, nil)
 	} else {
-		req.UnknownTags.Set(tagged.CheckedRead, nil)
+		req.UnknownTags.Set(tagged.WantLosses, nil)
 	}
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: first.Topic, TopicID: first.TopicID}}
 	for _, part := range parts {

@@ -99,7 +99,7 @@ func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches 
 }
 
 // LostBefore returns the end of the offsets from an offset on that the broker has lost, or that offset. b is the first
-// batch of the response that reaches it. Only the response to a tagged.CheckedRead tells a loss from compaction.
+// batch of the response that reaches it. Only the response to tagged.WantLosses tells a loss from compaction.
 func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBatch) (end int64) {
 	end = offset
 	for from, to := range taggedRanges(got, tagged.Losses) {
@@ -120,7 +120,7 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 }
 
 // CompactedEnd returns the offset up to which the broker has compacted the partition, or 0. Only the response to a
-// tagged.CheckedRead tells it.
+// tagged.WantLosses tells it.
 func CompactedEnd(got *kmsg.FetchResponseTopicPartition) (end int64) {
 	for _, to := range taggedRanges(got, tagged.Compacted) {
 		end = max(end, to)

@@ -28,9 +28,9 @@ const (
 	Login             = 0x4d4c // Envelope; package login.
 	HiddenTopics      = 0x4d48 // Metadata; package hiddentopics.
 	RecordTimestamps  = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
-	CheckedRead       = 0x4d43 // Fetch; without a value. The broker checks the batches first, also their offsets, which no CRC covers.
+	WantLosses        = 0x4d43 // Fetch; without a value. It asks for Losses and Compacted.
 	NoColdWait        = 0x4d57 // Fetch; without a value. The broker begins to load tiered records, but waits no longer than the request says.
-	Losses            = 0x4d4c // A partition in the response to a CheckedRead; pairs of int64. Offsets without a batch in these ranges are lost.
+	Losses            = 0x4d4c // A partition in the response to WantLosses; pairs of int64. Offsets without a batch in these ranges are lost.
 	Compacted         = 0x4d4b // As Losses. The cleaner of this replica has compacted these ranges.
 	LeaderEpochs      = 0x4d45 // A partition in the Fetch response to a follower; pairs of a leader epoch (int32) and its first offset (int64).
 	CompactionHorizon = 0x4d48 // As LeaderEpochs; the three fields of compact.Horizon (int64).

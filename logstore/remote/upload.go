@@ -76,9 +76,12 @@ func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64,
 func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo int64, now time.Time) (span logstore.BatchSpan, aux *manifest.Aux, err error) {
 	view := log.View()
 	defer view.Release()
-	q := logstore.ReadRequest{From: from, UpTo: logstore.ToSegment(upTo), MaxBytes: math.MaxInt32, MinOne: true}
-	if span, err = view.Read(q); err != nil {
+	wasSound := log.Corruption() == nil
+	if span, err = view.Read(logstore.ReadRequest{From: from, UpTo: logstore.ToSegment(upTo), MaxBytes: math.MaxInt32, MinOne: true}); err != nil {
 		return span, nil, err
+	}
+	if corrupt := log.Corruption(); wasSound && corrupt != nil { // The read has found it, and has ended before it.
+		return span, nil, corrupt
 	}
 	aux = &manifest.Aux{Entry: manifest.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, WrittenMs: view.WriteTime(from, now).UnixMilli()}}
 	// No checksum covers the offset and the leader epoch of a batch, and the upload may become the only copy.
@@ -91,11 +94,9 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 	}
 	if err != nil || isOdd {
 		// The log must find the corruption itself, so that another replica takes over or the corrupt range is skipped.
-		q.Check = true
-		checked, _ := view.Read(q) // Corruption has the result.
-		checked.Release()
-		if err == nil && log.Corruption() == nil {
-			_, err = log.Scrub(from, logstore.ScrubOptions{Pace: func(int) error { return ctx.Err() }})
+		if log.Corruption() == nil {
+			_, failed := log.Scrub(from, logstore.ScrubOptions{Pace: func(int) error { return ctx.Err() }})
+			err = errors.Join(err, failed)
 		}
 		if corrupt := log.Corruption(); corrupt != nil {
 			return span, nil, corrupt

@@ -91,17 +91,17 @@ func (f *fetchOperation) rejectAllPartitions(errorCode int16) rpc.Response {
 // files, which the server sends directly.
 type fetchOperation struct {
 	partitionLookup
-	req       *kmsg.FetchRequest
-	fetches   *FetchSessions
-	poll      fetchSessionContext
-	began     time.Time
-	isolation replica.IsolationLevel
-	replicaID int32 // Negative for consumers, otherwise the id of a follower.
-	epoch     int64 // The broker epoch of the follower; -1 if the request has none.
-	mustCheck bool  // True if the client asks the broker to verify the batches; see tagged.CheckedRead.
-	maxBytes  int
-	minBytes  int
-	waited    time.Duration // How long the fetch has waited for new records.
+	req         *kmsg.FetchRequest
+	fetches     *FetchSessions
+	poll        fetchSessionContext
+	began       time.Time
+	isolation   replica.IsolationLevel
+	replicaID   int32 // Negative for consumers, otherwise the id of a follower.
+	epoch       int64 // The broker epoch of the follower; -1 if the request has none.
+	wantsLosses bool  // See tagged.WantLosses.
+	maxBytes    int
+	minBytes    int
+	waited      time.Duration // How long the fetch has waited for new records.
 	// hadRefusal is true if this fetch has rejected any partition before reading it, for example
 	// because the broker did not know the topic yet.
 	hadRefusal bool
@@ -167,7 +167,7 @@ func (f *fetchOperation) isRepair() bool {
 }
 
 func (f *fetchOperation) initFromRequest() {
-	_, f.mustCheck = tagged.Find(&f.req.UnknownTags, tagged.CheckedRead)
+	_, f.wantsLosses = tagged.Find(&f.req.UnknownTags, tagged.WantLosses)
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
 	if f.req.Version >= 15 {
 		f.replicaID, f.epoch = f.req.ReplicaState.ID, f.req.ReplicaState.Epoch
@@ -396,7 +396,7 @@ func (f *fetchOperation) roomForCopies() int { return max(maxCopiedBytes-f.copie
 func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, missing int, minOne, again bool) {
 	q := reads.Request{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
-		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne, MinBytes: missing, Check: f.mustCheck,
+		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne, MinBytes: missing,
 		Isolation:  f.isolation,
 		AnyReplica: !f.isFromFollower() && f.req.Version >= 11,
 		Repair:     f.isRepair() && r.ask.CurrentEpoch < 0,
@@ -460,7 +460,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 	if res.Horizon.Values > 0 {
 		r.out.horizon = new(res.Horizon)
 	}
-	if f.mustCheck {
+	if f.wantsLosses {
 		r.out.losses = reads.Losses(r.partition)
 		if end := r.partition.Log().CompactedOffset(); end > 0 {
 			r.out.compacted = []logstore.CorruptRange{{To: end}}

@@ -335,7 +335,7 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 	req, asked := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = cur.Partition, cur.next, fetchBytes>>cur.halvings
 	req.MaxBytes, req.MinBytes, req.MaxWaitMillis = asked.PartitionMaxBytes, 1, 500
-	req.UnknownTags.Set(tagged.CheckedRead, nil) // Moldau then validates the batches first. Other brokers ignore the tag.
+	req.UnknownTags.Set(tagged.WantLosses, nil) // Other brokers ignore the tag.
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: cur.Topic, TopicID: cur.topicID, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 	var answer kmsg.Request = req
 	if cur.topicID == (kafkaid.ID{}) {

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// checkedBytes says which bytes of the data file this process has written or checked. Readers send
-// batches without looking at them, so the other bytes get one check before they are first sent.
+// checkedBytes says which bytes of the data file this process has written or checked. The other bytes
+// are compared with the sums before they are first sent, because the file may have been replaced by one with valid batches.
 type checkedBytes struct {
 	trustedFrom  atomic.Int64 // The bytes from this position on need no check.
 	lacksEntries atomic.Bool  // The indexes were built while the segment had corrupt ranges.

@@ -9,9 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CorruptRange is a part of a segment that cannot be served: adjacent chunks that are not whole, or only their corrupt batches if the sums prove the others right.
+// CorruptRange is a part of a segment that cannot be served: the batches of adjacent chunks that the marks do not prove right (narrow.go).
 type CorruptRange struct {
-	// Position and SizeBytes locate the chunks in the data file, which may end before them.
+	// Position and SizeBytes locate the batches in the data file, which may end before them.
 	Position, SizeBytes int64
 	From, To            int64 // Their offsets: [From, To). Empty if the bytes only do not belong there.
 	Reason              string

@@ -18,7 +18,7 @@
 // buffered entries, and the recovery scan rebuilds them.
 //
 // Begin with segment.go, then read locate.go for offset lookup, sums.go and seal.go for the record of what
-// a segment holds, and scan.go for the comparison with that record.
+// a segment holds, and scan.go and narrow.go for the comparison with that record.
 //
 // Only one goroutine may write to a Segment, but any number of goroutines may read it. Readers pass
 // the file position up to which they may read.

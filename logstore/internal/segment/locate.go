@@ -153,7 +153,7 @@ func (s *Segment) FindEndOfLastWholeBatch(from, limit int64) (int64, error) {
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
-			return limit, nil // Let the client detect the corrupt batch.
+			return limit, nil // The check of the read finds the corrupt batch.
 		}
 		if err != nil {
 			return 0, err

@@ -111,44 +111,6 @@ func (c *scanner) compare(marks []Mark) (missed bool, _ error) {
 	return missed, nil
 }
 
-// narrow moves over a chunk that is not whole. If the sum of its headers still matches, each batch with a valid checksum is proven
-// right, and only the others become corrupt ranges.
-func (c *scanner) narrow(end Mark, why error) error {
-	var starts []Mark // Their offsets are unknown.
-	m := c.at
-	for m.Position < end.Position {
-		head, err := c.r.bytesAt(m.Position, summedBytes)
-		if ignoreUnexpectedEOF(err) != nil {
-			return err
-		} else if err != nil || batch.Batch(head).Size() < summedBytes {
-			break
-		}
-		starts, m = append(starts, m), m.after(head, batch.Batch(head).Size(), 0)
-	}
-	if !m.matches(end) {
-		starts = nil
-	}
-	for _, m := range starts {
-		b, next, invalid, err := c.readBatch(m, end.Position)
-		if err != nil {
-			return err
-		} else if invalid != nil {
-			why = invalid
-			continue
-		}
-		if m.Offset = b.BaseOffset(); c.at.Position < m.Position {
-			c.skip(m, why)
-		}
-		if err := c.pass(b, next); err != nil {
-			return err
-		}
-	}
-	if !c.at.matches(end) {
-		c.skip(end, why)
-	}
-	return nil
-}
-
 // isKnown reports whether the bytes from the present place to a mark are in a known corrupt range.
 func (c *scanner) isKnown(to Mark) bool {
 	return slices.ContainsFunc(c.known, newCorruptRange(c.at, to, "").IsWithin)

@@ -20,6 +20,8 @@ type Dir struct {
 
 	// KeepsNoSums is for the metadata log, which is read completely at each startup. Set it before the first segment is used.
 	KeepsNoSums bool
+	// History is the log of the segments. It is nil if only the files are inspected. Set it before the first segment is used.
+	History History
 
 	seenCorruption atomic.Bool
 }

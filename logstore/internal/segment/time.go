@@ -15,21 +15,23 @@ type TimestampAndOffset struct {
 	Epoch       int32 // Leader epoch of its batch; -1 if unknown.
 }
 
-// FoundRecord is the result of a search in one segment. No checksum covers its offset.
+// FoundRecord is the result of a search in one segment. The search believes the headers that it passes, so the caller must
+// verify the batches from ScannedFrom to ScannedTo. That also holds if the search has found nothing, or has failed.
 type FoundRecord struct {
 	TimestampAndOffset
 
-	Position int64 // Of its batch in the file.
+	ScannedFrom int64 // An offset of the first batch that the search has read.
+	ScannedTo   int64 // A file position above that of the last batch that the search has read.
 }
 
 // FindRecordByTimestamp returns the first record with timestamp >= ts and offset >= from. The
 // parameter limit is the file position where the search stops.
 func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (FoundRecord, bool, error) {
-	start, err := s.lookupPositionByTime(ts, from)
+	start, err := s.lookupOffsetByTime(ts, from)
 	if err != nil {
 		return FoundRecord{}, false, err
 	}
-	return s.findFirstMatchingRecord(start, limit, func(h batch.Batch) bool {
+	return s.searchFromOffset(start, limit, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
 	}, func(offset, recordTS int64) bool {
 		return recordTS >= ts && offset >= from
@@ -53,17 +55,13 @@ func (s *Segment) IsOlderThan(ts int64) (bool, error) {
 // FindMaxTimestampRecord returns the first record with the segment's newest timestamp. The caller
 // gets ts and offset from MaxTimestampAndOffset. limit is the file position where the search stops.
 func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (FoundRecord, bool, error) {
-	start, err := s.lookupPositionByOffset(offset)
-	if err != nil {
-		return FoundRecord{}, false, err
-	}
-	return s.findFirstMatchingRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
+	return s.searchFromOffset(offset, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
 }
 
-// lookupPositionByTime uses the indexes to find the file position where a search by timestamp
-// should start. No record before this position has both timestamp >= ts and offset >= from.
-func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
+// lookupOffsetByTime uses the time index to find the offset at which a search by timestamp
+// should start. No record before this offset has both timestamp >= ts and offset >= from.
+func (s *Segment) lookupOffsetByTime(ts, from int64) (int64, error) {
 	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts >= ts }) // An equal entry with a corrupt offset could fit a later batch.
 	if err != nil {
 		return 0, err
@@ -78,7 +76,21 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 			from = max(from, s.BaseOffset()+int64(e.rel))
 		}
 	}
-	return s.lookupPositionByOffset(from)
+	return from, nil
+}
+
+// searchFromOffset is findFirstMatchingRecord from the last entry of the offset index at or below an offset.
+func (s *Segment) searchFromOffset(offset, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (FoundRecord, bool, error) {
+	w := s.newBatchHeaderReader(s.Size())
+	start, indexed, err := s.findScanStartPosition(w, offset)
+	if w.close(); err != nil {
+		return FoundRecord{}, false, err
+	}
+	found, ok, err := s.findFirstMatchingRecord(start, limit, may, is)
+	if found.ScannedFrom = max(indexed, s.BaseOffset()); !ok {
+		found.ScannedTo = limit
+	}
+	return found, ok, err
 }
 
 // findFirstMatchingRecord returns the first matching record in the byte range [start, limit). The first callback
@@ -101,7 +113,7 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 			// If the batch has only one record, the header already gives its offset and timestamp.
 			// Avoid reading the record, because it may be large.
 			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
-				return FoundRecord{TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, pos}, true, nil
+				return FoundRecord{TimestampAndOffset: TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, ScannedTo: pos + size}, true, nil
 			}
 			b, err := s.batchAt(w, pos, size)
 			if err != nil {
@@ -112,7 +124,7 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 				return FoundRecord{}, false, fmt.Errorf("%s: batch at position %d: %w", s.DataFilePath(), pos, err)
 			}
 			if ok {
-				return FoundRecord{TimestampAndOffset{offset, ts, epoch}, pos}, true, nil
+				return FoundRecord{TimestampAndOffset: TimestampAndOffset{offset, ts, epoch}, ScannedTo: pos + size}, true, nil
 			}
 		}
 		pos += size

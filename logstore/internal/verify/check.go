@@ -61,37 +61,29 @@ func (c Check) orCorruptionIn(err error, from, to int64) error {
 	return err
 }
 
-// Depth says which batches of a read are checked.
-type Depth uint8
-
-// The depths.
-const (
-	NoBatches  Depth = iota // Only a gap before them.
-	OldBatches              // Those that were on disk before the store was opened, once.
-	AllBatches
-)
-
-// Read checks a read from an offset that has found n bytes at the batch p of seg.
-func (c Check) Read(from int64, depth Depth, seg *segment.Segment, p segment.BatchPosition, n int64) error {
-	if c.isOff() {
-		return nil
-	}
-	if err := c.Gap(from, p.Base); err != nil {
+// Read checks all that a read from an offset returns: the n bytes at the batch p of seg, and any gap before them.
+func (c Check) Read(from int64, seg *segment.Segment, p segment.BatchPosition, n int64) error {
+	if err := c.Gap(from, p.Base); err != nil || c.isOff() {
 		return err
 	}
 	found := c.list.IndexOf(seg.BaseOffset())
-	if depth == NoBatches {
+	end := segment.LogPosition{Offset: c.list.EndOffsetOf(found), Position: c.list.SizeOf(found)}
+	if p.Base <= from && seg.IsIntact(p, n, end) {
 		return nil
 	}
-	if err := c.offsetOf(found, p); err != nil || depth == OldBatches && !seg.NeedsCheck(p.Position, p.Position+n) {
+	if err := c.offsetOf(found, p); err != nil {
 		return err
 	}
-	for i := c.list.IndexOf(from); depth == AllBatches && i < found; i++ { // A corrupt offset may look like a gap of compaction.
+	for i := c.list.IndexOf(from); i < found; i++ { // A corrupt offset may look like a gap of compaction.
 		if err := c.Segment(i, from, c.list.SizeOf(i)); err != nil {
 			return err
 		}
 	}
-	return c.orCorruptionIn(c.Located(found, from, p.Position, n), from, p.Base)
+	err := c.Segment(found, from, p.Position+n)
+	if err == nil && seg.HasCorruptRangeIn(p.Position, p.Position+n) { // Another reader has recorded it.
+		return ErrNewRange
+	}
+	return c.orCorruptionIn(err, from, p.Base)
 }
 
 // FirstBatch checks the offset of the batch with which a walk over the offsets [from, to) begins. For the metadata log,
@@ -136,16 +128,6 @@ func (c Check) endsBeforeNext(i int, p segment.BatchPosition) bool {
 		return false
 	})
 	return err == nil && p.Next <= next
-}
-
-// Located is Segment for the n bytes that a reader has found at a position. A corrupt range among them is new to this reader,
-// also if another one has been the first to record it.
-func (c Check) Located(i int, from, position, n int64) error {
-	err := c.Segment(i, from, position+n)
-	if err == nil && c.list.Segments[i].HasCorruptRangeIn(position, position+n) {
-		return ErrNewRange
-	}
-	return err
 }
 
 // Gap decides whether a reader may pass the offsets [from, to), for which it has found no batch.
@@ -229,42 +211,19 @@ func (c Check) BatchAt(i int, offset int64) error {
 	return nil
 }
 
-// FoundRecord returns a *logerr.CorruptRangeError if the batch that a search by time has found in the i-th segment may have a wrong
-// offset. After logerr.ErrStale, the search must begin again.
-func (c Check) FoundRecord(i int, f segment.FoundRecord) error {
-	if c.isOff() || c.verifier.CorruptionFrom(0) != nil {
+// Search checks the batches that a search by time has read in the i-th segment. A corrupt timestamp among them may have hidden
+// the right record. After logerr.ErrStale, the search must begin again.
+func (c Check) Search(i int, f segment.FoundRecord) error {
+	if f.ScannedTo == 0 {
 		return nil
 	}
-	seg, size := c.list.Segments[i], c.list.SizeOf(i)
-	from, stop := seg.BaseOffset(), size // A wrong offset may lead to another batch, or to none.
-	if p, ok, err := seg.FindBatchByOffset(f.Offset, size); ok && err == nil && p.Position == f.Position {
-		from, stop = f.Offset, p.Position+p.SizeBytes
-	}
-	if err := c.Segment(i, from, stop); !errors.Is(err, ErrNewRange) {
+	if err := c.Segment(i, f.ScannedFrom, f.ScannedTo); !errors.Is(err, ErrNewRange) {
 		return err
 	}
 	if d := c.verifier.CorruptionFrom(0); d != nil {
 		return d
 	}
 	return logerr.ErrStale // The range lies below the log start. The next search passes it.
-}
-
-// BatchBefore checks the batch before the one with an offset. A search by time passes corrupt bytes, and believes the headers.
-func (c Check) BatchBefore(offset int64) error {
-	i := c.list.IndexOf(offset)
-	if p, ok, err := c.list.Segments[i].FindBatchByOffset(offset, c.list.SizeOf(i)); ok && err == nil {
-		offset = min(offset, p.Base)
-	}
-	if offset <= c.list.Start || c.verifier.CorruptionFrom(0) != nil {
-		return nil
-	}
-	if err := c.BatchAt(c.list.IndexOf(offset-1), offset-1); err != nil {
-		return err
-	}
-	if d := c.verifier.CorruptionFrom(0); d != nil {
-		return d
-	}
-	return nil
 }
 
 // Rules returns what the log says about the batches of its i-th segment that have no sums yet.

@@ -158,7 +158,6 @@ func (t *Topic) fetch(ctx context.Context, p Partition, offset int64, lastEpoch 
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.MaxBytes, req.SessionEpoch = 13, asConsumer, fetchBytes, -1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.Name, TopicID: p.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
-	req.UnknownTags.Set(tagged.CheckedRead, nil) // Otherwise the leader sends a corrupt batch again and again, and repairs it only after its next scrub.
 	wanted := &req.Topics[0].Partitions[0]
 	wanted.CurrentLeaderEpoch, wanted.FetchOffset, wanted.LastFetchedEpoch, wanted.PartitionMaxBytes = p.Epoch, offset, lastEpoch, fetchBytes
 	resp, err := Send[*kmsg.FetchResponse](ctx, t.Cluster, p.Leader, transferTimeout, req)

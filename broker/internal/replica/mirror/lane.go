@@ -294,7 +294,7 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 	}
 	req.UnknownTags.Set(tagged.Truncations, nil)
 	if l.fetches++; l.hasAnchor() {
-		req.UnknownTags.Set(tagged.CheckedRead, nil) // A Moldau source then reports lost offsets. Only anchors ask, because it is costly.
+		req.UnknownTags.Set(tagged.WantLosses, nil)
 	}
 	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
 	if err != nil {

@@ -41,7 +41,7 @@ type BatchInfo struct {
 }
 
 // Batches finds the batches that q selects. It returns their byte range in one segment file (a
-// BatchSpan) and a description of each batch. It reads only the batch headers, unless their offsets have gaps. The caller must
+// BatchSpan) and a description of each batch. The caller must
 // release the BatchSpan. Batches returns the same errors as Fetch, and ErrLoading.
 func Batches(p *replica.Partition, q BatchRequest) (logstore.BatchSpan, []BatchInfo, error) {
 	if err := checkReadable(p, -1, false); err != nil {
@@ -55,7 +55,7 @@ func Batches(p *replica.Partition, q BatchRequest) (logstore.BatchSpan, []BatchI
 	}
 	log, upTo := p.Log().View(), limitOf(q.Isolation)
 	defer log.Release()
-	span, aborted, err := p.Tiered().Read(log, logstore.ReadRequest{From: q.Offset, UpTo: upTo, MaxBytes: q.MaxBytes, MinOne: true})
+	span, aborted, err := p.Tiered().Read(log, logstore.ReadRequest{From: q.Offset, UpTo: upTo, MaxBytes: q.MaxBytes, MaxOffsets: q.OffsetCount, MinOne: true})
 	if errors.Is(err, logstore.ErrStale) {
 		return Batches(p, q)
 	}
@@ -64,15 +64,13 @@ func Batches(p *replica.Partition, q BatchRequest) (logstore.BatchSpan, []BatchI
 		return logstore.BatchSpan{}, nil, p.HandleLogError(err)
 	}
 	var batches []BatchInfo
-	size, end, isDense := 0, int64(0), true
+	size, end := 0, int64(0)
 	err = log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
-		isDense = isDense && (size == 0 && h.BaseOffset() <= q.Offset || h.BaseOffset() == end)
 		if size+h.Size() > q.MaxBytes && (size > 0 || !q.MinOne) || h.BaseOffset() < end || h.NextOffset() > log.Offset(upTo) {
 			return false
 		}
 		b := BatchInfo{Base: h.BaseOffset(), End: h.NextOffset(), Position: size, SizeBytes: h.Size(), txnProducerID: batch.NoProducerID}
-		// The caller passes over a filler, so no client would notice a corrupt one.
-		b.IsFiller = h.IsFiller() && h.Size() == batch.HeaderLen && h[:batch.HeaderLen].CheckCRC() == nil
+		b.IsFiller = h.IsFiller() && h.Size() == batch.HeaderLen
 		if h.IsTransactional() && !h.IsControl() {
 			b.txnProducerID = h.ProducerID()
 		}
@@ -81,9 +79,6 @@ func Batches(p *replica.Partition, q BatchRequest) (logstore.BatchSpan, []BatchI
 	})
 	if len(batches) > 0 {
 		span.ShrinkToByteRange(0, size)
-	}
-	if err == nil && !isDense {
-		err = log.CheckSpan(span) // A share group never returns to a gap, and a flipped bit in an offset makes one.
 	}
 	if err == nil && q.Isolation == replica.Committed {
 		err = markAbortedBatches(log, span, batches, aborted)

@@ -105,7 +105,7 @@ func readForRepair(p *replica.Partition, q Request) (Result, error) {
 	log := p.Log().View()
 	defer log.Release()
 	r := Result{HighWatermark: p.Log().HighWatermark(), Stable: LastStableOffset(p), LogStart: p.Log().StartOffset(), End: p.Log().EndOffset()}
-	span, err := log.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: true})
+	span, err := log.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: q.MaxBytes, MinOne: q.MinOne})
 	if err == nil {
 		if err = span.Load(); err != nil {
 			span.Release()

@@ -29,9 +29,6 @@ type Request struct {
 	MinOne   bool
 	// MinBytes is how many bytes the reader still waits for. If the result has fewer, Result.Backlog is set.
 	MinBytes int
-	// Check makes the log verify the batches before returning them (see logstore.ReadRequest.Check). It is for
-	// consumers that store the records permanently.
-	Check bool
 	// FindFillers requests Result.HasFillers, which costs a read of each batch header in a compacted log.
 	FindFillers bool
 
@@ -216,7 +213,7 @@ func readWithoutRetry(p *replica.Partition, now time.Time, q Request) (Result, e
 	}
 	upTo := limitOf(q.Isolation)
 	r.OutOfSync = q.Follower != nil && !slices.Contains(p.LeaderAndISR().ISR, q.Follower.ID)
-	span, aborted, err := readLogFor(p, log, &q, r.OutOfSync)
+	span, aborted, err := readLogFor(p, log, &q)
 	r.Loading = errors.Is(err, replica.ErrLoading)
 	r.FromBucket = aborted != nil || r.Loading
 	if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
@@ -302,14 +299,11 @@ func recordFollowerFetch(p *replica.Partition, now time.Time, q Request, leaderE
 
 // readLogFor reads the records. A consumer's read can be served from tiered storage, but a follower gets only
 // records from the local disk.
-func readLogFor(p *replica.Partition, log logstore.View, q *Request, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
-	read := logstore.ReadRequest{From: q.Offset, UpTo: limitOf(q.Isolation), MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: q.Check}
+func readLogFor(p *replica.Partition, log logstore.View, q *Request) (logstore.BatchSpan, []producer.AbortedTxn, error) {
+	read := logstore.ReadRequest{From: q.Offset, UpTo: limitOf(q.Isolation), MaxBytes: q.MaxBytes, MinOne: q.MinOne}
 	if q.Follower == nil && !q.Rebuild {
 		return p.Tiered().Read(log, read)
 	}
-	// Verify older records here, because a follower that is catching up has no way to report that they are
-	// corrupt.
-	read.Check = outOfSync || q.Rebuild
 	span, err := log.Read(read)
 	if _, inBucket := p.Tiered().BucketEndFor(err); inBucket {
 		err = &replica.MovedToBucketError{Offset: q.Offset}

@@ -135,7 +135,7 @@ func (r testReplica) respond(q Request) Response {
 	}
 	v := r.View()
 	defer v.Release()
-	span, err := v.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: 300, MinOne: true, Check: true})
+	span, err := v.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: 300, MinOne: true})
 	if _, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err); isCorrupt {
 		return Response{Status: Corrupt}
 	}

@@ -261,8 +261,8 @@ var faults = []injectedBug{
 	{"a damaged leader does not hand over", []sourceEdit{
 		{stateDir + "corruption.go", "s.awaitsRepair() && (s.known.Substitute", "!FAULT && CODE"},
 	}},
-	{"old bytes are sent without a check", []sourceEdit{
-		{"logstore/internal/verify/check.go", "if depth == NoBatches {", "if FAULT || depth == NoBatches {"},
+	{"batches are sent without a check", []sourceEdit{
+		{"logstore/internal/verify/check.go", "p.Base <= from && seg.IsIntact(p, n, end)", "FAULT || CODE"},
 	}},
 	{"a start that is killed hides a power cut from the next one", []sourceEdit{
 		{"logstore/store.go", "s.sameBoot = s.hasRunBefore && string(was) == vfs.BootID(s.fs)", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},

@@ -20,7 +20,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
-	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -151,7 +150,6 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 				moves.Assign("t", 0, []int32{int32(old%3 + 1)})
 				c.await(func() error {
 					req := kmsg.NewPtrFetchRequest()
-					req.UnknownTags.Set(tagged.CheckedRead, nil)
 					wanted := kmsg.NewFetchRequestTopicPartition()
 					topics, _ := c.admin.ListTopics(c.ctx(), "t")
 					wanted.PartitionMaxBytes, req.MaxBytes = 1<<20, 1<<20
