@@ -86,6 +86,9 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 		}
 		v, err = l.checkBatchAgainstProducerState(b, marker, o, g, txnVersion)
 	}
+	if o == producer.Client && !v.Duplicate {
+		err = cmp.Or(l.checkNoCopyIsHidden(b, err), err)
+	}
 	switch {
 	case err != nil:
 		return AppendResult{}, err

@@ -109,3 +109,6 @@ func (l *Log) SetCleanerHold(hold func(now time.Time) compact.Hold) { l.cleaning
 
 // CompactedOffset returns the offset up to which the log is compacted, or 0.
 func (l *Log) CompactedOffset() int64 { return l.cleaning.Compacted() }
+
+// CertainlyCompactedOffset is like CompactedOffset, but leaves out the offsets that the cleaner must read again.
+func (l *Log) CertainlyCompactedOffset() int64 { return l.cleaning.Confirmed() }

@@ -2,11 +2,14 @@ package logstore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // wantCorrupt checks that a scrub refuses exactly the batches [from, to), and that a refill with only those batches mends the log.
@@ -95,5 +98,35 @@ func TestNoBatchOfAnotherFileIsBelieved(t *testing.T) {
 		}
 		w.change(t, 0, other[:3*128])
 		w.wantCorrupt(t, fmt.Sprintf("values of %d bytes", valueBytes), 0, 3)
+	}
+}
+
+// After a kill, the producer state is rebuilt without the batches of a corrupt range.
+func TestRetryOfACorruptBatchIsNotAppendedAgain(t *testing.T) {
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	s, l := openLog(t, disk, Config{})
+	send := func(producerID int64, sequence int32) (AppendResult, error) {
+		return l.Append(t0, producerBatch(producerID, 0, sequence, 1, false, t0), 1, producer.Client)
+	}
+	for _, b := range [][2]int32{{1, 0}, {1, 1}, {2, 0}} {
+		mustAppend(t, l, producerBatch(int64(b[0]), 0, b[1], 1, false, t0))
+	}
+	batches := readValidBatches(t, l)
+	if err := errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
+		t.Fatal(err)
+	}
+	overwrite(t, disk, l.state.Load().segments[0].DataFilePath(), batches[1].position+65, []byte("x"))
+	_, l = openLog(t, disk, Config{})
+	if a, err := send(1, 1); !errors.As(err, new(*CorruptRangeError)) {
+		t.Errorf("the retry gets %+v and the error %v", a, err)
+	}
+	if _, err := send(2, 1); err != nil {
+		t.Errorf("a producer with a later batch gets the error %v", err)
+	}
+	if err := (stoppedLog{batches: batches}).mend(l); err != nil {
+		t.Fatal(err)
+	}
+	if a, err := send(1, 1); err != nil || !a.Duplicate || a.Base != 1 {
+		t.Errorf("after the repair, the retry gets %+v and the error %v", a, err)
 	}
 }

@@ -50,3 +50,22 @@ func (l *Log) recallEarlierBatches(b batch.Batch, maxBytes int) error {
 		slog.String("dir", l.Dir()), slog.Int64("producer_id", b.ProducerID()), slog.Int("sequence", int(b.BaseSequence())))
 	return nil
 }
+
+// checkNoCopyIsHidden returns a *CorruptRangeError if a corrupt range may have an earlier copy of a producer's batch. The producer
+// state lacks the batches of a range that it was rebuilt across, so a retry would be appended again. The producer retries
+// until a repair or a salvage has removed the range. refusal is what the producer state says about the batch.
+func (l *Log) checkNoCopyIsHidden(b batch.Batch, refusal error) error {
+	if b.ProducerID() < 0 || l.state.Load().activeSegment().TxnUncertainty() == nil {
+		return nil
+	}
+	from := int64(0)
+	l.mu.Lock()
+	if e, ok := l.mu.producers.LookupProducer(b.ProducerID()); ok && refusal == nil { // It continues the last intact batch.
+		from = e.LastOffset + 1
+	}
+	l.mu.Unlock()
+	if corrupt := l.CorruptionFrom(from); corrupt != nil {
+		return corrupt
+	}
+	return nil
+}

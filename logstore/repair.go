@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/snapshots"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/quarantine"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // This file finds and removes the faults of a log. Package repair does the work.
@@ -72,14 +73,32 @@ type Salvage = repair.Salvage
 // UnknownOutcomeError means that a log cannot be salvaged, because nothing tells how a transaction has ended.
 type UnknownOutcomeError = salvage.UnknownOutcomeError
 
+// Copy is a part of a corrupt range that another replica can read.
+type Copy = repair.Copy
+
+// Uncopied returns the parts of some corrupt ranges that a salvage with these copies gives up.
+func Uncopied(ranges []CorruptRange, copies []Copy) []CorruptRange {
+	return repair.Uncopied(ranges, copies)
+}
+
+// HasTransactionalBatches reads all batch headers to tell whether one belongs to a transaction. After an error, it returns true.
+func (l *Log) HasTransactionalBatches() (has bool) {
+	return slices.ContainsFunc(l.state.Load().segments, func(seg *segment.Segment) bool {
+		return seg.ForEachBatchHeader(func(h batch.Batch) bool {
+			has = h.IsTransactional()
+			return !has
+		}) != nil || has
+	})
+}
+
 // PlanSalvage finds out how the log can be salvaged, and changes no file. It first tries the bytes again that the disk has refused.
 // It returns nil if the log has no corrupt range. The error may be an *UnknownOutcomeError, or ErrStale if it has found another
-// range or the log has changed.
-func (l *Log) PlanSalvage() (*Salvage, error) {
+// range or the log has changed. The salvage keeps the batches of the copies, which must ascend.
+func (l *Log) PlanSalvage(copies ...Copy) (*Salvage, error) {
 	if err := l.refiller().Reread(); err != nil {
 		return nil, err
 	}
-	return repair.PlanSalvage(salvagedLog{logAccess{l}})
+	return repair.PlanSalvage(salvagedLog{logAccess{l}}, copies)
 }
 
 // scrubbedLog implements repair.ScrubLog.
@@ -194,6 +213,21 @@ func (l salvagedLog) QuarantineLocked(seg *segment.Segment, h CorruptRange) (*qu
 		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
 		From: h.From, HighWatermark: l.HighWatermark(), Time: l.store.now(),
 	}, []quarantine.Source{source}, l.probeDisk)
+}
+
+func (l salvagedLog) MixLocked(copies []Copy, replace func() error) error {
+	if len(copies) == 0 {
+		return replace()
+	}
+	for _, c := range copies {
+		if err := l.raiseHorizonLocked(c.Horizon); err != nil {
+			return err
+		}
+	}
+	return l.cleaning.Revisit(copies[0].From, func() error {
+		sealer{l.Log}.record() // The replacement syncs the journal before it changes a file.
+		return replace()
+	})
 }
 
 func (l salvagedLog) FinishLocked() error {

@@ -36,6 +36,7 @@ const (
 	CompactionHorizon = 0x4d48 // As LeaderEpochs; the three fields of compact.Horizon (int64).
 	WriteAge          = 0x4d57 // As LeaderEpochs; how many milliseconds ago the leader wrote the records, at least (int64).
 	EarlierHistory    = 0x4d4f // Fetch of the metadata log; package quorum. The sender names its oldest committed batch.
+	RepairSource      = 0x4d5a // A partition in the Fetch response to a repair; the four offsets of repair.SourceState (int64).
 	LossReport        = 0x4d47 // AssignReplicasToDirs; package logreport.
 	RestartRequest    = 0x4d52 // AssignReplicasToDirs; package logreport.
 	CleanEpochs       = 0x4d43 // PartitionRecord of the metadata log.

@@ -447,7 +447,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 		r.out.truncations = reads.Truncations(r.partition).Bytes()
 		res.Horizon = r.partition.Log().Horizon() // It tells a mirror whether compaction has removed tombstones that the mirror has not read.
 	}
-	if err != nil {
+	if r.out.source = res.Source; err != nil {
 		r.out.code, r.cause = f.errorCodeForVersion(err), err
 		if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
 			r.out.highWatermark, r.out.logStart = moved.HighWatermark, moved.LogStart

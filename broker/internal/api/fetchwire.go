@@ -1,6 +1,7 @@
 package api
 
 import (
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/logstore"
@@ -43,6 +44,7 @@ type fetchPartitionResult struct {
 	currentLeader leaderHint
 	epochs        []logstore.EpochEntry   // See tagged.LeaderEpochs.
 	horizon       *compact.Horizon        // See tagged.CompactionHorizon.
+	source        *repair.SourceState     // See tagged.RepairSource.
 	writeAgeMs    int64                   // See tagged.WriteAge.
 	losses        []logstore.CorruptRange // See tagged.Losses.
 	compacted     []logstore.CorruptRange // See tagged.Compacted.
@@ -180,6 +182,9 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.horizon != nil {
 		n++
 	}
+	if p.source != nil {
+		n++
+	}
 	if p.writeAgeMs > 0 {
 		n++
 	}
@@ -216,6 +221,12 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if len(p.truncations) > 0 {
 		w.beginTaggedField(tagged.Truncations, len(p.truncations))
 		w.b = append(w.b, p.truncations...)
+	}
+	if s := p.source; s != nil {
+		w.beginTaggedField(tagged.RepairSource, 4*8)
+		for _, offset := range [...]int64{s.Values, s.Deletions, s.Done, s.Resume} {
+			w.writeInt64(offset)
+		}
 	}
 }
 

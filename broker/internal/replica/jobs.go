@@ -37,33 +37,35 @@ func (p *Partition) FinishRepair(view *state.LeaderAndISR, ranges []logstore.Cor
 	}).OfferSalvage
 }
 
-// InstallSalvage installs a prepared salvage if the replica still leads in the epoch, and returns the ranges that are
-// lost now. The metadata must already have them.
-func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) ([]logstore.CorruptRange, error) {
+// InstallSalvage installs a prepared salvage if the replica still leads in the epoch. The metadata must already have
+// the ranges that it gives up.
+func (p *Partition) InstallSalvage(epoch int32, job *logstore.Salvage) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if v := p.view.Load(); p.owner.closed || v.Role != state.Leader || v.LeaderEpoch != epoch {
-		return nil, logstore.ErrStale
+		return logstore.ErrStale
 	}
 	wasOpen := p.txns.listOpen()
 	lost, err := job.Install()
-	if len(lost) == 0 {
-		return nil, err
+	if _, _, isInstalled := job.Left(); !isInstalled {
+		return err
 	}
 	for _, h := range lost {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"records lost: no replica could repair them, and readers now skip them; moldau cluster quarantine has their bytes",
 			p.LogAttrs(slog.Int64("first_offset", h.From), slog.Int64("last_offset", h.To-1), runbook.RecordsCorrupt.Attr())...)
 	}
-	p.opt.losses.addRecent(p.ID(), lost)
 	now := time.Now()
-	p.txns.markSalvagedOutcomesUnknownLocked(wasOpen, lost[len(lost)-1].To)
-	if p.internal { // Its coordinator never sees the lost records.
-		p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset()})
+	if len(lost) > 0 {
+		p.opt.losses.addRecent(p.ID(), lost)
+		p.txns.markSalvagedOutcomesUnknownLocked(wasOpen, lost[len(lost)-1].To)
+		if p.internal { // Its coordinator never sees the lost records.
+			p.stepStateMachineLocked(now, state.LossNoticed{End: p.log.EndOffset()})
+		}
 	}
 	p.stepStateMachineLocked(now, state.CorruptionChanged{IsCorrupt: p.log.Corruption() != nil})
 	p.abortSourceTxnsLocked(now)
-	return lost, err
+	return err
 }
 
 // PlanCopy is state.ReplicaStateMachine.PlanCopy.

@@ -40,11 +40,11 @@ func repairOnce(t *testing.T, h *testBroker, away ...int32) {
 		res, err := reads.Fetch(h.c.homes[q.Replica-1].partition(), time.Now(), reads.Request{Offset: q.Offset, MaxBytes: 1 << 20, MinOne: true, Repair: true})
 		switch {
 		case isErrorOfType[*logstore.CorruptRangeError](err):
-			return repair.Response{Status: repair.Corrupt}
+			return repair.Response{Status: repair.Corrupt, State: res.Source}
 		case err != nil:
-			return repair.Response{Status: repair.OutOfRange}
+			return repair.Response{Status: repair.OutOfRange, State: res.Source}
 		}
-		return repair.Response{Status: repair.Served, Records: takeRecordBytes(t, res)}
+		return repair.Response{Status: repair.Served, Records: takeRecordBytes(t, res), State: res.Source}
 	})
 	if err := r.Run(t.Context()); err != nil {
 		t.Fatal(err)
@@ -245,4 +245,51 @@ func TestRebuildQuarantinesWhatTheLeaderHasGivenUp(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The leader has lost the records 1 to 4 to one bad sector, one follower the records 3 and 4, and the other 1 to 3.
+func TestSalvageKeepsWhatAnotherReplicaCanRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterWithSmallSegments(t)
+		leader, follower := c.homes[0], c.homes[1]
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
+		for i := range 6 {
+			mustProduce(t, leader.partition(), fmt.Sprint(i))
+			replicateOnce(t, leader, follower)
+			replicateOnce(t, leader, c.homes[2])
+		}
+		zero := func(h *testBroker, from, to int64) {
+			const path = "/data/t-0/00000000000000000000.log"
+			data, _ := vfs.ReadFile(h.mem, path)
+			f, err := h.mem.OpenFile(path, os.O_RDWR, 0)
+			if size := int64(len(data) / 6); err == nil {
+				_, err = f.WriteAt(make([]byte, (to-from)*size), from*size)
+				_, scrubErr := scrub.Segment(h.partition(), 0, nil)
+				err = errors.Join(err, f.Close(), scrubErr)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		zero(leader, 1, 5)
+		zero(follower, 3, 5)
+		zero(c.homes[2], 1, 4)
+		repairOnce(t, leader)
+		offer := scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Salvage: &scrubstate.Salvage{}}
+		leader.wantRanges("before it is accepted", "moldau_replica_unreadable_offsets", offer)
+		leader.m.AcceptLosses([]scrubstate.Corruption{offer})
+		leader.storeLosses()
+		repairOnce(t, leader)
+		leader.wantRanges("afterwards", "moldau_replica_lost_offsets", scrubstate.Corruption{Topic: "t", First: 3, Last: 3, Lost: true})
+		var got []int64
+		for b, err := range leader.partition().Log().Batches(0, 6) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, b.BaseOffset())
+		}
+		if diff := cmp.Diff([]int64{0, 1, 2, 4, 5}, got); diff != "" {
+			t.Error(diff)
+		}
+	})
 }

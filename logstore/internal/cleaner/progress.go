@@ -46,6 +46,15 @@ func (p *Progress) Rewind(offset int64) {
 	p.compacted.Store(min(p.compacted.Load(), offset))
 }
 
+// Revisit runs a function that brings in the batches of another replica from an offset on. They may have old values that this
+// cleaner had removed, so the next round reads the keys from there again. They may also lack deletions that this log had.
+func (p *Progress) Revisit(offset int64, change func() error) error {
+	p.confirmed.Store(min(p.confirmed.Load(), offset))
+	p.removals.Add(1)
+	defer p.removals.Add(1)
+	return change()
+}
+
 // SetHold makes the cleaner ask hold before it plans a round.
 func (p *Progress) SetHold(hold func(now time.Time) compact.Hold) { p.hold.Store(&hold) }
 

@@ -3,7 +3,7 @@
 //
 //   - A Scrubber reads segments past the page cache, and mends what needs no other replica (scrub.go).
 //   - A Refiller puts the batches of another replica into a corrupt range, if they match the sums (refill.go).
-//   - A Salvage gives up the ranges that no replica has (salvage.go). Package salvage has its rules.
+//   - A Salvage gives up the offsets that no replica has (salvage.go), and keeps the others (copies.go). Package salvage has its rules.
 //   - Evidence keeps the bytes that a repair or a startup removes (evidence.go).
 //
 // Each has an interface for the log that it works on. The broker decides when to call which, and fetches the batches. A

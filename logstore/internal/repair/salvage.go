@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 	"syscall"
 	"time"
 
@@ -42,6 +43,9 @@ type SalvageLog interface {
 	FlushClosedSegments() error
 	// QuarantineLocked durably copies the bytes of a corrupt range. Most of its batches are usually valid.
 	QuarantineLocked(*segment.Segment, segment.CorruptRange) (*quarantine.Keeper, error)
+	// MixLocked runs a function that puts the batches of other replicas into the log. It makes the log's horizon cover
+	// those of the copies, and lets the cleaner visit these offsets again.
+	MixLocked(copies []Copy, replace func() error) error
 	// FinishLocked makes a replacement durable, and derives again what its corrupt ranges have kept from being derived.
 	// An error fails the log.
 	FinishLocked() error
@@ -61,8 +65,9 @@ type SalvageSnapshot interface {
 	ReplaceLocked(old, fresh *segment.Segment) error
 }
 
-// A Salvage gives up the corrupt ranges of a log. It writes a segment again without them, with the transaction markers
-// that they are known to have held, and moves the corrupt bytes to the quarantine. The offsets become a gap.
+// A Salvage gives up the corrupt ranges of a log. It writes a segment again without them. In their place it puts the batches that
+// other replicas can still read, and the transaction markers that the rest is known to have held. The other offsets become
+// a gap, and their corrupt bytes go to the quarantine.
 //
 // One Salvage replaces the last corrupt segment: call Prepare, then Install, and always Close. Repeat that while the log
 // has a corrupt range. In this order each plan begins from the same producer state, before the first range, so a crash
@@ -72,6 +77,10 @@ type SalvageSnapshot interface {
 type Salvage struct {
 	// Ranges has all corrupt ranges of the log, ascending.
 	Ranges []segment.CorruptRange
+
+	copies      []Copy
+	lost        []segment.CorruptRange // The parts of Ranges without a copy.
+	isInstalled bool
 
 	log       SalvageLog
 	snapshot  SalvageSnapshot
@@ -85,9 +94,9 @@ type Salvage struct {
 
 // PlanSalvage finds out how a log can be salvaged, and changes no file. It returns nil if the log has no corrupt range.
 // The error may be a *salvage.UnknownOutcomeError, or ErrStale if it has found another range or the log has changed.
-func PlanSalvage(l SalvageLog) (*Salvage, error) {
+func PlanSalvage(l SalvageLog, copies []Copy) (*Salvage, error) {
 	s := &Salvage{log: l}
-	facts, first, err := s.collectFacts()
+	facts, first, err := s.collectFacts(copies)
 	if err != nil || len(s.Ranges) == 0 {
 		return nil, s.snapshot.StaleOr(err)
 	}
@@ -113,12 +122,16 @@ func PlanSalvage(l SalvageLog) (*Salvage, error) {
 }
 
 // collectFacts also returns the index of the segment with which the planner must begin.
-func (s *Salvage) collectFacts() (f salvage.Facts, first int, err error) {
+func (s *Salvage) collectFacts(copies []Copy) (f salvage.Facts, first int, err error) {
 	l := s.log
 	if first, err = s.captureState(&f); err != nil || len(s.Ranges) == 0 {
 		return f, 0, err
 	}
-	for _, h := range s.Ranges {
+	for _, h := range s.Ranges { // The ranges of other copies are repaired by now.
+		s.copies = append(s.copies, copiesIn(copies, h.From, h.To)...)
+	}
+	s.lost = Uncopied(s.Ranges, s.copies)
+	for _, h := range s.lost {
 		f.Lost = append(f.Lost, salvage.Range{From: h.From, To: h.To})
 	}
 	for i := first; i < len(s.list.Segments); i++ {
@@ -154,7 +167,7 @@ func (s *Salvage) captureState(f *salvage.Facts) (first int, _ error) {
 	return first, nil
 }
 
-// forEachIntactBatch verifies the i-th segment, and visits its batches outside of the corrupt ranges.
+// forEachIntactBatch verifies the i-th segment, and visits its batches outside of the corrupt ranges and those of its copies, in order.
 func (s *Salvage) forEachIntactBatch(i int, visit func(batch.Batch) error) error {
 	l, seg, size := s.log, s.list.Segments[i], s.list.SizeOf(i)
 	if err := l.Verifier().At(s.list).Segment(i, seg.BaseOffset(), size); errors.Is(err, verify.ErrNewRange) {
@@ -162,7 +175,30 @@ func (s *Salvage) forEachIntactBatch(i int, visit func(batch.Batch) error) error
 	} else if err != nil {
 		return err
 	}
-	return seg.ForEachBatch(0, size, func(b batch.Batch, _ int64) (bool, error) { return true, visit(b) })
+	copies := copiesIn(s.copies, seg.BaseOffset(), s.list.EndOffsetOf(i))
+	visitCopiesBelow := func(offset int64) error {
+		for ; len(copies) > 0 && copies[0].From < offset; copies = copies[1:] {
+			for b, err := range copies[0].Batches {
+				if err == nil {
+					err = visit(b)
+				}
+				if err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	err := seg.ForEachBatch(0, size, func(b batch.Batch, _ int64) (bool, error) {
+		if err := visitCopiesBelow(b.BaseOffset()); err != nil {
+			return false, err
+		}
+		return true, visit(b)
+	})
+	if err != nil {
+		return err
+	}
+	return visitCopiesBelow(math.MaxInt64)
 }
 
 // salvageBufferBytes is the size of the write buffer for the new segment.
@@ -209,21 +245,28 @@ func (s *Salvage) writeSegment() error {
 		return err
 	}
 	var buf []byte
-	substitutes := s.substitutes(base, end)
-	addSubstitutesBelow := func(offset int64) {
-		for ; len(substitutes) > 0 && substitutes[0].BaseOffset() < offset; substitutes = substitutes[1:] {
-			buf = append(buf, substitutes[0]...)
+	next, markers := base, s.markers(base, end)
+	add := func(b batch.Batch) { buf, next = append(buf, b...), b.NextOffset() }
+	addMarkersBelow := func(offset int64) {
+		for ; len(markers) > 0 && markers[0].BaseOffset() < offset; markers = markers[1:] {
+			add(markers[0])
 		}
 	}
 	err := s.forEachIntactBatch(i, func(b batch.Batch) (err error) {
 		if len(buf) >= salvageBufferBytes {
 			err, buf = s.fresh.WriteBatches(buf), buf[:0]
 		}
-		addSubstitutesBelow(b.BaseOffset())
-		buf = append(buf, b...)
+		if addMarkersBelow(b.BaseOffset()); b.BaseOffset() < next {
+			return fmt.Errorf("the batch at offset %d overlaps the one before it", b.BaseOffset())
+		}
+		add(b)
 		return err
 	})
-	if addSubstitutesBelow(math.MaxInt64); err == nil && len(buf) > 0 {
+	// Readers fetch from the end of their last batch. If a gap ended the log, they would stay behind until the next append.
+	if addMarkersBelow(math.MaxInt64); next < end && s.Ranges[len(s.Ranges)-1].To == end {
+		add(batch.NewEmptyBatch(s.fieldsAt(end-1), 0, batch.NoTimestamp))
+	}
+	if err == nil && len(buf) > 0 {
 		err = s.fresh.WriteBatches(buf)
 	}
 	for _, a := range s.plan.Aborted {
@@ -240,23 +283,20 @@ func (s *Salvage) writeSegment() error {
 	return s.fresh.CheckOutput(time.Now())
 }
 
-// substitutes returns the batches that stand in the corrupt ranges of the segment with the offsets [base, end).
-func (s *Salvage) substitutes(base, end int64) (batches []batch.Batch) {
-	// With another epoch than the log knows, a follower that ends at such a batch would diverge for ever.
-	fieldsAt := func(offset int64) batch.HeaderFields {
-		return batch.DefaultHeaderFields(offset, s.log.EpochForOffset(offset))
-	}
-	next := base
+// fieldsAt returns the header of a batch that stands at a lost offset. With another epoch than the log knows, a follower that ends
+// at such a batch would diverge for ever.
+func (s *Salvage) fieldsAt(offset int64) batch.HeaderFields {
+	return batch.DefaultHeaderFields(offset, s.log.EpochForOffset(offset))
+}
+
+// markers returns the transaction markers that stand at the lost offsets within [base, end).
+func (s *Salvage) markers(base, end int64) (batches []batch.Batch) {
 	for _, m := range s.plan.Markers {
 		if base <= m.Offset && m.Offset < end {
-			fields := fieldsAt(m.Offset)
+			fields := s.fieldsAt(m.Offset)
 			fields.ProducerID, fields.ProducerEpoch = m.ProducerID, m.ProducerEpoch
-			batches, next = append(batches, batch.NewEndTxnMarker(fields, m.IsCommit, 0, batch.NoTimestamp)), m.Offset+1
+			batches = append(batches, batch.NewEndTxnMarker(fields, m.IsCommit, 0, batch.NoTimestamp))
 		}
-	}
-	// Readers fetch from the end of their last batch. If a gap ended the log, they would stay behind until the next append.
-	if next < end && s.Ranges[len(s.Ranges)-1].To == end {
-		batches = append(batches, batch.NewEmptyBatch(fieldsAt(end-1), 0, batch.NoTimestamp))
 	}
 	return batches
 }
@@ -274,9 +314,8 @@ func (s *Salvage) Install() (lost []segment.CorruptRange, err error) {
 	if s.snapshot.IsOvertaken(s.old) || !slices.Equal(s.oldRanges, s.old.CorruptRanges()) || s.fresh.CheckFileSizes() != nil {
 		return nil, logerr.ErrStale
 	}
-	lost = slices.DeleteFunc(slices.Clone(s.Ranges), func(h segment.CorruptRange) bool { return h.From < s.old.BaseOffset() })
-	for _, h := range lost {
-		if h.SizeBytes == 0 {
+	for _, h := range s.Ranges[s.countBefore(s.Ranges):] {
+		if h.SizeBytes == 0 || len(Uncopied([]segment.CorruptRange{h}, s.copies)) == 0 {
 			continue
 		}
 		keeper, keepErr := l.QuarantineLocked(s.old, h)
@@ -287,14 +326,26 @@ func (s *Salvage) Install() (lost []segment.CorruptRange, err error) {
 			defer func() { keeper.Finish(s.fresh == nil) }()
 		}
 	}
-	err = s.snapshot.ReplaceLocked(s.old, s.fresh)
+	err = l.MixLocked(copiesIn(s.copies, s.old.BaseOffset(), math.MaxInt64), func() error { return s.snapshot.ReplaceLocked(s.old, s.fresh) })
 	if _, failed := errors.AsType[*logerr.LogFailedError](err); err == nil || failed {
 		s.fresh = nil // Close must not delete it.
 	}
 	if err != nil {
 		return nil, err
 	}
-	return lost, l.FinishLocked()
+	s.isInstalled = true
+	return s.lost[s.countBefore(s.lost):], l.FinishLocked()
+}
+
+// Left returns the corrupt ranges of the earlier segments, and their parts without a copy. isInstalled says that Install has
+// removed all others.
+func (s *Salvage) Left() (ranges, lost []segment.CorruptRange, isInstalled bool) {
+	return s.Ranges[:s.countBefore(s.Ranges)], s.lost[:s.countBefore(s.lost)], s.isInstalled
+}
+
+// countBefore returns how many of some ascending ranges lie before the segment that the salvage replaces.
+func (s *Salvage) countBefore(ranges []segment.CorruptRange) int {
+	return sort.Search(len(ranges), func(i int) bool { return ranges[i].From >= s.old.BaseOffset() })
 }
 
 // Close deletes a segment that was not installed.

@@ -27,7 +27,7 @@ func (r Range) overlaps(o Range) bool { return max(r.From, o.From) < min(r.To, o
 type Facts struct {
 	// Start is the log start offset. The outcome of earlier records does not matter.
 	Start int64
-	// Lost has the corrupt ranges, ascending. There is at least one.
+	// Lost has the offsets that are given up, ascending.
 	Lost []Range
 	// Before has the producers before the first batch that the Planner gets.
 	Before []producer.SnapshotEntry
@@ -153,7 +153,7 @@ func (p *Planner) Next(b batch.Batch, marker *producer.TxnMarker) (needsMore boo
 
 func (p *Planner) hasUndecidedTxn() bool {
 	for _, t := range p.open {
-		if t.first < p.facts.Lost[len(p.facts.Lost)-1].To {
+		if n := len(p.facts.Lost); n > 0 && t.first < p.facts.Lost[n-1].To {
 			return true
 		}
 	}

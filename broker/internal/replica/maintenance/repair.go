@@ -6,6 +6,7 @@ import (
 	"iter"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -13,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/compact"
 )
 
 // AskReplica sends a Fetch request for a partition to another of its replicas, and waits for the response.
@@ -27,7 +29,7 @@ type Repair struct {
 
 	// Run sets the other fields.
 
-	// Repaired counts the ranges that were refilled, and 1 for new indexes.
+	// Repaired counts the ranges that were repaired without a loss, and 1 for new indexes.
 	Repaired int
 	// Wasted is the time that it has spent on a refill without any result.
 	Wasted time.Duration
@@ -58,7 +60,7 @@ func (r *Repair) Run(ctx context.Context) error {
 	}
 	_, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err)
 	_, isClosed := errors.AsType[*logstore.ClosedError](err)
-	if err == nil || errors.Is(err, logstore.ErrStale) || isCorrupt || isClosed {
+	if err == nil || errors.Is(err, logstore.ErrStale) || errors.Is(err, repair.ErrCopyChanged) || isCorrupt || isClosed {
 		return nil // The next attempt knows more.
 	}
 	return p.HandleLogError(err)
@@ -70,12 +72,13 @@ func (r *Repair) refill(ctx context.Context, view *state.LeaderAndISR) error {
 	if len(ranges) == 0 {
 		return nil
 	}
-	result, err := repair.Refill(repair.Job{
+	job := repair.Job{
 		Gaps:   r.gapsOf(ranges, false),
 		Others: slices.DeleteFunc(slices.Clone(view.Replicas), func(id int32) bool { return id == r.replicas.node }),
 		Leader: view.Leader,
 		Ask:    func(q repair.Request) repair.Response { return r.ask(ctx, p, q) },
-	})
+	}
+	result, err := repair.Refill(job)
 	if result.Filled == 0 {
 		r.Wasted = time.Since(began)
 	}
@@ -83,7 +86,27 @@ func (r *Repair) refill(ctx context.Context, view *state.LeaderAndISR) error {
 		r.replicas.Withdraw(p)
 		return err
 	}
-	return r.replicas.Offer(p, ranges, result)
+	copies := findCopies(p.Log(), job)
+	r.Wasted = time.Since(began)
+	if err = r.replicas.Offer(p, ranges, copies, result); p.Log().Corruption() == nil && len(logstore.Uncopied(ranges, copies)) == 0 {
+		r.Repaired, r.Wasted = r.Repaired+len(ranges), 0
+	}
+	return err
+}
+
+// findCopies returns what a salvage can keep of the ranges that a refill has left.
+func findCopies(log *logstore.Log, job repair.Job) (copies []logstore.Copy) {
+	h := log.Horizon()
+	own := repair.Own{
+		Values: h.Values, Deletions: h.Deletions, Done: log.CertainlyCompactedOffset(),
+		End: log.EndOffset(), EpochForOffset: log.EpochForOffset, HasTxns: sync.OnceValue(log.HasTransactionalBatches),
+	}
+	for _, c := range repair.FindCopies(job, own) {
+		copies = append(copies, logstore.Copy{
+			From: c.From, To: c.To, Horizon: compact.Horizon{Values: c.Values, Deletions: c.Deletions}, Batches: c.Batches(job.Ask),
+		})
+	}
+	return copies
 }
 
 func (r *Repair) gapsOf(ranges []logstore.CorruptRange, areChunks bool) (gaps []repair.Gap) {

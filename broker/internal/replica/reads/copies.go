@@ -1,6 +1,7 @@
 package reads
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
@@ -105,14 +106,21 @@ func readForRepair(p *replica.Partition, q Request) (Result, error) {
 	log := p.Log().View()
 	defer log.Release()
 	r := Result{HighWatermark: p.Log().HighWatermark(), Stable: LastStableOffset(p), LogStart: p.Log().StartOffset(), End: p.Log().EndOffset()}
+	done := p.Log().CertainlyCompactedOffset() // Before the read, so that it holds for the batches.
 	span, err := log.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: q.MaxBytes, MinOne: q.MinOne})
 	if err == nil {
 		if err = span.Load(); err != nil {
 			span.Release()
 		}
 	}
+	if h := p.Log().Horizon(); !p.Condition().IsUnverified {
+		r.Source = &repair.SourceState{Values: h.Values, Deletions: h.Deletions, Done: done, Resume: p.Log().LocalStartOffset()}
+		if corrupt, ok := errors.AsType[*logstore.CorruptRangeError](err); ok {
+			r.Source.Resume = corrupt.To
+		}
+	}
 	if err != nil {
-		return Result{}, p.HandleLogError(err)
+		return Result{Source: r.Source}, p.HandleLogError(err)
 	}
 	r.Span = span
 	return r, nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
@@ -83,6 +84,8 @@ type Result struct {
 	// Horizon tells a follower how far the log has been compacted. It is set only if the follower gets records
 	// from the compacted range.
 	Horizon compact.Horizon
+	// Source describes the log to a replica that repairs its own. It is also set beside an error.
+	Source *repair.SourceState
 	// WriteAge tells a follower that catches up how long ago the records were written; see logstore.View.WriteAge.
 	WriteAge time.Duration
 	// HasFillers is set if the log is compacted and Span contains a filler: an empty batch that a mirror wrote

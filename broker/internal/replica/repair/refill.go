@@ -20,6 +20,8 @@ type Request struct {
 type Response struct {
 	Status  Status
 	Records []byte // Not checked yet.
+	// State is nil unless the replica has verified the offsets of the records. Apache Kafka does not.
+	State *SourceState
 }
 
 // Status classifies a Response.
@@ -68,15 +70,7 @@ type Result struct {
 
 // Refill fills as much of the gaps as the other replicas have. The error is that of Gap.Fill.
 func Refill(job Job) (Result, error) {
-	r := &refill{ask: job.Ask}
-	for _, id := range job.Others {
-		if id != job.Leader { // Followers come first, because the leader has more to do.
-			r.sources = append(r.sources, &source{id: id})
-		}
-	}
-	if slices.Contains(job.Others, job.Leader) {
-		r.sources = append(r.sources, &source{id: job.Leader})
-	}
+	r := &refill{ask: job.Ask, sources: newSources(job)}
 	for _, g := range job.Gaps {
 		if err := r.fill(g); err != nil {
 			return r.result, err
@@ -98,6 +92,19 @@ type source struct {
 	hasAsked bool
 	last     Response
 	covers   Range // The offsets for which a request would get no more than last.
+}
+
+// newSources returns the other replicas in the order in which they are asked.
+func newSources(job Job) (sources []*source) {
+	for _, id := range job.Others {
+		if id != job.Leader { // Followers come first, because the leader has more to do.
+			sources = append(sources, &source{id: id})
+		}
+	}
+	if slices.Contains(job.Others, job.Leader) {
+		sources = append(sources, &source{id: job.Leader})
+	}
+	return sources
 }
 
 // fill tries a gap as a whole, and then its chunks, because another replica may lack only one of them.

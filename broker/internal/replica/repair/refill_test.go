@@ -19,6 +19,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -130,19 +131,25 @@ func (r testReplica) respond(q Request) Response {
 	if r.Log == nil {
 		return Response{Status: Silent}
 	}
+	state := &SourceState{Compaction: r.compaction(), Resume: r.LocalStartOffset()}
 	if q.Offset > r.EndOffset() || q.Offset < r.LocalStartOffset() {
-		return Response{Status: OutOfRange}
+		return Response{Status: OutOfRange, State: state}
 	}
 	v := r.View()
 	defer v.Release()
 	span, err := v.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: 300, MinOne: true})
-	if _, isCorrupt := errors.AsType[*logstore.CorruptRangeError](err); isCorrupt {
-		return Response{Status: Corrupt}
+	if corrupt, ok := errors.AsType[*logstore.CorruptRangeError](err); ok {
+		state.Resume = corrupt.To
+		return Response{Status: Corrupt, State: state}
 	}
 	defer span.Release()
 	records := make([]byte, span.Len())
 	must(r.t, errors.Join(err, span.CopyTo(records)))
-	return Response{Served, records}
+	return Response{Served, records, state}
+}
+
+func (r testReplica) compaction() Compaction {
+	return Compaction{r.Horizon().Values, r.Horizon().Deletions, r.CertainlyCompactedOffset()}
 }
 
 func (r testReplica) gapsOf(ranges []logstore.CorruptRange) (gaps []Gap) {
@@ -162,15 +169,44 @@ func (r testReplica) gapsOf(ranges []logstore.CorruptRange) (gaps []Gap) {
 	return gaps
 }
 
-// repairFrom makes one attempt. The others have their indexes as ids, and the first one leads.
-func (r testReplica) repairFrom(others ...testReplica) Result {
+// jobFor returns a job in which the others have their indexes as ids, and the first one leads.
+func (r testReplica) jobFor(others []testReplica) Job {
 	job := Job{Gaps: r.gapsOf(r.CorruptRanges()), Ask: func(q Request) Response { return others[q.Replica].respond(q) }}
 	for i := range others {
 		job.Others = append(job.Others, int32(i))
 	}
-	result, err := Refill(job)
+	return job
+}
+
+// repairFrom makes one attempt to refill the log.
+func (r testReplica) repairFrom(others ...testReplica) Result {
+	result, err := Refill(r.jobFor(others))
 	must(r.t, err)
 	return result
+}
+
+// mergeFrom returns what the others cannot supply. If that is nothing, it salvages the log with their batches.
+func (r testReplica) mergeFrom(others ...testReplica) (lost []Range) {
+	job := r.jobFor(others)
+	var copies []logstore.Copy
+	for _, c := range FindCopies(job, Own{r.compaction(), r.EndOffset(), r.EpochForOffset, r.HasTransactionalBatches}) {
+		horizon := compact.Horizon{Values: c.Values, Deletions: c.Deletions}
+		copies = append(copies, logstore.Copy{From: c.From, To: c.To, Horizon: horizon, Batches: c.Batches(job.Ask)})
+	}
+	for _, h := range logstore.Uncopied(r.CorruptRanges(), copies) {
+		lost = append(lost, Range{h.From, h.To})
+	}
+	for len(lost) == 0 && r.Corruption() != nil {
+		salvage, err := r.PlanSalvage(copies...)
+		must(r.t, err)
+		if err = salvage.Prepare(); err == nil {
+			_, err = salvage.Install()
+		}
+		if salvage.Close(); !errors.Is(err, logstore.ErrStale) {
+			must(r.t, err)
+		}
+	}
+	return lost
 }
 
 // table returns the keys and values that a read_committed consumer ends up with.
@@ -199,20 +235,21 @@ func (r testReplica) table() map[string]string {
 }
 
 // TestReplicasRepairEachOther corrupts all three replicas in different places. If they are not compacted, all must become
-// whole. Otherwise each has been compacted at other times, and a replica must get its own bytes back or stay corrupt.
+// whole. Otherwise each has been compacted at other times. A replica must then end with the right keys, also after further
+// compactions, or stay corrupt because another one has removed deletions.
 func TestReplicasRepairEachOther(t *testing.T) {
 	slow.Test(t)
-	outcomes := map[[2]bool]int{} // By whether the log is compacted, and whether it has become whole.
-	for seed := range uint64(60) {
+	outcomes := map[string]int{}
+	for seed := range uint64(300) {
 		synctest.Test(t, func(t *testing.T) {
-			random, compact := rand.New(rand.NewPCG(seed, 0)), seed%2 > 0
+			random, compact := rand.New(rand.NewPCG(seed, 0)), seed%6 > 0
 			all := newReplicas(t, 3, compact)
 			for step := range 60 {
 				var records []string
 				for range 1 + random.IntN(3) {
 					records = append(records, fmt.Sprint(random.IntN(25), []string{"", fmt.Sprint("=", step)}[min(random.IntN(3), 1)]))
 				}
-				inTxn, commit := random.IntN(4) == 0, random.IntN(2) == 0
+				inTxn, commit := random.IntN(4) == 0 && seed%2 == 0, random.IntN(2) == 0
 				for i, r := range all {
 					if r.add(int32(step/7), inTxn, records...); inTxn {
 						r.add(int32(step/7), false, "filler="+strings.Repeat("x", 200)) // So that a segment often ends within the transaction.
@@ -222,7 +259,7 @@ func TestReplicasRepairEachOther(t *testing.T) {
 						r.Store().CompactNow(t.Context(), logstore.CleanerConfig{MapBytes: 1 << 16})
 					}
 				}
-				time.Sleep(20 * time.Second)
+				time.Sleep([]time.Duration{20 * time.Second, 2 * time.Second, 0}[seed/6%3])
 			}
 			want, third := all[0].table(), all[0].EndOffset()/3
 			var ranges []logstore.CorruptRange
@@ -237,17 +274,38 @@ func TestReplicasRepairEachOther(t *testing.T) {
 				ranges = append(ranges, all[i].CorruptRanges()...)
 			}
 			for i, r := range all {
-				result := r.repairFrom(all[(i+1)%3], all[(i+2)%3])
-				if outcomes[[2]bool{compact, r.Corruption() == nil}]++; r.Corruption() != nil && (!compact || len(result.Different) == 0) {
+				outcome, result := "refilled", r.repairFrom(all[(i+1)%3], all[(i+2)%3])
+				if r.Corruption() != nil && (!compact || len(result.Different) == 0) {
 					t.Fatalf("seed %d, replica %d: %v after %+v", seed, i, r.Corruption(), result)
+				} else if r.Corruption() != nil {
+					outcome = "merged"
+					if lost := r.mergeFrom(all[(i+1)%3], all[(i+2)%3]); len(lost) > 0 {
+						if seed%2 == 1 && !slices.ContainsFunc(all, func(o testReplica) bool { return o.Horizon().Deletions > 0 }) {
+							t.Fatalf("seed %d, replica %d would lose %v", seed, i, lost)
+						}
+						outcomes["left"]++
+						continue
+					}
 				}
-				if r.Corruption() == nil && !maps.Equal(r.table(), want) {
+				outcomes[outcome]++
+				if !maps.Equal(r.table(), want) {
 					t.Fatalf("seed %d, replica %d has\n%v, want\n%v", seed, i, r.table(), want)
+				}
+			}
+			for i, r := range slices.DeleteFunc(all, func(r testReplica) bool { return r.Corruption() != nil }) {
+				for range 3 {
+					r.add(9, false, "filler="+strings.Repeat("x", 500))
+					r.compact()
+					time.Sleep(2 * time.Minute)
+				}
+				got := r.table()
+				if got["filler"], want["filler"] = "", ""; !maps.Equal(got, want) {
+					t.Fatalf("seed %d: after a compaction, replica %d has\n%v, want\n%v", seed, i, got, want)
 				}
 			}
 		})
 	}
-	if len(outcomes) != 3 {
+	if t.Log(outcomes); len(outcomes) != 3 {
 		t.Errorf("the outcomes are %v", outcomes)
 	}
 }
@@ -322,6 +380,9 @@ func TestStaleReplicaRevivesNothing(t *testing.T) {
 		if got := own.repairFrom(stale, testReplica{}); own.Corruption() == nil || got.Filled > 0 {
 			t.Errorf("the repair has ended with %+v", got)
 		}
+		if lost := own.mergeFrom(stale); len(lost) == 0 {
+			t.Errorf("the replica has merged the stale log, and has the keys %v", own.table())
+		}
 	})
 }
 
@@ -339,5 +400,47 @@ func TestCorruptRangeMayHideTheEndOfAnEpoch(t *testing.T) {
 		if got := MayHideEndOfEpoch(r, []Range{c.corruptRange}, r.EndOffset(), c.epoch); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
+	}
+}
+
+func TestCopiesLeaveOnlyWhatNoReplicaCanRead(t *testing.T) {
+	fill := func(r testReplica, epochFrom4 int32, harms ...Range) testReplica {
+		for i := range 12 {
+			r.add(map[bool]int32{false: 1, true: epochFrom4}[i >= 4], false, fmt.Sprint(i, "=v"))
+		}
+		for _, h := range harms {
+			r.harmWith(h, func(b batch.Batch) { b[len(b)-2] = 'w' })
+		}
+		return r
+	}
+	for name, c := range map[string]struct {
+		others func(a, b testReplica) []testReplica
+		want   []Range
+	}{
+		"each lacks another part": {
+			func(a, b testReplica) []testReplica {
+				return []testReplica{fill(a, 1, Range{0, 5}), fill(b, 1, Range{4, 9})}
+			}, []Range{{4, 5}},
+		},
+		"one has batches between its own corrupt ranges": {
+			func(a, _ testReplica) []testReplica { return []testReplica{fill(a, 1, Range{2, 4}, Range{5, 7}), {}} }, []Range{{2, 4}, {5, 7}},
+		},
+		"one has diverged": {
+			func(a, _ testReplica) []testReplica { return []testReplica{fill(a, 2)} }, []Range{{4, 7}},
+		},
+		"one begins within the range": {
+			func(a, _ testReplica) []testReplica {
+				fill(a, 1).SetHighWatermark(12)
+				must(a.t, a.AdvanceStartOffset(4))
+				return []testReplica{a}
+			}, []Range{{2, 4}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			all := newReplicas(t, 3, false)
+			if diff := cmp.Diff(c.want, fill(all[0], 1, Range{2, 7}).mergeFrom(c.others(all[1], all[2])...)); diff != "" {
+				t.Error(diff)
+			}
+		})
 	}
 }

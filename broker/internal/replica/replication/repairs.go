@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"encoding/binary"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 // repairFetchBytes is the size of a response to a repair.
@@ -52,12 +54,22 @@ func NewRepairFetcher(brokers *peer.Brokers, image func() *controller.Image, log
 		got := &topics[0].Partitions[0]
 		switch got.ErrorCode {
 		case 0:
-			return repair.Response{Status: repair.Served, Records: got.RecordBatches}
+			return repair.Response{Status: repair.Served, Records: got.RecordBatches, State: sourceStateOf(got)}
 		case kerr.OffsetOutOfRange.Code:
-			return repair.Response{Status: repair.OutOfRange}
+			return repair.Response{Status: repair.OutOfRange, State: sourceStateOf(got)}
 		case kerr.CorruptMessage.Code:
-			return repair.Response{Status: repair.Corrupt}
+			return repair.Response{Status: repair.Corrupt, State: sourceStateOf(got)}
 		}
 		return warn(p, r.Replica, kerr.ErrorForCode(got.ErrorCode))
 	}
+}
+
+// sourceStateOf returns nil if the response has no tagged.RepairSource.
+func sourceStateOf(p *kmsg.FetchResponseTopicPartition) *repair.SourceState {
+	value, _ := tagged.Find(&p.UnknownTags, tagged.RepairSource)
+	if len(value) < 4*8 {
+		return nil
+	}
+	offset := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
+	return &repair.SourceState{Values: offset(0), Deletions: offset(1), Done: offset(2), Resume: offset(3)}
 }

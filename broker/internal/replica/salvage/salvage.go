@@ -1,10 +1,11 @@
 // Package salvage gives up the corrupt ranges that no replica can repair. A salvage takes these steps:
 //
-//  1. A repair has failed, and the leader offers a salvage. The status shows the offer.
+//  1. A refill has failed, and the leader offers to give up the offsets that no replica can read. The status shows the offer.
 //  2. An operator accepts it. In a cluster of one node, the broker does. That is possible only if all replicas have
-//     answered. A silent replica may have the records, and would serve them again if it were elected.
+//     answered. A silent replica may have the records, and would serve them again if it were elected. An offer that
+//     loses nothing needs no acceptance.
 //  3. The controller stores the ranges in the metadata, so that tables, exports and mirrors can tell them from compaction.
-//  4. The leader rewrites its segments. Its followers then find other bytes there, and rebuild.
+//  4. The leader rewrites its segments, with the batches that the others can read. Its followers then refill or rebuild.
 //
 // Offers are only in memory. After a crash or a change of the leader, the steps begin again.
 package salvage
@@ -49,6 +50,7 @@ func New(replicas *replica.Manager, logger *slog.Logger, report func()) *Salvage
 // offer is about all corrupt ranges of one leader.
 type offer struct {
 	ranges       []logstore.CorruptRange
+	lost         []logstore.CorruptRange // The parts of ranges that no replica can read.
 	leaderEpoch  int32
 	logStart     int64
 	replicas     repair.Result
@@ -79,19 +81,21 @@ func (s *Salvager) Withdraw(p *replica.Partition) {
 	delete(s.mu.offers, p)
 }
 
-// Offer takes the next step for a leader whose repair has just failed for the given ranges.
-func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, replicas repair.Result) error {
+// Offer takes the next step for a leader whose repair has just failed for the given ranges. copies are the parts of them
+// that other replicas can read.
+func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, copies []logstore.Copy, replicas repair.Result) error {
 	if p.Tiered().AwaitsManifest() { // The bucket may have the records.
 		return nil
 	}
 	if err := p.Log().DropUploadedCorruption(time.Now()); err != nil {
 		return err
 	}
-	isAutomatic := s.replicas.IsOnlyBroker() && len(p.LeaderAndISR().Replicas) == 1
+	lost := logstore.Uncopied(ranges, copies)
+	isAutomatic := len(lost) == 0 || s.replicas.IsOnlyBroker() && len(p.LeaderAndISR().Replicas) == 1
 	o, isKnown := s.offerOf(p)
-	if !isKnown {
-		o = offer{ranges: ranges, leaderEpoch: p.LeaderAndISR().LeaderEpoch, logStart: p.Log().StartOffset()}
-		_, err := p.Log().PlanSalvage()
+	if !isKnown || !slices.Equal(o.lost, lost) {
+		o = offer{ranges: ranges, lost: lost, leaderEpoch: p.LeaderAndISR().LeaderEpoch, logStart: p.Log().StartOffset()}
+		_, err := p.Log().PlanSalvage(copies...)
 		if unknown, ok := errors.AsType[*logstore.UnknownOutcomeError](err); ok {
 			o.deleteBefore = unknown.DeleteBefore
 		} else if err != nil {
@@ -103,11 +107,11 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, r
 		if err != nil || !isAutomatic {
 			s.logger.LogAttrs(context.Background(), slog.LevelError,
 				"no running replica can repair corrupt records, so consumers stop there; start all replicas, or run: moldau cluster salvage",
-				p.LogAttrs(slog.Int64("first_offset", ranges[0].From), slog.Int64("last_offset", ranges[len(ranges)-1].To-1), runbook.ReadersStop.Attr())...)
+				p.LogAttrs(slog.Int64("first_offset", lost[0].From), slog.Int64("last_offset", lost[len(lost)-1].To-1), runbook.ReadersStop.Attr())...)
 		}
 	}
 	s.mu.Lock()
-	if current, ok := s.offerOfLocked(p); ok {
+	if current, ok := s.offerOfLocked(p); ok && slices.Equal(current.lost, lost) {
 		o.isAccepted = current.isAccepted
 	}
 	o.replicas, o.isAccepted = replicas, o.deleteBefore == 0 && (o.isAccepted || isAutomatic)
@@ -115,10 +119,10 @@ func (s *Salvager) Offer(p *replica.Partition, ranges []logstore.CorruptRange, r
 	s.mu.offers[p] = o
 	s.mu.Unlock()
 	switch {
-	case !o.isAccepted, len(replicas.Silent) > 0:
+	case !o.isAccepted, len(replicas.Silent) > 0 && len(lost) > 0:
 		return nil
 	case len(s.unstored(p, o)) == 0:
-		return s.rewrite(p, o)
+		return s.rewrite(p, o, copies)
 	case s.report != nil:
 		s.report()
 	}
@@ -136,7 +140,7 @@ func (s *Salvager) AcceptLosses(accepted []scrubstate.Corruption) {
 				return d.Topic == p.Topic() && d.Partition == p.Index() && d.First <= h.From && h.To-1 <= d.Last
 			})
 		}
-		if o.deleteBefore == 0 && len(o.replicas.Silent) == 0 && !slices.ContainsFunc(o.ranges, isLeftOut) {
+		if o.deleteBefore == 0 && len(o.replicas.Silent) == 0 && !slices.ContainsFunc(o.lost, isLeftOut) {
 			o.isAccepted = true
 			s.mu.offers[p] = o
 		}
@@ -158,7 +162,7 @@ func (s *Salvager) UnstoredLosses() (losses []logreport.PartitionLoss) {
 }
 
 func (s *Salvager) unstored(p *replica.Partition, o offer) (losses []logreport.PartitionLoss) {
-	for _, h := range o.ranges {
+	for _, h := range o.lost {
 		if l := (logreport.Loss{From: h.From, To: h.To, MirrorSinceMs: p.Config().Mirror.SinceMs}); !l.IsCoveredBy(p.StoredLosses()) {
 			losses = append(losses, logreport.PartitionLoss{PartitionID: p.ID(), Loss: l})
 		}
@@ -167,9 +171,9 @@ func (s *Salvager) unstored(p *replica.Partition, o offer) (losses []logreport.P
 }
 
 // rewrite salvages one segment after the other, for as long as the log has no other ranges than those of the offer.
-func (s *Salvager) rewrite(p *replica.Partition, o offer) error {
+func (s *Salvager) rewrite(p *replica.Partition, o offer, copies []logstore.Copy) error {
 	for {
-		job, err := p.Log().PlanSalvage()
+		job, err := p.Log().PlanSalvage(copies...)
 		if job == nil {
 			return err
 		}
@@ -188,13 +192,14 @@ func (s *Salvager) rewrite(p *replica.Partition, o offer) error {
 }
 
 func (s *Salvager) install(p *replica.Partition, o offer, job *logstore.Salvage) error {
-	lost, err := p.InstallSalvage(o.leaderEpoch, job)
-	if len(lost) == 0 {
+	err := p.InstallSalvage(o.leaderEpoch, job)
+	ranges, lost, isInstalled := job.Left()
+	if !isInstalled {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if o.ranges = job.Ranges[:len(job.Ranges)-len(lost)]; len(o.ranges) > 0 {
+	if o.ranges, o.lost = ranges, lost; len(ranges) > 0 {
 		s.mu.offers[p] = o
 	} else {
 		delete(s.mu.offers, p)
@@ -205,16 +210,20 @@ func (s *Salvager) install(p *replica.Partition, o offer, job *logstore.Salvage)
 // maxListedRanges bounds the corrupt ranges that the status lists for one replica. The last one stands for the rest.
 const maxListedRanges = 10
 
-// DescribeRanges returns the corrupt and the lost ranges of a replica.
+// DescribeRanges returns the corrupt and the lost ranges of a replica. With an offer, it returns only what a salvage would lose.
 func (s *Salvager) DescribeRanges(p *replica.Partition) (list []scrubstate.Corruption) {
 	ranges := p.Log().CorruptRanges()
+	o, isOffered := s.offerOf(p)
+	if isOffered = isOffered && len(o.lost) > 0; isOffered {
+		ranges = slices.Clone(o.lost)
+	}
 	if len(ranges) > maxListedRanges {
 		ranges[maxListedRanges-1].To = ranges[len(ranges)-1].To
 		ranges = ranges[:maxListedRanges]
 	}
 	for _, h := range ranges {
 		d := scrubstate.Corruption{Topic: p.Topic(), Partition: p.Index(), First: h.From, Last: h.To - 1}
-		if o, ok := s.offerOf(p); ok {
+		if isOffered {
 			d.Salvage = &scrubstate.Salvage{
 				Unanswered: o.replicas.Silent, Different: o.replicas.Different, DeleteBefore: o.deleteBefore, IsAccepted: o.isAccepted,
 			}

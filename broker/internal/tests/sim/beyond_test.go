@@ -115,25 +115,24 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, from int64) {
 	w.endHistory(k, from)
 }
 
-// onSalvage is called before a leader gives its corrupt ranges up. No other disk may have a chunk of them, unless compaction has
-// left other bytes there, and the preview says so. That replica must quarantine its records when it rebuilds.
-func (w *simulation) onSalvage(p *process, k partitionIndex, preview *scrubstate.Salvage) {
-	l, log := &w.history.parts[k], p.replica(k).Log()
+// onSalvage is called before a leader gives the offered ranges up. No other disk may have a batch of them, unless the compaction of
+// the two logs forbids a mix, and the preview says so. That replica must quarantine its records when it rebuilds.
+func (w *simulation) onSalvage(p *process, k partitionIndex, offered []scrubstate.Corruption) {
+	l := &w.history.parts[k]
 	w.countCoverage(salvaged)
-	for _, gap := range log.CorruptRanges() {
-		for _, chunk := range log.Chunks(gap) {
-			for _, id := range w.history.assigned[k].Replicas {
-				hasOtherBytes := w.isCleaned(k) && slices.Contains(preview.Different, id)
-				if !w.history.hasLoss && !hasOtherBytes && w.nodes[id-1].hasStored(k, l, chunk) {
-					failInvariant("nothing destroyed", "node %d gives up the offsets from %d to %d of %s, which node %d has", p.id, chunk.From, chunk.To, parts[k], id)
-				}
+	for _, d := range offered {
+		if w.history.hasLoss {
+			break
+		}
+		l.salvaged = append(l.salvaged, logstore.CorruptRange{From: d.First, To: d.Last + 1})
+		for _, id := range w.history.assigned[k].Replicas {
+			hasOtherBytes := w.isCleaned(k) && slices.Contains(d.Salvage.Different, id)
+			if stored := w.nodes[id-1].storedBatches(k, l, d.First, d.Last+1); !hasOtherBytes && len(stored) > 0 {
+				failInvariant("nothing destroyed", "node %d gives up the offset %d of %s, which node %d has", p.id, stored[0].BaseOffset(), parts[k], id)
 			}
 		}
 	}
-	if !w.history.hasLoss {
-		l.salvaged = log.CorruptRanges()
-	}
-	w.endHistory(k, log.Corruption().From)
+	w.endHistory(k, offered[0].First)
 }
 
 // salvagedBatches returns the committed records that the node has in the ranges which a leader has given up.
@@ -142,17 +141,6 @@ func (n *node) salvagedBatches(k partitionIndex, l *committedLog) (found []batch
 		found = append(found, n.storedBatches(k, l, h.From, h.To)...)
 	}
 	return slices.DeleteFunc(found, batch.Batch.IsControl)
-}
-
-// hasStored reports whether the node's files have the committed batches of all offsets of a range.
-func (n *node) hasStored(k partitionIndex, l *committedLog, r logstore.CorruptRange) bool {
-	next := r.From
-	for _, b := range n.storedBatches(k, l, r.From, r.To) {
-		if b.BaseOffset() == next {
-			next = b.NextOffset()
-		}
-	}
-	return next >= r.To
 }
 
 // storedBatches returns the committed batches in the offsets [from, to) that the node's sound data files have.
@@ -252,7 +240,7 @@ func (p *process) salvage(k partitionIndex) {
 			w.setConfigs(kmsg.ConfigResourceTypeTopic, parts[k], strconv.Itoa(minISR), config.MinInsyncReplicas)
 		}
 	case offered[0].Salvage.DeleteBefore == 0:
-		w.onSalvage(p, k, offered[0].Salvage)
+		w.onSalvage(p, k, offered)
 		p.replicas.AcceptLosses(offered)
 		p.after(0, p.reportLosses)
 	case k >= dataParts: // A coordinator's log has no such way out.
@@ -260,7 +248,7 @@ func (p *process) salvage(k partitionIndex) {
 		w.lowered[k] = true
 		w.setConfigs(kmsg.ConfigResourceTypeTopic, parts[k], "1", config.MinInsyncReplicas)
 	default:
-		w.onSalvage(p, k, offered[0].Salvage)
+		w.onSalvage(p, k, offered)
 		p.deleteRecordsBelow(k, offered[0].Last+1)
 	}
 }

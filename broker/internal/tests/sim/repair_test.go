@@ -96,16 +96,16 @@ func (p *process) askReplica(ctx context.Context, r *replica.Partition, req repa
 			})
 			switch {
 			case isErrorType[*logstore.CorruptRangeError](res.err):
-				reply(repair.Response{Status: repair.Corrupt})
+				reply(repair.Response{Status: repair.Corrupt, State: res.Source})
 			case isErrorType[*logstore.OffsetOutOfRangeError](res.err):
-				reply(repair.Response{Status: repair.OutOfRange})
+				reply(repair.Response{Status: repair.OutOfRange, State: res.Source})
 			case res.err != nil:
 				reply(repair.Response{})
 			default:
 				if source.Log().Corruption() != nil {
 					p.w.countCoverage(repairedFromCorruptCopy)
 				}
-				reply(repair.Response{Status: repair.Served, Records: res.records})
+				reply(repair.Response{Status: repair.Served, Records: res.records, State: res.Source})
 			}
 		}, func(a repair.Response) { answer <- a })
 	})
