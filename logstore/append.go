@@ -352,7 +352,9 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 	if b.LeaderEpoch() >= 0 && l.mu.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) || l.mu.epochWaits {
 		l.mu.epochsDirty, l.mu.epochWaits = true, false
 	}
-	l.mu.producers.ApplyBatch(b, m)
+	if l.mu.producers.ApplyBatch(b, m); m != nil {
+		l.mu.markerEnd = end.Offset
+	}
 	l.mu.recent.push(batchPosition{at, end.Offset, int64(b.Size())})
 	l.mu.unflushed += end.Offset - at.Offset
 	if l.mu.dirtySince.IsZero() {

@@ -103,8 +103,8 @@ func TestDrawnHarmsOfOwnFiles(t *testing.T) {
 				}
 			}
 			h.scrub()
-			if end := h.consume(h.log); len(h.named()) > 0 || h.log.LostEnd() || end < h.log.LastStableOffset() {
-				h.failf("a consumer gets to %d; named as lost: %v; the end is lost: %v", end, offsetsOfCorruptRanges(h.named()), h.log.LostEnd())
+			if end := h.consume(h.log); len(h.lost) > 0 || h.log.LostEnd() || end < h.log.LastStableOffset() {
+				h.failf("a consumer gets to %d; named as lost: %v; the end is lost: %v", end, offsetsOfCorruptRanges(h.lost), h.log.LostEnd())
 			}
 			closeWithoutFlush(t, h.store)
 		})
@@ -171,11 +171,9 @@ type harmedLog struct {
 	producerEpoch  [3]int16
 	waitsForCopies bool           // Nobody salvages the log.
 	deleteBefore   int64          // What the last salvage that has refused has offered.
-	lost, guessed  []CorruptRange // What a salvage has given up, and the transactions that a leader has aborted after that.
+	lost           []CorruptRange // What a salvage has given up.
 	delivered      map[int64]bool // By base offset: a consumer has got it since the corruption was given up. Nil before.
 }
-
-func (h *harmedLog) named() []CorruptRange { return slices.Concat(h.lost, h.guessed) }
 
 func (h *harmedLog) tell(format string, args ...any) {
 	h.story = append(h.story, fmt.Sprintf(format, args...))
@@ -266,9 +264,7 @@ func (h *harmedLog) maybeAbort() {
 		return
 	}
 	for _, e := range h.log.OpenTransactions() {
-		if h.tell("abort%c,", 'X'+rune(e.ProducerID)); slices.ContainsFunc(h.named(), func(n CorruptRange) bool { return n.To > e.TxnFirst }) {
-			h.guessed = append(h.guessed, CorruptRange{From: e.TxnFirst, To: h.log.EndOffset()})
-		}
+		h.tell("abort%c,", 'X'+rune(e.ProducerID))
 		_, err := h.log.AppendMarker(t0, markerBatch(e.ProducerID, h.producerEpoch[e.ProducerID]+1, false, t0), h.log.LastEpoch(), 0)
 		h.must(err)
 		h.log.SetHighWatermark(h.log.EndOffset())
@@ -296,7 +292,7 @@ func (h *harmedLog) committedOnDisk() (bases []int64) {
 		all.Write(data)
 	}
 	for _, f := range h.manifest {
-		isLost := slices.ContainsFunc(h.named(), func(n CorruptRange) bool { return n.From <= f.base && f.base < n.To })
+		isLost := slices.ContainsFunc(h.lost, func(n CorruptRange) bool { return n.From <= f.base && f.base < n.To })
 		if h.visible[f.base] && f.base >= h.log.StartOffset() && !isLost && strings.Contains(all.String(), f.bytes) {
 			bases = append(bases, f.base)
 		}
@@ -598,7 +594,7 @@ func (h *harmedLog) consume(l *Log) (next int64) {
 		} else if h.delivered[f.base] && f.base < next {
 			h.failf("a consumer lacks the batch %d, which it got after the damage was given up", f.base)
 		}
-		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named(), func(n CorruptRange) bool { return n.From <= f.base && f.base < n.To }) {
+		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.lost, func(n CorruptRange) bool { return n.From <= f.base && f.base < n.To }) {
 			h.failf("a consumer lacks the committed batch %d, and the log has not named it", f.base)
 		}
 	}

@@ -194,6 +194,8 @@ func (l salvagedLog) EndJob()                          { l.jobs.end(compactionJo
 func (l salvagedLog) RollLocked() error                { return l.rollPastCorruptRangesLocked() }
 func (l salvagedLog) FlushClosedSegments() error       { return l.flushSealedSegments() }
 
+func (l salvagedLog) SealedOpenTxns() salvage.OpenTxns { return sealer{l.Log}.openTxns() }
+
 func (l salvagedLog) SealedAborts(seg *segment.Segment) (aborts []producer.AbortedTxn, upTo int64, err error) {
 	st := l.state.Load()
 	known := seg.KnownTxns(st.endOfSegment(st.segmentIndexOf(seg.BaseOffset())))

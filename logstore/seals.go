@@ -77,8 +77,10 @@ func (s sealer) addSeal(b *journal.Batch, seg *segment.Segment) (isSettled bool)
 }
 
 // addNewest adds the seals of the segments that may have changed. These are the newest, unless the log has had a fault.
+// It also adds the open transactions.
 func (s sealer) addNewest(b *journal.Batch) {
 	l, segs := s.log, s.log.state.Load().segments
+	s.addOpenTxns(b)
 	hadFault := l.verifier.HasSeenFault()
 	for i, seg := range slices.Backward(segs) {
 		if s.addSeal(b, seg) && i+1 < len(segs) && !hadFault {

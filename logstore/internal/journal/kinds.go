@@ -54,6 +54,8 @@ const (
 	LocalStart Kind = 40
 	// Unverified is empty; see logstore.Store.MarkUnverified.
 	Unverified Kind = 41
+	// OpenTxns lists the transactions that were open at an offset; see logstore/opentxns.go.
+	OpenTxns Kind = 48
 )
 
 // StartOffset is the offset below which a log's records were deleted on purpose, in 8 bytes. Owner: logstore.Log.

@@ -38,6 +38,14 @@ type Facts struct {
 	// OpenAtEnd has the transactions that are open at the end of the log. It may come from a replay that has missed the
 	// lost markers. A transaction then looks older than it is, or is listed although it has ended.
 	OpenAtEnd []producer.SnapshotEntry
+	// Sealed was recorded while the log still had the lost markers. It may be the zero value.
+	Sealed OpenTxns
+}
+
+// OpenTxns are all transactions that were open at an offset.
+type OpenTxns struct {
+	Offset       int64
+	FirstOffsets map[int64]int64 // By producer id.
 }
 
 // Marker is a transaction marker that must be written at a lost offset.
@@ -78,6 +86,9 @@ type event struct {
 	isAbort            bool // The offset had a lost abort marker. Otherwise a transaction begins there.
 }
 
+// allOthers is the producer id of the event at Facts.Sealed. There, the transactions of all producers that it does not list have ended.
+const allOthers = batch.NoProducerID
+
 // lostCommit is a commit marker that had one of the lost offsets within a range.
 type lostCommit struct {
 	Range
@@ -116,6 +127,12 @@ func NewPlanner(f Facts) *Planner {
 	}
 	for _, e := range f.OpenAtEnd {
 		p.events = append(p.events, event{e.TxnFirst, e.ProducerID, false})
+	}
+	for _, id := range slices.Sorted(maps.Keys(f.Sealed.FirstOffsets)) {
+		p.events = append(p.events, event{f.Sealed.FirstOffsets[id], id, false})
+	}
+	if f.Sealed.Offset > 0 {
+		p.events = append(p.events, event{f.Sealed.Offset, allOthers, false})
 	}
 	slices.SortStableFunc(p.events, func(a, b event) int { return cmp.Compare(a.offset, b.offset) })
 	return p
@@ -173,10 +190,16 @@ func (p *Planner) advanceTo(offset int64) {
 
 func (p *Planner) applyEventsUpTo(offset int64) {
 	for ; len(p.events) > 0 && p.events[0].offset <= offset; p.events = p.events[1:] {
-		e := p.events[0]
-		if !e.isAbort {
+		switch e := p.events[0]; {
+		case e.producerID == allOthers:
+			for _, id := range slices.Sorted(maps.Keys(p.open)) {
+				if _, isListed := p.facts.Sealed.FirstOffsets[id]; !isListed {
+					p.endByLostCommit(id, e.offset)
+				}
+			}
+		case !e.isAbort:
 			p.endByLostCommit(e.producerID, e.offset)
-		} else { // Also without an intact record here, because the bucket of a tiered log may have some.
+		default: // Also without an intact record here, because the bucket of a tiered log may have some.
 			p.plan.Markers = append(p.plan.Markers, Marker{e.offset, e.producerID, p.epochs[e.producerID], false})
 			p.abort(e.producerID, e.offset)
 		}
