@@ -223,3 +223,32 @@ func TestRepairSurvivesAFullDisk(t *testing.T) {
 		stopped.wantWhole(t, fmt.Sprintf("full after %d calls", calls), l)
 	}
 }
+
+func TestRetentionOnAFullDiskIsNoCorruption(t *testing.T) {
+	config := Config{SegmentBytes: 200, Delete: true, RetentionBytes: 1, RetentionAge: -1}
+	mem := vfs.NewMemFS()
+	disk := vfstest.NewFillingDisk(mem)
+	s, l := openLog(t, disk, config)
+	fillSegments(t, l, 4)
+	commitAll(l)
+	mustSucceed(t, l.Flush())
+	recordSeals(l)
+	mustSucceed(t, s.journal.Sync())
+	disk.FillAfter(0)
+	if err := s.ApplyRetention(t0); !vfs.IsNoSpace(err) || l.SegmentCount() != 1 {
+		t.Fatalf("retention leaves %d segments, and returns %v", l.SegmentCount(), err)
+	}
+	_ = s.RunMaintenance(t0.Add(time.Hour)) // It deletes the files.
+	start := l.StartOffset()
+	for range 2 {
+		mem = mem.SimulateCrash(nil, vfs.CrashKeepAll)
+		s, l = openLog(t, mem, config)
+		if l.Corruption() != nil || l.StartOffset() < start {
+			t.Fatalf("after a kill, the log begins at %d, want %d; the corruption is %v", l.StartOffset(), start, l.Corruption())
+		}
+		mustSucceed(t, s.RunMaintenance(t0))
+	}
+	if _, err := mem.Stat(l.filePath(logfiles.FileName(start, ".expired"))); err == nil {
+		t.Error("the mark of the retention is still there")
+	}
+}

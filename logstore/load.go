@@ -97,6 +97,9 @@ func (ld *logLoader) load() error {
 	if ld.idle == nil || len(ld.Seals) != len(st.segments) {
 		sealer{l}.recordLoaded(ld.isAdopted)
 	}
+	for _, end := range ld.Listing.Expired {
+		l.forgetExpiredLater(end)
+	}
 	if slices.ContainsFunc(st.segments, (*segment.Segment).NeedsAdoption) && l.topic != metadataTopic {
 		l.Store().unsealed.add(l)
 	}

@@ -116,7 +116,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	s.pointsFile.Lock()
 	err := s.writeStartOffsetsLocked()
 	s.pointsFile.Unlock()
-	// A disk without a free byte gets room only by the deletion. After a crash, the start may then take the segments for lost.
+	// A disk without a free byte gets room only by the deletion.
 	if errs = append(errs, err); err != nil && !vfs.IsNoSpace(err) {
 		return errors.Join(errs...)
 	}
@@ -202,7 +202,7 @@ func (s *Store) runDueDeletions(now time.Time) {
 	for _, d := range due {
 		if s.now().After(until) {
 			s.scheduleDeletion(d.due, d.run)
-		} else if err := d.run(); errors.Is(err, errViewed) {
+		} else if err := d.run(); errors.Is(err, errNotYet) {
 			s.scheduleDeletion(d.due, d.run)
 		} else if err != nil {
 			s.logger.Warn("file not removed, the next start tries again", slog.String("dir", s.dir), slog.Any("err", err))

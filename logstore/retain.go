@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/retention"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/internal/verify"
@@ -257,6 +258,9 @@ func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time, isStartDurab
 	if isStartDurable && l.topic != metadataTopic {
 		return l.dropSegments(now, doomed)
 	}
+	if len(doomed) > 0 && l.topic != metadataTopic {
+		l.markExpired(doomed)
+	}
 	for i := range doomed {
 		if err := l.dropSegments(now, doomed[i:i+1]); err != nil {
 			return err
@@ -266,4 +270,27 @@ func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time, isStartDurab
 		}
 	}
 	return nil
+}
+
+// markExpired records that retention removes the given segments, for a disk without a free byte. Their seals are still in the
+// journal's file, so a startup after a crash would otherwise report them as corrupt. A rename needs no space, so the
+// time index of one of the segments becomes the record. If all renames fail, the segments must go anyway, to make room.
+func (l *Log) markExpired(doomed []*segment.Segment) {
+	end := l.state.Load().segments[0].BaseOffset()
+	for _, seg := range doomed {
+		if l.dir.RenameDurably(logfiles.FileName(seg.BaseOffset(), logfiles.TimeIndexSuffix), logfiles.FileName(end, logfiles.ExpiredSuffix)) == nil {
+			l.forgetExpiredLater(end)
+			return
+		}
+	}
+}
+
+// forgetExpiredLater makes RunMaintenance delete a file of markExpired as soon as the journal can be written.
+func (l *Log) forgetExpiredLater(end int64) {
+	l.Store().scheduleDeletion(time.Time{}, func() error {
+		if l.Store().journal.Sync() != nil {
+			return errNotYet
+		}
+		return l.dir.Delete(logfiles.FileName(end, logfiles.ExpiredSuffix))
+	})
 }

@@ -109,8 +109,8 @@ func (l *Log) forgetReleasedViewsLocked() {
 	l.mu.viewed = slices.DeleteFunc(l.mu.viewed, func(st *logState) bool { return st.edits.views.Load() == 0 })
 }
 
-// errViewed makes RunMaintenance try a deletion again.
-var errViewed = errors.New("a view has the segment")
+// errNotYet makes RunMaintenance try a deletion again.
+var errNotYet = errors.New("the files are still needed")
 
 // purge removes the files of a dropped segment, unless a view has it.
 func (l *Log) purge(seg *segment.Segment) error {
@@ -119,7 +119,7 @@ func (l *Log) purge(seg *segment.Segment) error {
 	viewed := slices.ContainsFunc(l.mu.viewed, func(st *logState) bool { return st.has(seg) })
 	l.mu.Unlock()
 	if viewed {
-		return errViewed
+		return errNotYet
 	}
 	return seg.Files().Purge()
 }

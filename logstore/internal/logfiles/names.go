@@ -15,6 +15,9 @@ const (
 	TxnIndexSuffix  = ".txnindex"
 	SumsSuffix      = ".sums" // Apache Kafka ignores such a file.
 	SnapshotSuffix  = ".snapshot"
+	// ExpiredSuffix is for a file whose name says that retention has removed the segments below its offset. It exists only
+	// while a full disk keeps the journal from recording that. Its content means nothing, and Apache Kafka ignores it.
+	ExpiredSuffix = ".expired"
 
 	DeletedSuffix = ".deleted" // To be deleted after a delay.
 	CleanedSuffix = ".cleaned" // Being written by compaction.

@@ -21,6 +21,7 @@ type Listing struct {
 	Segments  map[int64]segment.FileSizes // Also has the indexes without a data file.
 	Bases     []int64                     // Of the data files, ascending.
 	Snapshots []int64                     // Offsets of the producer snapshots, ascending.
+	Expired   []int64                     // Offsets of the files with logfiles.ExpiredSuffix.
 }
 
 // List reads the directory of a log.
@@ -68,6 +69,9 @@ func (l *Listing) add(name string, stat FileStat) {
 		sizes.Sums = stat.SizeBytes
 	case logfiles.SnapshotSuffix:
 		l.Snapshots = append(l.Snapshots, base)
+		return
+	case logfiles.ExpiredSuffix:
+		l.Expired = append(l.Expired, base)
 		return
 	default:
 		return

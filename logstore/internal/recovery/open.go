@@ -81,13 +81,13 @@ func (ld *Loader) quarantineForeignSegments() (changed bool, _ error) {
 // range. Without it, the log start offset would rise, or a gap would pass for the work of compaction.
 func (ld *Loader) createMissingSegments() (changed bool, _ error) {
 	if bases := ld.Listing.Bases; len(ld.Seals) == 0 && len(bases) > 0 {
-		if start := max(ld.Start, ld.FirstEpochStart); start < bases[0] {
+		if start := max(ld.Start, ld.FirstEpochStart); start < bases[0] && !ld.hasExpired(start) {
 			end := segment.Mark{Offset: start}.SkipTo(0, bases[0])
 			ld.Seals = map[int64]segment.Seal{start: {Written: end, Synced: end, Txns: segment.TxnSeal{End: start}}}
 		}
 	}
 	for _, base := range slices.Sorted(maps.Keys(ld.Seals)) {
-		if seal := ld.Seals[base]; ld.Listing.DataBytes(base) >= 0 || base < ld.Start && seal.Written.Offset <= ld.Start {
+		if seal := ld.Seals[base]; ld.Listing.DataBytes(base) >= 0 || base < ld.Start && seal.Written.Offset <= ld.Start || ld.hasExpired(base) {
 			continue
 		}
 		empty := segment.New(ld.Dir, base, "", 0, ld.Now)
@@ -98,6 +98,13 @@ func (ld *Loader) createMissingSegments() (changed bool, _ error) {
 		changed = true
 	}
 	return changed, nil
+}
+
+// hasExpired reports whether retention has removed a missing segment, although a full disk has kept the journal from recording that.
+// Retention removes the oldest segment first.
+func (ld *Loader) hasExpired(base int64) bool {
+	bases := ld.Listing.Bases
+	return len(bases) > 0 && base < bases[0] && slices.ContainsFunc(ld.Listing.Expired, func(end int64) bool { return base < end })
 }
 
 // finishRetention deletes the segments before a gap that lies below the log start.
