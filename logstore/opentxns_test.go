@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
+	"github.com/moldau-broker/moldau/logstore/internal/journal"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -48,4 +50,15 @@ func TestOpenTxnsOfTruncatedRecordsAreNoEvidence(t *testing.T) {
 	if open := (sealer{l}).openTxns(); open.Offset == 2 && len(open.FirstOffsets) == 0 {
 		t.Error("the journal says that the transaction has ended")
 	}
+}
+
+func TestFrozenEntriesAboutProducers(t *testing.T) {
+	_, l := openLog(t, vfs.NewMemFS(), Config{})
+	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+	mustAppend(t, l, producerBatch(7, 0, 0, 1, true, t0))
+	mustAppend(t, l, markerBatch(1, 0, true, t0))
+	recordSeals(l)
+	open, _ := sealer{l}.get(journal.OpenTxns)
+	written := slices.Concat([]byte{byte(journal.OpenTxns)}, open, []byte{byte(journal.LostProducers)}, encodeOffset(5))
+	formattest.CheckFrozen(t, "journal-producers", 1, written, nil)
 }

@@ -51,21 +51,24 @@ func (l *Log) recallEarlierBatches(b batch.Batch, maxBytes int) error {
 	return nil
 }
 
-// checkNoCopyIsHidden returns a *CorruptRangeError if a corrupt range may have an earlier copy of a producer's batch. The producer
-// state lacks the batches of a range that it was rebuilt across, so a retry would be appended again. The producer retries
-// until a repair or a salvage has removed the range. refusal is what the producer state says about the batch.
+// checkNoCopyIsHidden returns an error if the producer state may lack an earlier copy of a producer's batch, so that a retry would be
+// appended again. The state lacks the batches of a corrupt range that it was rebuilt across, and those in the bucket if the log has
+// lost its snapshots. The producer retries until the state is complete. refusal is what the state says about the batch.
 func (l *Log) checkNoCopyIsHidden(b batch.Batch, refusal error) error {
-	if b.ProducerID() < 0 || l.state.Load().activeSegment().TxnUncertainty() == nil {
+	isUncertain := l.state.Load().activeSegment().TxnUncertainty() != nil
+	if b.ProducerID() < 0 || !isUncertain && !l.HasLostProducers() {
 		return nil
 	}
 	from := int64(0)
 	l.mu.Lock()
-	if e, ok := l.mu.producers.LookupProducer(b.ProducerID()); ok && refusal == nil { // It continues the last intact batch.
+	if e, ok := l.mu.producers.LookupProducer(b.ProducerID()); ok && refusal == nil { // It continues the last known batch.
 		from = e.LastOffset + 1
 	}
 	l.mu.Unlock()
-	if corrupt := l.CorruptionFrom(from); corrupt != nil {
+	if corrupt := l.CorruptionFrom(from); corrupt != nil && isUncertain {
 		return corrupt
+	} else if from == 0 && l.HasLostProducers() {
+		return ErrSearchUnfinished
 	}
 	return nil
 }

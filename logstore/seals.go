@@ -123,6 +123,7 @@ func (s sealer) recordWith(b *journal.Batch, older []*segment.Segment) {
 	if start, local := l.StartOffsets(); start < local || s.offset(journal.LocalStart) > 0 {
 		s.update(b, journal.LocalStart, 0, encodeOffset(local))
 	}
+	s.addLostProducers(b)
 	s.update(b, journal.Compacted, 0, encodeOffset(l.cleaning.Confirmed()))
 	l.Store().journal.Apply(s.finish(b))
 }

@@ -57,22 +57,15 @@ func (l *Log) loadTieredState() error {
 	} else if c.Tiered {
 		l.bucket.SetState(&tiered.State{IsGuess: local > 0, MayBeNew: l.Store().recordedStart(l.key()) == local})
 	}
+	l.snapshots.SetLostBelow(max(l.snapshots.LostBelow(), sealer{l}.offset(journal.LostProducers)))
 	l.recordStartLocked()
+	if l.HasLostProducers() {
+		sealer{l}.record()
+	}
 	if c.keepsKafkaFiles() {
 		return l.writeEpochs() // Only now are all epochs known.
 	}
 	return nil
-}
-
-// HasLostProducers reports whether the log may have forgotten the producers of the records in the bucket, because it has
-// lost its snapshots.
-func (l *Log) HasLostProducers() bool {
-	if start, local := l.StartOffsets(); start == local {
-		return false
-	}
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	return l.snapshots.HasBegunEmpty()
 }
 
 // Backlog describes the records from an offset on, as far as uploads are concerned.
@@ -142,23 +135,6 @@ func (l *Log) ContinueFromBucket(start, end int64, epochs []EpochEntry, producer
 	l.mu.epochsDirty = l.mu.epochsDirty || l.config.Load().keepsKafkaFiles()
 	l.mu.Unlock()
 	return nil
-}
-
-// ReopenTxns durably replaces the producers of a log that has lost them. open are the transactions that the bucket has as open
-// at the offset end. It does nothing and returns false unless the disk is empty at that offset.
-func (l *Log) ReopenTxns(end int64, open []producer.SnapshotEntry) (bool, error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	if err := l.checkWritableLocked(); err != nil || l.LocalStartOffset() != end || l.writer.tail.Load() != end {
-		return false, err
-	}
-	if err := l.snapshots.AddDurably(end, producer.EncodeSnapshot(open)); err != nil {
-		return false, l.wrapIOError("write", err)
-	}
-	if err := l.reloadProducerState(end); err != nil {
-		return false, l.markFailed(err)
-	}
-	return true, nil
 }
 
 // tiering returns the settings that package tiered needs.

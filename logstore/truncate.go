@@ -221,6 +221,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	at := logPosition{start, start, 0}
 	l.writer.tail.Store(start)
 	l.loadedEnd.Store(start)
+	l.forgetLostProducers()
 	l.mu.Lock()
 	l.mu.recent.clear()
 	l.mu.unstable = nil

@@ -15,6 +15,17 @@ import (
 // transaction whose records are all below l.Start. If end is within a segment, it may read that segment. It makes
 // each request through retry.
 func (f Folder) OpenTxnsAt(ctx context.Context, l *manifest.Manifest, end int64, retry func(context.Context, func() error) error) ([]producer.SnapshotEntry, error) {
+	producers, err := f.producersAt(ctx, l, end, retry, true)
+	return slices.DeleteFunc(producers, func(p producer.SnapshotEntry) bool { return p.TxnFirst < 0 }), err
+}
+
+// ProducersAt is like OpenTxnsAt, but returns all producers, and makes each request once.
+func (f Folder) ProducersAt(ctx context.Context, l *manifest.Manifest, end int64) ([]producer.SnapshotEntry, error) {
+	return f.producersAt(ctx, l, end, func(_ context.Context, do func() error) error { return do() }, false)
+}
+
+// producersAt may leave out the producers without an open transaction if onlyTxns is true.
+func (f Folder) producersAt(ctx context.Context, l *manifest.Manifest, end int64, retry func(context.Context, func() error) error, onlyTxns bool) ([]producer.SnapshotEntry, error) {
 	if end <= l.Start {
 		return nil, nil
 	}
@@ -39,13 +50,13 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *manifest.Manifest, end int64,
 	isTransactional := func(p producer.SnapshotEntry) bool { return p.TxnFirst >= 0 || p.CoordinatorEpoch >= 0 }
 	switch {
 	case aux.Entry.End == end:
-		return slices.DeleteFunc(producers, func(p producer.SnapshotEntry) bool { return p.TxnFirst < 0 }), nil
-	case aux.Entry.End == e.End && len(aux.Aborted) == 0 && !slices.ContainsFunc(producers, isTransactional):
+		return producers, nil
+	case onlyTxns && aux.Entry.End == e.End && len(aux.Aborted) == 0 && !slices.ContainsFunc(producers, isTransactional):
 		return nil, nil // Replicas seldom roll at the same offset, so this spares topics without transactions a long download.
 	}
 
 	// The snapshot is from a later offset, so the batches must tell.
-	if producers, err = f.OpenTxnsAt(ctx, l, e.Base, retry); err != nil {
+	if producers, err = f.producersAt(ctx, l, e.Base, retry, onlyTxns); err != nil {
 		return nil, err
 	}
 	state := producer.New(math.MaxInt64)
@@ -66,5 +77,5 @@ func (f Folder) OpenTxnsAt(ctx context.Context, l *manifest.Manifest, end int64,
 		}
 		state.RemoveTxnsBelowHighWatermark(block.End)
 	}
-	return state.ListOpenTxns(), nil
+	return state.ListProducers(), nil
 }

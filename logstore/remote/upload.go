@@ -109,8 +109,8 @@ func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo i
 	if aux.Aborted, err = view.AbortedTxns(from, end); err != nil {
 		return span, nil, err
 	}
-	if aux.Producers, err = log.ProducerSnapshotAt(end); err == nil && log.LocalStartOffset() >= end {
-		err = logstore.ErrStale // Retention has removed the segment, and a view does not keep the producer snapshots.
+	if aux.Producers, err = log.ProducerSnapshotAt(end); err == nil && (log.LocalStartOffset() >= end || log.HasLostProducers()) {
+		err = logstore.ErrStale // The snapshot is incomplete. A view does not keep the snapshots of a segment that retention removes.
 	}
 	return span, aux, err
 }

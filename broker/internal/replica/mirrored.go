@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -225,17 +226,14 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 }
 
 // MayHaveForgottenOwnTxn reports whether CheckNoForgottenOwnTxn is needed. Other leaders must not wait for the bucket.
-func (m MirrorLog) MayHaveForgottenOwnTxn() bool {
-	start, local := m.Partition.log.StartOffsets()
-	return start < local && (local == m.Partition.log.EndOffset() || m.Partition.Condition().LastLoss != nil)
-}
+func (m MirrorLog) MayHaveForgottenOwnTxn() bool { return m.Partition.log.HasLostProducers() }
 
 // CheckNoForgottenOwnTxn returns ErrTxnAtCorruption if the log has lost the end of a transaction from before the mirror.
 // A copy of that end has another producer id, so the tiered part would never get a marker. It may wait for the bucket.
 func (m MirrorLog) CheckNoForgottenOwnTxn(ctx context.Context) error {
-	open, _, err := m.Partition.tiered.ForgottenTxns(ctx)
-	if i := slices.IndexFunc(open, isOwnTxn); i >= 0 {
-		return fmt.Errorf("%w from offset %d; run: moldau mirror recopy %s %s", ErrTxnAtCorruption, open[i].TxnFirst, m.Link.Source, m.Partition.topic)
+	err := m.Partition.tiered.RestoreProducers(ctx)
+	if torn, ok := errors.AsType[*tiering.TornTxnError](err); ok {
+		return fmt.Errorf("%w from offset %d; run: moldau mirror recopy %s %s", ErrTxnAtCorruption, torn.First, m.Link.Source, m.Partition.topic)
 	}
 	return err
 }
@@ -295,34 +293,8 @@ func (m *Manager) CheckMirrorBuckets(ctx context.Context, topics []string) error
 		}
 	}
 	return inParallel(leaders, func(p *Partition) error {
-		txnErr := p.useMirror().reopenForgottenTxns(ctx) // First, because the listing of all objects may take too long.
+		txnErr := p.tiered.RestoreProducers(ctx) // First, because the listing of all objects may take too long.
 		return cmp.Or(p.tiered.CheckBucket(ctx), txnErr)
-	})
-}
-
-// reopenForgottenTxns lets a promotion abort the source's transactions that the log has lost with its producer snapshots.
-// Otherwise their tiered part would count as committed.
-func (s *mirrorState) reopenForgottenTxns(ctx context.Context) error {
-	p := s.replica
-	m, _ := p.AsMirror()
-	open, local, err := p.tiered.ForgottenTxns(ctx)
-	describe := func(e producer.SnapshotEntry) error {
-		return fmt.Errorf("the end of the transaction at offset %d is lost, and its records before offset %d may count as committed", e.TxnFirst, local)
-	}
-	// One of this cluster is from before a change of sides. A copy of its marker has another producer id, so nothing ends it.
-	var own error
-	if i := slices.IndexFunc(open, isOwnTxn); i >= 0 {
-		own = describe(open[i])
-	}
-	if open = slices.DeleteFunc(open, isOwnTxn); err != nil || len(open) == 0 {
-		return cmp.Or(err, own)
-	}
-	defer p.tiered.OnTxnsReopened()
-	return m.change(func() error {
-		if ok, err := p.log.ReopenTxns(local, open); ok || err != nil {
-			return cmp.Or(err, own)
-		}
-		return describe(open[0])
 	})
 }
 

@@ -42,6 +42,17 @@ func (p tieredReplica) OnTaskEnded(now time.Time, err error) { p.HandleReadError
 
 func (p tieredReplica) OnCorruptionDropped(now time.Time) { p.ReportCorruption(now) }
 
+func (p tieredReplica) IsMirror() bool { return p.config.Load().Mirror.IsSet() }
+
+func (p tieredReplica) OnProducersRestored(now time.Time) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if !p.owner.closed && p.tiered.LeadsIn(p.view.Load().LeaderEpoch) {
+		p.txns.inheritLocked(false)
+		p.abortSourceTxnsLocked(now)
+	}
+}
+
 func (p tieredReplica) ExpireRecords(now time.Time, epoch int32, start int64) {
 	p.owner.Lock()
 	defer p.owner.Unlock()

@@ -56,6 +56,8 @@ const (
 	Unverified Kind = 41
 	// OpenTxns lists the transactions that were open at an offset; see logstore/opentxns.go.
 	OpenTxns Kind = 48
+	// LostProducers is the offset below which a tiered log has forgotten its producers; see logstore/lostproducers.go.
+	LostProducers Kind = 49
 )
 
 // StartOffset is the offset below which a log's records were deleted on purpose, in 8 bytes. Owner: logstore.Log.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logerr"
@@ -31,13 +32,13 @@ type Log interface {
 	NoteNameChange()
 }
 
-// Files is the producer snapshots of one log. After Init, any goroutine may call Read and Sync. The caller of any other method
+// Files is the producer snapshots of one log. After Init, any goroutine may call Read, Sync and LostBelow. The caller of any other method
 // holds the log's lock, or is loading the log.
 type Files struct {
 	log     Log
 	offsets []int64 // Ascending.
 
-	hasBegunEmpty bool
+	lostBelow atomic.Int64
 
 	syncing sync.Mutex // Held during Sync, so that concurrent callers wait until the snapshots are synced.
 	mu      struct {
@@ -56,8 +57,12 @@ func (f *Files) Load(offsets []int64) { f.offsets = offsets }
 // Has reports whether there is a snapshot at an offset.
 func (f *Files) Has(offset int64) bool { return slices.Contains(f.offsets, offset) }
 
-// HasBegunEmpty reports whether a Rebuild has found no snapshot. Its state then lacks the producers from before the first segment.
-func (f *Files) HasBegunEmpty() bool { return f.hasBegunEmpty }
+// LostBelow returns the highest offset at which a Rebuild has begun without a snapshot, or 0. The result of that Rebuild, and all
+// snapshots that are derived from it, lack the producers of the earlier records.
+func (f *Files) LostBelow() int64 { return f.lostBelow.Load() }
+
+// SetLostBelow replaces the result of LostBelow.
+func (f *Files) SetLostBelow(offset int64) { f.lostBelow.Store(offset) }
 
 // Offsets returns the offsets of all snapshots, ascending. They are valid until the next change.
 func (f *Files) Offsets() []int64 { return f.offsets }

@@ -44,7 +44,9 @@ func (f *Files) Rebuild(list segment.List, end int64) (_ *producer.StateManager,
 		}
 	}
 	from := p.AppliedEndOffset()
-	f.hasBegunEmpty = f.hasBegunEmpty || !isLoaded
+	if !isLoaded {
+		f.SetLostBelow(max(f.LostBelow(), from))
+	}
 	if from >= end || len(list.Segments) == 0 {
 		return p, NoUncertainty, nil
 	}

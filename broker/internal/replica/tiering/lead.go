@@ -24,7 +24,11 @@ type leadership struct {
 	ended  chan struct{}      // Closed when the epoch ends, so that a long upload stops.
 	hold   backupHold
 
-	reopenings int64 // Counts the calls of OnTxnsReopened, which make earlier facts void.
+	reopenings int64 // Counts the calls of onTxnsReopened, which make earlier facts void.
+
+	isRestoring  bool      // A task runs RestoreProducers.
+	restoreErr   error     // Of the last such task.
+	restoreAfter time.Time // When the next one may begin.
 }
 
 // Status says how far the uploads of a partition are. A follower has at most a stall.
@@ -120,6 +124,8 @@ type Task struct {
 	p      *Partition
 	lead   *leadership
 	result manifest.Result
+
+	restoresProducers bool // It is no task of the writer.
 }
 
 // NextTask applies retention to the records in the bucket, and returns what the leader must do there next. It
@@ -160,20 +166,26 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		return nil
 	}
 	facts.IsTxnOpen = facts.IsTxnOpen || lead.reopenings != reopenings
+	hasLostProducers := p.log.HasLostProducers()
+	if hasLostProducers {
+		facts.Ready, facts.IsTxnOpen, err = 0, true, errors.Join(err, lead.restoreErr)
+	}
 	facts.Hold = p.updateHold(lead, facts)
 	// The writer may only delete what this replica no longer serves, so it gets the new start in the next round.
 	start := lead.writer.Start(now.UnixMilli(), facts)
 	task := lead.writer.Next(now.UnixMilli(), facts)
 	b.mu.status = p.describeBucket(now, lead, backlog, err)
 	p.publishManifestLocked(b)
+	restores := hasLostProducers && task.Kind == manifest.None && !lead.isRestoring && !now.Before(lead.restoreAfter)
+	lead.isRestoring = lead.isRestoring || restores
 	b.mu.Unlock()
 	if start > facts.Start {
 		p.replica.ExpireRecords(now, lead.epoch, start)
 	}
-	if task.Kind == manifest.None {
+	if task.Kind == manifest.None && !restores {
 		return nil
 	}
-	return &Task{Task: task, p: p, lead: lead}
+	return &Task{Task: task, p: p, lead: lead, restoresProducers: restores}
 }
 
 // LeadsIn reports whether the replica is online, and leads in the epoch.
@@ -282,6 +294,10 @@ func (p *Partition) setUploadedEnd(epoch int32, end int64) {
 
 // Run performs the task. It waits for the store.
 func (t *Task) Run(ctx context.Context, now time.Time) {
+	if t.restoresProducers {
+		t.result.Err = t.p.RestoreProducers(ctx)
+		return
+	}
 	folder := t.p.bucket().folder
 	t.result = folder.Do(ctx, t.Task, t.p.log, now)
 }
@@ -292,7 +308,9 @@ func (t *Task) Finish(now time.Time) {
 	p.replica.OnTaskEnded(now, t.result.Err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.mu.lead == t.lead && p.LeadsIn(t.lead.epoch) {
+	if t.restoresProducers {
+		t.lead.isRestoring, t.lead.restoreErr, t.lead.restoreAfter = false, t.result.Err, now.Add(restoreRetry)
+	} else if b.mu.lead == t.lead && p.LeadsIn(t.lead.epoch) {
 		t.lead.writer.Done(now.UnixMilli(), t.result)
 		p.publishManifestLocked(b)
 	}

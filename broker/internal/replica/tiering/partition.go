@@ -30,6 +30,8 @@ type Replica interface {
 	Logger() *slog.Logger
 	// Err returns why the replica is offline, or nil.
 	Err() error
+	// IsMirror reports whether the topic is a mirror.
+	IsMirror() bool
 	// IsStalled reports whether the replica's disk hangs.
 	IsStalled() bool
 	// HoldsRetention reports whether the topic's settings may be outdated, so that no record may expire by them.
@@ -43,6 +45,8 @@ type Replica interface {
 	BeginAt(now time.Time, start *Start)
 	// OnTaskEnded takes the error of a Task, or nil. An upload may have found corruption on the disk.
 	OnTaskEnded(now time.Time, err error)
+	// OnProducersRestored says that the log may have open transactions that it had forgotten.
+	OnProducersRestored(now time.Time)
 	// OnCorruptionDropped says that corrupt segments have left the disk.
 	OnCorruptionDropped(now time.Time)
 }

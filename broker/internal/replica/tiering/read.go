@@ -42,6 +42,9 @@ func (p *Partition) Read(log logstore.View, q logstore.ReadRequest) (span logsto
 	}
 	upTo := end
 	if q.UpTo == logstore.ToLastStable { // An unclean election may have opened a transaction again that began in the bucket.
+		if p.log.HasLostProducers() && !p.service.opt.ReadOnly() {
+			return span, nil, remote.ErrLoading
+		}
 		if upTo = min(end, p.log.FirstUnstableOffset()); upTo <= q.From {
 			return span, nil, remote.ErrLoading
 		}

@@ -62,7 +62,7 @@ func TestLostSnapshotAloneDoesNotHinderAPromotion(t *testing.T) {
 	})
 }
 
-func TestPromotionNamesATransactionThatItCannotAbort(t *testing.T) {
+func TestMirrorKeepsATransactionOpenThatOnlyTheBucketKnows(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, b := w.start("a", 1), w.start("b", 1, withBucket)
 		a.createTopic("t", 1)
@@ -74,9 +74,12 @@ func TestPromotionNamesATransactionThatItCannotAbort(t *testing.T) {
 		b.awaitTiered("t", 1)
 		a.stop()
 		b.restartWithout("2.log", ".snapshot")
-		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "transaction at offset 0") {
-			t.Errorf("the notes are %s", notes)
+		sleep(10 * time.Second)
+		if l, _ := b.tryRead("t", 0, committed); len(l.records) > 0 {
+			t.Errorf("a consumer gets %s", l)
 		}
+		b.promoteAfterLoss("a")
+		b.awaitRecords("t", committed, "1:k=1")
 	})
 }
 
@@ -131,18 +134,13 @@ func TestDisasterNamesTheTornTransactionOfAnOldSide(t *testing.T) {
 	})
 }
 
-// After a second restart, the leader knows of no loss, and copies the marker.
-func TestVerifyFindsASplitTransaction(t *testing.T) {
+func TestOldSideRemembersItsTornTransactionAfterARestart(t *testing.T) {
 	withOldSide(t, "100", func(a, b *cluster) {
 		b.stop()
 		a.restartWithout("2.log", ".snapshot")
 		sleep(10 * time.Second)
 		a.restartWithout()
 		b.start()
-		sleep(time.Minute)
-		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "mirror verify")
-		if found := fmt.Sprint(a.verify("b")); !strings.Contains(found, "another producer id") {
-			t.Errorf("verify finds %s", found)
-		}
+		a.awaitReason("b", "t", mirrorstate.Corrupt, "moldau mirror recopy b t")
 	})
 }

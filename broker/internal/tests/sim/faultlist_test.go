@@ -32,7 +32,7 @@ var tieredFaults = []injectedBug{
 		{"logstore/tiered.go", "// tieredSnapshot implements", "func (s tieredSnapshot) HighWatermark() int64 { return s.st.hw.Offset }\nCODE"},
 	}},
 	{"a replica that has lost its producer snapshots is trusted", []sourceEdit{
-		{"logstore/tiered.go", "l.snapshots.HasBegunEmpty()", "!FAULT && CODE"},
+		{"logstore/lostproducers.go", "start < min(local, below)", "!FAULT && CODE"},
 	}},
 	{"the log start follows the disk after a restart", []sourceEdit{
 		{"logstore/tiered.go", "s.Start = min(s.Start, local)", "CODE; if FAULT { s.Start = local }"},
