@@ -207,3 +207,22 @@ func TestFlushNeedsNoMetadataSegmentBelowTheStart(t *testing.T) {
 		}
 	}
 }
+
+func TestIndexesShowAMissingSegmentOfACompactedLogWithoutAJournal(t *testing.T) {
+	disk, config := fixedBootIDFS{vfs.NewMemFS()}, Config{SegmentBytes: 200, Compact: true}
+	s, l := openLog(t, disk, config)
+	fillSegments(t, l, 5)
+	commitAll(l)
+	segs := l.state.Load().segments
+	closeStore(t, s)
+	for _, path := range []string{dataDir + "/" + JournalFile, segs[1].DataFilePath(), segs[2].DataFilePath()} {
+		mustSucceed(t, disk.Remove(path))
+	}
+	for range 2 {
+		s, l = openLog(t, disk, config)
+		if ranges := l.CorruptRanges(); len(ranges) != 2 || ranges[0].From != segs[1].BaseOffset() || ranges[1].To != segs[3].BaseOffset() {
+			t.Fatalf("the corrupt ranges are %v", offsetsOfCorruptRanges(ranges))
+		}
+		closeStore(t, s)
+	}
+}

@@ -180,7 +180,8 @@ func (c *partitionChange) reportedLogs() (logs []reportedLog, count map[logrepor
 	return logs, count
 }
 
-// chooseByLogs returns the replica with the best log, or -1 if a replica that has not reported may have a better one.
+// chooseByLogs returns the replica with the best log, or -1 if a replica that has not reported may have a better one, or if
+// nothing vouches for any log.
 func (c *partitionChange) chooseByLogs() int32 {
 	logs, count := c.reportedLogs()
 	hasAll := count[logreport.Away]+count[logreport.Pending]+count[logreport.Unreadable] == 0 &&
@@ -188,7 +189,21 @@ func (c *partitionChange) chooseByLogs() int32 {
 	if len(logs) == 0 || !hasAll && (!c.recovery().overdue || !slices.ContainsFunc(logs, c.hasAllCommits)) {
 		return metadata.NoLeader
 	}
-	return c.p.bestLog(c.candidates(logs), c.lastLeader()).broker
+	best := c.p.bestLog(c.candidates(logs), c.lastLeader())
+	if isUnproven(best, logs) {
+		return metadata.NoLeader
+	}
+	return best.broker
+}
+
+// isUnproven reports whether only an operator can accept the best log, because all replicas have lost their journals. Without
+// a journal, nothing shows a missing segment of a compacted log, and only an equal log shows that the last offset is right.
+// The other replicas would copy such a fault, although their own logs may be intact.
+func isUnproven(best reportedLog, logs []reportedLog) bool {
+	if best.End == 0 || slices.ContainsFunc(logs, func(l reportedLog) bool { return !l.Unverified }) {
+		return false
+	}
+	return best.MayLackSegments || !slices.ContainsFunc(logs, func(l reportedLog) bool { return l != best && l.End == best.End })
 }
 
 // hasAllCommits reports whether a replica is known to have each committed record. A replica that syncs before it commits

@@ -74,7 +74,8 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	r.Log = logreport.Log{
 		End: p.log.EndOffset(), HighWatermark: max(p.log.HighWatermark(), compacted),
 		Corrupt: c.IsCorrupt || p.owner.state.IsIncomplete() || isUnverified, Unverified: isUnverified,
-		Lacking: c.LacksRecords(), Purged: p.log.StartOffset() == p.log.EndOffset() && p.log.Size() > 0,
+		MayLackSegments: c.IsUnverified && p.log.MayBeCompacted(),
+		Lacking:         c.LacksRecords(), Purged: p.log.StartOffset() == p.log.EndOffset() && p.log.Size() > 0,
 	}
 	ranges := append(p.log.CorruptRanges(), p.opt.losses.recentFrom(p.ID(), p.log.StartOffset())...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.

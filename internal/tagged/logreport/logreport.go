@@ -39,6 +39,8 @@ type Log struct {
 	// Unverified says that the disk has lost its journal, or a tiered log its producer snapshots. Nothing shows a loss of
 	// records, but the log counts as Corrupt and Lacking.
 	Unverified bool `json:"unverified,omitempty"`
+	// MayLackSegments says that the log is Unverified and compacted, so that a missing segment would look like a gap of compaction.
+	MayLackSegments bool `json:"may_lack_segments,omitempty"`
 	// Lacking says that the replica is known to have lost records, for example with its disk.
 	Lacking bool `json:"lacking,omitempty"`
 	// Purged says that the files have records, but only below the log start offset. So the log has not vanished with its disk.

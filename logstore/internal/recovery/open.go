@@ -80,11 +80,15 @@ func (ld *Loader) quarantineForeignSegments() (changed bool, _ error) {
 // createMissingSegments puts an empty file in the place of each missing one. Recover then finds its corrupt
 // range. Without it, the log start offset would rise, or a gap would pass for the work of compaction.
 func (ld *Loader) createMissingSegments() (changed bool, _ error) {
-	if bases := ld.Listing.Bases; len(ld.Seals) == 0 && len(bases) > 0 {
+	isUnsealed := len(ld.Seals) == 0
+	if bases := ld.Listing.Bases; isUnsealed && len(bases) > 0 {
 		if start := max(ld.Start, ld.FirstEpochStart); start < bases[0] && !ld.hasExpired(start) {
 			end := segment.Mark{Offset: start}.SkipTo(0, bases[0])
 			ld.Seals = map[int64]segment.Seal{start: {Written: end, Synced: end, Txns: segment.TxnSeal{End: start}}}
 		}
+	}
+	if len(ld.Listing.Bases) > 0 && isUnsealed {
+		ld.sealOrphans()
 	}
 	for _, base := range slices.Sorted(maps.Keys(ld.Seals)) {
 		if seal := ld.Seals[base]; ld.Listing.DataBytes(base) >= 0 || base < ld.Start && seal.Written.Offset <= ld.Start || ld.hasExpired(base) {
@@ -98,6 +102,30 @@ func (ld *Loader) createMissingSegments() (changed bool, _ error) {
 		changed = true
 	}
 	return changed, nil
+}
+
+// sealOrphans is for a log without seals, in which a missing segment would pass for a gap of compaction. Its indexes may still show
+// it. After a clean shutdown, no deletion can have left them between two other segments.
+func (ld *Loader) sealOrphans() {
+	bases := ld.Listing.Bases
+	for _, base := range slices.Backward(slices.Sorted(maps.Keys(ld.Listing.Segments))) { // Each one ends at the next.
+		sizes := ld.Listing.Segments[base]
+		i, hasData := slices.BinarySearch(bases, base)
+		if !ld.IsClean || !ld.MayBeCompacted || hasData || i == 0 || i == len(bases) || sizes.Index < 0 || sizes.TimeIndex < 0 || bases[i] <= ld.Start {
+			continue
+		}
+		before := ld.open(bases[i-1])
+		end, err := before.ScanForEndOffset()
+		if before.Files().Close(); err != nil || end > base { // Somebody has put the indexes there.
+			continue
+		}
+		if ld.Seals == nil {
+			ld.Seals = map[int64]segment.Seal{}
+		}
+		mark := segment.Mark{Offset: base}.SkipTo(0, bases[i])
+		ld.Seals[base] = segment.Seal{Written: mark, Synced: mark, Txns: segment.TxnSeal{End: base}}
+		bases = slices.Insert(slices.Clone(bases), i, base)
+	}
 }
 
 // hasExpired reports whether retention has removed a missing segment, although a full disk has kept the journal from recording that.

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/logstore"
@@ -20,17 +21,21 @@ func TestLostJournal(t *testing.T) {
 	for name, tc := range map[string]struct {
 		losers       []int
 		losesSegment bool
+		isCompacted  bool
 	}{
-		"a complete copy is trusted":          {},
-		"the last leader loses it":            {[]int{1}, true},
-		"all but one replica lose it":         {[]int{1, 2}, true},
-		"all lose it, and nobody has to wait": {all, false},
+		"a complete copy is trusted":                                {isCompacted: true},
+		"the last leader loses it":                                  {[]int{1}, true, true},
+		"all but one replica lose it":                               {[]int{1, 2}, true, true},
+		"all lose it, and equal logs without gaps prove each other": {all, false, false},
+		"all lose it, and compacted logs wait for an operator":      {all, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newTestCluster(t)
 				n.extra["log.roll.ms"], n.extra["min.insync.replicas"] = "1000", "2"
-				n.extra["log.cleanup.policy"], n.extra["log.cleaner.min.compaction.lag.ms"] = "compact", "86400000"
+				if tc.isCompacted {
+					n.extra["log.cleanup.policy"], n.extra["log.cleaner.min.compaction.lag.ms"] = "compact", "86400000"
+				}
 				n.launchThreeNodes("broker,controller")
 				n.createTopicOn("lines", 1, 2, 3)
 				n.createTopicOn("empty", 1, 2, 3)
@@ -56,6 +61,14 @@ func TestLostJournal(t *testing.T) {
 				}
 				n.launchThreeNodes("broker,controller")
 				time.Sleep(time.Minute)
+				if len(tc.losers) == len(all) && tc.isCompacted {
+					if topics, _ := n.admin(1).ListTopics(t.Context(), "lines"); topics["lines"].Partitions[0].Leader >= 0 {
+						t.Fatal("a log leads that may lack a segment")
+					}
+					_, err := n.admin(1).ElectLeaders(t.Context(), kadm.ElectLiveReplica, kadm.TopicsSet{"lines": {0: {}}})
+					mustSucceed(t, err)
+					time.Sleep(time.Minute)
+				}
 				topics, err := n.admin(1).ListTopics(t.Context(), "lines", "empty")
 				mustSucceed(t, err)
 				for name, topic := range topics {
