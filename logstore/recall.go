@@ -14,6 +14,16 @@ const recallBytes = 64 << 20
 // retry, and the search then continues. It maps to REQUEST_TIMED_OUT.
 var ErrSearchUnfinished = errors.New("the log is still being searched for an earlier copy of the batch")
 
+// TieredBatches reads the batches of a log that have left its disk.
+type TieredBatches interface {
+	// ForEachTieredBatch calls visit for the batches with offsets in [from, to), until visit returns false. It does not wait, and
+	// returns ErrSearchUnfinished while it is loading them.
+	ForEachTieredBatch(from, to int64, visit func(batch.Batch) bool) error
+}
+
+// SetTieredBatches lets the log search the bucket for a batch that a producer repeats.
+func (l *Log) SetTieredBatches(t TieredBatches) { l.tieredBatches.Store(&t) }
+
 // recallEarlierBatches reads the log backwards if b may repeat a batch that a producer snapshot has left out; see
 // producer.Recall. Few producers ever need that, so a start reads nothing for it. The caller holds l.writer.
 func (l *Log) recallEarlierBatches(b batch.Batch, maxBytes int) error {
@@ -21,20 +31,31 @@ func (l *Log) recallEarlierBatches(b batch.Batch, maxBytes int) error {
 	r := l.mu.producers.StartRecall(b)
 	l.mu.Unlock()
 	st, left := l.state.Load(), maxBytes
-	if r == nil || r.Below <= st.firstOffset() {
+	lowest, bucket := st.firstOffset(), l.tieredBatches.Load()
+	if bucket != nil {
+		lowest = min(lowest, l.StartOffset())
+	}
+	if r == nil || r.Below <= lowest {
 		return nil
 	}
-	for step := int64(1); r.Below > st.firstOffset(); step *= 2 {
-		from := max(r.Below-step, st.firstOffset())
-		err := st.list().ForEachBatch(from, r.Below, true, func(stored batch.Batch) bool {
+	for step := int64(1); r.Below > lowest; step *= 2 {
+		from := max(r.Below-step, lowest)
+		see := func(stored batch.Batch) bool {
 			r.See(stored)
 			if stored.NextOffset() <= r.Below { // A batch that ends later was counted in an earlier range.
 				left -= stored.Size()
 			}
 			return left > 0
-		})
-		if err != nil {
-			return l.wrapIOError("read", err)
+		}
+		if r.Below <= st.firstOffset() {
+			if err := (*bucket).ForEachTieredBatch(from, r.Below, see); err != nil {
+				return err
+			}
+		} else {
+			from = max(from, st.firstOffset())
+			if err := st.list().ForEachBatch(from, r.Below, true, see); err != nil {
+				return l.wrapIOError("read", err)
+			}
 		}
 		if left <= 0 && step > 1 { // The first range has at most one batch, so each request makes progress.
 			return ErrSearchUnfinished
@@ -46,7 +67,7 @@ func (l *Log) recallEarlierBatches(b batch.Batch, maxBytes int) error {
 			return nil
 		}
 	}
-	l.store.logger.Warn("a producer retried a batch that is not in the local log; it may write the records twice",
+	l.store.logger.Warn("a producer retried a batch that is no longer in the log; it may write the records twice",
 		slog.String("dir", l.Dir()), slog.Int64("producer_id", b.ProducerID()), slog.Int("sequence", int(b.BaseSequence())))
 	return nil
 }

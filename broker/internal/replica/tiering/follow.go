@@ -181,11 +181,12 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*Start, 
 		if e.Base >= offset {
 			break
 		}
-		aux, err := b.folder.Aux(ctx, e)
+		// An unclean election may have truncated the segment, so the snapshot that was uploaded with it may be from a later offset.
+		producers, err := b.folder.ProducersAt(ctx, l, e.End)
 		if err != nil {
 			return nil, err
 		}
-		start.end, start.producers = e.End, aux.Producers
+		start.end, start.producers = e.End, producer.EncodeSnapshot(producers)
 		return start, nil
 	}
 	if offset > l.Start { // Without the producers of these records, this replica could accept a batch twice.

@@ -61,7 +61,9 @@ type Partition struct {
 
 // Init prepares the zero Partition of a replica. s may be nil. Reads of records in a bucket then fail.
 func (p *Partition) Init(s *Service, r Replica, log *logstore.Log) {
-	p.service, p.replica, p.log = s, r, log
+	if p.service, p.replica, p.log = s, r, log; s != nil {
+		log.SetTieredBatches(p)
+	}
 }
 
 // Topic returns the topic's name.

@@ -9,6 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/logstore/remote/manifest"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 var errNoStore = &remote.UnavailableError{Err: errors.New("this broker has no moldau.remote.url")}
@@ -64,6 +66,28 @@ func (p *Partition) Read(log logstore.View, q logstore.ReadRequest) (span logsto
 		return span, nil, err
 	}
 	return logstore.NewMemorySpan(got.Batches, q.From), got.Aborted, nil
+}
+
+// ForEachTieredBatch implements logstore.TieredBatches.
+func (p *Partition) ForEachTieredBatch(from, to int64, visit func(batch.Batch) bool) error {
+	for from < to {
+		got, err := p.bucket().reader.Read(from, to, manifest.BlockBytes, true)
+		if out, ok := errors.AsType[*logstore.OffsetOutOfRangeError](err); ok { // The older records are deleted.
+			from = out.Start
+			continue
+		} else if errors.Is(err, remote.ErrLoading) {
+			return logstore.ErrSearchUnfinished
+		} else if err != nil || got.Gap {
+			return err
+		}
+		for b, rest, err := batch.ParseStored(got.Batches); err == nil; b, rest, err = batch.ParseStored(rest) {
+			if !visit(b) {
+				return nil
+			}
+		}
+		from = got.End
+	}
+	return nil
 }
 
 // addLateAborts adds the aborts that the manifest may not have yet; see manifest.LateAbort. The disk began at localStart before the read.

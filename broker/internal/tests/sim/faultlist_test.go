@@ -38,7 +38,7 @@ var tieredFaults = []injectedBug{
 		{"logstore/tiered.go", "s.Start = min(s.Start, local)", "CODE; if FAULT { s.Start = local }"},
 	}},
 	{"a follower begins without the producers in the bucket", []sourceEdit{
-		{replicaDir + "tiering/follow.go", "start.end, start.producers = e.End, aux.Producers", "if start.end = e.End; !FAULT { start.producers = aux.Producers }"},
+		{replicaDir + "tiering/follow.go", "start.end, start.producers = e.End, producer.EncodeSnapshot(producers)", "if start.end = e.End; !FAULT { start.producers = producer.EncodeSnapshot(producers) }"},
 	}},
 	{"a segment lists only the transactions that are aborted in it", []sourceEdit{
 		{"logstore/remote/reader.go", "a.Last >= from && a.First < next", "CODE && !(FAULT && a.Last >= e.End)"},
