@@ -34,8 +34,12 @@ func (c *conn) handleAndRecordRequest(size int) (rpc.Response, error) {
 	c.record.counts.Count(c.call.Key, c.call.Received, recorder.Sender{
 		ClientID: clientID, Principal: c.info.Principal, Software: c.info.SoftwareName, Version: c.info.SoftwareVersion,
 	})
-	if err != nil || answer.Later != nil { // recordCloseReason or respondAsync records the outcome.
+	if err != nil { // recordCloseReason records the error.
 		return answer, err
+	}
+	defer notes.Reset(false) // The notes have names from the request, which an idle connection must not hold.
+	if answer.Later != nil { // respondAsync records the outcome.
+		return answer, nil
 	}
 	if answer.LoginError != nil {
 		answer.Outcome = recorder.Outcome{{Code: kerr.SaslAuthenticationFailed.Code, Err: answer.LoginError}}

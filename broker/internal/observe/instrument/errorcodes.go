@@ -12,15 +12,18 @@ import (
 // ErrorCodes returns the values of all error code fields of a response, including those in nested
 // entries such as topics and partitions.
 func ErrorCodes(resp kmsg.Response) iter.Seq[int16] {
-	return func(yield func(int16) bool) {
-		v := reflect.ValueOf(resp).Elem()
-		fields, ok := errorFieldsByType.Load(v.Type())
-		if !ok {
-			fields = findErrorCodeFields(v.Type())
-			errorFieldsByType.Store(v.Type(), fields)
-		}
-		yieldErrorCodes(v, fields.([]errorCodeField), yield)
+	return func(yield func(int16) bool) { visitErrorCodes(resp, yield) }
+}
+
+// visitErrorCodes passes the codes of ErrorCodes to yield. Unlike a loop over ErrorCodes, a call of it allocates nothing.
+func visitErrorCodes(resp kmsg.Response, yield func(int16) bool) {
+	v := reflect.ValueOf(resp).Elem()
+	fields, ok := errorFieldsByType.Load(v.Type())
+	if !ok {
+		fields = findErrorCodeFields(v.Type())
+		errorFieldsByType.Store(v.Type(), fields)
 	}
+	yieldErrorCodes(v, fields.([]errorCodeField), yield)
 }
 
 // errorCodeField describes where a response struct holds error codes. The field at index is either an

@@ -160,9 +160,12 @@ func (r *RequestMetrics) ErrorCounts() map[APIKeyAndErrorCode]int64 {
 // CountResponseErrors counts all error codes in a response, including those in nested entries such as
 // topics and partitions. It reports whether there is an error, also if r is nil.
 func (r *RequestMetrics) CountResponseErrors(resp kmsg.Response) (hasError bool) {
-	for code := range ErrorCodes(resp) {
-		r.CountError(resp.Key(), code)
-		hasError = hasError || code != 0
-	}
+	visitErrorCodes(resp, func(code int16) bool {
+		if code != 0 {
+			r.CountError(resp.Key(), code)
+			hasError = true
+		}
+		return true
+	})
 	return hasError
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/internal/tagged/activity"
 	"github.com/moldau-broker/moldau/internal/testkit"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -193,18 +194,25 @@ func TestMemoryIsFixed(t *testing.T) {
 	slow.Test(t)
 	r, _ := newRecorder(nil)
 	before := heapBytes()
-	for i := range maxErrors + 500 {
-		long := func() string { return fmt.Sprint(i) + strings.Repeat("x", 2000) }
-		c := r.Open("10.0.0.1")
-		c.Count(0, time.Now(), Sender{ClientID: long(), Principal: long(), Software: long(), Version: long()})
-		r.Record(Request{Sender: c.Sender()}, Outcome{{Topic: long(), Group: long(), TransactionalID: long(), Code: 1, Message: long()}})
+	for i := range maxTraces * maxTraceEvents {
+		long := func() string { return fmt.Sprint(i) + strings.Repeat("x", 600) }
+		traced := &Sender{ClientID: fmt.Sprint("traced", i%maxTraces), Principal: long()}
+		r.Report(activity.Query{Trace: &activity.Trace{ClientID: traced.ClientID}})
+		c, from := r.Open("10.0.0.1"), Sender{ClientID: long(), Principal: long(), Software: long(), Version: long()}
+		for key := range int16(kmsg.MaxKey + 1) {
+			c.Count(key, time.Time{}, from)
+		}
+		for _, sender := range []*Sender{traced, c.Sender()} {
+			r.Record(Request{Sender: sender}, Outcome{{Topic: long(), Group: long(), TransactionalID: long(), Code: 1, Message: long()}})
+		}
 		r.RecordRebalance(activity.Event{Kind: activity.MemberJoined, Group: long(), Member: long(), ClientID: long(), Reason: long()})
 		c.Close()
 	}
 	used := heapBytes() - before
 	report := r.Report(activity.Query{Clients: true, Errors: true, Rebalances: true})
-	if len(report.Clients) != maxPastClients || len(report.Events) != maxErrors+maxRebalances || used > 32<<20 {
-		t.Errorf("%d clients and %d events take %d bytes", len(report.Clients), len(report.Events), used)
+	t.Logf("%d clients and %d events take %d bytes", len(report.Clients), len(report.Events), used)
+	if len(report.Clients) != maxPastClients || len(report.Events) != maxErrors+maxRebalances || used > 64<<20 {
+		t.Error("want full lists in at most 64 MiB")
 	}
 }
 
@@ -286,10 +294,13 @@ func TestTrace(t *testing.T) {
 	})
 }
 
+var ordinaryResponse = new(kmsg.HeartbeatResponse)
+
 // serveOrdinaryRequest does all that the server and a handler do for the recorder if a request has no error.
 func serveOrdinaryRequest(r *Recorder, c *Connection, notes *Notes, req kmsg.Request, from Sender, now time.Time) {
 	notes.Reset(r.IsTraced(from.ClientID))
 	notes.AddRequest(req)
+	(*instrument.RequestMetrics)(nil).CountResponseErrors(ordinaryResponse) // Produce and Fetch do not need this search.
 	c.Count(kmsg.Heartbeat.Int16(), now, from)
 }
 
