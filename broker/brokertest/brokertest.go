@@ -51,6 +51,9 @@ func newClusterForTest(t testing.TB, cluster *testcluster.Cluster, startErr erro
 		if err := cluster.VerifyFaults(); err != nil && !t.Skipped() {
 			t.Errorf("%v", err)
 		}
+		if t.Failed() {
+			t.Log(cluster.Story(testcluster.LinesInReport))
+		}
 		if err := cluster.Close(); err != nil {
 			t.Errorf("the broker failed: %v", err)
 		}

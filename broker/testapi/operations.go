@@ -49,6 +49,8 @@ func Operations() []*Operation {
 		newClusterOperation("status", "GET /status", "Show the nodes and their addresses", operationContext.describeCluster),
 		newClusterOperation("reset", "POST /reset", "Remove all topics, groups, transactions and faults", operationContext.resetCluster),
 		newClusterOperation("log", "GET /log", "Show the last lines of the log", operationContext.readLog),
+		newClusterOperation("story", "GET /story", "Tell what the clients did, with hints at likely mistakes", operationContext.tellStory),
+		newClusterOperation("events", "GET /events", "List the requests of clients, their errors, and the causes of rebalances", operationContext.listEvents),
 
 		newClusterOperation("topics list", "GET /topics", "List the topics", operationContext.listTopics),
 		newClusterOperation("topics create", "POST /topics", "Create a topic and wait until it is served", operationContext.createTopic),
@@ -125,7 +127,9 @@ func newServerOperation[In, Out any](command, route, summary string, handle func
 		if err := errors.Join(err, decodeJSONValueInto(input, &in)); err != nil {
 			return nil, err
 		}
-		return handle(operationContext{ctx, s, cluster}, in)
+		c := operationContext{ctx, s, cluster}
+		out, err := handle(c, in)
+		return out, c.addStoryToTimeout(err)
 	}
 	return op
 }

@@ -43,6 +43,7 @@ var allowedImports = map[string][]string{
 	"internal/checkedread": {"internal/client", "internal/rows", "protocol"},
 	"internal/client":      {"internal/auth", "internal/grouprecord", "internal/schema", "protocol"},
 	"internal/conventions": {},
+	"internal/explain":     {"protocol"},
 	"internal/fileurl":     {},
 	"internal/grouprecord": {"internal/testkit/formattest"},
 	"internal/host":        {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
@@ -91,7 +92,7 @@ var (
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/fileurl", "internal/leadercheck", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
+	"internal/explain", "internal/fileurl", "internal/leadercheck", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
 	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire", "protocol/kafkaid",
 }
 

@@ -4,6 +4,7 @@ import { Server } from "./server.js";
 import type {
   EncodingOptions,
   Fault,
+  KafkaEvent,
   KafkaRecord,
   MoldauOptions,
   NewRecord,
@@ -153,6 +154,16 @@ export class Moldau implements AsyncDisposable {
   /** Returns to the state after startup. The addresses stay the same. */
   async reset(): Promise<void> {
     await this.call("POST", "/reset");
+  }
+
+  /** Returns the requests that the brokers have answered since the last reset, and the causes of rebalances. */
+  async events(): Promise<KafkaEvent[]> {
+    return (await this.call<{ events: KafkaEvent[] }>("GET", "/events")).events;
+  }
+
+  /** Describes the events for a person, with hints at likely mistakes. A failed test prints this. */
+  async story(): Promise<string> {
+    return (await this.call<{ text: string }>("GET", "/story")).text;
   }
 
   /** Returns the last lines of the cluster's log. */

@@ -12,5 +12,5 @@ export async function startForTest(options?: MoldauOptions): Promise<Moldau> {
 
 /** Returns the text for the report of a failed test. */
 export async function describeLog(kafka: Moldau): Promise<string> {
-  return `Moldau's log:\n${await kafka.log().catch(String)}`;
+  return `Moldau's log:\n${await kafka.log().catch(String)}\n${await kafka.story().catch(String)}`;
 }

@@ -91,3 +91,23 @@ export type Fault = RequestFilter &
     | { action: "delay" | "throttle"; ms: number }
     | { action: "drop" | "lose-response" | "close-after" }
   );
+
+/** The result of a client's request for one topic or group, or the cause of a rebalance. Unused fields are empty. */
+export interface KafkaEvent {
+  kind: "request" | "member-joined" | "member-removed" | "group-changed";
+  clientId: string;
+  principal: string;
+  /** Such as `Produce`. */
+  api: string;
+  topic: string;
+  group: string;
+  transactionalId: string;
+  /** Kafka's name of the error, such as `MESSAGE_TOO_LARGE`, or `CONNECTION_CLOSED`. */
+  error: string;
+  /** Explains the error or the rebalance. The text can change in any release. */
+  reason: string;
+  /** A fault has caused the error. */
+  injected: boolean;
+  /** The number of equal requests that the event stands for. */
+  count: number;
+}

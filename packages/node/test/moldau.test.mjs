@@ -114,6 +114,18 @@ test("stop frees the port", async (t) => {
   }
 });
 
+test("a failed wait and the events name a misspelt topic", async (t) => {
+  const kafka = await startKafka(t, { topics: ["orders"] });
+  const socket = await dial(kafka.brokers[0]);
+  // Version 4 of Metadata, from the client "app" for the topic "order".
+  socket.write(Buffer.from("00000019" + "0003000400000001" + "0003617070" + "00000001" + "00056f7264657200", "hex"));
+  await once(socket, "data");
+  socket.destroy();
+  await assert.rejects(kafka.waitForRecords("orders", 1, { timeoutMs: 0 }), /does not exist; there is "orders"/);
+  const events = (await kafka.events()).map(({ clientId, api, topic, error }) => [clientId, api, topic, error]);
+  assert.deepEqual(events, [["app", "Metadata", "order", "UNKNOWN_TOPIC_OR_PARTITION"]]);
+});
+
 test("a forgotten broker does not keep Node.js alive", () => {
   assert.equal(node(["-e", "require('moldau').Moldau.start()"]).status, 0);
 });
@@ -142,5 +154,6 @@ for (const [runner, args, passed] of [
     assert.equal(status, 1, output);
     assert.match(output, passed);
     assert.equal(output.match(/Moldau's log:.*\s+.*level=INFO/g)?.length, 1, output);
+    assert.match(output, /No client has sent a request/);
   });
 }

@@ -165,6 +165,7 @@ def test_plugin(pytester: pytest.Pytester) -> None:
     result = pytester.runpytest_subprocess("--strict-markers", "-n", "2")
     result.assert_outcomes(passed=2, failed=1)
     result.stdout.fnmatch_lines(["*Captured log of kafka_broker*", "*level=INFO*"])
+    result.stdout.fnmatch_lines(["*Captured story of kafka_broker*", "No client has sent a request*"])
 
 
 @pytest.mark.kafka_broker(topics=["orders"])

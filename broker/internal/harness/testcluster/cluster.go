@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/observe/recorder"
 )
 
 // NotFoundError says that a node, group or transaction does not exist.
@@ -27,6 +28,7 @@ type Cluster struct {
 	links *interNodeNetwork
 	hooks *hookRegistry
 	clock clockJumpHistory
+	story recorder.Story
 
 	// nodesLock is a channel used as a lock. Hold it to start or stop nodes, and to use the fields
 	// below. Cluster.Close closes the channel.

@@ -52,7 +52,7 @@ func (h *requestInterceptor) Serve(ctx context.Context, call *rpc.Request) (rpc.
 	if refusal := x.disableFetchSession(); refusal != nil {
 		return x.buildEncodedResponse(refusal), nil
 	}
-	return x.runNextHookOrBroker(ctx, 0)
+	return x.runHooksAndRecord(ctx)
 }
 
 // contextUntilShutdown returns a context that is also canceled when the broker starts shutting down,

@@ -149,6 +149,7 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 		// Clients recognize a recreated topic by its new id.
 		hooks.Seed = c.cfg.Seed + c.brokerStarts<<32
 	}
+	hooks.Story = &c.story
 	if c.cfg.ShareAdmin {
 		hooks.MountAdmin = func(h http.Handler) { n.admin.Store(&h) }
 	}

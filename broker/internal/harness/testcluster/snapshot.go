@@ -121,6 +121,7 @@ func (c *Cluster) startNodesFromSnapshot(from *Snapshot) error {
 	c.HealNetwork()
 	c.SetMaxVersions(c.cfg.MaxVersions)
 	c.clock.skips.Store(nil)
+	c.story.Clear()
 	if from != nil {
 		c.clock.skips.Store(&from.skips)
 		c.brokerStarts, c.firstProducerID = max(c.brokerStarts, from.brokerStarts), max(c.firstProducerID, from.firstProducerID)

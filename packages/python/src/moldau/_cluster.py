@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from datetime import timedelta
 from typing import Any, Literal, Self
 
+from ._events import Event, decode_event
 from ._faults import Fault
 from ._records import Record, Topic, as_list, decode_records, encode_records, encode_topic, without_none
 from ._server import Server
@@ -180,6 +181,14 @@ class Moldau:
     def reset(self) -> None:
         """Return to the state after startup. The addresses stay the same."""
         self.call("POST", "/reset")
+
+    def events(self) -> list[Event]:
+        """Return the requests that the brokers have answered since the last reset, and the causes of rebalances."""
+        return [decode_event(fields) for fields in self.call("GET", "/events")["events"]]
+
+    def story(self) -> str:
+        """Describe the events for a person, with hints at likely mistakes. A failed test prints this."""
+        return str(self.call("GET", "/story")["text"])
 
     def log(self) -> str:
         """Return the last lines of the cluster's log."""

@@ -31,14 +31,15 @@ def kafka_broker(request: pytest.FixtureRequest, moldau_server: Server) -> Itera
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
-    """Add the log of each broker among the fixtures to the report of a failed test."""
+    """Add the log and the story of each broker among the fixtures to the report of a failed test."""
     report = (yield).get_result()
     if not report.failed or report.when == "teardown":
         return
     for name, fixture in getattr(item, "funcargs", {}).items():
         if isinstance(fixture, Moldau):
-            try:
-                log = fixture.log()
-            except MoldauError as error:
-                log = str(error)
-            report.sections.append((f"Captured log of {name}", log))
+            for title, read in (("log", fixture.log), ("story", fixture.story)):
+                try:
+                    text = read()
+                except MoldauError as error:
+                    text = str(error)
+                report.sections.append((f"Captured {title} of {name}", text))

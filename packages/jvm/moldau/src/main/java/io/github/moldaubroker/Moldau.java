@@ -190,6 +190,25 @@ public final class Moldau implements AutoCloseable {
     resetOptions.set(Map.of("topics", topics.stream().map(topic -> topic.fields).toList()));
   }
 
+  /** Returns the answered requests since the last reset, and the causes of rebalances. */
+  public List<Event> events() {
+    return send("GET", "/events", null).getArray("events").stream()
+        .map(json -> Event.fromJson((JsonObject) json))
+        .toList();
+  }
+
+  /**
+   * Describes the {@link #events} for a person, with hints at likely mistakes, or returns the
+   * reason why the process does not respond. A failed test prints this.
+   */
+  public String story() {
+    try {
+      return send("GET", "/story", null).getString("text");
+    } catch (MoldauException e) {
+      return e.getMessage();
+    }
+  }
+
   /**
    * Returns the last lines of the cluster's log, or the reason why the process does not respond.
    */

@@ -49,7 +49,7 @@ final class EmbeddedMoldauExtension
           usesSpring(context)
               ? SpringExtension.getApplicationContext(context).getBean("moldau", Moldau.class)
               : ownBroker(context).moldau();
-      System.err.println("Moldau's log:\n" + moldau.log());
+      System.err.println("Moldau's log:\n" + moldau.log() + "\n" + moldau.story());
     }
   }
 

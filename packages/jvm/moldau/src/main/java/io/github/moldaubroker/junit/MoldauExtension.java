@@ -14,7 +14,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
  * <p>Each test gets a new broker, which it shares with its {@code BeforeEach} and {@code AfterEach}
  * methods. If the constructor or a {@code BeforeAll} method asks for a broker, all tests of the
  * class share that one. All brokers run in one process. A failed test prints the last lines of its
- * broker's log.
+ * broker's log, and what the clients did.
  */
 public final class MoldauExtension implements ParameterResolver, AfterEachCallback {
   private static final Namespace NAMESPACE = Namespace.create(MoldauExtension.class);
@@ -49,7 +49,7 @@ public final class MoldauExtension implements ParameterResolver, AfterEachCallba
   public void afterEach(ExtensionContext context) {
     Moldau broker = context.getStore(NAMESPACE).get(this, Moldau.class);
     if (broker != null && context.getExecutionException().isPresent()) {
-      System.err.println("Moldau's log:\n" + broker.log());
+      System.err.println("Moldau's log:\n" + broker.log() + "\n" + broker.story());
     }
   }
 }
