@@ -70,6 +70,7 @@ func checkGoldenSession(t *testing.T, golden, addr string, lines []string) {
 		text = regexp.MustCompile(`\b`+port+`\b`).ReplaceAllString(text, "PORT")
 	}
 	text = regexp.MustCompile(`cluster [A-Za-z0-9_-]{22}`).ReplaceAllString(text, "cluster CLUSTER-ID")
+	text = regexp.MustCompile(`note: \w+ ago`).ReplaceAllString(text, "note: TIME ago")
 	text = regexp.MustCompile(`[ \t]+`).ReplaceAllString(text, " ")
 	checkGoldenFile(t, filepath.Join("testdata", golden), text)
 }

@@ -43,7 +43,7 @@ var commandGroups = []struct {
 	{"Administer a cluster:", []string{"cluster", "configs", "users", "acls", "quotas", "apply", "profiles"}},
 	{"Back up and restore:", []string{"backup", "restore", "remote"}},
 	{"Move from Apache Kafka:", []string{"migrate", "mirror", "tool"}},
-	{"Diagnose and repair:", []string{"doctor", "verify", "dump-log", "repair-metadata"}},
+	{"Diagnose and repair:", []string{"doctor", "clients", "trace", "verify", "dump-log", "repair-metadata"}},
 }
 
 func groupCommands(root *cobra.Command) {

@@ -96,7 +96,7 @@ func findProcedures(page string) map[string]procedure {
 func readProcedures(t *testing.T) map[string]procedure {
 	all := map[string]procedure{"README.md": findCommands(string(integration.ReadFile(t, "../../README.md")))}
 	for _, page := range []string{
-		"cluster.md", "data-centres.md", "disks.md", "failover.md", "maintenance.md", "migrate-tiered.md", "migrate.md",
+		"clients.md", "cluster.md", "data-centres.md", "disks.md", "failover.md", "maintenance.md", "migrate-tiered.md", "migrate.md",
 		"mirrors.md", "operations.md", "quorum.md", "scaling.md", "security.md", "tables.md", "tiered-storage.md", "verify.md",
 	} {
 		for name, p := range findProcedures(string(integration.ReadFile(t, filepath.Join("../../docs/guide", page)))) {

@@ -111,6 +111,8 @@ var plays = map[string]struct {
 	"runbook.md: Schemas are lost":                               {quick, playSchemasLost},
 	"runbook.md: The metadata log is corrupt":                    {quick, playMetadataCorrupt},
 	"runbook.md: The quorum has two leaders":                     {long, playTwoLeaders},
+	"runbook.md: Records of a producer are rejected":             {quick, playRecordsRejected},
+	"runbook.md: A group rebalances again and again":             {quick, playRepeatedRebalances},
 	"runbook.md: A consumer group is behind":                     {quick, playGroupBehind},
 	"runbook.md: A consumer group is ahead of its partition":     {quick, playGroupAhead},
 	"runbook.md: A transaction stays open":                       {quick, playOpenTransaction},
@@ -124,6 +126,8 @@ var plays = map[string]struct {
 	"runbook.md: A table waits or has stopped":                   {quick, playTableStopped},
 	"runbook.md: A setting does not work":                        {quick, playWrongSetting},
 	"runbook.md: Moldau has hit a bug":                           {quick, playBugReport},
+
+	"clients.md: Diagnose a client": {quick, playDiagnoseClient},
 
 	"tables.md: Create a table": {isolated, playTables},
 

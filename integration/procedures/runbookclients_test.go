@@ -1,6 +1,7 @@
 package procedures
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -98,4 +99,55 @@ func playSchemasLost(p *player) {
 		moldau schemas register lost lost.avsc --registry $GOOD`)
 	p.runStep("schemas copy")
 	p.wantOutput(p.runStep("schemas list"), `kept +1 +1 .*\nlost +1 +2 `)
+}
+
+func playRecordsRejected(p *player) {
+	p.startOne()
+	p.set("TOPIC=small", "BYTES=2000")
+	p.run("moldau topics create small -b $B -c max.message.bytes=200")
+	const produce = "seq 300 | tr -d '\\n' | moldau produce small -b $B"
+	out, _ := p.try(produce)
+	p.wantOutput(out, "MESSAGE_TOO_LARGE")
+	p.awaitLog(0, "records were rejected")
+	p.wantOutput(p.runStep("moldau clients"), `moldau-cli .*topic "small".*larger than max.message.bytes`)
+	p.runStep("topics alter")
+	p.run(produce)
+	p.wantOutput(p.runStep("moldau doctor"), `(?s)topic "small" rejected the records of 1 request.*`+p.link())
+}
+
+// joinAndLeave lets the client worker join the group billing, read a record of orders, and leave again.
+func (s *shell) joinAndLeave() {
+	member, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs()...), kgo.ClientID("worker"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+	s.must(err)
+	defer member.Close()
+	s.must(member.PollFetches(s.t.Context()).Err())
+}
+
+func playRepeatedRebalances(p *player) {
+	p.startOne("group.initial.rebalance.delay.ms=0")
+	p.fillOrders("")
+	p.set("GROUP=billing")
+	for range 3 {
+		p.joinAndLeave()
+	}
+	p.awaitStep("--rebalances", `(?s)(worker .*a member left.*){3}`)
+	p.wantOutput(p.runStep("moldau doctor"), `(?s)"billing" rebalances again and again.*`+p.link())
+}
+
+func playDiagnoseClient(p *player) {
+	p.startOne("group.initial.rebalance.delay.ms=0")
+	p.fillOrders("")
+	p.set("GROUP=billing", "CLIENT=billing")
+	p.joinAndLeave()
+	misspelt, err := kgo.NewClient(kgo.SeedBrokers(p.Addrs()...), kgo.ClientID("billing"), kgo.ConsumeTopics("order", "orders"), kgo.FetchMaxWait(100*time.Millisecond))
+	p.must(err)
+	defer misspelt.Close()
+	go func() {
+		for !misspelt.PollFetches(context.Background()).IsClientClosed() {
+		}
+	}()
+	p.awaitStep("moldau doctor", `(?s)clients: 1 problem in the last 15 minutes.*asked for topic "order", which does not exist; there is "orders"`)
+	p.wantOutput(p.runStep("moldau clients"), `(?s)billing +User:ANONYMOUS.*LAST +COUNT.*UNKNOWN_TOPIC_OR_PARTITION`)
+	p.wantOutput(p.runStep("moldau trace"), `node \d+ +\d+ ms  Fetch`)
+	p.wantOutput(p.runStep("--rebalances"), "worker .*a new member joined")
 }

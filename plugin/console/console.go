@@ -171,6 +171,7 @@ func (s *server) newRouter() http.Handler {
 		"schemas/id":                   schemaByIDPage,
 		"tables":                       tablesPage,
 		"transactions":                 transactionsPage,
+		"clients":                      clientsPage,
 		"mirrors":                      mirrorsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,

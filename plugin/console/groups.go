@@ -152,7 +152,7 @@ func groupPage(v *userRequest) (ui.Page, error) {
 		Content: g.Group{ui.AutoRefreshRegion(
 			ui.StatCardRow(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag(""), renderUncommittedNote(uncommitted)), ui.StatCard("Members", len(described.Members)),
 				ui.StatCard("Assignor", described.Assignor), ui.StatCard("Coordinator", fmt.Sprintf("Node %d", described.Coordinator.NodeID))),
-			ui.Section("Offsets", offsets), ui.Section("Members", members),
+			ui.Section("Offsets", offsets), ui.Section("Members", members), v.renderRebalances(gr.id),
 		)},
 	}, nil
 }

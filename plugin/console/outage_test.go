@@ -44,7 +44,7 @@ func TestPagesDuringAnOutage(t *testing.T) {
 					return page
 				}
 				for range 2 { // The second time, the controller may have noticed.
-					for _, path := range []string{"", "topics", "topics/orders", "topics/orders/partitions", "topics/orders/consumers", "topics/orders/configuration", "nodes/1", "acls", "users"} {
+					for _, path := range []string{"", "topics", "topics/orders", "topics/orders/partitions", "topics/orders/consumers", "topics/orders/configuration", "nodes/1", "clients", "acls", "users"} {
 						timed(func() response { return b.get(path) }).expectText("!all replicas are in sync", "!orders in sync")
 					}
 					for _, group := range groupOfNode {

@@ -170,6 +170,7 @@ func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 		{Label: "Overview", URL: ui.Root, IconPath: "M3 12h4l3-8 4 16 3-8h4"},
 		{Label: "Topics", URL: topicsURL, IconPath: "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"},
 		{Label: "Groups", URL: groupsURL, IconPath: "M9 3h6v6H9zM3 16h6v5H3zM15 16h6v5h-6zM12 9v3M6 16v-4h12v4"},
+		{Label: "Clients", URL: clientsURL, IconPath: "M4 5h16v11H4zM9 20h6M12 16v4"},
 		{Label: "Schemas", URL: schemasURL, IconPath: "M9 4C5 4 8 11 4 12c4 1 1 8 5 8M15 4c4 0 1 7 5 8-4 1-1 8-5 8"},
 		{Label: "Tables", URL: ui.Root + "tables", IconPath: "M3 5h18v14H3zM3 10h18M10 10v9"},
 		{Label: "Transactions", URL: ui.Root + "transactions", IconPath: "M4 8h16l-4-4M20 16H4l4 4"},

@@ -22,9 +22,11 @@ const dialTimeout = 3 * time.Second
 func doctorCommand(a *app) *cobra.Command {
 	return ReportInJSON(&cobra.Command{
 		Use:   "doctor",
-		Short: "Diagnose why clients cannot connect",
+		Short: "Diagnose why clients cannot connect or fail",
 		Long: "Ask a broker for the addresses that it advertises, connect to each of them from here,\n" +
-			"and suggest a fix if a connection fails.",
+			"and suggest a fix if a connection fails. Then name the mistakes of applications that the brokers have\n" +
+			"seen: rejected records, denied requests, misspelt topics, flapping members and blocking transactions.\n" +
+			"Only a failed connection changes the exit code.",
 		Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.diagnoseConnectivity(cmd) },
 	})
@@ -70,6 +72,7 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 		AddFact(out, "brokers", orEmpty(brokers))
 		if !unwell {
 			printMirrorsForDoctor(ctx, out, adm)
+			printHintsForDoctor(ctx, out, adm)
 		}
 		return nil
 	})

@@ -50,10 +50,13 @@ func groupsListCommand(a *app) *cobra.Command {
 }
 
 func groupsDescribeCommand(a *app) *cobra.Command {
-	var members bool
+	var members, rebalances bool
 	c := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: requireAtLeastOneArg("GROUP"),
 		RunE: a.withClient(func(ctx context.Context, cmd *cobra.Command, adm *client.Client, names []string) error {
+			if members && rebalances {
+				return usageErrorf("use either --members or --rebalances")
+			}
 			var groups []client.Group
 			for _, name := range names {
 				g, err := adm.DescribeGroupOfAnyType(ctx, name)
@@ -62,6 +65,9 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 				}
 				groups = append(groups, g)
 			}
+			if rebalances {
+				return a.printRebalances(ctx, cmd, adm, names)
+			}
 			if members {
 				return a.printTable(cmd, buildMembersTable(groups))
 			}
@@ -69,9 +75,14 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.printTable(cmd, t)
+			if err := a.printTable(cmd, t); err != nil || a.format == "json" {
+				return err
+			}
+			noteRecentRebalances(ctx, cmd.ErrOrStderr(), adm, names)
+			return nil
 		}),
 	}
+	c.Flags().BoolVar(&rebalances, "rebalances", false, "show why the groups last rebalanced, instead of the partitions")
 	c.Flags().BoolVar(&members, "members", false, "show the members instead of the partitions")
 	return a.addFormatFlag(c)
 }
