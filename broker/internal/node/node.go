@@ -111,7 +111,7 @@ func New(o Options) *Node {
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: func() admin.Health { return checkHealth(n) }}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
-	n.recorder = n.newRecorder()
+	n.recorder = newRecorder(n)
 	n.broker, n.services = &brokerRole{node: n}, &services{node: n}
 	if o.Harness.OnCreate != nil {
 		o.Harness.OnCreate(n)

@@ -6,9 +6,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
-// newRecorder returns the recorder of this node's clients. It reads the metadata only while it records a client's
+// newRecorder returns the recorder of a node's clients. It reads the metadata only while it records a client's
 // request. The node has an image by then.
-func (n *Node) newRecorder() *recorder.Recorder {
+func newRecorder(n *Node) *recorder.Recorder {
 	return recorder.New(recorder.Options{
 		NodeID: n.Settings.NodeID, Logger: n.Logger, Story: n.Harness.Story,
 		OwnClientIDs: []string{host.ConsoleClientID, host.HealthCheckClientID},
