@@ -40,7 +40,7 @@ var commandGroups = []struct {
 }{
 	{"Run a broker:", []string{"serve", "test", "settings", "environment", "health", "kafka-home"}},
 	{"Work with topics and records:", []string{"topics", "produce", "consume", "groups", "schemas", "tables", "export"}},
-	{"Administer a cluster:", []string{"cluster", "configs", "users", "acls", "quotas", "apply", "profiles"}},
+	{"Administer a cluster:", []string{"cluster", "configs", "users", "acls", "quotas", "apply", "audit", "profiles"}},
 	{"Back up and restore:", []string{"backup", "restore", "remote"}},
 	{"Move from Apache Kafka:", []string{"migrate", "mirror", "tool"}},
 	{"Diagnose and repair:", []string{"doctor", "clients", "trace", "verify", "dump-log", "repair-metadata"}},

@@ -31,7 +31,7 @@ var (
 // smallLimits let a node forget within seconds what it keeps for days by default. Offsets cannot expire in less than a minute.
 var smallLimits = []string{
 	"metadata.log.segment.ms=2000", "metadata.max.retention.bytes=16384", "metadata.log.max.record.bytes.between.snapshots=4096",
-	"log.segment.bytes=16384", "log.retention.bytes=16384", "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000",
+	"moldau.audit.bytes=8192", "log.segment.bytes=16384", "log.retention.bytes=16384", "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000",
 	"log.segment.delete.delay.ms=1000", "log.cleaner.backoff.ms=1000", "log.cleaner.delete.retention.ms=1000", "log.cleaner.min.cleanable.ratio=0.01",
 	"log.roll.ms=5000", "producer.id.expiration.ms=10000", "producer.id.expiration.check.interval.ms=1000",
 	"offsets.topic.segment.bytes=8192", "offsets.retention.minutes=1", "offsets.retention.check.interval.ms=1000",

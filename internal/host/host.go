@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -63,6 +64,9 @@ type Host interface {
 	ListenHTTP(address string) (*HTTPListener, error)
 	// Authorizer returns the function that checks ACLs, or nil if the node has no authorizer.
 	Authorizer() func(Access) bool
+	// Audit adds a change or a failure to the audit log, and may wait a second for the disk. The host itself adds the
+	// failures of HTTPListener.Authenticate, and those of an Access with LogDenial.
+	Audit(auditlog.Entry)
 
 	// OpenStore opens an object store that people outside the cluster will read. It rejects a directory through which
 	// they would also reach the logs or the backup. The place is the URL without its parameters.
@@ -110,10 +114,16 @@ type HTTPListener struct {
 // Access is an operation of an HTTP client on a topic or on the cluster.
 type Access struct {
 	Principal string
-	Address   string // The client's IP:PORT.
+	Request   *http.Request
 	Operation kmsg.ACLOperation
 	Topic     string // Empty for the cluster.
 	LogDenial bool
+}
+
+// NewAuditEntry returns an entry for Host.Audit that names the client of an HTTP request.
+func NewAuditEntry(r *http.Request, principal string) auditlog.Entry {
+	address, _, _ := net.SplitHostPort(r.RemoteAddr) // A request from inside the process may have no address.
+	return auditlog.Entry{Principal: principal, Address: address, Client: r.UserAgent()}
 }
 
 // TemporaryFile is a file without a name. Only one goroutine at a time may write it.

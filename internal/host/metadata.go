@@ -69,6 +69,15 @@ func (m Metadata) CredentialVersion(user string) string {
 	return string(version)
 }
 
+// PrincipalOf returns the principal of a user that has a password in the metadata, and "" for any other name. Use it to
+// report a failed login, because people sometimes type their password as the name.
+func (m Metadata) PrincipalOf(user string) string {
+	if m.CredentialVersion(user) == "" {
+		return ""
+	}
+	return "User:" + user
+}
+
 // TopicSummary is what [Metadata.Topics] says about a topic.
 type TopicSummary struct {
 	Name       string

@@ -13,6 +13,9 @@ const (
 	MirrorCommand     = 0x4d4d // DescribeCluster; package mirrorstate.
 	MirrorOrigin      = 0x4d4f // The messages of MirrorCondition, OffsetFetch, DescribeCluster and the record of an offset; the same packages.
 	MirrorCondition   = 0x4d4d // IncrementalAlterConfigs, CreatePartitions, CreateTopics, OffsetCommit and AlterShareGroupOffsets; packages mirrorstate and offsetcopy.
+	AuditQuery        = 0x4d4c // DescribeCluster; package auditlog.
+	AuditCopy         = 0x4d4b // DescribeCluster; package auditlog.
+	AuditRecorded     = 0x4d41 // Envelope; package auditlog.
 	NodeDirectory     = 10_000 // DescribeCluster; a node tells the id of its directory while a cluster forms.
 	HasMetadataLog    = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
 	DirState          = 0x4d44 // DescribeLogDirs; package dirstate.

@@ -20,6 +20,7 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -77,6 +78,9 @@ func (s *server) logIn(ctx context.Context, r *http.Request, name, password stri
 		user, err = s.checkCredentials(ctx, name, password)
 		return err
 	})
+	if errors.Is(err, httpserver.ErrTooManyLogins) || errors.Is(err, errWrongCredentials) {
+		s.node.Audit(host.NewAuditEntry(r, s.node.Metadata().PrincipalOf(name)).AsFailedLogin(err))
+	}
 	if errors.Is(err, httpserver.ErrTooManyLogins) {
 		return nil, newHTTPError(http.StatusTooManyRequests, "Too many failed login attempts. Wait ten seconds.")
 	}

@@ -43,6 +43,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -124,27 +125,28 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // /console/actions/NAME.
 type formAction struct {
 	run         func(*userRequest) (nextURL string, err error)
+	kind        auditlog.Kind
 	doneMessage string
 }
 
 func formActionsByName() map[string]formAction {
 	return map[string]formAction{
-		"create-topic":   {createTopic, "The topic was created."},
-		"delete-topic":   {deleteTopic, "The topic was deleted."},
-		"add-partitions": {addPartitions, "The partitions were added."},
-		"set-config":     {setTopicConfig, "The setting was changed."},
-		"produce":        {produceRecord, "The record was written."},
-		"send-again":     {sendRecordAgain, "The record was written."},
-		"clear-topic":    {clearTopic, "The records were deleted."},
-		"register":       {registerSchema, "The schema is registered under this subject."},
-		"set-level":      {setCompatibilityLevel, "The compatibility level was set."},
-		"delete-subject": {deleteSubject, "The subject was deleted."},
-		"reset-offsets":  {resetOffsets, "The offsets were reset."},
-		"delete-group":   {deleteGroup, "The group was deleted."},
-		"create-acl":     {createACL, "The ACL was created."},
-		"delete-acl":     {deleteACL, "The ACL was deleted."},
-		"set-user":       {setUserPassword, "The password was set."},
-		"delete-user":    {deleteUser, "The user was deleted."},
+		"create-topic":   {createTopic, auditlog.Change, "The topic was created."},
+		"delete-topic":   {deleteTopic, auditlog.Deletion, "The topic was deleted."},
+		"add-partitions": {addPartitions, auditlog.Change, "The partitions were added."},
+		"set-config":     {setTopicConfig, auditlog.Change, "The setting was changed."},
+		"produce":        {produceRecord, auditlog.Change, "The record was written."},
+		"send-again":     {sendRecordAgain, auditlog.Change, "The record was written."},
+		"clear-topic":    {clearTopic, auditlog.Deletion, "The records were deleted."},
+		"register":       {registerSchema, auditlog.Change, "The schema is registered under this subject."},
+		"set-level":      {setCompatibilityLevel, auditlog.Change, "The compatibility level was set."},
+		"delete-subject": {deleteSubject, auditlog.Deletion, "The subject was deleted."},
+		"reset-offsets":  {resetOffsets, auditlog.Change, "The offsets were reset."},
+		"delete-group":   {deleteGroup, auditlog.Deletion, "The group was deleted."},
+		"create-acl":     {createACL, auditlog.Change, "The ACL was created."},
+		"delete-acl":     {deleteACL, auditlog.Change, "The ACL was deleted."},
+		"set-user":       {setUserPassword, auditlog.Change, "The password was set."},
+		"delete-user":    {deleteUser, auditlog.Deletion, "The user was deleted."},
 	}
 }
 
@@ -175,6 +177,7 @@ func (s *server) newRouter() http.Handler {
 		"mirrors":                      mirrorsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,
+		"audit":                        auditPage,
 		"": func(*userRequest) (ui.Page, error) {
 			return ui.Page{}, newHTTPError(http.StatusNotFound, "This page does not exist.")
 		},
@@ -251,6 +254,7 @@ func (s *server) formActionHandler(name string, a formAction) http.HandlerFunc {
 			if err != nil {
 				return explainUnknownOutcome(err)
 			}
+			v.auditAction(name)
 			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.formatActionParamsForLog()),
 				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
 			http.Redirect(w, r, setQueryParams(next, "done", name), http.StatusSeeOther)

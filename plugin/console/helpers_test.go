@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/host"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
@@ -58,6 +59,8 @@ type outsideHost struct {
 func (h outsideHost) ClientEndpoint() (host.Endpoint, error) {
 	return host.Endpoint{Bootstrap: h.cluster.Addrs()[:1], Dial: h.cluster.Dial}, nil
 }
+
+func (outsideHost) Audit(auditlog.Entry) {}
 
 func (outsideHost) SchemaRegistry() host.SchemaRegistry { return nil }
 

@@ -177,6 +177,7 @@ func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 		{Label: "Mirrors", URL: ui.Root + "mirrors", IconPath: "M9 9h12v12H9zM15 9V3H3v12h6"},
 		{Label: "ACLs", URL: aclsURL, IconPath: "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM9 12l2 2 4-4"},
 		{Label: "Users", URL: usersURL, IconPath: "M12 4a4 4 0 1 0 0 8 4 4 0 0 0 0-8M4 21c1-7 15-7 16 0"},
+		{Label: "Audit log", URL: auditURL, IconPath: "M6 3h12v18H6zM9 8h6M9 12h6M9 16h3"},
 	}
 	path := v.request.URL.Path
 	if len(v.page.Parents) > 0 { // A refused form has the URL of its action.

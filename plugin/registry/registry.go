@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -44,6 +45,7 @@ type registry struct {
 	log       *slog.Logger
 	listen    func(address string) (*host.HTTPListener, error)
 	authorize func(host.Access) bool // Nil if there are no ACLs.
+	audit     func(auditlog.Entry)   // Nil without a broker.
 
 	life     context.Context // Ends in Stop.
 	end      context.CancelFunc
@@ -64,7 +66,7 @@ type registry struct {
 func Plugin() broker.Plugin {
 	return host.Plugin{Name: "registry", NewService: func(node host.Node) (host.Service, error) {
 		r := newRegistry(node.Settings, journal.ClusterOf(node), node.Metrics)
-		r.listen, r.authorize = node.ListenHTTP, node.Authorizer()
+		r.listen, r.authorize, r.audit = node.ListenHTTP, node.Authorizer(), node.Audit
 		return r, nil
 	}}
 }

@@ -109,7 +109,7 @@ func (q *request) may(op kmsg.ACLOperation, subject string, logDenial bool) bool
 	if q.authorize == nil || q.isOwn {
 		return true
 	}
-	access := host.Access{Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, LogDenial: logDenial}
+	access := host.Access{Principal: q.principal, Request: q.http, Operation: op, LogDenial: logDenial}
 	if _, name := state.Split(subject); name != "" {
 		access.Topic = state.TopicOf(subject)
 	}
@@ -265,11 +265,13 @@ func (q *request) change(decide func(*state.Image) (any, []record.Record, error)
 		return answer, err
 	}
 	var records []record.Record
+	var before *state.Image
 	write := func() {
 		for answer == nil && err == nil {
 			q.hasTurn = true
 			err = q.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
 				answer, records, err = decide(im)
+				before = im
 				return records, err
 			})
 			if q.hasTurn = false; !errors.Is(err, state.ErrNeedsParse) {
@@ -281,6 +283,9 @@ func (q *request) change(decide func(*state.Image) (any, []record.Record, error)
 	}
 	if !q.writers.Run(q.ctx, q.client(), write) {
 		return nil, errBusy
+	}
+	if len(records) > 0 {
+		q.recordChange(before, records, err)
 	}
 	if err == nil && len(records) > 0 {
 		q.log.Info("the schema registry was changed", slog.String("method", q.http.Method), slog.String("path", q.http.URL.EscapedPath()),

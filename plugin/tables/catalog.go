@@ -183,7 +183,7 @@ func respond(w http.ResponseWriter, answer any, err error) {
 func (q catalogRequest) mayRead(h *plan.Head, logDenial bool) bool {
 	may := func(op kmsg.ACLOperation, topic string) bool {
 		return q.node.Authorizer() == nil || q.node.Authorizer()(host.Access{
-			Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, Topic: topic, LogDenial: logDenial,
+			Principal: q.principal, Request: q.http, Operation: op, Topic: topic, LogDenial: logDenial,
 		})
 	}
 	return may(kmsg.ACLOperationRead, h.Topic) && q.appliesTo(h, may)

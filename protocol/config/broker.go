@@ -114,6 +114,7 @@ const (
 	AdminMetrics        = "moldau.admin.metrics"
 	BackupUnencrypted   = "moldau.backup.allow.unencrypted"
 	ConsoleMode         = "moldau.console"
+	AuditBytes          = "moldau.audit.bytes"
 	ConsoleRecords      = "moldau.console.records"
 	ConsolePassword     = "moldau.console.password"
 	ConsoleRemote       = "moldau.console.remote"
@@ -287,6 +288,11 @@ func moldauOnlySettings() []*SettingDefinition {
 			Name: RemoteCacheBytes, Type: Long, Default: "67108864", Class: Works, Update: ClusterWide, check: minValidator(0),
 			Doc: "The maximum size of a broker's cache for records read from tiered storage. The memory is allocated only when " +
 				"needed.",
+		},
+		{
+			Name: AuditBytes, Type: Long, Default: "33554432", Class: Works, check: minValidator(0),
+			Doc: "The disk space of this node's audit log for each kind of entry: deletions, other changes and failures. " +
+				"When a kind has used it up, the older half of its entries is removed. 0 turns the log off.",
 		},
 		{
 			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,

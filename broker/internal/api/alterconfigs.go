@@ -20,14 +20,7 @@ import (
 // replace all old ones.
 func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	resp.Resources = alterResourceConfigs(env, call, req.Resources, true, req.ValidateOnly,
-		func(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
-			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
-			for _, c := range r.Configs {
-				a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
-			}
-			return a
-		},
+	resp.Resources = alterResourceConfigs(env, call, req.Resources, true, req.ValidateOnly, changesOfAlterConfigs,
 		func(r configResource, errorCode int16, message *string) kmsg.AlterConfigsResponseResource {
 			rr := kmsg.NewAlterConfigsResponseResource()
 			rr.ResourceType, rr.ResourceName, rr.ErrorCode, rr.ErrorMessage = r.kind, r.name, errorCode, message
@@ -53,14 +46,7 @@ func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 // or deletes single settings, and adds or removes items of lists.
 func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = alterResourceConfigs(env, call, req.Resources, false, req.ValidateOnly,
-		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
-			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}, tags: &r.UnknownTags}
-			for _, c := range r.Configs {
-				a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: c.Op, Value: c.Value})
-			}
-			return a
-		},
+	resp.Resources = alterResourceConfigs(env, call, req.Resources, false, req.ValidateOnly, changesOfIncrementalAlterConfigs,
 		func(r configResource, errorCode int16, message *string) kmsg.IncrementalAlterConfigsResponseResource {
 			rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 			rr.ResourceType, rr.ResourceName, rr.ErrorCode, rr.ErrorMessage = r.kind, r.name, errorCode, message
@@ -148,6 +134,22 @@ type resourceConfigChanges struct {
 	configResource
 	ops  []controller.ConfigAlteration
 	tags *kmsg.Tags // Nil in the older AlterConfigs.
+}
+
+func changesOfAlterConfigs(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
+	a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
+	for _, c := range r.Configs {
+		a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
+	}
+	return a
+}
+
+func changesOfIncrementalAlterConfigs(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
+	a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}, tags: &r.UnknownTags}
+	for _, c := range r.Configs {
+		a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: c.Op, Value: c.Value})
+	}
+	return a
 }
 
 // applyTo returns the settings that a resource has after the changes.

@@ -22,12 +22,13 @@ func newACLAccessRequest(c *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourc
 }
 
 // IsAuthorized reports whether the client may do an operation on a resource. It writes denials to
-// the audit log.
+// the node's log and to the audit log.
 func (e *HandlerEnv) IsAuthorized(conn *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	allowed := e.isAuthorizedNoAudit(conn, op, kind, name)
 	if !allowed {
 		conn.Notes.AddDenial(op, kind, name)
 		e.Authorizer.LogDenial(newACLAccessRequest(conn, op, kind), name)
+		e.auditDenial(conn, op, kind, name)
 	}
 	return allowed
 }

@@ -78,6 +78,9 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
+	if env.serveAuditFields(ctx, call.Conn, req, resp) {
+		return resp, nil
+	}
 	if r, ok := nodestate.Asked(req); ok && env.Report != nil && (call.Conn.Controller || env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe)) {
 		if nodestate.Put(resp, env.Report(ctx, r.Voters)); call.Conn.Controller {
 			return resp, nil // The list of controllers would wait for the quorum, which may wait for its disk.

@@ -84,6 +84,8 @@ type HandlerEnv struct {
 	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
 	// authorizer. Handlers call IsAuthorized.
 	Authorizer Authorizer
+	// Audit gets the administrative changes and the denials. Nil records nothing.
+	Audit AuditLog
 	// Quotas throttles clients. Nil throttles no client.
 	Quotas *quota.Manager
 	// Telemetry receives the metrics of clients. If it is nil, the telemetry APIs are not served.

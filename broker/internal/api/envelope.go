@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 	"github.com/moldau-broker/moldau/internal/tagged/login"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -34,6 +35,7 @@ func (e *HandlerEnv) forwardToController(ctx context.Context, call *rpc.Request)
 	if call.Conn.Login != nil {
 		login.Field.Put(&req.UnknownTags, call.Conn.Login)
 	}
+	before := e.Image()
 	resp, err := e.Controller.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
 		return rpc.Response{}, false
@@ -43,7 +45,9 @@ func (e *HandlerEnv) forwardToController(ctx context.Context, call *rpc.Request)
 	}
 	frame := append(make([]byte, 4, 4+len(resp.ResponseData)), resp.ResponseData...)
 	endResponseFrame(frame, 0)
-	return rpc.Response{Parts: []rpc.Part{{Bytes: frame}}}, true
+	answer = rpc.Response{Parts: []rpc.Part{{Bytes: frame}}}
+	e.auditForwarded(ctx, call, before, resp, answer)
+	return answer, true
 }
 
 // mustForwardToController reports whether the request came to a broker that is not the active controller,
@@ -55,7 +59,13 @@ func (e *HandlerEnv) mustForwardToController(call *rpc.Request) bool {
 // callController passes the request of the client that sent call to the controller in this process.
 func (e *HandlerEnv) callController(ctx context.Context, call *rpc.Request, req controller.ClientRequest) (kmsg.Response, error) {
 	req.Login = call.Conn.Login
-	return e.Controller.CallAndApply(ctx, req)
+	var audit *auditedRequest
+	if e.Audit != nil && e.Controller.IsActive() { // Otherwise the request fails without an effect.
+		audit = e.beginAudit(ctx, call, req.Body)
+	}
+	resp, err := e.Controller.CallAndApply(ctx, req)
+	audit.finish(resp, err)
+	return resp, err
 }
 
 // sendToControllerOnBehalfOfClient sends req to the active controller on behalf of the client that sent call.
@@ -152,6 +162,7 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *rpc.Request, req 
 		id := string(header.ClientID)
 		inner.ClientID = &id
 	}
+	conn.ClientID = inner.ClientIDOrEmpty()
 	answer, err := env.Serve(ctx, inner)
 	if err != nil {
 		return refuse(kerr.UnsupportedVersion) // Usually the inner request has an unsupported version or is malformed.
@@ -165,6 +176,9 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *rpc.Request, req 
 	}
 	if isNotControllerResponse(inner, frame) {
 		return refuse(kerr.NotController) // The broker then tries the next controller, so the client sees no error.
+	}
+	if env.Audit != nil {
+		auditlog.Recorded.Put(&resp.UnknownTags, true)
 	}
 	resp.ResponseData = slices.Clip(frame[4:])
 	return resp, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 )
 
 // rootLogger is the name of the node's only logger (KIP-412).
@@ -68,9 +69,16 @@ func (e *HandlerEnv) checkLogLevelChange(r resourceConfigChanges) *controller.AP
 func (e *HandlerEnv) changeLogLevel(c *rpc.Conn, r resourceConfigChanges) {
 	for _, o := range r.ops {
 		// Log under the more detailed of the two levels, so that a client cannot hide its change.
-		level := log4jLevels[*o.Value]
+		level, before := log4jLevels[*o.Value], e.logLevelName()
 		e.LogLevel.Set(min(level, e.LogLevel.Level()))
 		e.Logger.Warn("log level changed", slog.String("to", *o.Value), slog.String("principal", c.Principal))
+		if e.Audit != nil {
+			entry := auditlog.Entry{
+				Kind: auditlog.Change, Action: kmsg.IncrementalAlterConfigs.Name(), Type: "broker_logger", Name: r.name,
+				Principal: c.Principal, Address: c.Host(), Client: c.ClientID,
+			}
+			e.Audit.Record(*entry.SetValue(o.Key, before, *o.Value))
+		}
 		e.LogLevel.Set(level)
 	}
 }

@@ -190,7 +190,9 @@ func typed[Q kmsg.Request, R kmsg.Response](min, max int16, n permission, h func
 		if err != nil {
 			return rpc.Response{}, err
 		}
+		audit := env.beginHandlerAudit(ctx, call, req)
 		resp, err := h(ctx, env, call, req.(Q))
+		audit.finish(resp, err)
 		if err != nil {
 			return rpc.Response{}, err
 		}

@@ -16,16 +16,16 @@ import (
 func (p *Prober) AskVoters(ctx context.Context, voters []metadata.VoterNode, ids []int32) nodestate.Reports {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	listener, reports := p.settings.Quorum.Listener, nodestate.Reports{}
+	reports := nodestate.Reports{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, v := range voters {
-		i := slices.IndexFunc(v.Endpoints, func(e metadata.VoterEndpoint) bool { return e.Name == listener })
-		if i < 0 || !slices.Contains(ids, v.ID) {
+		at, ok := VoterEndpoint(v, p.settings.Quorum.Listener)
+		if !ok || !slices.Contains(ids, v.ID) {
 			continue
 		}
 		asking.Go(func() {
-			c := peer.NewClient(p.peers, peer.Endpoint{Listener: listener, Host: v.Endpoints[i].Host, Port: int(v.Endpoints[i].Port)})
+			c := peer.NewClient(p.peers, at)
 			defer c.Close()
 			req := nodestate.NewRequest(nodestate.Request{})
 			req.Version, req.EndpointType = 1, 2 // 2 means controller endpoints (KIP-919).
@@ -42,4 +42,14 @@ func (p *Prober) AskVoters(ctx context.Context, voters []metadata.VoterNode, ids
 	}
 	asking.Wait()
 	return reports
+}
+
+// VoterEndpoint returns the address of one listener of a voter, or false if the voter has no such listener.
+func VoterEndpoint(v metadata.VoterNode, listener string) (peer.Endpoint, bool) {
+	for _, e := range v.Endpoints {
+		if e.Name == listener {
+			return peer.Endpoint{Listener: listener, Host: e.Host, Port: int(e.Port)}, true
+		}
+	}
+	return peer.Endpoint{}, false
 }

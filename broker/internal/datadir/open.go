@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/observe/audit"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/logstore"
@@ -230,7 +231,7 @@ func (d *Dir) checkNoUnrelatedFiles(dir string) error {
 			return nil
 		case name == UnfinishedRestore:
 			restoring = true
-		case strings.HasPrefix(name, "."), name == "lost+found", name == logstore.JournalFile, strings.HasSuffix(name, ".tmp"):
+		case strings.HasPrefix(name, "."), name == "lost+found", name == logstore.JournalFile, strings.HasPrefix(name, audit.FilePrefix), strings.HasSuffix(name, ".tmp"):
 		case d.leadsToOwnDir(filepath.Join(dir, name)):
 		case name == MetadataDir:
 			// Look for log segments. A metadata directory without segments is accepted, because an

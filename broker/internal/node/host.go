@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 	"github.com/moldau-broker/moldau/internal/host"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 )
 
 // pluginHost implements host.Host for one plug-in. The interface documents the methods.
@@ -95,7 +96,7 @@ func (h pluginHost) Authorizer() func(host.Access) bool {
 }
 
 func (h pluginHost) authorize(a host.Access) bool {
-	address, _ := netip.ParseAddrPort(a.Address) // Only ACLs for all hosts apply to an invalid address.
+	address, _ := netip.ParseAddrPort(a.Request.RemoteAddr) // Only ACLs for all hosts apply to an invalid address.
 	action := acl.AccessRequest{
 		Principal: a.Principal, Host: address.Addr().Unmap().WithZone(""), Operation: a.Operation,
 		ResourceType: kmsg.ACLResourceTypeTopic,
@@ -108,8 +109,14 @@ func (h pluginHost) authorize(a host.Access) bool {
 	allowed := authorizer.Allows(action, name)
 	if !allowed && a.LogDenial {
 		authorizer.LogDenial(action, name)
+		h.Audit(host.NewAuditEntry(a.Request, a.Principal).AsDenial(a.Operation, action.ResourceType, name))
 	}
 	return allowed
+}
+
+func (h pluginHost) Audit(e auditlog.Entry) {
+	e.Via = h.plugin
+	h.node.audit.Record(e)
 }
 
 func (h pluginHost) HoldCompaction(firstUnread func(topic string, partition int32) int64) {

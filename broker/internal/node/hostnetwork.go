@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
 	"strconv"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
@@ -34,9 +35,19 @@ func (h pluginHost) ListenHTTP(address string) (*host.HTTPListener, error) {
 		// A web page has no password, and a browser does not take our certificate for the page's name.
 		hosts = httpserver.AnyHost()
 	}
+	login := n.security.NewHTTPLogin(like.Name, httpserver.NewLogins(h.plugin, n.Logger))
+	authenticate := func(r *http.Request) (string, error) {
+		principal, err := login.Authenticate(r)
+		// Many clients send their credentials only after a first request without them has failed.
+		if err != nil && r.Header.Get("Authorization") != "" {
+			user, _, _ := r.BasicAuth()
+			h.Audit(host.NewAuditEntry(r, h.Metadata().PrincipalOf(user)).AsFailedLogin(err))
+		}
+		return principal, err
+	}
 	return &host.HTTPListener{
 		Listener: l, UsesTLS: like.Protocol.UsesTLS(), Hosts: hosts, WrapRegistry: n.Harness.WrapRegistry,
-		Authenticate: withLease(n, like.Name, n.security.NewHTTPLogin(like.Name, httpserver.NewLogins(h.plugin, n.Logger)).Authenticate),
+		Authenticate: withLease(n, like.Name, authenticate),
 	}, nil
 }
 

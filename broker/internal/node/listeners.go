@@ -35,6 +35,8 @@ type listeners struct {
 	listen   func(network, address string) (net.Listener, error)
 	log      *slog.Logger
 	metrics  *server.Metrics // All servers share them.
+
+	onLoginFailure func(*rpc.Conn, error)
 }
 
 func newListeners(hung context.Context, s *settings.Settings, sec *security.Manager, listen func(network, address string) (net.Listener, error), log *slog.Logger, reg prometheus.Registerer) *listeners {
@@ -67,7 +69,7 @@ func (ls *listeners) checkPortsFree() error {
 func (ls *listeners) serverConfig(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, controller bool) server.Config {
 	s := ls.settings
 	cfg := server.Config{
-		Handler: h, Buffers: buffers, ConnLimits: limits, Listen: ls.listen, Logger: ls.log, Metrics: ls.metrics,
+		Handler: h, Buffers: buffers, ConnLimits: limits, Listen: ls.listen, Logger: ls.log, Metrics: ls.metrics, OnLoginFailure: ls.onLoginFailure,
 		Limits:      protocol.FrameSizeLimits{Unauthenticated: s.Network.MaxBytesBeforeAuth},
 		IdleTimeout: s.Network.IdleTimeout, SendBufferBytes: s.Network.SendBufferBytes, ReceiveBufferBytes: s.Network.ReceiveBufferBytes,
 	}

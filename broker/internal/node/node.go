@@ -68,6 +68,7 @@ type Node struct {
 	Clock *clock.Clock
 
 	admin     *adminServer
+	audit     *auditLog
 	security  *security.Manager
 	authority atomic.Pointer[[]byte] // See CACertificate.
 	listeners *listeners
@@ -112,6 +113,7 @@ func New(o Options) *Node {
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
 	n.recorder = newRecorder(n)
+	n.audit = newAuditLog(n)
 	n.broker, n.services = &brokerRole{node: n}, &services{node: n}
 	if o.Harness.OnCreate != nil {
 		o.Harness.OnCreate(n)
@@ -175,6 +177,7 @@ func (n *Node) setUpSecurity(context.Context) (err error) {
 	n.peers.Dial, n.peers.Credentials, n.peers.Logger = dialUntil(n.disks.hung, n.Dial), n.security.PeerCredentials, n.Logger
 	n.prober = control.NewProber(s, n.peers)
 	n.listeners = newListeners(n.disks.hung, s, n.security, n.Listen, n.Logger, n.Metrics)
+	n.listeners.onLoginFailure = n.audit.recordFailedLogin
 	n.clients = newClientListeners(n.listeners)
 	n.live = &settings.Live{Settings: s, Image: n.images.Newest, CheckListeners: n.clients.check}
 	return nil
@@ -347,7 +350,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
 		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub, Report: n.report,
-		UsedStore: n.storeUse.usedPlace,
+		UsedStore: n.storeUse.usedPlace, Audit: n.audit,
 	}
 	env.NodePasswords = func() map[string]string {
 		passwords := map[string]string{}

@@ -36,11 +36,13 @@ func (n *Node) steps() []step {
 		// Closing the directory writes the clean-shutdown marker, so every component that writes to a log must
 		// be below this row.
 		{n.openDataDir, n.closeDataDir, always},
+		{n.audit.open, n.audit.close, n.audit.isOn},
 		{n.watchCertificates, n.certificates.stop, always},
 		// The quorum needs the controller listeners for elections, and to transfer leadership at shutdown.
 		{n.openControlPlane, n.closeControllerListeners, always},
 		{n.startQuorum, n.stopQuorum, always},
 		{n.joinQuorum, nil, always},
+		{n.audit.startCopies, n.audit.copies.stop, n.audit.isOn},
 
 		{n.openRemote, n.closeRemote, broker && n.Settings.Remote.URL != ""},
 		{b.createReplicas, b.stopReplication, broker},

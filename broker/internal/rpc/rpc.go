@@ -37,6 +37,8 @@ type Conn struct {
 	// Login is the credential that the controller must still have when it serves a request of this client, or nil.
 	Login *login.Credential
 
+	// ClientID is that of the newest request.
+	ClientID string
 	// SoftwareName and SoftwareVersion are what the client sent in ApiVersions (KIP-511).
 	// They are empty if it sent none.
 	SoftwareName, SoftwareVersion string
@@ -54,6 +56,8 @@ type Conn struct {
 	Notes *recorder.Notes
 	// Unsynced has the client's writes with acks=0 for which its next other request must wait.
 	Unsynced UnsyncedWrites
+	// CommittedGroups has a hash of each group for which the client has committed offsets without being a member.
+	CommittedGroups []uint32
 }
 
 // Host returns the address of the client without its port, as Kafka shows it.

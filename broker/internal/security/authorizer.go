@@ -80,7 +80,7 @@ func (a *Authorizer) AllowsAnyResource(action acl.AccessRequest) bool {
 	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAnyResource(&action)
 }
 
-// LogDenial writes a denied action to the audit log. The log is rate limited. If the limit drops
+// LogDenial writes a denied action to the node's log. The log is rate limited. If the limit drops
 // lines, the next line says how many were dropped.
 func (a *Authorizer) LogDenial(action acl.AccessRequest, name string) {
 	reason := "no ACL allows it"

@@ -36,6 +36,8 @@ type Config struct {
 	Metrics *Metrics
 	// Recorder gets the requests of all connections. Default: nothing is recorded.
 	Recorder *recorder.Recorder
+	// OnLoginFailure is called when a connection has ended because its SASL authentication or its TLS handshake has failed.
+	OnLoginFailure func(c *rpc.Conn, reason error)
 	// Buffers is the buffer pool that the server shares with the handler. The default is a new
 	// pool.
 	Buffers *protocol.BufferPool

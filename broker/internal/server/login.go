@@ -80,7 +80,7 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	return &clientCausedError{"rate", errConnectionRate}
 }
 
-// countLoginFailure updates the listener's statistics if the connection has ended over its login.
+// countLoginFailure updates the listener's statistics, and calls OnLoginFailure, if the connection has ended over its login.
 func (c *conn) countLoginFailure(peer *clientCausedError) {
 	stats := c.server.cfg.Metrics.statsForListener(c.listener.Name)
 	switch {
@@ -90,5 +90,8 @@ func (c *conn) countLoginFailure(peer *clientCausedError) {
 		stats.FailedRelogins.Add(1)
 	case peer.reason == "authentication", peer.reason == "handshake":
 		stats.FailedLogins.Add(1)
+	}
+	if notify := c.server.cfg.OnLoginFailure; notify != nil && (peer.reason == "authentication" || peer.reason == "handshake") {
+		notify(&c.info, peer.err)
 	}
 }

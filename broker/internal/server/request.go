@@ -49,6 +49,7 @@ func (c *conn) readRequest() (size int, err error) {
 		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.internClientID(h.ClientID),
 		Conn: &c.info, Received: time.Now(), Reserve: c.room, AllowLater: true,
 	}
+	c.info.ClientID = c.call.ClientIDOrEmpty()
 	if streams {
 		c.in.DiscardPeekedBytes(len(frame) - len(body))
 		c.call.Stream = requestStream{c}

@@ -18,7 +18,21 @@ type PasswordVerifier func(ctx context.Context, user, password string) (*Identit
 // the user name by mistake.
 var errUnknownUser = errors.New("the user does not exist")
 
-func newWrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
+// wrongPasswordError has the name of a user that exists.
+type wrongPasswordError string
+
+func (user wrongPasswordError) Error() string {
+	return fmt.Sprintf("the password of %q is wrong", string(user))
+}
+
+// UserOfFailure returns the user for which a client has sent a wrong password. It returns "" for all other errors.
+func UserOfFailure(err error) string {
+	if failure, ok := errors.AsType[*AuthenticationError](err); ok {
+		err = failure.Cause
+	}
+	user, _ := errors.AsType[wrongPasswordError](err)
+	return string(user)
+}
 
 // NewStaticPasswordVerifier returns a PasswordVerifier that uses a fixed map of user names to passwords.
 // If others is not nil, it verifies the users that are not in the map.
@@ -36,7 +50,7 @@ func NewStaticPasswordVerifier(passwords map[string]string, others PasswordVerif
 		case !exists:
 			return nil, errUnknownUser
 		case !equal:
-			return nil, newWrongPasswordError(user)
+			return nil, wrongPasswordError(user)
 		}
 		return &Identity{User: strings.Clone(user)}, nil // The copy lets the password be freed.
 	}

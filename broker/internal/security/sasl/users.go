@@ -64,7 +64,7 @@ func (a scramAccount) verifyStoredKey(key []byte) error {
 	case a.missing != nil:
 		return a.missing
 	case !equal:
-		return newWrongPasswordError(a.identity.User)
+		return wrongPasswordError(a.identity.User)
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func Commands() []*cobra.Command {
 	cmds := []*cobra.Command{
 		topicsCommand(a), produceCommand(a), consumeCommand(a), exportCommand(a), groupsCommand(a),
 		configsCommand(a), usersCommand(a), aclsCommand(a), quotasCommand(a), applyCommand(a), clusterCommand(a), mirrorCommand(a), doctorCommand(a), tablesCommand(a),
-		clientsCommand(a), traceCommand(a),
+		clientsCommand(a), traceCommand(a), auditCommand(a),
 	}
 	for _, c := range cmds {
 		a.addConnectionFlags(c)

@@ -1,0 +1,196 @@
+package audittest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
+	"github.com/moldau-broker/moldau/internal/testkit"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func connect(t *testing.T, c *brokertest.Cluster, id string, opts ...kgo.Opt) *client.Client {
+	cl, err := client.NewClient(10*time.Second, append(opts, kgo.SeedBrokers(c.Addrs()...), kgo.Dialer(c.Dial), kgo.ClientID(id))...)
+	must(t, err)
+	t.Cleanup(cl.Close)
+	return cl
+}
+
+func as(user, password string) kgo.Opt {
+	return kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha256Mechanism())
+}
+
+// expectEntries compares the entries of a query, the oldest first, with lines of the form "PRINCIPAL CLIENT ACTION
+// RESOURCE | DETAILS". It leaves out the ids of topics.
+func expectEntries(t *testing.T, cl *client.Client, q auditlog.Query, want ...string) {
+	t.Helper()
+	reply, err := cl.ReadAuditLog(t.Context(), q)
+	must(t, err)
+	var got []string
+	for _, e := range slices.Backward(reply.Entries) {
+		delete(e.Before, "id")
+		delete(e.After, "id")
+		got = append(got, fmt.Sprint(e.Principal, " ", e.Client, " ", e.Action, " ", e.Resource(), " | ", e.Details()))
+		if e.Address == "" || e.Time.IsZero() {
+			t.Errorf("the entry lacks its address or time: %+v", e)
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func setSetting(kind kmsg.ConfigResourceType, resource, name, value string) *kmsg.IncrementalAlterConfigsRequest {
+	return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kind, ResourceName: resource, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+	}}}
+}
+
+func TestWhoDeletedTheTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := new(testkit.LogBuffer)
+		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork(), brokertest.Users(map[string]string{"alice": "secret"}),
+			brokertest.Logger(slog.New(slog.NewTextHandler(log, nil))))
+		cl, executor := connect(t, c, "cleanup", as("alice", "secret")), c.Controller()
+		for _, req := range []kmsg.Request{
+			&kmsg.CreateTopicsRequest{ValidateOnly: true, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "orders", NumPartitions: 1, ReplicationFactor: 3}}},
+			&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "orders", NumPartitions: 2, ReplicationFactor: 3}}},
+			&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "orders", NumPartitions: 9, ReplicationFactor: 3}}},
+			setSetting(kmsg.ConfigResourceTypeTopic, "orders", "retention.ms", "1000"),
+			setSetting(kmsg.ConfigResourceTypeTopic, "orders", "retention.ms", "1000"),
+			setSetting(kmsg.ConfigResourceTypeTopic, "orders", "retention.ms", "invalid"),
+			setSetting(kmsg.ConfigResourceTypeTopic, "orders", "retention.ms", "7"),
+			&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("orders")}}},
+		} {
+			synctest.Sleep(time.Millisecond)
+			_, err := cl.Raw.Broker(executor%3+1).Request(t.Context(), req) // This broker must forward it.
+			must(t, err)
+		}
+		want := []string{
+			"User:alice cleanup CreateTopics topic orders | partitions: 2; replicas: 3",
+			"User:alice cleanup IncrementalAlterConfigs topic orders | retention.ms: 1000",
+			"User:alice cleanup IncrementalAlterConfigs topic orders | retention.ms: 1000 -> 7",
+			"User:alice cleanup DeleteTopics topic orders | partitions: was 2; replicas: was 3; retention.ms: was 7",
+		}
+		expectEntries(t, cl, auditlog.Query{Topic: "orders"}, want...)
+		if line := `action=DeleteTopics resource="topic orders" principal=User:alice`; strings.Count(log.String(), line) != 1 {
+			t.Errorf("the nodes' logs must have one line with %s", line)
+		}
+		if topics := c.Topics(); len(topics) > 0 {
+			t.Errorf("the cluster has the topics %v", topics)
+		}
+
+		c.Kill(1, 2, 3)
+		c.Restart(1, 2, 3)
+		c.Kill(executor)
+		synctest.Sleep(time.Minute)
+		cl = connect(t, c, "reader", as("alice", "secret"))
+		expectEntries(t, cl, auditlog.Query{Principal: "alice"}, want...)
+		expectEntries(t, cl, auditlog.Query{Limit: 1}, want[3])
+		if reply, _ := cl.ReadAuditLog(t.Context(), auditlog.Query{}); len(reply.Unread) != 1 || reply.Unread[int32(executor)] == "" {
+			t.Errorf("the reply must name node %d as unread: %v", executor, reply.Unread)
+		}
+	})
+}
+
+func TestFailuresAndSecrets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.MemoryNetwork(), brokertest.Users(map[string]string{"root": "secret", "bob": "secret"}), brokertest.ACLs("root"))
+		root, bob := connect(t, c, "tool", as("root", "secret")), connect(t, c, "app", as("bob", "secret"))
+		for _, login := range []kgo.Opt{as("bob", "guess"), as("secret", "bob")} { // The second has swapped name and password.
+			connect(t, c, "guesser", login).Raw.Ping(t.Context())
+			synctest.Sleep(time.Second)
+		}
+		if _, err := bob.ReadAuditLog(t.Context(), auditlog.Query{}); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			t.Errorf("a user without permissions has read the log: %v", err)
+		}
+		synctest.Sleep(time.Second)
+		const invalid = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-256: "
+		expectEntries(t, root, auditlog.Query{Kind: auditlog.Failure},
+			`User:bob guesser LoginFailed listener PLAINTEXT | `+invalid+`the password of "bob" is wrong`,
+			` guesser LoginFailed listener PLAINTEXT | `+invalid+`the user does not exist`,
+			"User:bob app AccessDenied cluster kafka-cluster | needs ALTER")
+
+		forged := kmsg.NewPtrDescribeClusterRequest()
+		auditlog.Send.Put(&forged.UnknownTags, auditlog.Copy{Entries: []json.RawMessage{[]byte(`{"stream":"s","seq":1,"kind":"change"}`)}})
+		for _, req := range []kmsg.Request{forged, setSetting(kmsg.ConfigResourceTypeBroker, "", "some.password", "secret")} {
+			_, err := root.Raw.Request(t.Context(), req)
+			must(t, err)
+		}
+		expectEntries(t, root, auditlog.Query{Kind: auditlog.Change}, "User:root tool IncrementalAlterConfigs broker all | some.password: [hidden]")
+	})
+}
+
+func TestDailyWorkLeavesNoEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork(), brokertest.Topic("t", 3))
+		synctest.Sleep(time.Second)
+		since := auditlog.Query{Since: time.Now()}
+		app := connect(t, c, "app", kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+			must(t, app.Raw.BeginTransaction())
+			for p := range int32(3) {
+				must(t, app.Raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p}).FirstErr())
+			}
+			must(t, app.Raw.EndTransaction(t.Context(), end))
+		}
+		commit := func(cl *client.Client, offset int64) {
+			synctest.Sleep(time.Second)
+			must(t, kadm.NewClient(cl.Raw).CommitAllOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {Topic: "t", At: offset}}}))
+		}
+		tool := connect(t, c, "adminclient-1")
+		commit(tool, 0)
+		for offset := range int64(4) { // Like a consumer that assigns its own partitions.
+			commit(app, offset+1)
+		}
+		commit(tool, 2)
+		synctest.Sleep(time.Second)
+		_, err := kadm.NewClient(tool.Raw).DeleteRecords(t.Context(), kadm.Offsets{"t": {1: {Topic: "t", Partition: 1, At: 2}}})
+		must(t, err)
+		expectEntries(t, tool, since,
+			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 0",
+			"User:ANONYMOUS app OffsetCommit group g, topic t | partition 0: 0 -> 1",
+			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 4 -> 2",
+			"User:ANONYMOUS adminclient-1 DeleteRecords topic t | start of partition 1: 0 -> 2")
+	})
+}
+
+func TestAutomaticCreationNamesTheClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.MemoryNetwork())
+		cl := connect(t, c, "app", kgo.AllowAutoTopicCreation())
+		must(t, cl.Raw.ProduceSync(t.Context(), &kgo.Record{Topic: "typo"}).FirstErr())
+		expectEntries(t, cl, auditlog.Query{}, "User:ANONYMOUS app CreateTopics topic typo | partitions: 1; replicas: 1")
+	})
+}
+
+func TestLogThatIsOffSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.MemoryNetwork(), brokertest.Config("moldau.audit.bytes=0"), brokertest.Topic("t", 1))
+		if _, err := connect(t, c, "app").ReadAuditLog(t.Context(), auditlog.Query{}); err == nil || !strings.Contains(err.Error(), "turned off") {
+			t.Errorf("got %v", err)
+		}
+	})
+}

@@ -1,0 +1,19 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+)
+
+func TestAudit(t *testing.T) {
+	sh, _ := startWithACLs(t)
+	sh.expect("", "topics create orders", 0)
+	sh.expect("", "topics delete orders --apply", 0)
+	sh.expect("", "acls create --principal User:a\x1b[2Jb --topic other --operation read", 0)
+	sh.expect("", "audit --topic orders", 0, "User:admin 127.0.0.1 moldau-cli DeleteTopics topic orders", "CreateTopics", "!other")
+	sh.expect("", "audit --kind deletion --since 1h --principal admin --format json", 0, `"action": "DeleteTopics"`, "!CreateTopics")
+	sh.expect("", "audit --limit 1", 0, `User:a\x1b[2Jb`, "There are older entries", "!DeleteTopics")
+	sh.expect("", "audit --until 1h --format json", 0, "[]")
+	sh.expect("", "audit --kind all", cli.ExitUsage, "deletion, change or failure")
+}
