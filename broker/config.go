@@ -48,6 +48,8 @@ type Config struct {
 	// Plugins add features such as the schema registry, the web console and S3. Default: none. Their services start
 	// in this order.
 	Plugins []Plugin
+	// Version is the release of the program. The log, the metric moldau_build_info and `moldau cluster` show it.
+	Version string
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
@@ -79,7 +81,7 @@ type Topic struct {
 // nodeOptions parses the settings and fills in all defaults.
 func (c Config) nodeOptions() (o node.Options, err error) {
 	o = node.Options{
-		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer,
+		Version: c.Version, Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer,
 	}
 	dir := datadir.Options{
 		FS: c.FS, Logger: c.Logger, ClusterID: c.ClusterID, KeepClusterID: c.KeepClusterID, Features: c.InitialFeatureLevels,

@@ -17,3 +17,15 @@ func TestAudit(t *testing.T) {
 	sh.expect("", "audit --until 1h --format json", 0, "[]")
 	sh.expect("", "audit --kind all", cli.ExitUsage, "deletion, change or failure")
 }
+
+func TestDeletionProtection(t *testing.T) {
+	sh, _ := startWithACLs(t)
+	sh.expect("", "topics create orders", 0)
+	sh.expect("", "topics alter orders --set moldau.deletion.protection=true", 0)
+	for _, command := range []string{"topics delete orders", "topics delete orders --apply", "apply -f - --delete topics --apply"} {
+		sh.expect("topics: [{name: new}]", command, cli.ExitFailed, "moldau topics alter orders --unset moldau.deletion.protection")
+	}
+	sh.expect("", "topics list", 0, "orders", "!new")
+	sh.expect("", "topics alter orders --unset moldau.deletion.protection", 0)
+	sh.expect("", "topics delete orders --apply", 0)
+}

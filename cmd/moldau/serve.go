@@ -277,7 +277,7 @@ func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, ad
 // loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
 func (f *serveFlags) loadConfig() (broker.Config, error) {
-	cfg := broker.Config{Plugins: plugins()}
+	cfg := broker.Config{Plugins: plugins(), Version: version}
 	set := map[string]string{}
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")

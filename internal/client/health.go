@@ -66,6 +66,8 @@ type NodeStatus struct {
 	Quorum   string `json:"quorum"` // "leader", "voter", "unreachable voter", "lagging voter", "lost disk", "observer" or empty.
 	// Behind is true if the quorum's leader has not seen this node at the end of the metadata log for some seconds.
 	Behind bool `json:"behind"`
+	// Version is the release of Moldau. It is empty for a node that does not answer, Apache Kafka, and Moldau up to 0.3.0.
+	Version string `json:"version,omitempty"`
 	// Reports is true if the node has told its Troubles.
 	Reports  bool                `json:"reports"`
 	Troubles []nodestate.Trouble `json:"problems,omitempty"`

@@ -6,6 +6,7 @@ const (
 	PeerCluster       = 0x4d43 // ApiVersions; a node tells the id of its cluster when it connects to another.
 	Backup            = 0x4d42 // DescribeCluster and WriteTxnMarkers; package backupstate.
 	NodeState         = 0x4d48 // DescribeCluster; package nodestate.
+	NodeVersions      = 0x4d56 // DescribeCluster; package nodestate.
 	Traffic           = 0x4d54 // DescribeCluster; package traffic.
 	Tables            = 0x4d49 // DescribeCluster; package tablestate.
 	Activity          = 0x4d41 // DescribeCluster; package activity.

@@ -42,6 +42,10 @@ func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name strin
 	for _, r := range resp.Resources {
 		settings = append(settings, r.Configs...)
 	}
+	if kind == kmsg.ConfigResourceTypeTopic && resource.ErrorCode == 0 && !slices.ContainsFunc(settings, func(s setting) bool { return s.Name == config.DeletionProtection }) {
+		d, _ := config.LookupTopicSetting(config.DeletionProtection) // A topic lists its moldau. settings only once they are set.
+		settings = append(settings, setting{Name: d.Name, Value: &d.Default, Source: kmsg.ConfigSourceDefaultConfig, Documentation: &d.Doc})
+	}
 	settings = filterAndSortByName(v, settings, func(s setting) string { return s.Name })
 	settings = slices.CompactFunc(settings, func(a, b setting) bool { return a.Name == b.Name })
 	slices.SortStableFunc(settings, func(a, b setting) int { return cmp.Compare(a.Source, b.Source) })

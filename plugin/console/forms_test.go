@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
@@ -117,5 +120,32 @@ func TestFormsThatNoBrowserSends(t *testing.T) {
 			b.header.Set("Content-Type", mediaType)
 			b.post("actions/set-config?topic=orders&setting=retention.ms", "value=-1").expect(http.StatusUnsupportedMediaType)
 		}
+	}, ordersTopic)
+}
+
+func TestProtectedTopicIsNotDeleted(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		produceOrders(c)
+		b := openConsole(t, c, readWrite)
+		b.get("topics/orders/configuration?search=protection").expectText("moldau.deletion.protection")
+		b.submitAction("set-config", "topic=orders&setting=moldau.deletion.protection&value=TRUE")
+		for _, action := range []string{"clear-topic", "delete-topic"} {
+			b.post("actions/"+action, "topic=orders&confirmation=orders").expect(http.StatusConflict, "protected from deletion")
+		}
+		adm := kadm.NewClient(newKafkaClient(t, c))
+		topics, err := adm.ListTopics(t.Context())
+		must(t, err)
+		byID, err := c.Do(t.Context(), &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: topics["orders"].ID}}})
+		must(t, err)
+		_, byName := adm.DeleteTopic(t.Context(), "orders")
+		truncated, err := adm.DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 5}}})
+		must(t, err)
+		for _, err := range []error{byName, truncated.Error(), kerr.ErrorForCode(byID.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode)} {
+			if !errors.Is(err, kerr.PolicyViolation) || len(c.Records("orders")) != 120 {
+				t.Errorf("got %v", err)
+			}
+		}
+		b.submitAction("set-config", "topic=orders&setting=moldau.deletion.protection&value=false")
+		b.submitAction("delete-topic", "topic=orders&confirmation=orders")
 	}, ordersTopic)
 }

@@ -76,8 +76,13 @@ func newConfirmationField() g.Node {
 }
 
 // checkConfirmation shows the form again, with the count of now, unless the user has typed the name of the topic.
+// It also refuses a topic that is protected from deletion.
 func (v *userRequest) checkConfirmation(newForm func(topic, count string) ui.Form) error {
 	name := v.formValue("topic")
+	if err := v.kafka.CheckNotProtected(v.ctx, name); err != nil {
+		v.keepFormOnError(newForm(name, ""), topicParents(name, "/configuration")...)
+		return newHTTPError(http.StatusConflict, "Nothing was deleted, because the %v", err)
+	}
 	if v.formValue("confirmation") == name {
 		v.keepFormOnError(newForm(name, ""), topicParents(name, "/configuration")...)
 		return nil

@@ -16,6 +16,7 @@ const (
 	CompressionZstdLevel     = "compression.zstd.level"
 	DeadLetterOptIn          = "errors.deadletterqueue.group.enable"
 	DeleteRetentionMs        = "delete.retention.ms"
+	DeletionProtection       = "moldau.deletion.protection"
 	FileDeleteDelayMs        = "file.delete.delay.ms"
 	FlushMessages            = "flush.messages"
 	FlushMs                  = "flush.ms"
@@ -147,6 +148,10 @@ func topicSettings() []*SettingDefinition {
 			Name: CleanupPolicy, Type: List, Default: "delete", Class: Works, Synonyms: logPrefixedSynonym(CleanupPolicy),
 			Doc:   "How old data goes: delete whole segments by age and size, compact by key, both, or (empty) never.",
 			check: listValidator(true, "compact", "delete"),
+		},
+		{
+			Name: DeletionProtection, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether the brokers refuse to delete the topic or its records. Retention and compaction still apply.",
 		},
 		{
 			Name: CompressionType, Type: String, Default: "producer", Class: Works, Synonyms: sameNameSynonym(CompressionType),

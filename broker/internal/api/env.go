@@ -97,8 +97,8 @@ type HandlerEnv struct {
 	Recorder *recorder.Recorder
 	// ScrubMetadata starts the scrub of this node's metadata log. It may be nil.
 	ScrubMetadata func()
-	// Report returns the troubles of this node, and of those of the given voters that answer. It may be nil.
-	Report func(ctx context.Context, voters []int32) nodestate.Reports
+	// Report returns the troubles and the version of this node, and of those of the given voters that answer. It may be nil.
+	Report func(ctx context.Context, voters []int32) nodestate.Answer
 	// UsedStore returns moldau.remote.url without its parameters, or "" if this node has never used that store. It may be nil.
 	UsedStore func() string
 

@@ -247,7 +247,7 @@ func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *rpc.Request,
 				rp.ErrorCode = kerr.InvalidTopicException.Code
 				continue
 			}
-			if slices.Contains(protected, t.Topic) {
+			if checkMayDelete(view.image, protected, t.Topic) != nil {
 				rp.ErrorCode = kerr.PolicyViolation.Code // As for any compacted topic. The response has no message.
 				continue
 			}

@@ -67,8 +67,8 @@ func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTop
 		if !e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationDelete) && !e.mayAccessTopic(conn, kmsg.ACLOperationDelete, t.Topic) {
 			return newConfigError(kerr.TopicAuthorizationFailed, "Replacing a mirror topic requires Delete permission on it.")
 		}
-		if slices.Contains(e.protectedTopics(e.Image()), t.Topic) {
-			return newProtectionError(t.Topic, "delete them")
+		if err := checkMayDelete(e.Image(), e.protectedTopics(e.Image()), t.Topic); err != nil {
+			return err
 		}
 	}
 	for _, c := range t.Configs {

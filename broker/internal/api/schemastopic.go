@@ -59,6 +59,18 @@ func (e *HandlerEnv) protectedTopics(im *controller.Image) []string {
 	return topics
 }
 
+// checkMayDelete refuses to delete a topic or its records, if it is one of protectedTopics or has the setting
+// moldau.deletion.protection.
+func checkMayDelete(im *controller.Image, protectedTopics []string, topic string) *controller.APIError {
+	switch {
+	case slices.Contains(protectedTopics, topic):
+		return newProtectionError(topic, "delete them")
+	case config.IsProtected(im.ResourceConfig(controller.KindTopic, topic)[config.DeletionProtection]):
+		return newConfigError(kerr.PolicyViolation, "The %s", config.ExplainProtection(topic))
+	}
+	return nil
+}
+
 // newProtectionError explains a refusal. consequence continues the sentence "This would".
 func newProtectionError(topic, consequence string) *controller.APIError {
 	if topic == config.TablesTopic {

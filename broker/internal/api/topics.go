@@ -136,18 +136,22 @@ func (d *topicDeletionAuthorizer) isAllowed(op kmsg.ACLOperation, name string) b
 	return d.every && !config.IsJournalTopic(name) || d.env.mayAccessTopic(d.conn, op, name)
 }
 
-// protect returns the error entry for the topic of a schema registry, and nil for other topics.
+// protect returns the error entry for a topic that is protected from deletion, and nil for other topics.
 func (d *topicDeletionAuthorizer) protect(asked kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
-	for _, name := range d.protected {
-		t, _ := d.im.Topic(name)
-		// The controller rejects duplicates, and the client's rights were not checked for them.
-		if asked.Topic == nil && asked.TopicID == t.ID && d.ids[t.ID] == 1 || asked.Topic != nil && *asked.Topic == name && d.names[name] == 1 {
-			rt := newDeleteTopicErrorResult(&name, asked.TopicID, kerr.PolicyViolation.Code)
-			rt.ErrorMessage = &newProtectionError(name, "delete them").Message
-			return &rt
-		}
+	// The controller rejects duplicates, and the client's rights were not checked for them.
+	var name string
+	if t, ok := d.im.TopicByID(asked.TopicID); ok && asked.Topic == nil && d.ids[t.ID] == 1 {
+		name = t.Name
+	} else if asked.Topic != nil && d.names[*asked.Topic] == 1 {
+		name = *asked.Topic
 	}
-	return nil
+	refusal := checkMayDelete(d.im, d.protected, name)
+	if refusal == nil {
+		return nil
+	}
+	rt := newDeleteTopicErrorResult(&name, asked.TopicID, refusal.Kerr.Code)
+	rt.ErrorMessage = &refusal.Message
+	return &rt
 }
 
 // authorizeTopic returns the error entry for a topic, or nil if the client may delete the topic.

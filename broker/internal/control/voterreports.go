@@ -13,10 +13,10 @@ import (
 )
 
 // AskVoters returns the reports of the voters with the given ids, as far as they answer in time and have reports.
-func (p *Prober) AskVoters(ctx context.Context, voters []metadata.VoterNode, ids []int32) nodestate.Reports {
+func (p *Prober) AskVoters(ctx context.Context, voters []metadata.VoterNode, ids []int32) nodestate.Answer {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	reports := nodestate.Reports{}
+	reports := nodestate.NewAnswer()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, v := range voters {
@@ -33,10 +33,11 @@ func (p *Prober) AskVoters(ctx context.Context, voters []metadata.VoterNode, ids
 			if err != nil {
 				return // The quorum's leader tells whether this voter is silent.
 			}
-			if troubles, ok := nodestate.Get(resp.(*kmsg.DescribeClusterResponse))[v.ID]; ok {
+			answer := nodestate.GetAnswer(resp.(*kmsg.DescribeClusterResponse))
+			if _, ok := answer.Reports[v.ID]; ok {
 				mu.Lock()
 				defer mu.Unlock()
-				reports[v.ID] = troubles
+				reports.Add(answer)
 			}
 		})
 	}

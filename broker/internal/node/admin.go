@@ -112,7 +112,7 @@ func (n *Node) createMetrics(context.Context) error {
 		return nil
 	}
 	a.exporter = &metrics.Exporter{
-		ID: n.Settings.NodeID, Image: n.images.Newest, Registry: n.Gatherer,
+		ID: n.Settings.NodeID, Version: n.Version, Image: n.images.Newest, Registry: n.Gatherer,
 		IsReady:  func() bool { return checkHealth(n).NotReadyReason == "" },
 		Troubles: func() []nodestate.Trouble { return checkSelf(n).troubles },
 		Server:   n.listeners.metrics, Quorum: n.control.Quorum, Metadata: &n.control.Stats, Quotas: n.quotas,

@@ -48,6 +48,7 @@ import (
 type Options struct {
 	datadir.Options
 
+	Version  string
 	Topics   []kmsg.CreateTopicsRequestTopic
 	Plugins  []host.Plugin
 	Listen   func(network, address string) (net.Listener, error)

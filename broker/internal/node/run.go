@@ -84,6 +84,9 @@ func (n *Node) steps() []step {
 // Run starts the node, waits until ctx is done or a component fails, and then shuts the node down. It returns
 // nil if ctx caused a clean shutdown, even during startup. Run must be called only once.
 func (n *Node) Run(ctx context.Context) error {
+	if n.Version != "" {
+		n.Logger.Info("Moldau is starting", slog.String("version", n.Version), slog.Int("node", int(n.Settings.NodeID)))
+	}
 	n.logSettings()
 	n.set(admin.Starting, "the check of its settings")
 	return n.disks.runUnlessHung(func() error {

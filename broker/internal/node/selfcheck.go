@@ -43,9 +43,9 @@ func checkSelf(n *Node) *selfCheck {
 }
 
 // report implements api.HandlerEnv.Report.
-func (n *Node) report(ctx context.Context, voters []int32) nodestate.Reports {
+func (n *Node) report(ctx context.Context, voters []int32) nodestate.Answer {
 	reports := n.prober.AskVoters(ctx, n.control.Quorum.Status().Voters, voters)
-	reports[n.Settings.NodeID] = checkSelf(n).troubles
+	reports.Reports[n.Settings.NodeID], reports.Versions[n.Settings.NodeID] = checkSelf(n).troubles, n.Version
 	return reports
 }
 

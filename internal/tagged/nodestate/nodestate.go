@@ -4,14 +4,17 @@
 package nodestate
 
 import (
+	"maps"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 const (
-	requestField tagged.Field[Request] = tagged.NodeState
-	reportsField tagged.Field[Reports] = tagged.NodeState
+	requestField  tagged.Field[Request]          = tagged.NodeState
+	reportsField  tagged.Field[Reports]          = tagged.NodeState
+	versionsField tagged.Field[map[int32]string] = tagged.NodeVersions
 )
 
 // Kind says which work of a node fails.
@@ -62,8 +65,33 @@ func Asked(req *kmsg.DescribeClusterRequest) (Request, bool) {
 	return requestField.Get(&req.UnknownTags)
 }
 
-// Put adds reports to a response.
-func Put(resp *kmsg.DescribeClusterResponse, r Reports) { reportsField.Put(&resp.UnknownTags, r) }
+// Answer is what some nodes say about themselves.
+type Answer struct {
+	Reports Reports
+	// Versions has the release of each node by its id. Nodes up to 0.3.0 do not tell it.
+	Versions map[int32]string
+}
+
+// NewAnswer returns an answer without nodes.
+func NewAnswer() Answer { return Answer{Reports{}, map[int32]string{}} }
+
+// Add adds the nodes of another answer.
+func (a Answer) Add(other Answer) {
+	maps.Copy(a.Reports, other.Reports)
+	maps.Copy(a.Versions, other.Versions)
+}
+
+// Put adds an answer to a response.
+func Put(resp *kmsg.DescribeClusterResponse, a Answer) {
+	reportsField.Put(&resp.UnknownTags, a.Reports)
+	versionsField.Put(&resp.UnknownTags, a.Versions)
+}
+
+// GetAnswer returns what Put has added.
+func GetAnswer(resp *kmsg.DescribeClusterResponse) Answer {
+	versions, _ := versionsField.Get(&resp.UnknownTags)
+	return Answer{Get(resp), versions}
+}
 
 // Get returns the reports of a response. Apache Kafka sends none.
 func Get(resp *kmsg.DescribeClusterResponse) Reports {

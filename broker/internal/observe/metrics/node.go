@@ -42,6 +42,7 @@ import (
 // it reads the values. Each component must be safe for concurrent use.
 type Exporter struct {
 	ID       int32
+	Version  string // Empty if the program does not tell it.
 	Image    func() *controller.Image
 	IsReady  func() bool
 	Troubles func() []nodestate.Trouble

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -549,6 +550,10 @@ func processMetrics() []*metricDefinition {
 		{
 			own: "moldau_node_info", help: "1, with the ids of the cluster and the node.",
 			from: labeledNodeMetric(func(s *scrapeState, emit emitFunc) { emit(1, labelValues{s.image.ClusterID, strconv.Itoa(int(s.ID))}) }, "cluster_id", "node_id"),
+		},
+		{
+			own: "moldau_build_info", help: "Always 1. The label has the release of Moldau that this node runs.",
+			from: labeledNodeMetric(func(s *scrapeState, emit emitFunc) { emit(1, labelValues{cmp.Or(s.Version, "unknown")}) }, "version"),
 		},
 		{
 			own: "moldau_node_ready", help: "1 if /readyz reports that the node is ready.",

@@ -1,2 +1,2 @@
-// Package audittest tests the audit log of whole clusters, as the admin client reads it.
+// Package audittest tests what whole nodes tell an administrator: their audit log and their version.
 package audittest

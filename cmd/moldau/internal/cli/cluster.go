@@ -118,6 +118,9 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 	if h.QuorumError != "" && !h.NoQuorum {
 		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
 	}
+	if versions := h.DescribeVersions(); versions != "" {
+		fmt.Fprintln(w, "version:", forTerminal(versions))
+	}
 	if h.Backup != nil {
 		fmt.Fprintln(w, "backup:", h.Backup.Summary)
 	}

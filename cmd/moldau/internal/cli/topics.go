@@ -304,6 +304,9 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 	if err != nil {
 		return nil, err
 	}
+	if err := adm.CheckNotProtected(ctx, names...); err != nil {
+		return nil, err
+	}
 	modes, tableErr := adm.TableModes(ctx, names...)
 	if !noFlush {
 		err = tableErr

@@ -27,7 +27,8 @@ type State struct {
 	MayAlterCluster bool
 }
 
-// ExistingTopic is a topic of the cluster. Only a declared topic has settings here, and only its own. Any mirror has its link.
+// ExistingTopic is a topic of the cluster. Only a declared topic has settings here, and only its own. Any topic
+// has its link to a mirror, and its protection from deletion.
 type ExistingTopic struct {
 	Topic
 
@@ -122,7 +123,7 @@ func (s *State) readTopics(ctx context.Context, cl *client.Client, declared []To
 	if err := s.readOwnSettings(ctx, cl, resources); err != nil {
 		return err
 	}
-	return s.readOwnSettings(ctx, cl, describable, config.Mirror)
+	return s.readOwnSettings(ctx, cl, describable, config.Mirror, config.DeletionProtection)
 }
 
 // readOwnSettings reads the named settings of topics, or all.

@@ -152,8 +152,11 @@ func (p *Plan) compareTopics(f *File, s *State) {
 		if f.Topics == nil || s.Internal.Has(name) || strings.HasPrefix(name, "_") || matchesAny(f.KeepTopics, name) || undeclared[name].isMirror() {
 			continue
 		}
-		if p.add(Change{Action: Delete, Kind: Topics, Name: name}) && !undeclared[name].MayDelete {
+		switch isDeleted := p.add(Change{Action: Delete, Kind: Topics, Name: name}); {
+		case isDeleted && !undeclared[name].MayDelete:
 			p.refuse("this user may not delete topic %s", name)
+		case isDeleted && config.IsProtected(undeclared[name].Settings[config.DeletionProtection]):
+			p.refuse("%s", config.ExplainProtection(name))
 		}
 	}
 }
