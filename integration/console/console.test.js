@@ -87,6 +87,7 @@ test("pages", async (t) => {
     ["transactions", "transactions", "checkout"],
     ["acls", "acls", "User:billing"],
     ["users", "users", "SCRAM-SHA-512"],
+    ["audit", "audit", "CreateACLs"],
     ["node", "nodes/1?search=moldau", "hidden"],
     ["error", "topics/none", "does not exist"],
     ["overview", "", "all replicas are in sync"],
@@ -115,7 +116,7 @@ test("pages", async (t) => {
     await page.goto("topics");
     await page.keyboard.type("/pay\n");
     await page.waitForURL(/search=pay/);
-    for (const key of ["Tab", "Enter", "Tab", "Enter", "Tab"]) await page.keyboard.press(key); // Skip the sidebar, and open the dialog.
+    for (const key of ["Tab", "Enter", "Tab", "Enter"]) await page.keyboard.press(key); // Skip the sidebar, and open the dialog.
     await page.keyboard.type("typed\n");
     await waitForText(page, "The topic was created");
   });
@@ -155,7 +156,9 @@ test("actions without a script", async (t) => {
   await click(page, "link", "Partitions");
   await submitDialog(page, "Add partitions", { partitions: "4" }, "were added");
   await page.goto("topics/returns/configuration?search=cleanup.policy");
-  await submitDialog(page, "Change", { value: "compact,delete" }, "compact,delete");
+  await submitDialog(page, "Change", { value: "compact,delete" }, "Nothing was changed yet");
+  await submit(page, "Change", { confirmation: "returns" });
+  await waitForText(page, "compact,delete");
   await submitDialog(page, "Delete topic", { confirmation: "returns" }, "was deleted");
   for (const link of ["Groups", "analytics", "Reset offsets"]) await click(page, "link", link);
   await submit(page, "Preview", { to: "beginning" });
@@ -170,6 +173,111 @@ test("actions without a script", async (t) => {
   await submitDialog(page, "Delete", {}, "was deleted");
   await submit(page, "Log out");
   await waitForText(page, "Log in");
+});
+
+test("slips and stale pages", async (t) => {
+  const broker = await startBroker(t);
+  const producer = await fillShop(broker);
+  const page = await openBrowser(t, broker, { timezoneId: "Asia/Kolkata" });
+  await logIn(page);
+  const hasFocus = (locator) => locator.evaluate((element) => element.contains(document.activeElement));
+  const expectOnScreen = async (locator) => {
+    const [box, screen] = [await locator.boundingBox(), page.viewportSize()];
+    assert.ok(box.x + box.width <= screen.width && box.y + box.height <= screen.height, JSON.stringify(box));
+  };
+  await t.test("a dialog takes and holds the focus, and shows its buttons", async () => {
+    await page.goto("topics/orders");
+    await click(page, "button", "Produce");
+    const dialog = page.getByRole("dialog");
+    assert.ok(await hasFocus(dialog));
+    await expectOnScreen(dialog.getByRole("button", { name: "Produce" }));
+    await page.locator("#tail").focus();
+    assert.ok(await hasFocus(dialog));
+    await page.keyboard.press("Escape");
+    await dialog.waitFor({ state: "hidden" });
+  });
+  await t.test("a double click writes one record", async () => {
+    await page.goto("topics/shipments?value=twice");
+    await click(page, "button", "Produce");
+    await page.locator("textarea[name=value]").fill("twice");
+    // The node gets each request at once, and the browser gets its response late.
+    await page.route("**/actions/produce*", async (route) => {
+      const response = await route.fetch({ maxRedirects: 0 });
+      await new Promise((resolve) => setTimeout(resolve, 300));
+      await route.fulfill({ response }).catch(() => {});
+    });
+    await page.locator("dialog .primary").evaluate((button) => {
+      button.click();
+      setTimeout(() => button.click(), 100);
+    });
+    await waitForText(page, "The record was written");
+    await page.unrouteAll({ behavior: "wait" });
+    await page.goto("topics/shipments?value=twice");
+    await waitForText(page, /^Found \d+ records? in/);
+    assert.deepEqual(await page.locator("#records code").allTextContents(), ["twice"]);
+  });
+  await t.test("a reset reads local time, and applies only its preview", async () => {
+    await page.goto("groups/reset?id=analytics");
+    await submit(page, "Preview", { to: "2020-01-08 9:30" });
+    await waitForText(page, "2020-01-08 09:30:00.000");
+    await page.locator("[name=to]").fill("end");
+    assert.ok(await page.getByRole("button", { name: "Apply these offsets" }).isDisabled());
+    await page.keyboard.press("Enter");
+    await page.waitForURL(/to=end/);
+    await submit(page, "Apply these offsets");
+    await waitForText(page, "The offsets were reset");
+  });
+  await t.test("a page follows the cluster while it has the focus and a selection", async () => {
+    await page.goto("groups");
+    await page.keyboard.press("Tab"); // Only the keyboard makes the focus visible.
+    const table = page.getByRole("group", { name: "Groups" });
+    await table.focus();
+    await page.getByRole("link", { name: "billing" }).evaluate((link) => getSelection().selectAllChildren(link));
+    await producer.send({ topic: "orders", messages: [{ value: "more lag" }] });
+    await waitForText(page, "1,051");
+    assert.ok(await hasFocus(table));
+    assert.equal(await page.evaluate(() => String(getSelection())), "billing");
+  });
+  await t.test("a page says since when its node has not answered", async () => {
+    await page.goto("groups");
+    await page.route("**/groups", () => {});
+    await waitForText(page, /out of date, because the node does not answer. It shows the state of \d/);
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+  });
+  await t.test("the live tail follows a transaction, and a topic that is created again", async () => {
+    await broker.runCommand("topics", "create", "refunds");
+    await page.goto("topics/refunds");
+    await click(page, "button", "Live tail");
+    const refunds = await broker.connect("producer", { transactionalId: "refunds", transactionTimeout: 900_000 });
+    const transaction = await refunds.transaction();
+    await transaction.send({ topic: "refunds", messages: [{ value: "old refund" }] });
+    await waitForText(page, "pending");
+    await transaction.abort();
+    await waitForText(page, "aborted");
+    await refunds.disconnect();
+    await broker.runCommand("topics", "delete", "refunds", "--apply");
+    await broker.runCommand("topics", "create", "refunds");
+    await waitForText(page, "No records found");
+  });
+  await t.test("an export takes a filter that is only typed", async () => {
+    await page.goto("topics/orders");
+    await page.locator("input[name=value]").fill('"order":70001,');
+    const [download] = await Promise.all([page.waitForEvent("download"), click(page, "link", "Export JSON")]);
+    assert.equal(JSON.parse(JSON.parse(fs.readFileSync(await download.path())).value).order, 70001);
+  });
+  await t.test("a phone shows headers, clients and buttons", async () => {
+    await page.setViewportSize({ width: 390, height: 800 });
+    await page.goto("topics/orders?header=source");
+    await page.locator("#records summary").first().click();
+    const header = page.locator(".opened td").last();
+    assert.equal(await header.evaluate((cell) => getComputedStyle(cell, "::before").content), "none");
+    await page.goto("groups/details?id=billing");
+    assert.ok(await page.getByRole("group", { name: "Offsets" }).getByText("shop").first().isVisible());
+    assert.equal(await page.getByRole("group", { name: "Offsets" }).evaluate((e) => e.scrollWidth - e.clientWidth), 0);
+    await page.goto("topics/orders/configuration?search=message.timestamp.after");
+    await expectOnScreen(page.getByRole("button", { name: "Change" }));
+    await inspect(page, "phone-configuration");
+  });
 });
 
 const orderSchema = (...moreFields) => JSON.stringify({

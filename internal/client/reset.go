@@ -87,7 +87,14 @@ func (cl *Client) PlanTopicsReset(
 			targets[TopicPartition{topic, number}] = target
 		}
 	}
-	return cl.PlanOffsetReset(ctx, targets, current)
+	plan, err := cl.PlanOffsetReset(ctx, targets, current)
+	// Unix milliseconds have 13 digits from 2001 to 2286. Such an offset is almost surely meant as a time, and would skip all records.
+	isReached := func(r PartitionOffsetReset) bool { return r.To == target.Value }
+	if err == nil && target.Kind == ToOffset && len(text) == 13 && !slices.ContainsFunc(plan, isReached) {
+		return nil, fmt.Errorf("no partition has this offset; for the time write %s, or %w",
+			time.UnixMilli(target.Value).UTC().Format(time.RFC3339Nano), ErrInvalidResetTarget)
+	}
+	return plan, err
 }
 
 // PlanOffsetReset computes a group's new offsets, sorted by partition, and commits nothing. A new offset

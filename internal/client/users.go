@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -36,6 +37,9 @@ func (cl *Client) mechanismsInOrderOfChange() []scram.Mechanism {
 
 // SetUserPassword creates a user or changes its password, for all SCRAM mechanisms.
 func (cl *Client) SetUserPassword(ctx context.Context, name, password string) error {
+	if name != strings.TrimSpace(name) {
+		return fmt.Errorf("the user name %q begins or ends with a space; remove it", name)
+	}
 	for _, m := range cl.mechanismsInOrderOfChange() {
 		set := []kadm.UpsertSCRAM{{User: name, Mechanism: kadm.ScramMechanism(m), Iterations: scram.MinIterations, Password: password}}
 		if err := cl.AlterSCRAMCredentials(ctx, nil, set); err != nil {

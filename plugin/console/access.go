@@ -6,7 +6,9 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +30,8 @@ import (
 
 const (
 	maxLoginFormBytes = 32 << 10
+	// maxUnsentFormBytes lets a form fit into the login form, in which each of its bytes may take three.
+	maxUnsentFormBytes = 10 << 10
 
 	readOnlyMessage = "This console is read-only. Set " + config.ConsoleMode + "=read-write to allow changes."
 )
@@ -128,7 +132,7 @@ func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
 	next := r.PostFormValue("next")
 	// After the login, redirect only to a page of the console. Backslashes are rejected because
 	// browsers treat them as slashes.
-	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, formActionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
+	if !strings.HasPrefix(next, ui.Root) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
 		next = ui.Root
 	}
 	user, err := s.logIn(ctx, r, r.PostFormValue("user"), r.PostFormValue("password"))
@@ -137,7 +141,47 @@ func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.setSessionCookie(w, r, s.sessions.add(user, time.Now()), 0)
-	http.Redirect(w, r, next, http.StatusSeeOther)
+	switch unsent, _ := url.ParseQuery(r.PostFormValue("unsent")); { // The console has encoded it.
+	case len(unsent) > 0:
+		writeCompressedResponse(w, r, http.StatusOK, htmlMediaType, ui.HTMLDocument(newUnsentFormPage(next, unsent), nil, nil))
+	case strings.HasPrefix(next, formActionURL("")):
+		http.Redirect(w, r, ui.Root, http.StatusSeeOther)
+	default:
+		http.Redirect(w, r, next, http.StatusSeeOther)
+	}
+}
+
+// unsentForm returns the encoded fields of a form that has arrived after its session had ended, so that the user can send
+// it after the login. It returns "" for a form that is too large for that, or that has a password.
+func unsentForm(w http.ResponseWriter, r *http.Request) string {
+	if r.URL.Path == ui.Root+"login" {
+		return r.PostFormValue("unsent") // An earlier login page has kept it.
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxUnsentFormBytes) // The sender has not authenticated.
+	if r.ParseForm() != nil || r.PostForm.Has("password") || len(r.PostForm.Encode()) > maxUnsentFormBytes {
+		return ""
+	}
+	return r.PostForm.Encode()
+}
+
+// newUnsentFormPage shows the fields of unsentForm, and lets the user send them.
+func newUnsentFormPage(action string, fields url.Values) ui.Page {
+	path, query, _ := strings.Cut(action, "?")
+	shown, _ := url.ParseQuery(query) // The action ignores invalid parameters, too.
+	table, hidden := ui.NewTable("Fields", "", "Field", "Value"), g.Group{}
+	for name := range fields {
+		if name != ui.FormID {
+			shown.Set(name, fields.Get(name))
+			hidden = append(hidden, ui.HiddenInput(name, fields.Get(name)))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(shown)) {
+		table.AddRow(name, shown.Get(name))
+	}
+	return ui.Page{Title: "Send the form now?", Content: g.Group{
+		ui.MutedText("Your form " + strings.TrimPrefix(path, formActionURL("")) + " was not sent, because your session had ended."), table,
+		ui.PostForm(action, hidden, h.Div(h.Class("actions"), ui.ButtonLink("Discard", ui.Root), ui.SubmitButton("Send"))),
+	}}
 }
 
 func (s *server) serveLogout(w http.ResponseWriter, r *http.Request) {
@@ -169,9 +213,14 @@ func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next str
 	if status != http.StatusTooManyRequests {
 		status = http.StatusUnauthorized
 	}
+	unsent, advice := unsentForm(w, r), "Log in, and fill in the form again."
+	if unsent != "" {
+		advice = "Log in to send your form."
+	}
 	page := ui.Page{Title: "Log in", Content: g.Group{
+		g.If(r.Method == http.MethodPost && errors.Is(reason, errNotLoggedIn), ui.NoticeBox(ui.Warning, "Nothing was changed, because your session has ended. "+advice)),
 		g.If(!errors.Is(reason, errNotLoggedIn), ui.NoticeBox(ui.Bad, failure)),
-		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next),
+		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next), g.If(unsent != "", ui.HiddenInput("unsent", unsent)),
 			g.If(s.usesSASL(), g.Group{
 				ui.MutedText("Use your Kafka credentials. The console shows what your ACLs allow."),
 				ui.Input("User", "user", "", h.Required(), h.AutoFocus(), h.AutoComplete("username")),

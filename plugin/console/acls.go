@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -40,6 +41,9 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 	var all []aclRow
 	for i, r := range resp.Resources {
 		for _, a := range r.ACLs {
+			if wanted := v.formValue("principal"); wanted != "" && a.Principal != wanted && a.Principal != "User:*" {
+				continue
+			}
 			all = append(all, aclRow{a, &resp.Resources[i], fmt.Sprintln(a.Principal, r.ResourceType, r.ResourceName, r.ResourcePatternType, a.Operation, a.PermissionType, a.Host)})
 		}
 	}
@@ -57,7 +61,7 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 	}
 	return ui.Page{
 		Title: "ACLs", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newCreateACLForm()),
-		Content: g.Group{v.renderSearchBar("Principal or resource"), table, pageLinks},
+		Content: g.Group{v.renderSearchBar("Principal or resource", ui.Input("Applies to", "principal", v.formValue("principal"), h.Placeholder("User:alice"))), table, pageLinks},
 	}, nil
 }
 
@@ -74,7 +78,6 @@ func newCreateACLForm() ui.Form {
 	}}
 }
 
-// parseACL also checks that the controllers can change an ACL.
 func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
 	a := kmsg.CreateACLsRequestCreation{Principal: v.formValue("principal"), ResourceName: v.formValue("name"), Host: v.formValue("host")}
 	if err := cmp.Or(
@@ -83,30 +86,62 @@ func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
 	); err != nil {
 		return a, newHTTPError(http.StatusBadRequest, "The ACL is not valid: %v.", err)
 	}
-	return a, v.requireQuorum()
+	return a, nil
 }
 
+// createACL refuses the same ACLs as the command line: those that a broker would store although they can never apply.
 func createACL(v *userRequest) (string, error) {
 	v.keepFormOnError(newCreateACLForm(), ui.NavLink{Label: "ACLs", URL: aclsURL})
-	if !strings.Contains(v.formValue("principal"), ":") {
-		return "", newFieldError("principal", "Write a principal with its type, such as User:alice.")
+	if err := client.CheckPrincipal(v.formValue("principal")); err != nil {
+		return "", newFieldError("principal", "%v.", err)
 	}
-	if v.formValue("type") == "cluster" && v.formValue("name") != "kafka-cluster" {
-		return "", newFieldError("name", "The name of the cluster in an ACL is kafka-cluster.")
-	}
-	a, err := v.parseACL()
+	typed, err := v.parseACL()
 	if err != nil {
 		return "", err
 	}
-	resp, err := client.SendRequest[*kmsg.CreateACLsResponse](v.ctx, v.kafka, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{a}})
-	if err != nil {
+	if typed.ResourceType == kmsg.ACLResourceTypeCluster && typed.ResourceName != client.ClusterACLName {
+		return "", newFieldError("name", "The name of the cluster in an ACL is %s.", client.ClusterACLName)
+	}
+	// Begin with a valid ACL and add one field at a time, to learn which field is wrong.
+	a, operation := client.ACL{Principal: "User:*", Host: "*", Resource: kmsg.ACLResourceTypeTopic, Name: "*"}, "all"
+	var acls []client.ACL
+	for _, field := range []struct {
+		name string
+		add  func()
+	}{
+		{"principal", func() { a.Principal, a.Deny = typed.Principal, typed.PermissionType == kmsg.ACLPermissionTypeDeny }},
+		{"host", func() { a.Host = typed.Host }},
+		{"operation", func() { a.Resource, operation = typed.ResourceType, v.formValue("operation") }},
+		{"name", func() {
+			a.Name, a.Prefix = typed.ResourceName, typed.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed
+		}},
+	} {
+		field.add()
+		if acls, err = a.WithOperations([]string{operation}); err != nil {
+			return "", newFieldError(field.name, "Nothing was changed, because %v.", err)
+		}
+	}
+	if typed.PermissionType != kmsg.ACLPermissionTypeAllow && !a.Deny {
+		return "", newFieldError("permission", "Choose allow or deny.")
+	}
+	if typed.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && !a.Prefix {
+		return "", newFieldError("pattern", "Choose literal or prefixed.")
+	}
+	if err := v.requireQuorum(); err != nil {
 		return "", err
 	}
-	return aclsURL, client.ErrorFromCode(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
+	err = v.kafka.AddACLs(v.ctx, acls)
+	if errors.Is(err, client.ErrACLsOff) {
+		err = newHTTPError(http.StatusBadRequest, "%v.", client.ErrACLsOff)
+	}
+	return aclsURL, err
 }
 
 func deleteACL(v *userRequest) (string, error) {
 	a, err := v.parseACL()
+	if err == nil {
+		err = v.requireQuorum()
+	}
 	if err != nil {
 		return "", err
 	}

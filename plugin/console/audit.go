@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	g "maragu.dev/gomponents"
@@ -16,7 +17,7 @@ import (
 const auditURL = ui.Root + "audit"
 
 func auditPage(v *userRequest) (ui.Page, error) {
-	q := auditlog.Query{Topic: v.formValue("topic"), Group: v.formValue("group"), Principal: v.formValue("user"), Limit: rowsPerPage}
+	q := auditlog.Query{Topic: strings.TrimSpace(v.formValue("topic")), Group: v.formValue("group"), Principal: v.formValue("user"), Limit: rowsPerPage}
 	if kind := v.formValue("kind"); kind != "all" {
 		q.Kind = auditlog.Kind(kind)
 	}
@@ -53,7 +54,9 @@ func (v *userRequest) auditAction(name string) {
 	}
 	e := host.NewAuditEntry(v.request, principal)
 	e.Kind, e.Action = formActionsByName()[name].kind, name
-	e.Topic = cmp.Or(v.formValue("target"), v.formValue("topic"))
+	if topic := cmp.Or(v.formValue("target"), v.formValue("topic")); topic != allTopics {
+		e.Topic = topic
+	}
 	switch {
 	case v.formValue("principal") != "": // An ACL.
 		e.Type, e.Name = v.formValue("type"), v.formValue("name")

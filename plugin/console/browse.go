@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -70,7 +71,7 @@ func recordListPage(v *userRequest) (ui.Page, error) {
 	return v.newTopicDetailPage(t, actions, v.renderRecordFilterToolbar(), g.If(isSearch, ui.ProgressBar()),
 		g.If(!isSearch && list.step.OutOfBudget && !list.isFinished(),
 			ui.NoticeBox(ui.Neutral, "This page stopped reading early, to keep the load on the broker low. The next page continues from there.")),
-		h.Div(h.ID("records"), h.Data("tail", tailURL), table), list.renderEnd()), nil
+		h.Div(h.ID("records"), h.Data("tail", tailURL), h.Data("topic-id", t.id.String()), table), list.renderEnd()), nil
 }
 
 // maxColumns limits the fields that a list shows as columns, and so the size of the page.
@@ -230,6 +231,10 @@ func exportRecords(v *userRequest) (fileDownload, error) {
 		extension, newWriter = ".csv", records.NewCSVWriter
 	}
 	return fileDownload{t.name + extension, func(w io.Writer) error {
-		return records.Export(v.ctx, sel.fetch, sel.Query, newWriter(w))
+		err := records.Export(v.ctx, sel.fetch, sel.Query, newWriter(w))
+		if errors.Is(err, serde.ErrRegistry) {
+			return &registryFailure{err}
+		}
+		return err
 	}}, err
 }

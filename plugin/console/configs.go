@@ -54,6 +54,7 @@ func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name strin
 		columns = v.addActionColumnUnlessReadOnly(columns...)
 	}
 	table := ui.NewTable("Settings", "No settings found.", columns...)
+	table.HideOnPhones("Source")
 	for _, s := range settings {
 		text := *cmp.Or(s.Value, new(string))
 		readable, editable := client.FormatSettingValue(s.Name, text)
@@ -98,18 +99,24 @@ func newSettingForm(topic, setting, value string) ui.Form {
 		hint = "Write a size such as 1 GiB, or bytes. " + hint
 	}
 	var description g.Node
+	explanation := ui.MutedText(hint)
 	if definition, ok := config.LookupTopicSetting(setting); ok {
-		description = h.P(g.Text(definition.Doc))
+		if description = h.P(g.Text(definition.Doc)); definition.Type == config.List {
+			explanation = ui.Select("An empty value means", "empty", "", emptyList, "the default")
+		}
 	}
 	return ui.Form{Tone: ui.Neutral, Label: "Change", URL: formActionURL("set-config", "topic", topic, "setting", setting), Fields: g.Group{
-		description, ui.Input(setting, "value", value), ui.MutedText(hint),
+		description, ui.Input(setting, "value", value), explanation,
 	}}
 }
+
+// emptyList is the choice that makes an empty field a value. For cleanup.policy it keeps all records, while the default deletes them.
+const emptyList = "an empty list"
 
 func setTopicConfig(v *userRequest) (string, error) {
 	name, change := v.formValue("topic"), kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.formValue("setting")}
 	v.keepFormOnError(newSettingForm(name, change.Name, ""), topicParents(name, "/configuration")...)
-	if typed := strings.TrimSpace(v.formValue("value")); typed != "" {
+	if typed := strings.TrimSpace(v.formValue("value")); typed != "" || v.formValue("empty") == emptyList {
 		value, err := client.ParseSettingValue(change.Name, typed)
 		if err != nil {
 			return "", newFieldError("value", "%v.", err)
@@ -125,7 +132,7 @@ func setTopicConfig(v *userRequest) (string, error) {
 	}
 	losses, err := v.kafka.LossOfSettings(v.ctx, client.NewSettingChanges(changes, client.TopicResource(name)))
 	if err == nil && len(losses) > 0 {
-		err = v.confirmLoss(newSettingForm(name, change.Name, ""), "/configuration", strconv.Quote(v.formValue("value")), "This deletes "+losses[0].String()+".")
+		err = v.confirmLoss(newSettingForm(name, change.Name, ""), "/configuration", strconv.Quote(v.formValue("value"))+v.formValue("empty"), "This deletes "+losses[0].String()+".")
 	}
 	if err != nil {
 		return "", err

@@ -13,7 +13,7 @@
 //     and gets a Kafka client (session.go) that avoids the brokers that do not answer (outage.go).
 //  3. A page function or a form action does the work; newRouter registers both kinds. A page function
 //     only reads, and returns a ui.Page. A form action changes the cluster, and returns the URL to
-//     show next. If an action fails, its form is shown again (forms.go).
+//     show next. If an action fails, its form is shown again (forms.go). A form takes effect once (once.go).
 //  4. writePage renders and compresses the HTML document. A search goes on while it does (search.go).
 //
 // The console does no work before the first HTTP request, and it closes each Kafka client soon after
@@ -25,6 +25,7 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"log/slog"
@@ -71,6 +72,8 @@ type server struct {
 	logins                  *httpserver.Logins
 	anonymous               session // Used if there is no login.
 	sessions                sessionStore
+	submissions             submissions
+	secret                  string // Signs the receipts of actions.
 }
 
 // Plugin returns the web console as a plug-in. It needs moldau.admin.listener, and moldau.console=off turns it off. The
@@ -99,7 +102,7 @@ func (s *server) Pages() http.Handler { return s }
 // newServer returns the handler for /console and all paths below it.
 func newServer(node host.Node, version string) *server {
 	s := &server{
-		node: node, version: version, password: node.Settings(config.ConsolePassword),
+		node: node, version: version, secret: rand.Text(), password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
 		pages: slots.NewPool(maxConcurrentPages), downloads: slots.NewPool(maxConcurrentDownloads), logins: httpserver.NewLogins("console", node.Logger),
 	}
@@ -223,7 +226,9 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 		s.writeLoginPage(w, r, r.URL.RequestURI(), errNotLoggedIn)
 	default:
 		status := v.showError(err)
-		v.page.Title = cmp.Or(v.page.Title, http.StatusText(status))
+		if v.page.Title == "" {
+			v.page = v.newErrorPage()
+		}
 		v.writePage(w, status)
 	}
 	return nil
@@ -232,7 +237,7 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v := s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) (err error) {
-			if a, ok := formActionsByName()[v.formValue("done")]; ok {
+			if a, ok := formActionsByName()[s.actionOfReceipt(v.formValue("done"), time.Now())]; ok {
 				v.notices = append(v.notices, ui.NoticeBox(ui.Good, a.doneMessage))
 			}
 			v.page, err = build(v)
@@ -246,19 +251,28 @@ func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.Handl
 
 func (s *server) formActionHandler(name string, a formAction) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		// The second click of a double click cancels the first request. The action must still end, so that its outcome is known.
+		r = r.WithContext(context.WithoutCancel(r.Context()))
 		s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) error {
 			if !s.mayChange {
 				return newHTTPError(http.StatusForbidden, readOnlyMessage)
 			}
-			next, err := a.run(v)
-			if err != nil {
-				return explainUnknownOutcome(err)
+			next, err := s.submissions.runOnce(v, func() (string, error) {
+				next, err := a.run(v)
+				if errors.Is(err, errOutdatedPreview) {
+					return next, nil
+				} else if err != nil {
+					return "", explainUnknownOutcome(err)
+				}
+				v.auditAction(name)
+				s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.formatActionParamsForLog()),
+					slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
+				return setQueryParams(next, "done", s.newReceipt(name, time.Now())), nil
+			})
+			if err == nil {
+				http.Redirect(w, r, next, http.StatusSeeOther)
 			}
-			v.auditAction(name)
-			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.formatActionParamsForLog()),
-				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
-			http.Redirect(w, r, setQueryParams(next, "done", name), http.StatusSeeOther)
-			return nil
+			return err
 		})
 	}
 }
@@ -277,15 +291,40 @@ func (s *server) serveDownload(prepare func(*userRequest) (fileDownload, error))
 				return err
 			}
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout)) // If this fails, the HTTP server's write timeout applies.
-			w.Header().Set("Content-Type", "application/octet-stream")
-			w.Header().Set("Content-Disposition", `attachment; filename="`+file.fileName+`"`)
-			if err := file.write(w); err != nil {
+			sent := &downloadWriter{w: w, fileName: file.fileName}
+			out := bufio.NewWriter(sent) // It holds back the heading of a CSV file until there are records.
+			err = file.write(out)
+			switch {
+			case err == nil:
+				sent.begin()
+				_ = out.Flush() // The client is gone.
+			case sent.hasBegun:
 				s.node.Logger.Warn("a console download failed", slog.String("file", file.fileName), slog.Any("err", err))
 				panic(http.ErrAbortHandler) // Break the connection, so that the partial file does not look complete.
 			}
-			return nil
+			return err
 		})
 	}
+}
+
+// downloadWriter sends the headers of a download with its first bytes. Until then, an error can still get a page.
+type downloadWriter struct {
+	w        http.ResponseWriter
+	fileName string
+	hasBegun bool
+}
+
+func (d *downloadWriter) begin() {
+	if !d.hasBegun {
+		d.hasBegun = true
+		d.w.Header().Set("Content-Type", "application/octet-stream")
+		d.w.Header().Set("Content-Disposition", `attachment; filename="`+d.fileName+`"`)
+	}
+}
+
+func (d *downloadWriter) Write(p []byte) (int, error) {
+	d.begin()
+	return d.w.Write(p)
 }
 
 func serveAsset(w http.ResponseWriter, r *http.Request) {
@@ -353,8 +392,12 @@ func runInSlot(ctx context.Context, pool *slots.Pool, client string, work func()
 	return err
 }
 
-// parseForm fills r.Form. It refuses a body that is too large. It also refuses what only a script can send: fields that are
-// not UTF-8, and another media type, which ParseForm takes for an empty form.
+// verbatimFields are the fields of forms in which a space at the beginning or the end has a meaning.
+var verbatimFields = []string{"key", "value", "password", "schema", "previewed", "id"}
+
+// parseForm fills r.Form, and trims what the user has typed. The parameters of the URL stay as they are, because they name
+// things that exist. It refuses a body that is too large. It also refuses what only a script can send: fields that
+// are not UTF-8, and another media type, which ParseForm takes for an empty form.
 func parseForm(r *http.Request) error {
 	const formType = "application/x-www-form-urlencoded"
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); r.Method == http.MethodPost && r.ContentLength != 0 && mediaType != formType {
@@ -369,6 +412,9 @@ func parseForm(r *http.Request) error {
 	for name, values := range r.PostForm {
 		if slices.ContainsFunc(values, func(value string) bool { return !utf8.ValidString(value) }) {
 			return newHTTPError(http.StatusBadRequest, "The field %q is not valid UTF-8.", name)
+		}
+		if !slices.Contains(verbatimFields, name) {
+			r.Form[name][0] = strings.TrimSpace(r.Form[name][0]) // The values of the body come before those of the URL.
 		}
 	}
 	return nil

@@ -1,11 +1,15 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
@@ -57,4 +61,34 @@ func (v *userRequest) showError(err error) (status int) {
 		v.notices = append(v.notices, ui.NoticeBox(ui.Bad, message))
 	}
 	return status
+}
+
+// newErrorPage returns the page for an error that has no form to show. It leads back to what the request was about.
+func (v *userRequest) newErrorPage() ui.Page {
+	path, back := v.request.URL.Path, []ui.NavLink{{Label: "Overview", URL: ui.Root}}
+	topic := cmp.Or(v.request.PathValue("topic"), v.formValue("topic"))
+	isOwnPage := func(url string) bool { return path == strings.Split(url, "?")[0] }
+	switch {
+	case strings.Contains(path, "group") && !strings.HasPrefix(path, topicsURL), strings.HasSuffix(path, "actions/reset-offsets"):
+		back = []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: v.formValue("id"), URL: groupURL(v.formValue("id"))}}
+	case topic != "" && path != auditURL:
+		back = topicParents(topic, "")
+	case strings.HasPrefix(path, schemasURL) || v.formValue("subject") != "":
+		back = subjectParents(v.formValue("subject"))
+	case strings.HasSuffix(path, "-acl"):
+		back = []ui.NavLink{{Label: "ACLs", URL: aclsURL}}
+	case strings.HasSuffix(path, "-user"):
+		back = []ui.NavLink{{Label: "Users", URL: usersURL}}
+	}
+	back = slices.DeleteFunc(back, func(l ui.NavLink) bool { return l.Label == "" || isOwnPage(l.URL) })
+	page := ui.Page{Title: "This page cannot be shown", Parents: back}
+	if v.request.Method == http.MethodPost {
+		page.Title = "The action did not succeed"
+	}
+	last := ui.NavLink{Label: "Overview", URL: ui.Root}
+	if len(back) > 0 {
+		last = back[len(back)-1]
+	}
+	page.Content = g.Group{h.P(ui.Link("Back to "+last.Label, last.URL))}
+	return page
 }

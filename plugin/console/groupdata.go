@@ -23,6 +23,8 @@ type group struct {
 	// offsets and lags are set by loadOffsetsAndLags. offsets holds the committed offsets, or the
 	// start offsets if this is a share group.
 	offsets, lags int64ByPartition
+	// deleted counts the records that were deleted before the group read them. They are not part of its lag.
+	deleted int64ByPartition
 	// hasAllOffsets is false if a request for the offsets has failed. A missing offset then means nothing.
 	hasAllOffsets bool
 	// uncommitted counts, for each topic in offsets, the partitions that have no offset. Their records are
@@ -188,13 +190,18 @@ func (v *userRequest) loadOffsetsAndLags(groups []*group, moreTopics ...string) 
 	}
 	topics, topicsErr := v.loadTopics(slices.Compact(names)...)
 	ends = v.loadOffsetsAtTimestamp(onlinePartitions(topics...), client.Latest)
+	starts := v.loadOffsetsAtTimestamp(onlinePartitions(topics...), client.Earliest)
 	partitionCounts := make(map[string]int, len(topics))
 	for _, t := range topics {
 		partitionCounts[t.name] = len(t.partitions)
 	}
 	for _, gr := range groups {
 		if !gr.isShare() {
-			gr.lags = gr.offsets.subtractFromEndOffsets(ends)
+			gr.lags, gr.deleted = gr.offsets.subtractFromEndOffsets(ends), int64ByPartition{}
+			for p, lag := range gr.lags {
+				gr.deleted[p] = min(max(starts[p]-gr.offsets[p], 0), lag)
+				gr.lags[p] -= gr.deleted[p]
+			}
 		}
 		gr.uncommitted = map[string]int{}
 		for p := range gr.offsets {

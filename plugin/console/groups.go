@@ -121,6 +121,17 @@ func abbreviateNameList(names []string) string {
 	return strings.Join(names, ", ")
 }
 
+// formatPartitions returns a text such as "orders 0, 2; payments 1".
+func formatPartitions(partitions []client.TopicPartition) string {
+	byTopic := client.GroupByTopic(partitions)
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(byTopic)) {
+		numbers := strings.Trim(fmt.Sprint(slices.Sorted(slices.Values(byTopic[name]))), "[]")
+		parts = append(parts, name+" "+strings.ReplaceAll(numbers, " ", ", "))
+	}
+	return strings.Join(parts, "; ")
+}
+
 func groupPage(v *userRequest) (ui.Page, error) {
 	gr, err := v.loadGroup()
 	if err != nil {
@@ -138,10 +149,12 @@ func groupPage(v *userRequest) (ui.Page, error) {
 	}
 	topics, ends, err := v.loadOffsetsAndLags([]*group{gr}, assigned.topicNames()...)
 	v.warnIfLoadFailed("Offsets", err)
+	v.warnOfBlockingTransactions(gr, assigned)
 	offsets, uncommitted := v.renderGroupOffsetsTable(gr, described.Members, topics, ends)
 	members := ui.NewTable("Members", "This group has no members.", "Client", "Host", "Member id", "Instance id", "Partitions")
+	members.HideOnPhones("Instance id")
 	for _, m := range described.Members {
-		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.MonospaceText(m.ID), m.Instance, len(m.Assigned))
+		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.MonospaceText(m.ID), m.Instance, formatPartitions(m.Assigned))
 	}
 	return ui.Page{
 		Title: gr.displayName(), Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}}, Badges: ui.Badge(ui.Neutral, gr.kind),
@@ -170,9 +183,17 @@ func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupM
 	for p := range gr.offsets {
 		clients[p], largestLag = nil, max(largestLag, gr.lags[p])
 	}
+	namesakes := map[string]int{}
 	for _, m := range members {
+		namesakes[m.Client]++
+	}
+	for _, m := range members {
+		name := m.Client
+		if namesakes[name] > 1 { // Many clients keep their library's default id. The ends of member ids are random.
+			name = fmt.Sprintf("%s …%s at %s", name, m.ID[max(len(m.ID)-6, 0):], strings.TrimPrefix(m.Host, "/"))
+		}
 		for _, p := range m.Assigned {
-			clients[p] = append(clients[p], m.Client)
+			clients[p] = append(clients[p], name)
 		}
 	}
 	offsetLabel := "Committed"
@@ -185,7 +206,7 @@ func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupM
 	}
 	table := ui.NewTable("Offsets", emptyText, "Topic", "Partition", "Client", offsetLabel, "End offset", "Lag")
 	v.addSortLinks(table, "Topic", "Lag")
-	table.HideOnPhones("Client", offsetLabel, "End offset")
+	table.HideOnPhones(offsetLabel, "End offset")
 	all := slices.SortedFunc(maps.Keys(clients), client.TopicPartition.Compare)
 	if v.formValue("sort") == "lag" {
 		sortLargestFirst(all, gr.lags.getOrNil)
@@ -195,6 +216,10 @@ func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupM
 		lag := renderLagBar(gr.lags.getOrNil(p), largestLag)
 		if gr.hasAllOffsets && gr.offsets.getOrNil(p) == nil {
 			lag = ui.Badge(ui.Warning, "no offset")
+		} else if end, ok := ends[p]; ok && gr.offsets[p] > end {
+			lag = g.Group{lag, h.Small(h.Class("caveat"), g.Text("beyond the end by "+ui.FormatCountWithNoun(gr.offsets[p]-end, "offset")))}
+		} else if gr.deleted[p] > 0 {
+			lag = g.Group{lag, h.Small(h.Class("caveat"), g.Text(ui.FormatCountWithNoun(gr.deleted[p], "offset")+" deleted unread"))}
 		}
 		unread := setQueryParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
 		table.AddRow(ui.Link(p.Topic, unread), p.Partition, abbreviateNameList(clients[p]), gr.offsets.getOrNil(p), ends.getOrNil(p), lag)

@@ -130,6 +130,7 @@ func TestResetAppliesThePreview(t *testing.T) {
 		member := newKafkaClient(t, c, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.ClientID("worker"), kgo.DisableAutoCommit())
 		must(t, member.PollFetches(t.Context()).Err())
 		b.get("groups/details?id=g").expectText("orders 0 worker 10", "Members 1")
+		advanceClock(repeatWindow) // Otherwise the same preview counts as a double click.
 		preview.submitOffsetReset().expect(http.StatusConflict)
 		b.post("actions/delete-group", "id=g").expect(http.StatusConflict)
 		member.LeaveGroup()
@@ -142,8 +143,8 @@ func TestResetAppliesAllPagesOfThePreview(t *testing.T) {
 		c.Produce("orders", brokertest.Record{Partition: 1}, brokertest.Record{Partition: 1}, brokertest.Record{Partition: 59})
 		commitOffsets(t, c, "g", 0)
 		b := openConsole(t, c, readWrite)
-		preview := b.get("groups/reset?id=g&to=end").expectText("1–50 of 60", "!orders 59", "In 60 partitions, the group would skip 2 records and read 0 records again")
-		preview.click("Next").expectText("orders 59 – 1 first offset")
+		preview := b.get("groups/reset?id=g&to=end").expectText("1–50 of 60", "!orders 59", "In 60 partitions, the group would skip 3 records and read 0 records again")
+		preview.click("Next").expectText("orders 59 – 1 skips 1 record")
 		preview.submitOffsetReset().expect(http.StatusSeeOther)
 		b.get("groups/details?id=g&page=2").expectText("orders 59 – 1 1 0")
 	}, brokertest.Topic("orders", 60))
@@ -243,6 +244,6 @@ func TestStreamsGroup(t *testing.T) {
 		}
 		_, err := newKafkaClient(t, c, kgo.ClientID("counter")).SeedBrokers()[0].Request(t.Context(), join)
 		must(t, err)
-		openConsole(t, c).get("groups").click("app").expectText("app streams", "orders 1 counter", "worker – 2")
+		openConsole(t, c).get("groups").click("app").expectText("app streams", "orders 1 counter", "worker – orders 0, 1")
 	}, ordersTopic, brokertest.Config("group.streams.initial.rebalance.delay.ms=0"))
 }

@@ -52,18 +52,26 @@ func (v *userRequest) newProduceForm(topic string, withMessages bool) ui.Form {
 // newFormWithSubjects fills in the topic's subjects, because plain text would break the topic's consumers. It returns their parts.
 func (v *userRequest) newFormWithSubjects(topic string) (form ui.Form, parts []serde.Part) {
 	values, hasProtobuf := url.Values{}, false
+	var failure error
 	if registry, _ := v.registry(); registry != nil { // The list of records reports the error.
 		ctx, cancel := context.WithTimeout(v.ctx, v.registryTimeout()/2)
 		defer cancel()
 		for _, part := range recordParts {
-			if newest, err := registry.Version(ctx, part.Subject(topic), schemas.Latest); err == nil {
+			switch newest, err := registry.Version(ctx, part.Subject(topic), schemas.Latest); {
+			case err == nil:
 				values.Set(subjectField(part), part.Subject(topic))
 				parts, hasProtobuf = append(parts, part), hasProtobuf || newest.Type == schema.Protobuf
+			case schemas.StatusOf(err) == 0 || schemas.StatusOf(err) >= 500: // The topic may have a schema.
+				values.Set(subjectField(part), part.Subject(topic))
+				failure = err
 			}
 		}
 	}
 	form = v.newProduceForm(topic, hasProtobuf || len(parts) == 0) // Without subjects, the user may type one of any kind.
-	ui.Fill(form.Fields, values)
+	if ui.Fill(form.Fields, values); failure != nil {
+		form.Fields = slices.Insert(form.Fields, 0, ui.NoticeBox(ui.Warning,
+			"The schema registry does not answer, so this topic may have a schema. To send plain text anyway, empty the subjects."))
+	}
 	return form, parts
 }
 

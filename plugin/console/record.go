@@ -62,7 +62,10 @@ func (v *userRequest) loadNeighbor(step string, keepBytes int, decode bool) (r l
 			Limit: 1, KeepBytes: keepBytes, BudgetBytes: records.DefaultBudgetBytes,
 		})
 	}
-	if len(page.Records) == 0 {
+	if len(page.Records) == 0 && err == nil && (step == "next" || step == "previous") { // Stay at the record.
+		v.notices = append(v.notices, ui.NoticeBox(ui.Neutral, missing))
+		return v.loadNeighbor("", keepBytes, decode)
+	} else if len(page.Records) == 0 {
 		return r, cmp.Or(err, newHTTPError(http.StatusNotFound, "%s", missing))
 	}
 	r.Record = page.Records[0]
@@ -104,7 +107,7 @@ func recordDetailPage(v *userRequest) (ui.Page, error) {
 			g.If(r.Problem != "", ui.NoticeBox(ui.Warning, r.Problem)),
 			ui.StatCardRow(ui.StatCard("Time (UTC)", ui.Timestamp(r.TimestampMs)), ui.StatCard("Partition", r.Partition), ui.StatCard("Compression", r.Codec.String())),
 			ui.Toolbar("Apply", ui.HiddenInput("partition", v.formValue("partition")), ui.HiddenInput("offset", offset), v.renderFormatDropdowns()),
-			h.Div(h.ID("record"), v.renderKeyOrValueSection("Key", r, serde.Key), v.renderKeyOrValueSection("Value", r, serde.Value),
+			h.Div(h.ID("record"), h.Data("outcome", string(r.Outcome)), v.renderKeyOrValueSection("Key", r, serde.Key), v.renderKeyOrValueSection("Value", r, serde.Value),
 				g.If(len(r.Headers) > 0, ui.Section("Headers", headers))),
 		},
 	}, nil

@@ -56,7 +56,7 @@ func TestColumnsAndNeighbors(t *testing.T) {
 		t.Error("Send again would send another record than the page shows")
 	}
 	second.click("Previous").expectText("Offset 0", "Brno")
-	b.get("topics/orders/record?partition=0&offset=1&step=next").expect(http.StatusNotFound, "No later record")
+	b.get("topics/orders/record?partition=0&offset=1&step=next").expectText("No later record", "Offset 1", "Linz")
 }
 
 func TestExampleFromTheSchema(t *testing.T) {

@@ -161,6 +161,9 @@ func (l *recordList) renderEnd() g.Node {
 			ui.FormatBytes(records.MaxSearchBytes), ui.FormatCount(unsearched.Truncated)))
 		warnIf(unsearched.Undecoded > 0, fmt.Sprintf("The search saw %s keys or values only as bytes. The first was not decoded, because %v.",
 			ui.FormatCount(unsearched.Undecoded), unsearched.FirstErr))
+		unseen, compared := l.scanner.UnseenFields()
+		warnIf(compared > 0 && len(unseen) > 0 && l.found == 0,
+			"None of the "+ui.FormatCountWithNoun(compared, "searched record")+" has the field "+strings.Join(unseen, " or ")+".")
 		label := "Newer"
 		if l.query.NewestFirst {
 			label = "Older"

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,7 +89,7 @@ func (v *userRequest) resolveStartOffsets(from string, partitions []client.Topic
 	if at, ok := parseTime(from, time.Now()); ok {
 		return v.loadOffsetsAtTimestamp(partitions, at.UnixMilli()), nil
 	}
-	offset, err := strconv.ParseUint(strings.ReplaceAll(from, ",", ""), 10, 63)
+	offset, err := strconv.ParseUint(removeThousandsSeparators(from), 10, 63)
 	if err != nil && !slices.Contains([]string{"", "newest", "beginning"}, from) {
 		return nil, newFieldError("from", "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
 	}
@@ -97,6 +98,16 @@ func (v *userRequest) resolveStartOffsets(from string, partitions []client.Topic
 		offsets[p] = int64(offset)
 	}
 	return offsets, nil
+}
+
+var groupedNumber = regexp.MustCompile(`^[+-]?\d{1,3}(,\d{3})+$`)
+
+// removeThousandsSeparators turns "1,500", as the pages write it, into "1500". It keeps other commas, because "1,5h" is not 15 hours.
+func removeThousandsSeparators(text string) string {
+	if groupedNumber.MatchString(text) {
+		return strings.ReplaceAll(text, ",", "")
+	}
+	return text
 }
 
 const timeExamples = `a time such as "2026-01-31 14:00" or "7d ago"`

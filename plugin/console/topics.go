@@ -40,7 +40,7 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 	ends, sizes := v.loadOffsetsAtTimestamp(partitions, client.Latest), v.loadPartitionSizes(measured...)
 	counts := v.loadOffsetsAtTimestamp(partitions, client.Earliest).subtractFromEndOffsets(ends)
 	recent := v.loadOffsetsAtTimestamp(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).subtractFromEndOffsets(ends)
-	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
+	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Offsets", "Size", "Rate (5 min)")
 	v.addSortLinks(table, "Topic", "Partitions", "Size")
 	table.HideOnPhones("Partitions", "Replicas", "Rate (5 min)")
 	for _, t := range shown {
@@ -136,11 +136,11 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 	}
 	starts, ends := v.loadOffsetsAtTimestamp(onlinePartitions(t), client.Earliest), v.loadOffsetsAtTimestamp(onlinePartitions(t), client.Latest)
 	counts, sizes := starts.subtractFromEndOffsets(ends), v.loadPartitionSizes(t)
-	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
+	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Offsets", "Size")
 	table.HideOnPhones("Leader", "First offset", "End offset")
-	v.addSortLinks(table, "Partition", "Records", "Size")
+	v.addSortLinks(table, "Partition", "Offsets", "Size")
 	sorted := slices.Clone(t.partitions)
-	if numbers, ok := map[string]int64ByPartition{"records": counts, "size": sizes}[v.formValue("sort")]; ok {
+	if numbers, ok := map[string]int64ByPartition{"offsets": counts, "size": sizes}[v.formValue("sort")]; ok {
 		sortLargestFirst(sorted, func(p kmsg.MetadataResponseTopicPartition) *int64 {
 			return numbers.getOrNil(t.topicPartition(p.Partition))
 		})
@@ -159,6 +159,6 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 		chart = ui.StatCardRow(ui.StatCard("Records in", ui.FormatRate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.FormatRate)))
 	}
 	return v.newTopicDetailPage(t, v.renderFormUnlessReadOnly(newAddPartitionsForm(t.name, len(t.partitions))),
-		ui.StatCardRow(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Records", counts.sum(t)), ui.StatCard("Size", formatSizeOrNil(sizes.sum(t)))),
+		ui.StatCardRow(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Offsets", counts.sum(t)), ui.StatCard("Size", formatSizeOrNil(sizes.sum(t)))),
 		chart, table, pageLinks), nil
 }

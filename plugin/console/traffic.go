@@ -52,16 +52,17 @@ func computeRates(samples []traffic.Sample) []rateSample {
 }
 
 // sumRates adds the rates of all brokers. They sample equally often, so it matches the samples from the newest
-// one backward, and needs no clocks that agree.
+// one backward, and needs no clocks that agree. It stops at the start of the youngest broker, because the sums before that
+// would lack the traffic of that broker's earlier run.
 func sumRates(byBroker map[int32][]rateSample) []rateSample {
-	longest := 0
+	shortest := math.MaxInt
 	for _, rates := range byBroker {
-		longest = max(longest, len(rates))
+		shortest = min(shortest, len(rates))
 	}
-	sums := make([]rateSample, longest)
+	sums := make([]rateSample, shortest)
 	for _, rates := range byBroker {
-		for i, r := range rates {
-			s := &sums[longest-len(rates)+i]
+		for i, r := range rates[len(rates)-shortest:] {
+			s := &sums[i]
 			*s = rateSample{s.recordsIn + r.recordsIn, s.bytesIn + r.bytesIn, s.bytesOut + r.bytesOut, max(s.period, r.period)}
 		}
 	}

@@ -31,10 +31,8 @@ func usersPage(v *userRequest) (ui.Page, error) {
 		mechanisms := g.Map(u.CredentialInfos, func(c kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo) g.Node {
 			return ui.Badge(ui.Neutral, kadm.ScramMechanism(c.Mechanism).String())
 		})
-		warning := h.P(ui.TruncatedText("This deletes the user " + u.User + ". Its ACLs, tokens and open connections remain."))
-		table.AddRow(u.User, mechanisms,
-			ui.Link("ACLs", setQueryParams(aclsURL, "search", "User:"+u.User)),
-			v.renderFormUnlessReadOnly(ui.Form{Tone: ui.Bad, Label: "Delete", URL: formActionURL("delete-user", "user", u.User), Fields: g.Group{warning}}))
+		table.AddRow(u.User, mechanisms, ui.Link("ACLs", setQueryParams(aclsURL, "principal", "User:"+u.User)),
+			v.renderFormUnlessReadOnly(v.newDeleteUserForm(u.User)))
 	}
 	return ui.Page{
 		Title: "Users", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newUserForm()),
@@ -61,7 +59,21 @@ func setUserPassword(v *userRequest) (string, error) {
 	return usersURL, blameField(v.kafka.SetUserPassword(v.ctx, v.formValue("user"), v.formValue("password")), "user", kerr.UnacceptableCredential)
 }
 
+func (v *userRequest) newDeleteUserForm(name string) ui.Form {
+	return ui.Form{Tone: ui.Bad, Label: "Delete", URL: formActionURL("delete-user", "user", name), Fields: g.Group{
+		h.P(ui.TruncatedText("This deletes the user " + name + ", and closes its connections. Its ACLs and tokens remain.")),
+		g.If(name == v.user.name, g.Group{
+			ui.NoticeBox(ui.Warning, "This is your own user. You will be logged out, and cannot log in again."),
+			ui.Input("Type the name of the user", "confirmation", "", h.Required(), h.AutoComplete("off")),
+		}),
+	}}
+}
+
 func deleteUser(v *userRequest) (string, error) {
+	if name := v.formValue("user"); name == v.user.name && v.formValue("confirmation") != name {
+		v.keepFormOnError(v.newDeleteUserForm(name), ui.NavLink{Label: "Users", URL: usersURL})
+		return "", newFieldError("confirmation", "Nothing was deleted, because this is not the name of the user.")
+	}
 	if err := v.requireQuorum(); err != nil {
 		return "", err
 	}

@@ -153,7 +153,7 @@ func (v *userRequest) checkTypedSchema(ctx context.Context, registry *schemas.Cl
 	}
 	// Parse it here too, because a registry calls an invalid schema incompatible.
 	typed.Subject = subject
-	parsed, err := registry.Parse(ctx, typed)
+	parsed, err := registry.ParseNew(ctx, typed)
 	if _, isNetwork := errors.AsType[*url.Error](err); isNetwork || schemas.StatusOf(err) >= 500 {
 		return err
 	} else if schemas.StatusOf(err) != 0 {

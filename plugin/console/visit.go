@@ -173,7 +173,7 @@ func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 		{Label: "Clients", URL: clientsURL, IconPath: "M4 5h16v11H4zM9 20h6M12 16v4"},
 		{Label: "Schemas", URL: schemasURL, IconPath: "M9 4C5 4 8 11 4 12c4 1 1 8 5 8M15 4c4 0 1 7 5 8-4 1-1 8-5 8"},
 		{Label: "Tables", URL: ui.Root + "tables", IconPath: "M3 5h18v14H3zM3 10h18M10 10v9"},
-		{Label: "Transactions", URL: ui.Root + "transactions", IconPath: "M4 8h16l-4-4M20 16H4l4 4"},
+		{Label: "Transactions", URL: transactionsURL, IconPath: "M4 8h16l-4-4M20 16H4l4 4"},
 		{Label: "Mirrors", URL: ui.Root + "mirrors", IconPath: "M9 9h12v12H9zM15 9V3H3v12h6"},
 		{Label: "ACLs", URL: aclsURL, IconPath: "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM9 12l2 2 4-4"},
 		{Label: "Users", URL: usersURL, IconPath: "M12 4a4 4 0 1 0 0 8 4 4 0 0 0 0-8M4 21c1-7 15-7 16 0"},
@@ -185,7 +185,9 @@ func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 	}
 	current := slices.IndexFunc(sections[1:], func(l ui.NavLink) bool { return strings.HasPrefix(path, l.URL) })
 	sections[current+1].Current = true
-	v.page.Notices = v.notices
+	if v.page.Notices = v.notices; !v.mayChange {
+		v.page.Content = append(v.page.Content, ui.MutedText(readOnlyMessage))
+	}
 	w.Header().Set("X-Accel-Buffering", "no") // Otherwise nginx holds back the progress of a search.
 	v.body = beginResponse(w, v.request, status, htmlMediaType)
 	defer v.body.finish()

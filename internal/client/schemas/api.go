@@ -182,10 +182,19 @@ func (c *Client) byGUID(ctx context.Context, id schemaid.ID, subject string) (Ve
 
 // Parse parses a schema of this registry, and fetches the schemas that it refers to.
 func (c *Client) Parse(ctx context.Context, v Version) (*schema.Schema, error) {
-	return schema.ParseStored(v.Source(), func(r schema.Reference) (schema.Source, error) {
+	return schema.ParseStored(v.Source(), c.resolver(ctx))
+}
+
+// ParseNew is like Parse, but refuses what a registry refuses in a new version, such as a default of the wrong type.
+func (c *Client) ParseNew(ctx context.Context, v Version) (*schema.Schema, error) {
+	return schema.Parse(v.Source(), c.resolver(ctx))
+}
+
+func (c *Client) resolver(ctx context.Context) schema.Resolver {
+	return func(r schema.Reference) (schema.Source, error) {
 		found, err := c.Referenced(ctx, r)
 		return found.Source(), err
-	})
+	}
 }
 
 // Register adds a schema to a subject, unless the subject has it. Older registries answer only the field ID.

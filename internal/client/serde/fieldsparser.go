@@ -149,6 +149,8 @@ func (p *filterParser) value(c *condition) {
 		word, c.text = quoted, unquote([]byte(quoted))
 	case word == "" || lower == "and" || lower == "or":
 		p.fail("a value")
+	case strings.IndexAny(word, "“”„‘’‚") == 0: // Word processors and phones put these in place of straight quotes.
+		p.fail(`straight quotes, " or '`)
 	case strings.ContainsAny(word, `[]{}*%^\`) || word[0] == '.' || word[0] == '$':
 		p.fail("quotes, because it has no patterns, no lists, and no field on the right; ~ finds a part of a text")
 	case lower != word && (lower == "true" || lower == "false" || lower == "null"):

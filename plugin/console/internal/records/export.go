@@ -21,13 +21,13 @@ func Export(ctx context.Context, fetch FetchFunc, q Query, write func(recordtext
 			if err != nil {
 				return err
 			}
+			if q.Decoder != nil && q.Decoder.RegistryErr() != nil {
+				return q.Decoder.RegistryErr()
+			}
 			for _, r := range page.Records {
 				if err := write(NewExportedRecord(r, q.Filter)); err != nil {
 					return err
 				}
-			}
-			if q.Decoder != nil && q.Decoder.RegistryErr() != nil {
-				return q.Decoder.RegistryErr()
 			}
 			rest = page.Rest[0]
 		}

@@ -4,7 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
+	"maps"
+	"slices"
 	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/internal/client/serde"
 )
@@ -50,11 +55,12 @@ func (d Unsearched) Plus(later Unsearched) Unsearched {
 type compiledFilter struct {
 	texts                  [2][]byte // By serde.Part.
 	headerName, headerText []byte
+	unseen                 map[string]serde.FieldFilter // The fields that no record so far has had.
 }
 
 func (f *Filter) compile() compiledFilter {
 	name, text, _ := strings.Cut(f.Header, "=")
-	return compiledFilter{[2][]byte{[]byte(f.Key), []byte(f.Value)}, []byte(name), []byte(text)}
+	return compiledFilter{[2][]byte{[]byte(f.Key), []byte(f.Value)}, []byte(name), []byte(text), f.Fields.Fields()}
 }
 
 // matches applies the query's filter. It checks the cheap conditions first, and decodes only what a
@@ -81,7 +87,20 @@ func (s *Scanner) matches(ctx context.Context, r *Record) bool {
 			return false
 		}
 	}
-	return f.Fields.IsEmpty() || f.Fields.Matches(r.Key.Shown().Bytes, r.Value.Shown().Bytes)
+	if f.Fields.IsEmpty() {
+		return true
+	}
+	key, value := r.Key.Shown().Bytes, r.Value.Shown().Bytes
+	if s.compared++; len(s.filter.unseen) > 0 {
+		maps.DeleteFunc(s.filter.unseen, func(_ string, field serde.FieldFilter) bool { return field.Matches(key, value) })
+	}
+	return f.Fields.Matches(key, value)
+}
+
+// UnseenFields returns the sorted names of the filter's fields that no record so far has had, and the number of those records.
+// A mistyped name would otherwise look like a search without a hit.
+func (s *Scanner) UnseenFields() (names []string, records int64) {
+	return slices.Sorted(maps.Keys(s.filter.unseen)), s.compared
 }
 
 func (f *compiledFilter) matchesHeader(headers []Header) bool {
@@ -102,5 +121,44 @@ func (f KeyOrValue) contains(wanted []byte, format DisplayFormat) bool {
 		text, _ := f.Decode(format)
 		return strings.Contains(text, string(wanted))
 	}
-	return bytes.Contains(f.Bytes, wanted)
+	return bytes.Contains(f.Bytes, wanted) || mayBeEscaped(wanted) && bytes.Contains(unescapeJSON(f.Bytes), wanted)
+}
+
+// mayBeEscaped reports whether a text has a character that some writers of JSON escape, as in "Plze\u0148" or "a\/b".
+func mayBeEscaped(text []byte) bool {
+	return bytes.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"\/<>&'+=`, r) })
+}
+
+// unescapeJSON replaces the escapes of JSON strings by their characters. It returns nil if there are none.
+func unescapeJSON(text []byte) (plain []byte) {
+	for {
+		at := bytes.IndexByte(text, '\\')
+		switch {
+		case at < 0 && plain == nil:
+			return nil
+		case at < 0 || at == len(text)-1:
+			return append(plain, text...)
+		}
+		plain, text = append(plain, text[:at]...), text[at:]
+		r, n := hexEscape(text), len(`\u0000`)
+		if i := strings.IndexByte(`"\/bfnrt`, text[1]); i >= 0 {
+			r, n = rune("\"\\/\b\f\n\r\t"[i]), 2
+		} else if r < 0 {
+			r, n = '\\', 1
+		} else if pair := utf16.DecodeRune(r, hexEscape(text[n:])); pair != utf8.RuneError {
+			r, n = pair, 2*n
+		}
+		plain, text = utf8.AppendRune(plain, r), text[n:]
+	}
+}
+
+// hexEscape returns the code of an escape such as \u0148 at the beginning of a text, or -1.
+func hexEscape(text []byte) rune {
+	var code [2]byte
+	if len(text) < len(`\u0000`) || !bytes.HasPrefix(text, []byte(`\u`)) {
+		return -1
+	} else if _, err := hex.Decode(code[:], text[2:6]); err != nil {
+		return -1
+	}
+	return rune(code[0])<<8 | rune(code[1])
 }

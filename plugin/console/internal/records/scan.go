@@ -77,6 +77,7 @@ type Scanner struct {
 	cursors    []*partitionCursor
 	turn       int // The cursor that fetches next. It lasts across steps, so that all partitions advance.
 	found      int
+	compared   int64 // The records that were compared with Filter.Fields.
 	unsearched Unsearched
 	reader     batchReader
 	decoded    [2]Decoded // By serde.Part.

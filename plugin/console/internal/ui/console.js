@@ -8,6 +8,8 @@
 const refreshIntervalMs = 3000;
 const tailIntervalMs = 1000;
 const maxTailRows = 500;
+const patienceMs = 5000; // A page says that it is out of date while an update takes longer.
+const loadTimeoutMs = 35_000; // Above the console's own timeout.
 
 const root = document.documentElement;
 const find = (selector) => document.querySelector(selector);
@@ -46,11 +48,13 @@ function switchZone() {
 }
 
 // addOffsets makes typed times mean what the page shows. The broker reads a time without an offset as UTC.
-function addOffsets(form) {
+function addOffsets(form, submitter) {
   for (const input of form.querySelectorAll("[data-time]")) {
-    const [, day, time = "00:00"] = input.value.trim().match(/^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d(?::\d\d(?:\.\d+)?)?))?$/) ?? [];
+    if (!usesLocalTime() || (submitter?.name === "offsets" && input.value === input.defaultValue)) continue; // Apply sends what was previewed.
+    const [, day, hour = "0", rest = ":00"] = input.value.trim().match(/^(\d{4}-\d\d-\d\d)(?:[ T]+(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?))?$/) ?? [];
+    const time = hour.padStart(2, "0") + rest.replace(",", ".");
     const date = new Date(`${day}T${time}`);
-    if (day && !isNaN(date) && usesLocalTime()) input.value = `${day} ${time}${formatOffset(date)}`;
+    if (day && !isNaN(date)) input.value = `${day} ${time}${formatOffset(date)}`;
   }
 }
 
@@ -99,15 +103,48 @@ async function copy(button) {
   setTimeout(() => (button.textContent = label), 2000);
 }
 
-// loadElement returns one element of another page, and shows the notices of that page. If that fails, it tells
-// the user and returns null.
+let updatedAt = new Date();
+
+function showOutOfDate(reason) {
+  const since = updatedAt.toLocaleTimeString([], usesLocalTime() ? {} : { timeZone: "UTC", timeZoneName: "short" });
+  find("#stale").textContent = `This page is out of date, because ${reason}. It shows the state of ${since}.`;
+}
+
+// loadPage returns another page. The result is empty if that fails.
+async function loadPage(url) {
+  const html = await fetch(url, { signal: AbortSignal.timeout(loadTimeoutMs) }).then((response) => response.text()).catch(() => "");
+  return new DOMParser().parseFromString(html, "text/html");
+}
+
+// loadElement returns one element of another page, and shows the notices of that page. If that fails or takes long, it
+// tells the user. It returns null after a failure.
 async function loadElement(url, selector) {
-  const html = await fetch(url).then((response) => response.text()).catch(() => "");
-  const page = new DOMParser().parseFromString(html, "text/html");
+  const slow = setTimeout(() => showOutOfDate("the node does not answer"), patienceMs);
+  const page = await loadPage(url);
+  clearTimeout(slow);
   const [element, notices] = [page.querySelector(selector), page.querySelector("#notices")];
-  find("#stale").textContent = element ? "" : "This page is out of date, because the last update failed.";
-  if (notices && !notices.isEqualNode(find("#notices"))) find("#notices").replaceWith(notices);
+  if (element) {
+    updatedAt = new Date();
+    find("#stale").textContent = "";
+  } else {
+    showOutOfDate(page.querySelector("[name=next]") ? "your session has ended; reload it to log in" : "the last update failed");
+  }
+  if (notices) update(find("#notices"), notices);
   return element;
+}
+
+// update makes a node equal to a fresh one. It replaces only what differs, so the focus, a selection and scroll positions
+// elsewhere stay, and no page has to pause its updates for them.
+function update(node, fresh) {
+  if (node.nodeName !== fresh.nodeName || (node.nodeType === Node.TEXT_NODE && node.data !== fresh.data)) return node.replaceWith(fresh);
+  if (node.nodeType !== Node.ELEMENT_NODE) return;
+  for (const name of node.getAttributeNames()) if (name !== "open" && !fresh.hasAttribute(name)) node.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+  const [children, freshChildren] = [[...node.childNodes], [...fresh.childNodes]];
+  // A notice that comes or goes above the sections must not shift them, so the children are matched from the end.
+  while (children.length > freshChildren.length) children.shift().remove();
+  node.prepend(...freshChildren.splice(0, freshChildren.length - children.length));
+  children.forEach((child, i) => update(child, freshChildren[i]));
 }
 
 // repeat runs a task while the page is visible. Runs never overlap.
@@ -119,12 +156,20 @@ function repeat(intervalMs, task) {
 }
 
 async function refreshLiveContent() {
-  const current = find("#live");
   const fresh = await loadElement(location.href, "#live");
-  if (!fresh || current.querySelector(":focus-visible, :active") || !getSelection().isCollapsed) return;
-  const scrollPositions = [...current.querySelectorAll(".table")].map((table) => table.scrollLeft);
-  current.replaceWith(fresh);
-  fresh.querySelectorAll(".table").forEach((table, i) => (table.scrollLeft = scrollPositions[i] ?? 0));
+  if (fresh) update(find("#live"), fresh);
+}
+
+// settlePendingRecords shows how the transactions of listed records have ended. It begins with the oldest record, and
+// stops at the first that is still pending.
+async function settlePendingRecords() {
+  const badges = [...document.querySelectorAll("#records details + .badge")].filter((badge) => badge.textContent === "pending");
+  for (const badge of badges.reverse()) {
+    const outcome = (await loadPage(badge.previousElementSibling.dataset.record)).querySelector("#record")?.dataset.outcome;
+    if (outcome === "committed") badge.remove();
+    else if (outcome === "aborted") Object.assign(badge, { textContent: outcome, className: "badge bad" });
+    else return;
+  }
 }
 
 async function prependNewRecords() {
@@ -132,6 +177,7 @@ async function prependNewRecords() {
   const current = find("#records");
   const fresh = await loadElement(current.dataset.tail, "#records");
   if (!fresh) return;
+  if (fresh.dataset.topicId !== current.dataset.topicId) return location.reload(); // The topic was deleted and created again.
   current.dataset.tail = fresh.dataset.tail;
   const body = current.querySelector("tbody");
   if (!body) return current.replaceWith(fresh);
@@ -157,14 +203,36 @@ function toggleTail(button) {
   find("#progress")?.remove(); // It does not count the new records.
 }
 
+// addFilter makes an export select what the fields say, also if the user has not applied them yet.
+function addFilter(link) {
+  const form = find("form.toolbar");
+  addOffsets(form);
+  const query = new URLSearchParams(new FormData(form));
+  query.set("format", new URLSearchParams(link.search).get("format"));
+  link.search = query;
+}
+
+// runCommand opens or closes a dialog in browsers that do not know the attribute commandfor.
+function runCommand(button) {
+  const dialog = document.getElementById(button.getAttribute("commandfor"));
+  if (button.getAttribute("command") === "close") dialog.close();
+  else dialog.showModal();
+}
+
 addEventListener("click", (event) => {
-  const button = event.target.closest("button");
+  const [button, link] = [event.target.closest("button"), event.target.closest("a")];
+  if (link?.matches(".button") && link.pathname.endsWith("/export")) addFilter(link);
+  if (button?.hasAttribute("commandfor") && !("commandForElement" in button)) runCommand(button);
   const actions = { theme: switchTheme, zone: switchZone, stop: stopSearch, tail: toggleTail };
   if (button) (button.dataset.copy ? copy : actions[button.id])?.(button);
 });
 
 addEventListener("toggle", (event) => openRecord(event.target), { capture: true }); // The event does not bubble.
-addEventListener("submit", (event) => addOffsets(event.target));
+addEventListener("submit", (event) => addOffsets(event.target, event.submitter));
+addEventListener("input", (event) => {
+  const apply = find("button[name=offsets]"); // It would apply the preview of the earlier fields.
+  if (apply && apply.form === event.target.form) apply.disabled = true;
+});
 document.addEventListener("readystatechange", showProgress);
 
 new MutationObserver(() => {
@@ -174,6 +242,7 @@ new MutationObserver(() => {
 
 repeat(refreshIntervalMs, () => find("#live") && refreshLiveContent());
 repeat(tailIntervalMs, () => find("#tail") && prependNewRecords());
+repeat(refreshIntervalMs, () => find("#tail")?.ariaPressed === "true" && settlePendingRecords());
 
 addEventListener("keydown", (event) => {
   const search = find("input[type=search]");

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"crypto/rand"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -107,8 +108,11 @@ func Toolbar(submitLabel string, fields ...g.Node) g.Node {
 // PostForm renders a form that is submitted to url with HTTP POST. Use it for actions that change
 // state.
 func PostForm(url string, content ...g.Node) g.Node {
-	return h.Form(h.Method("post"), h.Action(url), g.Group(content))
+	return h.Form(h.Method("post"), h.Action(url), g.Group(content), HiddenInput(FormID, rand.Text()))
 }
+
+// FormID is the name of a field that differs in each rendering of a form. The console recognizes a repeated submission by it.
+const FormID = "form-id"
 
 // SubmitButton is the main button of a form.
 func SubmitButton(label string) g.Node { return h.Button(h.Class("primary"), g.Text(label)) }
@@ -121,15 +125,18 @@ type Form struct {
 	Fields     g.Group
 }
 
-// AsDialog renders a button that opens the form in a pop-up, without JavaScript. Each dialog on a page must
-// have a different URL, because the dialog's HTML id is derived from it.
+// AsDialog renders a button that opens the form in a modal dialog, which takes the focus and keeps it. It needs no
+// JavaScript. Each dialog on a page must have a different URL, because the dialog's HTML id is derived from it.
 func (f Form) AsDialog() g.Node {
 	id := fmt.Sprintf("dialog-%x", crc32.ChecksumIEEE([]byte(f.URL)))
-	toggle := g.Group{h.Type("button"), g.Attr("popovertarget", id)}
+	command := func(name string) g.Node {
+		return g.Group{h.Type("button"), g.Attr("commandfor", id), g.Attr("command", name)}
+	}
 	return g.Group{
-		h.Button(toggle, g.If(f.Tone == Bad, h.Class("danger")), g.Text(f.Label)),
-		h.Div(h.ID(id), g.Attr("popover"), h.Role("dialog"), h.Aria("label", f.Label), g.If(f.Tone == Bad, h.Class("destructive")),
-			PostForm(f.URL, h.Class("stacked"), h.H2(g.Text(f.Label)), f.Fields, h.Div(h.Class("actions"), h.Button(toggle, g.Text("Cancel")), SubmitButton(f.Label))),
+		h.Button(command("show-modal"), g.If(f.Tone == Bad, h.Class("danger")), g.Text(f.Label)),
+		h.Dialog(h.ID(id), h.Aria("label", f.Label), g.If(f.Tone == Bad, h.Class("destructive")),
+			PostForm(f.URL, h.Class("stacked"), h.H2(g.Text(f.Label)), f.Fields,
+				h.Div(h.Class("actions"), h.Button(command("close"), g.Text("Cancel")), SubmitButton(f.Label))),
 		),
 	}
 }

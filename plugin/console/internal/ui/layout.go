@@ -95,7 +95,7 @@ func HTMLDocument(p Page, sections []NavLink, status g.Node) g.Node {
 				}),
 			),
 			h.Main(h.ID("main"),
-				g.If(p.Parents != nil, h.Nav(h.Class("parents"), h.Aria("label", "Parent pages"), g.Map(p.Parents, NavLink.render))),
+				g.If(len(p.Parents) > 0, h.Nav(h.Class("parents"), h.Aria("label", "Parent pages"), g.Map(p.Parents, NavLink.render))),
 				h.Div(h.Class("heading"), h.H1(TruncatedText(p.Title)), p.Badges, h.Div(h.Class("actions"), p.Actions)),
 				h.P(h.ID("stale"), h.Class("notice warning"), h.Role("status")),
 				h.Div(h.ID("notices"), p.Notices),
