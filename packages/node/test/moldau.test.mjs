@@ -143,17 +143,18 @@ test("Jest shares the broker of beforeAll, and separates concurrent tests", () =
   assert.equal(status, 0, output);
 });
 
-// Each fixture has two tests that need a clean broker, and one that fails.
-for (const [runner, args, passed] of [
+// Each fixture has two tests that need a clean broker, one that fails, and one whose fault never fires.
+for (const [runner, args, passed, reports = 1] of [
   ["node:test", ["--test-reporter=spec", "test/fixtures/node-test.mjs"], /pass 2/],
   ["Vitest", ["node_modules/vitest/vitest.mjs", "run", "--dir", "test/fixtures", "vitest"], /2 passed/],
-  ["Jest", ["node_modules/jest/bin/jest.js", "test/fixtures/jest"], /2 passed/],
+  ["Jest", ["node_modules/jest/bin/jest.js", "test/fixtures/jest"], /2 passed/, 2],
 ]) {
   test(`${runner} gets a broker for each test, and shows the log of the failed one`, () => {
     const { status, output } = node(args);
     assert.equal(status, 1, output);
     assert.match(output, passed);
-    assert.equal(output.match(/Moldau's log:.*\s+.*level=INFO/g)?.length, 1, output);
     assert.match(output, /No client has sent a request/);
+    assert.match(output, /never fired/);
+    assert.equal(output.match(/Moldau's log:.*\s+.*level=INFO/g)?.length, reports, output);
   });
 }

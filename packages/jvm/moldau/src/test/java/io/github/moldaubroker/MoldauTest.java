@@ -113,8 +113,12 @@ class MoldauTest {
     assertEquals(
         List.of("error", "delay", "throttle", "drop", "lose-response", "close-after"),
         column(kafka, "/faults", "faults", "action"));
+    FaultHandle optional = kafka.addFault(Fault.errorAfter("INVALID_RECORD").group("g").optional());
     kafka.clearFaults();
     assertEquals(List.of(), column(kafka, "/faults", "faults", "action"));
+    assertEquals(0, optional.count());
+    String unused = assertThrows(MoldauException.class, kafka::verifyFaults).getMessage();
+    assertEquals(6, unused.lines().count(), unused);
   }
 
   @Test
