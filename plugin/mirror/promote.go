@@ -154,8 +154,9 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err == nil {
 		err = c.promoteAtRest(ctx, round, topics, named)
 	}
-	// The error below explains how to make the source writable again. Give that advice only if no promotion is stored here. A
-	// delayed request could still complete a stored one, and both clusters would then accept writes.
+	// The error below explains how to make the source writable again. Omit that advice if this cluster has already recorded the
+	// promotion of one of the topics. The request that removes the topic's link may then still take effect, and both clusters
+	// would accept writes.
 	if err != nil && c.Apply && !slices.ContainsFunc(topics, func(name string) bool { return c.topics[name].IsPromoted() }) {
 		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
 			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))

@@ -139,7 +139,8 @@ func (s *service) openStore() (_ objectstore.Store, place string, _ error) {
 
 // Start implements host.Service.
 func (s *service) Start() error {
-	// Open the store again, although the plug-in did so at its creation. Only now can its path be compared with the data directory.
+	// Open the store again, although NewService has done so. OpenStore rejects a store whose directory contains the broker's
+	// data directory, and that directory may not have existed when NewService ran.
 	store, place, err := s.openStore()
 	if err != nil {
 		return err
