@@ -42,7 +42,7 @@ func TestDrawnCorruption(t *testing.T) {
 	}
 	for seed := *firstSeed; seed < *firstSeed+*drawnSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			inSeededWorld(t, seed, func(w *world) {
 				d := &drawing{sim: newEmptySim(w, seed), isCompacted: seed%3 == 2, committed: -1}
 				d.begin(seed%3 == 1)
 				d.play()

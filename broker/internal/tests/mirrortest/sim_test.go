@@ -1,6 +1,7 @@
 package mirrortest
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
-// sim plays one seed. A seed fixes the operations and their times, but not the order of the brokers' goroutines.
+// sim plays one seed. To repeat a seed, build the test with broker/internal/tests/repeatable and run that seed alone.
 //
 // The source has a pipeline that reads the topic in, writes to the topics out*, and keeps a table in the compacted topic kv.
 // Operations and faults alternate until the source is lost or the mirror is promoted. Then the sides change.
@@ -67,7 +69,7 @@ func TestSeeds(t *testing.T) {
 	})
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			inSeededWorld(t, seed, func(w *world) {
 				s := newSim(w, seed)
 				s.play()
 				mu.Lock()
@@ -78,6 +80,18 @@ func TestSeeds(t *testing.T) {
 			})
 		})
 	}
+}
+
+// inSeededWorld is inWorld with seeded random ids. It logs a digest of the brokers' log, which shows whether two runs were equal.
+func inSeededWorld(t *testing.T, seed uint64, play func(*world)) {
+	cryptotest.SetGlobalRandom(t, seed)
+	inWorld(t, func(w *world) {
+		for range *order {
+			rand.Uint64() //nolint:forbidigo // The repeatable runtime draws the order of selects and timers from the same sequence.
+		}
+		defer func() { w.t.Logf("digest of the run: %x", sha256.Sum256([]byte(w.logged()))) }()
+		play(w)
+	})
 }
 
 func newEmptySim(w *world, seed uint64) *sim {
