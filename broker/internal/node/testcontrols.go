@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/host"
 )
 
-// ForceRebalance starts a rebalance of a stable classic group that this node coordinates. It is for tests.
-func (n *Node) ForceRebalance(ctx context.Context, groupID string) error {
+// ForceRebalance starts a rebalance of a stable classic group that the node coordinates. It is for tests.
+func ForceRebalance(ctx context.Context, n *Node, groupID string) error {
 	if !n.isReady() || !n.Settings.Roles.Broker {
 		return errors.New("the broker does not serve clients")
 	}
@@ -18,8 +18,8 @@ func (n *Node) ForceRebalance(ctx context.Context, groupID string) error {
 	return err
 }
 
-// RecordDecoder returns the schema registry of this node as a decoder, or nil if the node has no registry.
-func (n *Node) RecordDecoder() host.RecordDecoder {
+// RecordDecoder returns the schema registry of the node as a decoder, or nil if the node has no registry.
+func RecordDecoder(n *Node) host.RecordDecoder {
 	decoder, _ := findService[host.RecordDecoder](n.services)
 	return decoder
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	brokernode "github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
@@ -14,7 +15,7 @@ func (c *Cluster) decodeBySchema(ctx context.Context, topic string, records []Re
 	if p == nil || !p.IsServing() {
 		return errDown
 	}
-	decoder := p.node.RecordDecoder()
+	decoder := brokernode.RecordDecoder(p.node)
 	if decoder == nil || c.RegistryURLs() == nil {
 		return errors.New("records can be decoded only by the cluster's own schema registry; start the cluster with one")
 	}

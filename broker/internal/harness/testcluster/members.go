@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	brokernode "github.com/moldau-broker/moldau/broker/internal/node"
 )
 
 // groupMember identifies a member of a group of any type.
@@ -49,7 +51,7 @@ func (c *Cluster) Rebalance(ctx context.Context, group string) error {
 		if p == nil {
 			return errDown
 		}
-		return p.node.ForceRebalance(ctx, group)
+		return brokernode.ForceRebalance(ctx, p.node, group)
 	}
 	for _, m := range g.members {
 		err = errors.Join(err, c.removeMember(ctx, g, m))
