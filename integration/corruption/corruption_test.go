@@ -245,7 +245,8 @@ func corruptTopicName(file, harm string) string {
 // restarts the broker once while filling, so that checkpoint files exist even after kill -9.
 func fillDataDir(t *testing.T, dir, stop string) {
 	t.Helper()
-	m := integration.NewMoldauBroker(t)
+	// A write-ahead log would undo the harms, and Apache Kafka would refuse the directory.
+	m := integration.NewMoldauBroker(t, "--set", "moldau.log.sync=false")
 	m.DataDir = dir
 	m.Start(t)
 	client, transactional := newCorruptionTestClient(t, m.Address), newCorruptionTestClient(t, m.Address, kgo.TransactionalID("damage"))

@@ -53,7 +53,7 @@ func TestRepairedMetadataLog(t *testing.T) {
 	c.awaitISR("precious", 1, 2)
 	corruptAndAwaitRepair(func() { run("REPAIRED", "cluster", "scrub", "-b", other.addr) })
 
-	hurt.kill()
+	hurt.stop(t) // Apache Kafka refuses the write-ahead log that a kill leaves.
 	hurt.product = apache
 	c.start(hurt)
 	c.awaitISR("precious", 1, 2)

@@ -31,6 +31,13 @@ func (c diskCluster) changeSegment(node int, change func([]byte)) {
 	c.must(os.Chtimes(path, info.ModTime(), info.ModTime()))
 }
 
+// killAfterCheckpoint kills nodes whose write-ahead logs are empty. Otherwise their next start would undo a corruption.
+func (c diskCluster) killAfterCheckpoint(nodes ...int) {
+	c.Helper()
+	wait(time.Minute)
+	c.Kill(nodes...)
+}
+
 func flipBitIn(value string) func([]byte) {
 	return func(b []byte) { b[bytes.Index(b, []byte(value))] ^= 1 }
 }
@@ -130,7 +137,7 @@ func TestCorruptReplicasAreRepaired(t *testing.T) {
 		"two replicas in one place":           {1: "second", 2: "second"},
 		"all replicas, each in another place": {1: "first", 2: "second", 3: "third"},
 	} {
-		for how, end := range map[string]func(diskCluster, ...int){"stop": diskCluster.Stop, "kill": diskCluster.Kill} {
+		for how, end := range map[string]func(diskCluster, ...int){"stop": diskCluster.Stop, "kill": diskCluster.killAfterCheckpoint} {
 			t.Run(name+"/"+how, func(t *testing.T) {
 				runOnDisks(t, 3, func(c diskCluster) {
 					values := []string{"first", "second", "third", "fourth"}
@@ -143,10 +150,6 @@ func TestCorruptReplicasAreRepaired(t *testing.T) {
 						if corrupt[node] != "" {
 							nodes = append(nodes, node)
 						}
-					}
-					// Without a seal, a corrupt last batch is a torn write, and only an intact replica can repair the others.
-					if len(nodes) == 3 || corrupt[1] == "fourth" {
-						wait(10 * time.Second)
 					}
 					end(c, nodes...)
 					for _, node := range nodes {
@@ -164,7 +167,7 @@ func TestCorruptAbortMarkerIsCopiedAgain(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1, 2, 3})
 		c.writeAbortedThenCommitted()
-		c.Kill(1)
+		c.killAfterCheckpoint(1)
 		c.changeSegment(1, zeroSecondBatch)
 		c.Restart(1)
 		c.wantRepaired(4, func() { c.wantCommitted("committed") })
@@ -176,7 +179,7 @@ func TestOnlyReplicaKeepsAbortedRecordsHidden(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1})
 		c.writeAbortedThenCommitted()
-		c.Kill(1)
+		c.Kill(1) // Without syncs, so that the harm is in batches that no seal and no write-ahead log covers.
 		c.changeSegment(1, zeroSecondBatch)
 		c.Restart(1)
 		wait(time.Minute)
@@ -186,7 +189,7 @@ func TestOnlyReplicaKeepsAbortedRecordsHidden(t *testing.T) {
 		c.Settle()
 		c.wantLeader(2)
 		c.wantCommitted("committed")
-	})
+	}, noSync)
 }
 
 // TestCorruptLastLeaderWaitsForOtherCopies corrupts the only replica that runs. It must not skip records
@@ -234,7 +237,7 @@ func TestFollowersReturnAfterRecordsAreLost(t *testing.T) {
 		for _, v := range []string{"first", "second", "third"} {
 			c.write(v)
 		}
-		c.Kill(1, 2, 3)
+		c.killAfterCheckpoint(1, 2, 3)
 		for node := 1; node <= 3; node++ {
 			c.changeSegment(node, flipBitIn("second"))
 		}

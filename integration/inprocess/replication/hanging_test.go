@@ -1,10 +1,12 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -32,23 +34,23 @@ func (c cluster) loseEnds(topics ...string) {
 	c.Settle()
 	before := map[string]int64{}
 	for _, name := range topics {
-		before[name] = c.firstEpochEnd(name)
+		before[name] = c.epochEnd(name, 0)
 	}
 	c.cutPower()
 	for _, name := range topics {
-		if after := c.firstEpochEnd(name); after >= before[name] {
+		if after := c.epochEnd(name, 0); after >= before[name] {
 			c.Fatalf("%s had %d records, and has kept %d", name, before[name], after)
 		}
 	}
 }
 
-// firstEpochEnd returns how many records of a topic have the first leader epoch, so it ignores repairs after a restart.
-func (c cluster) firstEpochEnd(name string) (sum int64) {
+// epochEnd returns how many records of a topic have at most the given leader epoch, so it ignores repairs after a restart.
+func (c cluster) epochEnd(name string, epoch int32) (sum int64) {
 	c.Helper()
 	for n := range int32(len(c.WaitForTopic(name).Partitions)) {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
-			Topic: name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: n, CurrentLeaderEpoch: -1}},
+			Topic: name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: n, CurrentLeaderEpoch: -1, LeaderEpoch: epoch}},
 		}}
 		resp, err := c.DoAt(c.Context(), c.Leader(name, n), req)
 		c.must(err)
@@ -113,7 +115,7 @@ func TestRestartsDoNotForgetAPowerCut(t *testing.T) {
 		}
 		c.Restart()
 		c.Settle()
-		if end := c.firstEpochEnd(topic); end != 1 {
+		if end := c.epochEnd(topic, 0); end != 1 {
 			c.Fatalf("the power cut has left %d records and markers, want 1", end)
 		}
 		if p.tryBegin("next") == nil && p.EndTransaction(c.Context(), kgo.TryCommit) == nil {
@@ -130,22 +132,40 @@ func TestRestartsDoNotForgetAPowerCut(t *testing.T) {
 	}, noSync, plainTopic, fewShards)
 }
 
+// The transaction coordinator keeps its power. After a loss of its own, it could not prove the commit of a producer with one epoch.
 func TestLostMarkerOfOffsetsIsWrittenAgain(t *testing.T) {
 	for commit, want := range map[kgo.TransactionEndTry]int64{kgo.TryCommit: 1, kgo.TryAbort: 0} {
-		t.Run(fmt.Sprint(commit), func(t *testing.T) {
-			onOneAndThreeNodes(t, func(c cluster, protocol []kgo.Opt) {
-				p := c.prepareLoss(protocol)
-				p.begin("tea")
-				p.addOffset("writer", "readers", 1)
-				c.setFlush(false, offsetsTopic)
-				p.end(commit)
-				c.loseEnds(offsetsTopic)
-				wait(5 * time.Second)
-				if got := c.stableOffset("readers"); got != want {
-					c.Errorf("the group is at %d, want %d", got, want)
-				}
-			}, noSync, plainTopic)
-		})
+		for name, protocol := range protocols {
+			for _, replicas := range [][]int32{{1}, {1, 2}} {
+				t.Run(fmt.Sprintf("commit %v, %s on %d", commit, name, len(replicas)), func(t *testing.T) {
+					runOnCluster(t, 5, func(c cluster) {
+						c.createTopic([]int32{5})
+						p := c.prepareLoss(protocol)
+						moved, err := kadm.NewClient(p.Client).AlterPartitionAssignments(c.Context(),
+							kadm.AlterPartitionAssignmentsReq{txnTopic: {0: {5}, 1: {5}}, offsetsTopic: {0: replicas}})
+						c.must(errors.Join(err, moved.Error()))
+						wait(10 * time.Second)
+						p.begin("tea")
+						p.addOffset("writer", "readers", 1)
+						c.setFlush(false, offsetsTopic)
+						p.end(commit)
+						meta, err := kadm.NewClient(p.Client).Metadata(c.Context(), offsetsTopic)
+						c.must(err)
+						before, epoch := c.endOffset(offsetsTopic), meta.Topics[offsetsTopic].Partitions[0].LeaderEpoch
+						c.Crash(1, 2)
+						c.Restart(1, 2)
+						c.Settle()
+						wait(5 * time.Second)
+						if kept := c.epochEnd(offsetsTopic, epoch); kept >= before {
+							c.Fatalf("the power cut has left all %d records", kept)
+						}
+						if got := c.stableOffset("readers"); got != want {
+							c.Errorf("the group is at %d, want %d", got, want)
+						}
+					}, noSync, fewShards)
+				})
+			}
+		}
 	}
 }
 

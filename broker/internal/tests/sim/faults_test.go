@@ -57,6 +57,17 @@ var aims = map[string]string{
 // needsThreeFaults lists the planted faults that no plan within the fault model can show.
 var needsThreeFaults = []string{"a damaged replica counts as one that has lost its end, and may not be elected"}
 
+// needsLostWrites lists the planted faults that show only if a power cut takes committed records from a disk.
+var needsLostWrites = []string{
+	"a compacted log rolls without a sync",
+	"a damaged replica counts as one that has lost its end, and may not be elected",
+	"a recovery does not wait for a replica that is away",
+	"a start that is killed hides a power cut from the next one",
+	"an unclean stop counts as clean",
+	"broker epochs of ISR members are not compared",
+	"the last leader leads again without a look at the logs",
+}
+
 // TestPlantedFaults checks that the simulation detects deliberately injected bugs. It builds one test
 // binary from a copy of the sources that contains all the bugs, and switches on one bug at a time.
 // Without -sim.faults, it only checks that the code edits still apply to the sources.
@@ -203,7 +214,8 @@ func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string) {
 	violates := regexp.MustCompile(`seed (\d+) violates ([^:]+): .*`)
 	run := func(name, aimedAt, first, seeds string) ([]byte, error) {
 		return program.Run(t.Context(), name, "-test.run=^"+test+"$", "-test.cpu=1", "-sim.beyond="+strconv.FormatBool(slices.Contains(needsThreeFaults, aimedAt)),
-			"-sim.actions="+aims[aimedAt], "-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, seedsFlag+seeds)
+			"-sim.nosync="+strconv.FormatBool(slices.Contains(needsLostWrites, aimedAt)), "-sim.actions="+aims[aimedAt],
+			"-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, seedsFlag+seeds)
 	}
 	for i, f := range all {
 		first := "1"

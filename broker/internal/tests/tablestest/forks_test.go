@@ -581,7 +581,7 @@ func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 // The store is down, so the table cannot note the fork. `moldau tables flush` relies on Reaches.
 func TestAnEndBehindAForkIsNotConfirmed(t *testing.T) {
 	dir := t.TempDir()
-	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse()}, func(c *cluster) {
+	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse(noSync)}, func(c *cluster) {
 		reaches := func(end tablestate.End) bool {
 			table, _, err := status(c.ctx(), c.admin, "t")
 			c.must(err)
