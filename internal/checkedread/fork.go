@@ -34,8 +34,12 @@ func (r *Response) FindTruncated(from position.End) *Fork {
 		return fork
 	}
 	if kept := from.Truncate(*t); kept.Offset < from.Offset {
-		// If both logs have the last epoch up to that offset, one leader wrote both, so they agree below it too.
-		isExact := kept.Epoch == t.LastEpoch || kept.Offset == t.End && (kept.Epoch < 0 || t.LastEpoch < 0)
+		// If both logs have the last epoch up to that offset, one leader wrote both, so they agree below it too. Judge by the
+		// single truncation that has cut there, because t may combine the epoch of one with the end of another.
+		isExact := slices.ContainsFunc(r.Truncations, func(one metadata.Truncation) bool {
+			isCut := one.Epoch > from.NewestEpoch() && from.Truncate(one).Offset == kept.Offset
+			return isCut && (kept.Epoch == one.LastEpoch || kept.Offset == one.End && (kept.Epoch < 0 || one.LastEpoch < 0))
+		})
 		fork = &Fork{Epoch: -1, End: kept.Offset, isExact: isExact}
 	}
 	if fork != nil {
@@ -169,11 +173,11 @@ func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (
 	// Go back further, to the oldest transaction that has lost its marker. It may end in the other way now.
 	end := shared.Offset
 	switch {
+	case !fork.isExact && resp.Start >= end: // A leader accepts any epoch at or below its log start, so nothing is proven.
+		end = 0
 	case fork.truncation != nil:
 		end = min(end, fork.truncation.FirstOpen)
 	case fork.isExact:
-	case resp.Start >= end: // No truncation is recorded, and a leader accepts any epoch at or below its log start.
-		end = 0
 	default:
 		end = position.FirstOf(slices.Concat(resp.Aborted, from.Open.All()), min(end, resp.Stable))
 	}
@@ -194,11 +198,8 @@ func (r Reader) findShared(ctx context.Context, from position.End, fork *Fork) (
 		if before.Offset == from.Offset {
 			return from, resp, errors.New("the leader contradicts itself about its epochs")
 		}
-		// Going back over offsets that the log has deleted would only report them as missing.
-		if resp, err = r.FetchByEpoch(ctx, before, OneBatch); fork.truncation != nil && resp.Start > before.Offset {
-			before = from.Rewind(min(resp.Start, fork.End))
-		}
 		from = before
+		resp, err = r.FetchByEpoch(ctx, from, OneBatch)
 	}
 	return from, resp, err
 }
