@@ -24,6 +24,8 @@ type Fork struct {
 	isExact bool
 	// truncation is the loss that the leader has reported with the fork, or nil.
 	truncation *metadata.Truncation
+	// history has all truncations of the partition, also those from before the read.
+	history metadata.Truncations
 }
 
 // FindTruncated returns the fork if the leader reports a truncation that has removed batches below the position from.
@@ -43,7 +45,7 @@ func (r *Response) FindTruncated(from position.End) *Fork {
 		fork = &Fork{Epoch: -1, End: kept.Offset, isExact: isExact}
 	}
 	if fork != nil {
-		fork.truncation = t
+		fork.truncation, fork.history = t, r.Truncations
 	}
 	return fork
 }
@@ -180,6 +182,12 @@ func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (
 	case fork.isExact:
 	default:
 		end = position.FirstOf(slices.Concat(resp.Aborted, from.Open.All()), min(end, resp.Stable))
+	}
+	// A replica from before an earlier truncation may lead again. It has the markers that were lost then, with the old outcomes.
+	for _, t := range fork.history {
+		if t.FirstOpen < shared.Offset && shared.Offset <= t.End {
+			end = min(end, t.FirstOpen)
+		}
 	}
 	return shared.Rewind(end).BeforeRevived(), err
 }

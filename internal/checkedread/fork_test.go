@@ -67,6 +67,9 @@ func TestForkAndCommonPosition(t *testing.T) {
 	lost := func(lastEpoch int32, end, firstOpen int64) metadata.Truncations {
 		return metadata.Truncations{{Epoch: 5, LastEpoch: lastEpoch, End: end, FirstOpen: firstOpen}}
 	}
+	after := func(later metadata.Truncations, end, firstOpen int64) metadata.Truncations {
+		return append(metadata.Truncations{{Epoch: 3, LastEpoch: 1, End: end, FirstOpen: firstOpen}}, later...)
+	}
 	afterTheLoss := readUpTo(1, 1, -1, -1)
 	afterTheLoss.ReadEpoch = 5
 	underALaterLeader := readUpTo(1, 1, 2)
@@ -90,6 +93,9 @@ func TestForkAndCommonPosition(t *testing.T) {
 		"compaction has emptied an epoch":            {readUpTo(1, 2), moldauLog{epochLog{1, 1, 3}, 0, nil}, none},
 		"Apache Kafka lacks an epoch":                {readUpTo(1, 2), epochLog{1, 1, 3}, 1},
 		"a disk was rolled back":                     {readUpTo(1, 1, 1), moldauLog{epochLog{1, 1, 2, 2}, 0, nil}, 2},
+
+		"two truncations only look like one cut": {readUpTo(1, 1, 1), moldauLog{epochLog{1, 2, 5}, 0, after(lost(2, 2, 2), 3, 3)}, 1},
+		"a marker that was lost is back":         {readUpTo(1, 1, 3, 3), moldauLog{epochLog{1, 1, 1, 1, 5}, 0, after(lost(1, 4, 4), 2, 1)}, 1},
 
 		"a record that has replaced another is lost": {compacted, moldauLog{epochLog{1, 1, 1, 2, 5, 5}, 3, lost(2, 4, 4)}, 1},
 		"that record is kept":                        {compacted, moldauLog{epochLog{1, 1, 1, 2, 2, 5}, 0, lost(2, 5, 5)}, none},
