@@ -120,21 +120,21 @@ func (r Reader) findLostMarker(ctx context.Context, from position.End, resp *Res
 func (r Reader) findOtherOutcome(ctx context.Context, from position.End, resp *Response) (int64, error) {
 	lost, err := r.findLostMarker(ctx, from, resp)
 	hasLost := lost < from.Offset
-	var aborted, doubted []position.Txn
+	var aborted, unknown []position.Txn
 	switch {
 	case err != nil:
 		return from.Offset, err
 	case len(resp.Batches) > 0:
-		aborted, doubted = from.Open.Compare(from.Offset, resp.Aborted)
+		aborted, unknown = from.Open.Compare(from.Offset, resp.Aborted)
 	case max(resp.Start, resp.Stable) < from.Offset, resp.Start == from.Offset && resp.Stable < resp.HighWatermark:
 		return from.Offset, nil // A transaction is open again. The caller gets no batch until it ends, and the next fetch checks it.
 	}
 	if hasLost {
-		doubted = from.Open.All()
+		unknown = from.Open.All()
 	}
 	first := position.FirstOf(aborted, from.Offset)
-	now, err := r.readOutcomes(ctx, position.FirstOf(doubted, lost), from.Offset)
-	for _, t := range doubted {
+	now, err := r.readOutcomes(ctx, position.FirstOf(unknown, lost), from.Offset)
+	for _, t := range unknown {
 		if o, isShown := now[t.Producer]; isShown && o.isAborted != slices.Contains(from.Open.Aborted, t) || !isShown && hasLost {
 			first = min(first, t.First)
 		}

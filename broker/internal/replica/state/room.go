@@ -17,7 +17,7 @@ func (RoomChanged) isEvent() {}
 
 // makesRoom reports whether the replica must be no candidate for leadership because its disk is full or slow.
 func (s *ReplicaStateMachine) makesRoom() bool {
-	return (s.cond.IsDiskFull || s.syncs.aside > 0) && s.isDispensable()
+	return (s.cond.IsDiskFull || s.syncs.yielding > 0) && s.isDispensable()
 }
 
 // isDispensable reports whether the partition can commit records without this replica.

@@ -12,9 +12,9 @@ func TestSlowReplicaStepsAsideOnlyIfThatHelps(t *testing.T) {
 		copied    int64 // The end offset of the followers.
 		progress  bool  // A sync ends after each check.
 		ticks     int
-		wantAside bool
+		wantYield bool
 	}{
-		"a sync of three seconds":      {isr: all, copied: 10, ticks: slowSyncTicks, wantAside: true},
+		"a sync of three seconds":      {isr: all, copied: 10, ticks: slowSyncTicks, wantYield: true},
 		"a shorter sync":               {isr: all, copied: 10, ticks: slowSyncTicks - 1},
 		"many short syncs":             {isr: all, copied: 10, ticks: 2 * slowSyncTicks, progress: true},
 		"the followers are slow, too":  {isr: all, copied: 5, ticks: slowSyncTicks},
@@ -35,10 +35,10 @@ func TestSlowReplicaStepsAsideOnlyIfThatHelps(t *testing.T) {
 					s.Step(now, LogFlushed{To: int64(i + 1)})
 				}
 			}
-			if d, _ := s.DirectoryToAssign(); (d == DirLost) != tc.wantAside {
+			if d, _ := s.DirectoryToAssign(); (d == DirLost) != tc.wantYield {
 				t.Fatalf("the replica asks for the directory %v", d)
 			}
-			if !tc.wantAside {
+			if !tc.wantYield {
 				return
 			}
 			// Another replica has stepped aside at the same time, so this one is needed.

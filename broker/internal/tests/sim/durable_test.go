@@ -17,7 +17,7 @@ import (
 var (
 	cutBeforeSync = newCoveragePoint("the power fails while records wait for their sync")
 	totalCutHeld  = newCoveragePoint("a power cut of all nodes is held to losing nothing")
-	slowDiskAside = newCoveragePoint("a replica waits seconds for a sync")
+	slowSyncDrawn = newCoveragePoint("a replica waits seconds for a sync")
 )
 
 // nodeSyncs reports whether a node has the default, moldau.log.sync=true. All nodes have it in four runs of seven, and half
@@ -59,7 +59,7 @@ func (p *process) scheduleRounds() {
 		}
 		takes := p.w.randomDuration(pick(p.w.rand, time.Millisecond, 10*time.Millisecond, 60*time.Millisecond))
 		if p.w.now() < p.slowSyncsUntil {
-			p.w.countCoverage(slowDiskAside)
+			p.w.countCoverage(slowSyncDrawn)
 			takes = p.slowSyncsUntil - p.w.now()
 		}
 		p.hasRound[i] = true

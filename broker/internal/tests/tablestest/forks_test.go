@@ -627,7 +627,7 @@ func TestOldLeaderEpochIsNoticed(t *testing.T) {
 		c.must(c.admin.ConfirmLeaders(c.ctx(), old))
 		_, err := c.admin.CreatePartitions(c.ctx(), 1, "t")
 		c.must(err)
-		time.Sleep(time.Second)
+		pass(time.Second)
 		if err := c.admin.ConfirmLeaders(c.ctx(), old); !errors.Is(err, leadercheck.ErrUnconfirmed) {
 			t.Errorf("with a partition too few: %v", err)
 		}
@@ -636,7 +636,7 @@ func TestOldLeaderEpochIsNoticed(t *testing.T) {
 		c.produce("t", 0, "b")
 		c.await(func() error { return c.admin.ConfirmLeaders(c.ctx(), describe()) })
 		c.must(c.Restart(leader))
-		time.Sleep(10 * time.Second)
+		pass(10 * time.Second)
 		if err := c.admin.ConfirmLeaders(c.ctx(), old); !errors.Is(err, leadercheck.ErrUnconfirmed) {
 			t.Errorf("the old epoch gives %v", err)
 		}
