@@ -57,7 +57,7 @@ func TestDrawnHarms(t *testing.T) {
 	// Each of these has found a rare fault.
 	draws.add(0, false, 1884, 1971, 7551, 8016, 10096, 21726)
 	draws.add(2, false, 1753, 3302, 5174, 5190, 6263, 11832, 23608)
-	draws.add(2, true, 4496, 5605)
+	draws.add(2, true, 423, 4496, 5605)
 	draws.add(1, true, 1220, 2046, 2448)
 	draws.add(0, true, 810, 2769, 10296)
 	for _, d := range draws.withFlags() {

@@ -194,7 +194,28 @@ func (l salvagedLog) EndJob()                          { l.jobs.end(compactionJo
 func (l salvagedLog) RollLocked() error                { return l.rollPastCorruptRangesLocked() }
 func (l salvagedLog) FlushClosedSegments() error       { return l.flushSealedSegments() }
 
-func (l salvagedLog) SealedOpenTxns() salvage.OpenTxns { return sealer{l.Log}.openTxns() }
+func (l salvagedLog) RecordedOpenTxnsLocked(above int64) (recorded []salvage.OpenTxns) {
+	if open := (sealer{l.Log}).openTxns(); open.Offset > above {
+		recorded = append(recorded, open)
+	}
+	for _, offset := range l.snapshots.Offsets() {
+		if offset <= above {
+			continue
+		}
+		producers, err := l.snapshots.Read(offset)
+		if err != nil { // No replay can begin there either.
+			continue
+		}
+		open := salvage.OpenTxns{Offset: offset, FirstOffsets: map[int64]int64{}}
+		for _, e := range producers {
+			if e.TxnFirst >= 0 {
+				open.FirstOffsets[e.ProducerID] = e.TxnFirst
+			}
+		}
+		recorded = append(recorded, open)
+	}
+	return recorded
+}
 
 func (l salvagedLog) SealedAborts(seg *segment.Segment) (aborts []producer.AbortedTxn, upTo int64, err error) {
 	st := l.state.Load()

@@ -31,8 +31,8 @@ type SalvageLog interface {
 	StartOffset() int64
 	EpochForOffset(offset int64) int32
 	OpenTransactions() []producer.SnapshotEntry
-	// SealedOpenTxns returns the transactions that were open at the last seal with new markers.
-	SealedOpenTxns() salvage.OpenTxns
+	// RecordedOpenTxnsLocked returns the open transactions of the journal, and of the producer snapshots above an offset.
+	RecordedOpenTxnsLocked(above int64) []salvage.OpenTxns
 	// SealedAborts returns the entries of a segment's transaction index that are known to be right. They are all those
 	// whose markers are below the offset upTo.
 	SealedAborts(*segment.Segment) (aborts []producer.AbortedTxn, upTo int64, err error)
@@ -165,7 +165,7 @@ func (s *Salvage) captureState(f *salvage.Facts) (first int, _ error) {
 	if err != nil {
 		return 0, storageError(l, "salvage", err)
 	}
-	f.Start, f.Before, f.OpenAtEnd, f.Sealed = l.StartOffset(), before, l.OpenTransactions(), l.SealedOpenTxns()
+	f.Start, f.Before, f.OpenAtEnd, f.Recorded = l.StartOffset(), before, l.OpenTransactions(), l.RecordedOpenTxnsLocked(s.Ranges[0].From)
 	return first, nil
 }
 

@@ -38,8 +38,9 @@ type Facts struct {
 	// OpenAtEnd has the transactions that are open at the end of the log. It may come from a replay that has missed the
 	// lost markers. A transaction then looks older than it is, or is listed although it has ended.
 	OpenAtEnd []producer.SnapshotEntry
-	// Sealed was recorded while the log still had the lost markers. It may be the zero value.
-	Sealed OpenTxns
+	// Recorded has what snapshots and seals have recorded while the log still had the lost markers. A new marker must agree
+	// with each of them, because a later replay may begin at any snapshot.
+	Recorded []OpenTxns
 }
 
 // OpenTxns are all transactions that were open at an offset.
@@ -86,8 +87,8 @@ type event struct {
 	isAbort            bool // The offset had a lost abort marker. Otherwise a transaction begins there.
 }
 
-// allOthers is the producer id of the event at Facts.Sealed. There, the transactions of all producers that it does not list have ended.
-const allOthers = batch.NoProducerID
+// allProducers is the producer id of the event at the offset of an element of Facts.Recorded.
+const allProducers = batch.NoProducerID
 
 // lostCommit is a commit marker that had one of the lost offsets within a range.
 type lostCommit struct {
@@ -128,11 +129,11 @@ func NewPlanner(f Facts) *Planner {
 	for _, e := range f.OpenAtEnd {
 		p.events = append(p.events, event{e.TxnFirst, e.ProducerID, false})
 	}
-	for _, id := range slices.Sorted(maps.Keys(f.Sealed.FirstOffsets)) {
-		p.events = append(p.events, event{f.Sealed.FirstOffsets[id], id, false})
-	}
-	if f.Sealed.Offset > 0 {
-		p.events = append(p.events, event{f.Sealed.Offset, allOthers, false})
+	for _, r := range f.Recorded {
+		for _, id := range slices.Sorted(maps.Keys(r.FirstOffsets)) {
+			p.events = append(p.events, event{r.FirstOffsets[id], id, false})
+		}
+		p.events = append(p.events, event{r.Offset, allProducers, false})
 	}
 	slices.SortStableFunc(p.events, func(a, b event) int { return cmp.Compare(a.offset, b.offset) })
 	return p
@@ -191,17 +192,27 @@ func (p *Planner) advanceTo(offset int64) {
 func (p *Planner) applyEventsUpTo(offset int64) {
 	for ; len(p.events) > 0 && p.events[0].offset <= offset; p.events = p.events[1:] {
 		switch e := p.events[0]; {
-		case e.producerID == allOthers:
-			for _, id := range slices.Sorted(maps.Keys(p.open)) {
-				if _, isListed := p.facts.Sealed.FirstOffsets[id]; !isListed {
-					p.endByLostCommit(id, e.offset)
-				}
-			}
+		case e.producerID == allProducers:
+			p.applyRecorded(e.offset)
 		case !e.isAbort:
 			p.endByLostCommit(e.producerID, e.offset)
 		default: // Also without an intact record here, because the bucket of a tiered log may have some.
 			p.plan.Markers = append(p.plan.Markers, Marker{e.offset, e.producerID, p.epochs[e.producerID], false})
 			p.abort(e.producerID, e.offset)
+		}
+	}
+}
+
+// applyRecorded ends the transactions that were not open at an offset of Facts.Recorded. The markers of the others cannot lie before it.
+func (p *Planner) applyRecorded(offset int64) {
+	r := p.facts.Recorded[slices.IndexFunc(p.facts.Recorded, func(r OpenTxns) bool { return r.Offset == offset })]
+	for _, id := range slices.Sorted(maps.Keys(p.open)) {
+		t := p.open[id]
+		if first, isListed := r.FirstOffsets[id]; !isListed {
+			p.endByLostCommit(id, offset)
+		} else if first <= t.last {
+			t.last = max(t.last, offset-1)
+			p.open[id] = t
 		}
 	}
 }
