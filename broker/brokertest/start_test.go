@@ -242,7 +242,7 @@ func TestLog(t *testing.T) {
 		brokertest.Start(t, brokertest.Logger(slog.New(slog.NewTextHandler(&b, nil))))
 		t.Error("unhappy")
 	})
-	if !strings.Contains(b.String(), "Kafka Server started") || own.output() != "unhappy" {
+	if !strings.Contains(b.String(), "Kafka Server started") || strings.Contains(own.output(), "Kafka Server started") {
 		t.Errorf("with a logger: %q, and in the test: %s", b.String(), own.output())
 	}
 }

@@ -112,7 +112,7 @@ func (a *auditedRequest) finish(resp kmsg.Response, err error) {
 		resp = a.req.ResponseKind()
 	}
 	a.failure, a.codes, a.byName = err, map[resultKey]int16{}, map[[3]string]*auditlog.Entry{}
-	a.collectCodes(reflect.ValueOf(resp).Elem(), resultKey{partition: wholeResource})
+	a.collectCodes(reflect.ValueOf(resp).Elem(), resultKey{})
 	a.describe(resp)
 	entries := make([]auditlog.Entry, len(a.entries))
 	for i, e := range a.entries {
@@ -130,33 +130,36 @@ func (e *HandlerEnv) auditDenial(c *rpc.Conn, op kmsg.ACLOperation, kind kmsg.AC
 	}
 }
 
-// resultKey names what an error code of a response is about. The name is empty for the whole request.
+// resultKey names what an error code of a response is about. The zero value stands for the whole request.
 type resultKey struct {
 	name      string
 	partition int32
+	// No value can stand for an absent field, because a client can send an empty name and a negative partition.
+	hasName, hasPartition bool
 }
 
-// wholeResource is the partition of a resultKey that is not about a partition.
+// wholeResource is the partition to pass to outcomeOf for a change that is not about a partition.
 const wholeResource = -1
 
 // collectCodes fills a.codes from a part of a response. A request may name something twice, and then a success counts.
 func (a *auditedRequest) collectCodes(part reflect.Value, key resultKey) {
 	for _, name := range []string{"Topic", "Group", "User", "Feature", "MemberID"} {
 		if f := reflect.Indirect(part.FieldByName(name)); f.Kind() == reflect.String {
-			key.name = f.String()
+			key.name, key.hasName = f.String(), true
 		}
 	}
 	if f := part.FieldByName("TopicID"); f.IsValid() && key.name == "" {
-		key.name = a.topicName("", f.Interface().([16]byte))
+		key.name, key.hasName = a.topicName("", f.Interface().([16]byte)), true
 	}
 	if f := part.FieldByName("ResourceType"); f.IsValid() && f.Type() == reflect.TypeFor[kmsg.ConfigResourceType]() {
 		key.name = configResultName(configResource{kmsg.ConfigResourceType(f.Int()), part.FieldByName("ResourceName").String()})
+		key.hasName = true
 	}
 	if f := part.FieldByName("Partition"); f.IsValid() {
-		key.partition = int32(f.Int())
+		key.partition, key.hasPartition = int32(f.Int()), true
 	}
 	isWhole := part.FieldByName("Version").IsValid()
-	if f := part.FieldByName("ErrorCode"); f.IsValid() && (isWhole || key.name != "") {
+	if f := part.FieldByName("ErrorCode"); f.IsValid() && (isWhole || key.hasName) {
 		if code, again := a.codes[key]; !again || code != 0 {
 			a.codes[key] = int16(f.Int())
 		}
@@ -185,7 +188,7 @@ type outcome error
 
 // outcomeOf returns the outcome for a partition, for wholeResource, or for the whole request if the name is empty.
 func (a *auditedRequest) outcomeOf(name string, partition int32) outcome {
-	for _, key := range []resultKey{{"", wholeResource}, {name, wholeResource}, {name, partition}} {
+	for _, key := range []resultKey{{}, {name: name, hasName: true}, {name, partition, true, true}} {
 		if err := kerr.ErrorForCode(a.codes[key]); err != nil {
 			return err
 		}

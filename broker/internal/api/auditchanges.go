@@ -91,7 +91,7 @@ func isOffsetReset(call *rpc.Request, req *kmsg.OffsetCommitRequest) bool {
 	if req.MemberID != "" || len(req.Topics) == 0 || len(req.Topics[0].Partitions) == 0 {
 		return false
 	}
-	if id := call.ClientIDOrEmpty(); id == "moldau-cli" || id == host.ConsoleClientID || isAdminClient(call) {
+	if id := call.ClientIDOrEmpty(); id == "moldau-cli" || id == host.ConsoleClientID || strings.HasPrefix(id, "adminclient-") {
 		return true
 	}
 	c, hash := call.Conn, crc32.ChecksumIEEE([]byte(req.Group))

@@ -29,6 +29,8 @@ type MetadataLease struct {
 	quorum *quorum.Node
 	images *Images
 	log    *slog.Logger
+	// leaderLag is how old the newest proof of a quorum leader is. After a pause, a leader needs that much longer.
+	leaderLag time.Duration
 
 	isOnlyVoter atomic.Bool               // Nobody else can change the metadata.
 	heldAt      atomic.Pointer[time.Time] // The time of the last step, or nil if the lease did not hold then.
@@ -44,6 +46,7 @@ type MetadataLease struct {
 // NewMetadataLease returns a lease that does not hold yet.
 func NewMetadataLease(p *Plane) *MetadataLease {
 	l := &MetadataLease{quorum: p.Quorum, images: p.images, log: p.log}
+	l.leaderLag = 2 * p.settings.Values.DurationFromMillis("controller.quorum.fetch.timeout.ms")
 	l.isOnlyVoter.Store(!hasOtherVoters(p.Quorum.Status()))
 	return l
 }
@@ -72,7 +75,7 @@ func (l *MetadataLease) step() (holds, expectsProof bool) {
 	} else {
 		l.heldAt.Store(nil)
 	}
-	return holds, l.mu.lease.ExpectsProof(now)
+	return holds, l.mu.lease.ExpectsProof(now.Add(-l.leaderLag))
 }
 
 // Holds reports whether the lease holds for a request that has arrived at the given time. It takes no lock. If it

@@ -103,7 +103,7 @@ func TestMetricsFollowTheLossOfABroker(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.expectSums(ownPage, map[string]float64{
 			"moldau_group_lag_records": 3, "moldau_replica_under_replicated_partitions": 0, "moldau_replica_isr_expands_total": 6, "moldau_node_ready": 4,
-			"moldau_controller_unclean_elections_total": 1, // The only replica of a partition may have lost its power.
+			"moldau_controller_unclean_elections_total": 0, // The only replica of a partition has synced all that it has committed.
 		})
 	})
 }
@@ -161,11 +161,17 @@ func TestUncleanElectionsAreCountedOnlyIfRecordsMayBeLost(t *testing.T) {
 			uncleanElections, _ = c.scrape(ownPage).sum("moldau_controller_unclean_elections_total")
 			return uncleanElections
 		}
+		for _, cfg := range c.configs {
+			cfg.Settings["moldau.log.sync"] = "false" // From the next startup on.
+		}
+		if got := killAll(); got != 0 {
+			t.Errorf("%v unclean elections after a power cut with syncs", got)
+		}
 		for id, cfg := range c.configs {
 			cfg.FS = sameBoot{cfg.FS}
 			c.configs[id] = cfg
 		}
-		if got := killAll(); got < 6 { // The first run has stored no boot id.
+		if got := killAll(); got < 6 { // The run before has stored no boot id.
 			t.Errorf("%v unclean elections after a possible power cut, want one for each of the 6 partitions", got)
 		}
 		for range 2 {

@@ -143,12 +143,29 @@ func TestFailuresAndSecrets(t *testing.T) {
 	})
 }
 
+// An empty name and the partition -1 must not pass for "the whole request" and "the whole topic".
+func TestOddNamesNeitherForgeNorHideAnEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.MemoryNetwork(), brokertest.Topic("t", 1), brokertest.Records("t", brokertest.Record{}),
+			brokertest.Users(map[string]string{"root": "secret", "bob": "secret"}), brokertest.ACLs("root"))
+		root, bob := connect(t, c, "tool", as("root", "secret")), connect(t, c, "app", as("bob", "secret"))
+		node := c.Controller()
+		_, err := bob.Raw.Broker(node).Request(t.Context(), &kmsg.DeleteGroupsRequest{Groups: []string{""}})
+		must(t, err)
+		_, err = root.Raw.Broker(node).Request(t.Context(), &kmsg.DeleteRecordsRequest{TimeoutMillis: 1000, Topics: []kmsg.DeleteRecordsRequestTopic{
+			{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 1}, {Partition: -1}}},
+		}})
+		must(t, err)
+		expectEntries(t, root, auditlog.Query{Kind: auditlog.Deletion}, "User:root tool DeleteRecords topic t | start of partition 0: 0 -> 1")
+	})
+}
+
 func TestDailyWorkLeavesNoEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork(), brokertest.Topic("t", 3))
 		synctest.Sleep(time.Second)
 		since := auditlog.Query{Since: time.Now()}
-		app := connect(t, c, "app", kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		app := connect(t, c, "admin-portal", kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			must(t, app.Raw.BeginTransaction())
 			for p := range int32(3) {
@@ -171,7 +188,7 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 		must(t, err)
 		expectEntries(t, tool, since,
 			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 0",
-			"User:ANONYMOUS app OffsetCommit group g, topic t | partition 0: 0 -> 1",
+			"User:ANONYMOUS admin-portal OffsetCommit group g, topic t | partition 0: 0 -> 1",
 			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 4 -> 2",
 			"User:ANONYMOUS adminclient-1 DeleteRecords topic t | start of partition 1: 0 -> 2")
 	})

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -84,9 +85,18 @@ func (t *table) objects() []map[string]any {
 }
 
 func writeJSON(w io.Writer, v any) error {
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	return enc.Encode(v)
+	text, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	return writeJSONLine(w, text)
+}
+
+// writeJSONLine writes JSON text and a line feed. It escapes the characters that JSON allows but that control a terminal.
+func writeJSONLine(w io.Writer, text []byte) error {
+	text = bytes.ReplaceAll(text, []byte{0x7f}, []byte(`\u007f`)) // appendForTerminal would write \x7f, which is no JSON.
+	_, err := w.Write(append(appendForTerminal(nil, text), '\n'))
+	return err
 }
 
 // forTerminal is appendForTerminal for a string.

@@ -72,7 +72,11 @@ func (a *app) trace(cmd *cobra.Command, clientID string, duration time.Duration)
 
 func (a *app) printTracedEvent(cmd *cobra.Command, e activity.Event) error {
 	if a.format == "json" {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(e)
+		text, err := json.Marshal(e)
+		if err != nil {
+			return err
+		}
+		return writeJSONLine(cmd.OutOrStdout(), text)
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s  %s  node %d  %4d ms  %s\n",
 		e.Last.Local().Format("15:04:05.000"), explain.Escape(e.Host), e.Node, e.TookMs, explain.Describe(e))
