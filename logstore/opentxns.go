@@ -31,6 +31,9 @@ func (s sealer) addOpenTxns(b *journal.Batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	end, order := l.mu.producers.AppliedEndOffset(), binary.BigEndian
+	if end > l.EndOffset() { // A truncation has not reloaded the producers yet.
+		return
+	}
 	value := order.AppendUint32(order.AppendUint64(nil, uint64(end)), uint32(l.allEpochsLocked().EpochForOffset(end-1)))
 	for _, e := range l.mu.producers.ListOpenTxns() {
 		value = order.AppendUint64(order.AppendUint64(value, uint64(e.ProducerID)), uint64(e.TxnFirst))

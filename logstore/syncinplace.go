@@ -43,9 +43,6 @@ func (l *Log) beginInPlaceSync() inPlaceSync {
 // syncFiles syncs the log file by file. The caller has the log's turn to sync, because the kernel reports a failed write to only one sync.
 func (p inPlaceSync) syncFiles() error {
 	l := p.log
-	if waiting := l.postponed.Load(); waiting != nil {
-		return fmt.Errorf("%w: %w", errFlushNeedsSpace, waiting.err)
-	}
 	if err := l.syncTopicID(); err != nil { // First, because a start treats records without a topic id as stray.
 		return err
 	}
@@ -60,7 +57,11 @@ func (p inPlaceSync) syncFiles() error {
 	if err := l.syncDirectories(); err != nil {
 		return err
 	}
-	return l.syncAnnouncements() // Last, because only this step can fail on a full disk; see syncAllInPlace.
+	// Only the steps from here on fail on a full disk. syncAllInPlace counts that as a success, so the batches must be synced by now.
+	if waiting := l.postponed.Load(); waiting != nil {
+		return fmt.Errorf("%w: %w", errFlushNeedsSpace, waiting.err)
+	}
+	return l.syncAnnouncements()
 }
 
 // finish records that the sync has succeeded.
@@ -100,7 +101,8 @@ func (c *syncer) syncDirectly(l *Log) error {
 	return l.syncInPlace(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.mu.hasWAL && !slices.Contains(c.mu.marks, l) {
+		// While checkpoints fail, nothing releases the write-ahead log, so marks would make it grow without end.
+		if c.mu.hasWAL && c.mu.walErr == nil && !slices.Contains(c.mu.marks, l) {
 			c.mu.marks = append(c.mu.marks, l)
 			c.confirmLaterLocked(confirmDelay)
 		}

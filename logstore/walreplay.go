@@ -154,7 +154,10 @@ func (s *Store) applySyncMode() error {
 func (s *Store) startWAL() (err error) {
 	if !s.syncer.hasWAL() {
 		var w *wal.Writer
-		if w, err = wal.Create(s.fs, s.dir, s.randomSalt()); err == nil {
+		if err = s.restoreChecksums(); err == nil {
+			w, err = wal.Create(s.fs, s.dir, s.randomSalt())
+		}
+		if err == nil {
 			if err = s.journal.SetHasWAL(true); err == nil { // Before the first entry, because it keeps older releases out.
 				s.syncer.setWriter(w)
 			} else {
@@ -166,6 +169,25 @@ func (s *Store) startWAL() (err error) {
 		return nil
 	}
 	return err
+}
+
+// restoreChecksums writes the checkpoints again that Apache Kafka has left without a checksum. A startup takes such a file as
+// proof that Kafka has run last, and would then not replay the write-ahead log.
+func (s *Store) restoreChecksums() error {
+	s.pointsFile.Lock()
+	defer s.pointsFile.Unlock()
+	for _, f := range []*offsetCheckpointFile{&s.pointsFile.starts, &s.highWatermarks} {
+		if !f.mayBeStale || len(f.most) == 0 {
+			continue
+		}
+		if err := s.journal.Sync(); err != nil { // It must first have forgotten what Kafka has outdated.
+			return err
+		}
+		if err := f.writeCollected(s, func(empty offsetList) offsetList { return append(empty, f.most...) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // retryWAL is for a store with SyncAlways that was loaded on a full disk, and so has no write-ahead log yet.

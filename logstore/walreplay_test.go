@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/wal"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -154,6 +155,46 @@ func TestReplayOverwritesNoOtherRecords(t *testing.T) {
 				t.Errorf("the entries are not kept: %v", err)
 			}
 		})
+	}
+}
+
+func TestPowerCutRightAfterAMigrationLosesNothing(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s := openSynced(t, disk, manualWAL)
+	appendDurably(t, "old", createLogs(t, s, 1)...)
+	mustSucceed(t, s.Close(1))
+	mustSucceed(t, vfs.WriteFileAtomic(disk, dataDir+"/"+checkpoint.HighWatermarks, []byte("0\n1\nt 0 1\n"))) // As Apache Kafka writes it.
+	l, _ := openSynced(t, disk, manualWAL).Log("t", 0)
+	appendDurably(t, "new", l)
+	if end := endAfterPowerCut(t, disk); end != 2 {
+		t.Errorf("the log ends at %d", end)
+	}
+}
+
+func TestReplayRevivesNothingThatExpiredOnAFullDisk(t *testing.T) {
+	config := Config{SegmentBytes: 200, Delete: true, RetentionBytes: 1, RetentionAge: -1}
+	mem := vfs.NewMemFS()
+	disk := vfstest.NewFillingDisk(mem)
+	s, err := tryOpenStoreWith(Options{Dir: dataDir, FS: disk, Sync: manualWAL}, config)
+	mustSucceed(t, err)
+	l := createLog(t, s, "t", 0, testID, config)
+	for l.SegmentCount() < 4 {
+		appendDurably(t, "value", l)
+	}
+	commitAll(l)
+	mustSucceed(t, l.Flush())
+	recordSeals(l)
+	mustSucceed(t, s.journal.Sync())
+	disk.FillAfter(0)
+	if err := s.ApplyRetention(t0); !vfs.IsNoSpace(err) || l.SegmentCount() != 1 {
+		t.Fatalf("retention leaves %d segments, and returns %v", l.SegmentCount(), err)
+	}
+	s.runDueDeletions(time.Now().Add(time.Hour))
+	start := l.StartOffset()
+	s, err = tryOpenStoreWith(Options{Dir: dataDir, FS: mem.SimulateCrash(nil, vfs.CrashKeepAll), Sync: manualWAL}, config)
+	mustSucceed(t, err)
+	if l, _ = s.Log("t", 0); l.Corruption() != nil || l.StartOffset() < start {
+		t.Errorf("after a kill, the log begins at %d, want %d; the corruption is %v", l.StartOffset(), start, l.Corruption())
 	}
 }
 

@@ -96,6 +96,7 @@ type logReplay struct {
 	result        *Result
 	dir           *logfiles.Dir
 	syncsEachFile bool
+	expiredEnd    int64 // Retention has removed the segments below this offset, but could not write that to the journal.
 
 	logged, stored []byte // Buffers.
 }
@@ -117,6 +118,15 @@ func (l *logReplay) run(entries []wal.Entry) error {
 	l.syncsEachFile = l.Volume == nil || !l.Volume.ContainsDir(path)
 	if err := l.writeTopicID(entries[len(entries)-1].TopicID); err != nil {
 		return err
+	}
+	files, err := l.FS.ReadDir(path)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		if end, suffix, ok := logfiles.ParseFileName(f.Name()); ok && suffix == logfiles.ExpiredSuffix {
+			l.expiredEnd = max(l.expiredEnd, end)
+		}
 	}
 	for len(entries) > 0 && l.result.Skipped == nil {
 		n := slices.IndexFunc(entries, func(e wal.Entry) bool { return e.Segment != entries[0].Segment })
@@ -173,7 +183,7 @@ func (l *logReplay) writeSegment(entries []wal.Entry) (err error) {
 	base, flag := entries[0].Segment, os.O_RDWR|os.O_CREATE
 	// Retention may have removed a segment below the start. One that is logged in full comes back all the same,
 	// because the power cut may have taken it instead, and only its batches tell which producers the log knows.
-	if entries[len(entries)-1].End.Offset <= l.log.Start && !coversWholeSegment(entries) {
+	if base < l.expiredEnd || entries[len(entries)-1].End.Offset <= l.log.Start && !coversWholeSegment(entries) {
 		flag = os.O_RDWR
 	}
 	name := logfiles.FileName(base, logfiles.LogSuffix)
