@@ -161,12 +161,11 @@ func TestReplayOverwritesNoOtherRecords(t *testing.T) {
 func TestPowerCutRightAfterAMigrationLosesNothing(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s := openSynced(t, disk, manualWAL)
-	appendDurably(t, "old", createLogs(t, s, 1)...)
+	appendDurably(t, "old", createLog(t, s, "old", 0, kafkaid.ID{7, 7, 7}, Config{}))
 	mustSucceed(t, s.Close(1))
-	mustSucceed(t, vfs.WriteFileAtomic(disk, dataDir+"/"+checkpoint.HighWatermarks, []byte("0\n1\nt 0 1\n"))) // As Apache Kafka writes it.
-	l, _ := openSynced(t, disk, manualWAL).Log("t", 0)
-	appendDurably(t, "new", l)
-	if end := endAfterPowerCut(t, disk); end != 2 {
+	mustSucceed(t, vfs.WriteFileAtomic(disk, dataDir+"/"+checkpoint.HighWatermarks, []byte("0\n1\nold 0 1\n"))) // As Apache Kafka writes it.
+	appendDurably(t, "new", createLogs(t, openSynced(t, disk, manualWAL), 1)...)
+	if end := endAfterPowerCut(t, disk); end != 1 {
 		t.Errorf("the log ends at %d", end)
 	}
 }
