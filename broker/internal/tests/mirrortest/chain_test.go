@@ -50,6 +50,31 @@ func TestLostLogDoesNotHideAMissedTombstone(t *testing.T) {
 	}
 }
 
+func TestMirrorResumesWhenTheMiddleHasCopiedItsLossAgain(t *testing.T) {
+	for name, restarts := range map[string]bool{"the same leader": false, "a new leader": true} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				c := a.world.start("c", 1).mirror("b")
+				a.produce("t", "k=0 k=1")
+				c.awaitSame(a, "t")
+				sleep(3 * time.Second)
+				b.do(mirrorstate.Pause, "a")
+				b.loseLog()
+				c.awaitReason("b", "t", mirrorstate.Diverged, "")
+				if restarts {
+					c.kill()
+					c.start()
+				}
+				b.do(mirrorstate.Resume, "a")
+				a.produce("t", "k=2")
+				c.awaitSame(a, "t")
+				c.awaitText("b", mustVerify)
+				c.expectVerified("b")
+			})
+		})
+	}
+}
+
 // loseLog restarts the only node without its replica of the topic t.
 func (c *cluster) loseLog() {
 	c.t.Helper()
@@ -58,7 +83,7 @@ func (c *cluster) loseLog() {
 	c.start()
 }
 
-// forgetTransaction leaves c with an open transaction at offset 0, behind which b has begun again.
+// forgetTransaction leaves c with an open transaction at offset 0, behind which b has begun again. The status of c names it.
 func forgetTransaction(a, b *cluster) (c *cluster, end func(commit bool)) {
 	c, end = a.world.start("c", 1).mirror("b"), a.begin("x", "t", "k=open")
 	a.produce("t", "k=1 k=2")
@@ -66,6 +91,7 @@ func forgetTransaction(a, b *cluster) (c *cluster, end func(commit bool)) {
 	a.must(a.tryDeleteRecords("t", 0, 2))
 	b.loseLog()
 	b.awaitRecords("t", committed, "2:k=2")
+	c.awaitText("b", "readers of t-0 wait")
 	return c, end
 }
 
@@ -89,7 +115,6 @@ func TestNewProducerDoesNotCommitAForgottenTransaction(t *testing.T) {
 func TestForgottenTransactionIsNamedUntilItsMarkerComes(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		c, end := forgetTransaction(a, b)
-		c.awaitText("b", "readers of t-0 wait")
 		c.do(mirrorstate.Pause, "b") // The marker and the next producer then come in one answer.
 		end(false)
 		a.begin("x", "t", "k=new")(true)

@@ -15,7 +15,7 @@ const maxRecordBytes = 64 << 20
 // anchor compares the last batch of the local log with the source's batch at that offset. It needs neither leader epochs nor topic
 // ids. If the partition may continue, anchor switches it to copying, and returns the records after that batch.
 func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
-	ok, eff := p.checkTruncations(log)
+	ok, eff := p.checkTruncations(log, r.Records)
 	if !ok {
 		return nil, eff
 	}
@@ -79,20 +79,26 @@ func isSameEmptiedBatch(a, b batch.Batch) bool {
 		batch.HaveSameWriter(a, b) && a.MaxTimestamp() == b.MaxTimestamp() && a.MaxTimestamp() != batch.NoTimestamp
 }
 
-// compare reports whether two batches agree, and stops the partition if not. Compaction may have removed records from either batch. The
-// base offsets must still be equal, except for a compressed message of the old formats, whose base offset compaction can change.
+// compare reports whether two batches agree, and stops the partition if not. The parameters are those of findDifference.
 func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effects, agree bool) {
-	at := min(ours.BaseOffset(), theirs.BaseOffset())
-	if ours.LastOffset() == theirs.LastOffset() && (ours.BaseOffset() == theirs.BaseOffset() || isOldFormat) && batch.HaveSameWriter(ours, theirs) {
-		var err error
-		if at, err = batch.CompareRecords(ours, theirs, maxRecordBytes); err != nil {
-			return p.refuseBatch(theirs.BaseOffset(), err), false
-		}
+	at, err := findDifference(ours, theirs, isOldFormat)
+	if err != nil {
+		return p.refuseBatch(theirs.BaseOffset(), err), false
 	}
 	if at < 0 {
 		return Effects{}, true
 	}
 	return p.diverge(fmt.Sprintf("the source has another record at offset %d, and perhaps before it", at)), false
+}
+
+// findDifference returns the first offset at which two batches differ, or a negative number if they agree. Compaction may have removed
+// records from either batch. The base offsets must still be equal, except for a compressed message of the old formats, whose base
+// offset compaction can change.
+func findDifference(ours, theirs batch.Batch, isOldFormat bool) (int64, error) {
+	if ours.LastOffset() == theirs.LastOffset() && (ours.BaseOffset() == theirs.BaseOffset() || isOldFormat) && batch.HaveSameWriter(ours, theirs) {
+		return batch.CompareRecords(ours, theirs, maxRecordBytes)
+	}
+	return min(ours.BaseOffset(), theirs.BaseOffset()), nil
 }
 
 func shareARecord(a, b batch.Batch) bool {
@@ -132,12 +138,21 @@ func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effect
 	if p.last == (sourceBatch{}) && p.report == nil {
 		p.firstAnchorEpoch = found.leaderEpoch
 	}
-	if p.last = found; p.mustCompare && (p.history == nil || p.history.GapsBelow < min(log.End+1, p.sourceEnd)) {
-		p.isAtGap = true
+	if p.last = found; p.mustCompare && p.awaitsStoredComparison(log) {
 		return false, p.waitForHistory()
 	}
 	p.isProven, p.conflict, p.mustCompare = true, stop{}, false
 	return true, Effects{}
+}
+
+// awaitsStoredComparison reports whether the coordinator has yet to store that the partition needs `moldau mirror verify`. If so, the
+// next status report asks it to.
+func (p *Partition) awaitsStoredComparison(log Log) bool {
+	if p.history != nil && p.history.GapsBelow >= min(log.End+1, p.sourceEnd) {
+		return false
+	}
+	p.isAtGap = true
+	return true
 }
 
 // mayGoOnWithoutAnchor decides whether to resume copying if the source has later records, but no longer has the local log's last batch.

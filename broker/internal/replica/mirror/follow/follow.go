@@ -149,6 +149,7 @@ type Partition struct {
 	history      *mirrorstate.History
 	historyAt    time.Time
 	needsHistory bool
+	isChained    bool // The last history has said that the source's topic is itself a mirror.
 	isAtGap      bool // The partition waits until the coordinator has stored that it needs `moldau mirror verify` (History.GapsBelow).
 
 	stop      stop
@@ -295,7 +296,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, unobserved time.Durati
 	if p.sourceStart, p.sourceEnd, p.report = start, end, report; end < log.End {
 		return p.diverge(fmt.Sprintf("the source's log ends at offset %d, and the mirror's at %d", end, log.End))
 	}
-	if ok, eff := p.checkTruncations(log); !ok {
+	if ok, eff := p.checkTruncations(log, nil); !ok {
 		return eff
 	}
 	switch {
@@ -340,6 +341,7 @@ func (p *Partition) OnLogCorrupt(why string) Effects {
 // SetHistory gives the partition what the mirror coordinator has stored about the findings of the partition's earlier leaders.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
+	p.isChained = h.IsChained
 	if p.checkedBelow = max(p.checkedBelow, h.CheckedBelow); h.LacksReplacements {
 		p.loseReplacements()
 	}
