@@ -137,14 +137,18 @@ func TestShareGroupGetsNoOffsetsOfAFiller(t *testing.T) {
 }
 
 // Only the sum of its chunk covers the offset of a batch, and a share group never returns to a gap.
-func TestShareGroupSkipsOnlyTheChunkThatIsNamedAsLost(t *testing.T) {
+func TestShareGroupSkipsOnlyTheBatchThatIsNamedAsLost(t *testing.T) {
 	const gapEnd, end = 10, 30
 	size := len(newTextBatch(0, "k=1"))
 	offsets := []int64{0}
 	for offset := int64(gapEnd); offset < end; offset++ {
 		offsets = append(offsets, offset)
 	}
-	for corrupt, position := range map[int64]int{0: 0, 1: size, gapEnd: size + batch.HeaderLen} { // 1 is a filler.
+	for corrupt, at := range map[int64]struct {
+		position   int
+		lastOffset int64
+	}{0: {0, 0}, 1: {size, gapEnd - 1}, gapEnd: {size + batch.HeaderLen, gapEnd}} { // 1 is a filler.
+		want := slices.DeleteFunc(slices.Clone(offsets), func(offset int64) bool { return offset == corrupt })
 		for bit := range 5 {
 			inWorld(t, func(w *world) {
 				w.startOldSource().change("t", func(t *oldTopic) {
@@ -155,7 +159,7 @@ func TestShareGroupSkipsOnlyTheChunkThatIsNamedAsLost(t *testing.T) {
 				})
 				b := w.start("b", 1).mirror("a")
 				b.awaitNoLag("a")
-				b.harmAt(func([]byte) int { return position + 7 }, string([]byte{byte(corrupt) ^ 1<<bit}))
+				b.harmAt(func([]byte) int { return at.position + 7 }, string([]byte{byte(corrupt) ^ 1<<bit}))
 				w.must(b.cl.AlterShareOffsets(w.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 0}))
 				member := b.client(kgo.ShareGroup("queue"), kgo.ConsumeTopics("t"))
 				ctx, cancel := context.WithTimeout(w.ctx(), time.Minute)
@@ -164,10 +168,10 @@ func TestShareGroupSkipsOnlyTheChunkThatIsNamedAsLost(t *testing.T) {
 				for ctx.Err() == nil && !slices.Contains(got, end-1) {
 					member.Raw.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, r.Offset) })
 				}
-				if len(got) > 0 {
-					t.Errorf("bit %d of offset %d: the group gets %v", bit, corrupt, got)
+				if !slices.Equal(got, want) {
+					t.Errorf("bit %d of offset %d: the group gets %v, want %v", bit, corrupt, got, want)
 				}
-				if !regexp.MustCompile("records lost.*first_offset=0 last_offset=29").MatchString(w.logged()) {
+				if !regexp.MustCompile(fmt.Sprintf(`records lost.*first_offset=%d last_offset=%d\b`, corrupt, at.lastOffset)).MatchString(w.logged()) {
 					t.Errorf("bit %d of offset %d: the log does not name the loss", bit, corrupt)
 				}
 			})

@@ -463,8 +463,8 @@ func TestCommitDoesNotPassCorruption(t *testing.T) {
 	})
 }
 
-// No coordinator here knows how the transaction has ended.
-func TestLostMarkerOfAPromotedTopicIsNamed(t *testing.T) {
+// No coordinator here knows how the transaction has ended. Only the journal shows that it was committed.
+func TestLostMarkerOfAPromotedTopicIsRestored(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.begin("x", "t", "k=aborted")(false)
 		a.begin("y", "t", "k=committed")(true)
@@ -473,8 +473,27 @@ func TestLostMarkerOfAPromotedTopicIsNamed(t *testing.T) {
 		b.do(mirrorstate.Promote, "a")
 		b.kill()
 		b.harmAt(func(data []byte) int { return bytes.Index(data, []byte("committed")) + 70 }, "HARMED")
-		b.start().awaitRecords("t", committed, "4:k=later")
-		if !strings.Contains(b.logged(), "may have lost its commit marker") {
+		b.start().awaitRecords("t", committed, "2:k=committed 4:k=later")
+		if strings.Contains(b.logged(), mayHaveLostMarker) {
+			t.Error("the log says that the transaction is aborted")
+		}
+	})
+}
+
+const mayHaveLostMarker = "may have lost its commit marker"
+
+func TestPromotionNamesAnAbortAtLostRecords(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.begin("x", "t", "k=open")
+		a.produce("t", "k=harmed k=later")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.stop() // The seals then prove that the harmed batch was no abort marker.
+		b.harm()
+		b.start().awaitRecords("t", uncommitted, "0:k=open 2:k=later")
+		b.promoteAfterLoss("a")
+		b.awaitRecords("t", committed, "2:k=later")
+		if !strings.Contains(b.logged(), mayHaveLostMarker) {
 			t.Error("the log does not name the transaction")
 		}
 	})
