@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
 const (
@@ -139,6 +140,9 @@ func (ld *Loader) hasExpired(base int64) bool {
 //
 // Retention removes several segments without a sync, so a power failure can bring back any of them. A replay across the gap would miss
 // its markers. Their transactions would be open again, and a leader would abort committed records in the bucket.
+//
+// A power failure or the write-ahead log can also bring segments back without their producer snapshots. A tiered log would then seem to
+// have lost its producers. So they are deleted too, if a later segment at or below the log start has its snapshot.
 func (ld *Loader) finishRetention() (changed bool, _ error) {
 	bases := ld.Listing.Bases
 	above, _ := slices.BinarySearch(bases, ld.Start+1)
@@ -154,6 +158,9 @@ func (ld *Loader) finishRetention() (changed bool, _ error) {
 			break
 		}
 	}
+	if first < above-1 && bases[first] > 0 {
+		first += max(slices.IndexFunc(bases[first:above], ld.hasValidSnapshot), 0)
+	}
 	for _, base := range bases[:first] {
 		if err := ld.open(base).Files().Delete(); err != nil {
 			return false, err
@@ -163,6 +170,15 @@ func (ld *Loader) finishRetention() (changed bool, _ error) {
 		ld.Logger.Info("segments removed", slog.String("dir", ld.Dir.Path()), slog.String("rule", "log start"), slog.Int("count", first), slog.Int64("log_start", ld.Start))
 	}
 	return first > 0, nil
+}
+
+// hasValidSnapshot reports whether the log has a producer snapshot at an offset, and can read it.
+func (ld *Loader) hasValidSnapshot(offset int64) bool {
+	data, err := ld.Dir.ReadFile(logfiles.FileName(offset, logfiles.SnapshotSuffix))
+	if err == nil {
+		_, err = producer.DecodeSnapshot(data)
+	}
+	return err == nil
 }
 
 // deleteOrphans deletes the indexes and the sums that have no data file. Apache Kafka leaves the sums of each segment that it deletes.
