@@ -192,7 +192,7 @@ func (p *partial) electUncleanly(topic string) {
 	behind, kept, end := int(replicas[0]), p.acked[topic], p.ends[topic]
 	p.stopNode(behind, nil)
 	p.write(topic)
-	time.Sleep(5 * time.Second)
+	time.Sleep(40 * time.Second) // Until its next checkpoint, the write-ahead log would bring the removed folders back.
 	p.stop(broker.ErrAbort)
 	for _, id := range replicas[1:] {
 		for _, dir := range []string{"/a/", "/b/"} {

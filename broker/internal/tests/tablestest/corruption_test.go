@@ -100,16 +100,18 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 func TestLossIsAGapAfterAMove(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {
-		settings, log string // Records, those of a transaction, its commit marker, a transaction in another topic, a kill. The capital is corrupt.
+		// log has a letter for each step: r is a record, t one of a transaction, c its commit marker, o transactions in another topic,
+		// w a wait, and k a kill. The capital is corrupt.
+		settings, log string
 		rows          string
 		gapOffsets    int64
 	}{
 		"compacted":         {"cleanup.policy=compact min.compaction.lag.ms=3600000", "rRr", "0:0 0:2", 1},
 		"in a transaction":  {"", "tTtc", "0:0 0:2", 1},
 		"the last record":   {"", "rrR", "0:0 0:1", 1},
-		"the commit marker": {"", "ttCtck", "0:0 0:1 0:3", 0},
+		"the commit marker": {"", "ttCtcwk", "0:0 0:1 0:3", 0},
 		"the last marker":   {"", "ttCro", "0:0 0:1 0:3", 0},
-		"and a crash":       {"", "ttCrok", "0:3", 1}, // Neither a snapshot nor the coordinator knows the commit; see the known issues.
+		"and a crash":       {"", "ttCrowk", "0:0 0:1 0:3", 0}, // Only the journal shows that the transaction has ended.
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -131,6 +133,8 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 					case 'c':
 						c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
 						pass(time.Second)
+					case 'w':
+						pass(time.Minute) // Until its next checkpoint, the write-ahead log would repair the segment after a kill.
 					}
 				}
 				old := c.leader("t", 0)

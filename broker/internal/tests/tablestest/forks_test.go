@@ -543,7 +543,7 @@ func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 	slow.Test(t)
 	for again, isFork := range map[string]bool{"b": false, "other": true} {
 		dir := t.TempDir()
-		runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse(silentSource(t))}, func(c *cluster) {
+		runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse(noSync + silentSource(t))}, func(c *cluster) {
 			at := time.Now()
 			write := func(value string) {
 				c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Value: []byte(value), Time: at}}))
