@@ -210,10 +210,11 @@ func TestRecoveryWithoutTheLastLeader(t *testing.T) {
 		c.alterConfigs(KindTopic, "t", configEdit{key: minInsyncReplicas, value: value})
 	}
 	for name, tc := range map[string]struct {
-		minISR    string
-		meanwhile func(*recoveryCluster) // While broker 3 counts as the leader.
-		powerCut  int32                  // The machine of this broker has restarted.
-		want      int32
+		minISR     string
+		meanwhile  func(*recoveryCluster) // While broker 3 counts as the leader.
+		powerCut   int32                  // The machine of this broker has restarted, and its replica does not sync.
+		earlierCut int32                  // The same, but before the previous startup of this broker.
+		want       int32
 	}{
 		"the others have lost only their processes":      {minISR: "2", want: 1},
 		"the controller has changed":                     {minISR: "2", meanwhile: func(c *recoveryCluster) { c.Failover() }, want: 1},
@@ -234,7 +235,8 @@ func TestRecoveryWithoutTheLastLeader(t *testing.T) {
 			c.assignDirectory(2, LostDirID())
 			c.assignDirectory(2, kafkaid.ID{0xd1, 2})
 		}},
-		"the replica has restarted twice": {minISR: "2", meanwhile: func(c *recoveryCluster) { c.restart(2) }, want: -1},
+		"the replica has restarted twice":                {minISR: "2", meanwhile: func(c *recoveryCluster) { c.restart(2) }, want: 1},
+		"the first of two restarts followed a power cut": {minISR: "2", meanwhile: func(c *recoveryCluster) { c.restart(2) }, earlierCut: 2, want: -1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecoveryCluster(t, metadata.Level42IV1, tc.minISR)
@@ -245,7 +247,7 @@ func TestRecoveryWithoutTheLastLeader(t *testing.T) {
 			c.stop(3)
 			for id := int32(1); id <= 2; id++ {
 				c.report(id, logOf(int64(10-id), 0, 0), func(r *logreport.Report) {
-					r.Kept, r.Whole = id != tc.powerCut, id != tc.powerCut
+					r.Kept, r.Whole = id != tc.powerCut, id != tc.powerCut && id != tc.earlierCut
 				})
 			}
 			c.AdvanceClock(9 * time.Second)
