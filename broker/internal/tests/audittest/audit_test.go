@@ -165,7 +165,7 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork(), brokertest.Topic("t", 3))
 		synctest.Sleep(time.Second)
 		since := auditlog.Query{Since: time.Now()}
-		app := connect(t, c, "admin-portal", kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		app := connect(t, c, "app", kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			must(t, app.Raw.BeginTransaction())
 			for p := range int32(3) {
@@ -179,8 +179,9 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 		}
 		tool := connect(t, c, "adminclient-1")
 		commit(tool, 0)
+		consumer := connect(t, c, "admin-portal")
 		for offset := range int64(4) { // Like a consumer that assigns its own partitions.
-			commit(app, offset+1)
+			commit(consumer, offset+1)
 		}
 		commit(tool, 2)
 		synctest.Sleep(time.Second)
