@@ -52,7 +52,7 @@ func TestCrashAtEachCallWithWAL(t *testing.T) {
 func crashRandomOps(t *testing.T, sync SyncOptions) {
 	for seed := *crashSeed; seed < *crashSeed+2; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			c := newCrashTesterWith(t, seed, sync)
+			c := newCrashTester(t, seed, sync)
 			for i := range *crashOps {
 				c.op = fmt.Sprintf("seed %d, op %d", seed, i)
 				c.runRandomOp()
@@ -88,11 +88,7 @@ type crashTester struct {
 	op        string
 }
 
-func newCrashTester(t *testing.T, seed uint64) *crashTester {
-	return newCrashTesterWith(t, seed, SyncOptions{})
-}
-
-func newCrashTesterWith(t *testing.T, seed uint64, sync SyncOptions) *crashTester {
+func newCrashTester(t *testing.T, seed uint64, sync SyncOptions) *crashTester {
 	c := &crashTester{
 		t: t, sync: sync, rng: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMemFS(), now: t0,
 		cfg: Config{
@@ -595,7 +591,7 @@ func TestCrashWhileReplaying(t *testing.T) {
 }
 
 func crashRecoveries(t *testing.T, sync SyncOptions) {
-	c := newCrashTesterWith(t, *crashSeed, sync)
+	c := newCrashTester(t, *crashSeed, sync)
 	c.fs.SetBeforeCallHook(nil)
 	for i := range *crashOps {
 		c.op = fmt.Sprintf("op %d", i)

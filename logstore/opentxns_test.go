@@ -23,7 +23,7 @@ func TestCorruptCommitMarkerIsWrittenAgainAfterAKill(t *testing.T) {
 	mustSucceed(t, errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()))
 	overwrite(t, disk, dataFileOf(l, 0), marker.position, make([]byte, markerBytes))
 	for range 2 { // The first start must not replace the journal's entry with what it has replayed.
-		s, l = openLog(t, disk, Config{})
+		s, _ = openLog(t, disk, Config{})
 		mustSucceed(t, errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()))
 	}
 	_, l = openLog(t, disk, Config{})

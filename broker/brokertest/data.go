@@ -20,8 +20,8 @@ type Record struct {
 	Headers    []Header
 }
 
-// PartitionByKey, as the partition of a record to write, chooses the partition from the key, as Java's producer does. A
-// record without a key goes to partition 0.
+// PartitionByKey is a value for Record.Partition when writing. It chooses the partition from the key, as Java's producer
+// does. A record without a key goes to partition 0.
 const PartitionByKey = testcluster.PartitionByKey
 
 // Header is a header of a record. Value is nil for null.

@@ -98,14 +98,15 @@ func findSimilarName(name string, names []string) (similar string) {
 // splitName returns the letters of a name's words in lower case. Numbers and words of up to two letters go into tags.
 func splitName(name string) (letters string, tags []string) {
 	tags = strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsDigit(r) })
+	var words []string
 	for word := range strings.FieldsFuncSeq(strings.ToLower(name), func(r rune) bool { return !unicode.IsLetter(r) }) {
 		if len(word) <= 2 {
 			tags = append(tags, word)
 		} else {
-			letters += word
+			words = append(words, word)
 		}
 	}
-	return letters, tags
+	return strings.Join(words, ""), tags
 }
 
 // editDistance counts the bytes to insert, delete or replace, and the neighbors to swap, that turn a into b.

@@ -398,7 +398,7 @@ func TestCopyingDeadLettersNeedsRead(t *testing.T) {
 				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: config.DeadLetterTopic, Value: new("t")}, {Name: config.DeadLetterCopy, Value: &tc.copies}},
 			}}
 			got := serveAndDecode(t, env, rawRequestOf(req)).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
-			if err := kerr.TypedErrorForCode(got.ErrorCode); err != tc.want { //nolint:errorlint // The codes are compared.
+			if err := kerr.TypedErrorForCode(got.ErrorCode); err != tc.want {
 				t.Errorf("got %v, want %v", err, tc.want)
 			}
 		})

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// PartitionByKey, as the partition of a record to write, stands for the partition that Java's producer chooses for the key.
+// PartitionByKey stands for the partition that Java's producer chooses for the key of a record to write.
 const PartitionByKey = -1
 
 // partitionForKey returns the partition that Java's producer chooses for a key. A record without a key goes to partition 0.

@@ -39,12 +39,12 @@ func hasValue[T comparable](part reflect.Value, want T, fields ...string) bool {
 			return false
 		}
 		switch value := field.Interface().(type) {
-		case T:
-			return value == want
 		case *T:
 			return value != nil && *value == want
 		case []T:
 			return slices.Contains(value, want)
+		case T:
+			return value == want
 		}
 		return false
 	})

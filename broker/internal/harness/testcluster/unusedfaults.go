@@ -18,9 +18,10 @@ func (h *Hook) expect(action string) *Hook {
 	}
 	h.action = action
 	h.hooks.mu.Lock()
-	expected := h.hooks.mu.expected
-	h.hooks.mu.expected = append(expected[max(0, len(expected)+1-maxExpectedFaults):], h)
-	h.hooks.mu.Unlock()
+	defer h.hooks.mu.Unlock()
+	if h.hooks.mu.expected = append(h.hooks.mu.expected, h); len(h.hooks.mu.expected) > maxExpectedFaults {
+		h.hooks.mu.expected = h.hooks.mu.expected[1:]
+	}
 	return h
 }
 

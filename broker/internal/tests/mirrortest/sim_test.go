@@ -87,7 +87,7 @@ func inSeededWorld(t *testing.T, seed uint64, play func(*world)) {
 	cryptotest.SetGlobalRandom(t, seed)
 	inWorld(t, func(w *world) {
 		for range *order {
-			rand.Uint64() //nolint:forbidigo // The repeatable runtime draws the order of selects and timers from the same sequence.
+			rand.Uint64() // The repeatable runtime draws the order of selects and timers from the same sequence.
 		}
 		defer func() { w.t.Logf("digest of the run: %x", sha256.Sum256([]byte(w.logged()))) }()
 		play(w)

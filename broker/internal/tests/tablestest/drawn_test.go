@@ -74,7 +74,7 @@ func TestDrawnFaults(t *testing.T) {
 			runWith(t, cfg, func(c *cluster) {
 				d.cluster = c
 				for range *drawnOrder {
-					rand.Uint64() //nolint:forbidigo // The repeatable runtime draws the order of selects and timers from the same sequence.
+					rand.Uint64() // The repeatable runtime draws the order of selects and timers from the same sequence.
 				}
 				defer func() {
 					if t.Logf("digest of the run: %x", sha256.Sum256([]byte(c.log.String()))); *drawnLog {
