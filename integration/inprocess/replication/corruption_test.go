@@ -260,7 +260,7 @@ func TestFollowersReturnAfterRecordsAreLost(t *testing.T) {
 	})
 }
 
-// TestConsumerFindsATruncatedFile cuts records that the leader has already checked, so only their sending fails.
+// TestConsumerFindsATruncatedFile cuts records that the leader has already checked once.
 func TestConsumerFindsATruncatedFile(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1, 2, 3})
@@ -274,6 +274,8 @@ func TestConsumerFindsATruncatedFile(t *testing.T) {
 		for _, v := range values {
 			c.wantNextRecord(consumer, v)
 		}
-		c.wantLogged("were cut or deleted")
+		wait(time.Minute) // The consumer has gone on at another replica, and the first one repairs its file in the background.
+		c.wantLogged("a segment is damaged")
+		c.wantEveryReplicaLeads(values...)
 	})
 }
