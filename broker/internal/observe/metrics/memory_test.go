@@ -7,6 +7,7 @@ package metrics_test
 import (
 	"io"
 	"runtime"
+	"runtime/debug"
 	"testing"
 	"testing/synctest"
 )
@@ -15,6 +16,10 @@ import (
 // its page. This corresponds to the budget of 20 MiB for 10,000 partitions. The admin listener keeps that
 // copy so that a slow client holds no slot, and has its own limit for it.
 func TestScrapeMemory(t *testing.T) {
+	// A scrape reads logs through a pooled buffer of 1 MiB. A pool loses its buffers in a garbage collection,
+	// and keeps one for each processor, so both would add a random number of buffers to the count.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
 		c := startLargeNode(t, 1000)
