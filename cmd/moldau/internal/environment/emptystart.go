@@ -20,13 +20,20 @@ import (
 // machine is the place where a node starts.
 type machine struct {
 	root        fs.FS // The whole file system.
-	isContainer bool
+	isContainer bool  // The node has a container of its own, so the volumes are meant for it.
 	hostname    string
 }
 
 func thisMachine() machine {
 	src := ConfigSources{Environ: os.Environ(), ReadFile: textfile.ReadFile}
-	return machine{os.DirFS("/"), src.showsContainer(), os.Getenv("HOSTNAME")}
+	return machine{os.DirFS("/"), src.showsOwnContainer(os.Getppid()), os.Getenv("HOSTNAME")}
+}
+
+// showsOwnContainer reports whether this process is what a container was started for: the image is Moldau's, or the
+// process is the container's first one or its child. In a development container or a CI job, other programs start
+// brokers, and the data of one broker in the workspace must not keep another from starting.
+func (src ConfigSources) showsOwnContainer(parentPID int) bool {
+	return parseEnviron(src.Environ)[imageMark] == "true" || parentPID <= 1 && src.showsContainer()
 }
 
 // CheckEmptyStart returns an error if a node would format its directories although its data is probably elsewhere.

@@ -57,11 +57,21 @@ func TestCheckEmptyStart(t *testing.T) {
 	}
 }
 
-func TestEachSignOfAContainerTurnsTheCheckOn(t *testing.T) {
-	t.Setenv("MOLDAU_IN_CONTAINER", "")
-	t.Setenv("container", "podman")
-	if !thisMachine().isContainer {
-		t.Error("only Moldau's image counts as a container")
+func TestVolumesCountOnlyInTheNodesOwnContainer(t *testing.T) {
+	for name, tc := range map[string]struct {
+		variable  string
+		parentPID int
+		want      bool
+	}{
+		"a script in Moldau's image":        {"MOLDAU_IN_CONTAINER=true", 7, true},
+		"the command of another image":      {"container=podman", 0, true},
+		"the entry point of another image":  {"container=podman", 1, true},
+		"a test in a development container": {"container=podman", 7, false},
+		"a service of a machine":            {"", 1, false},
+	} {
+		if got := fakeContainer(tc.variable).showsOwnContainer(tc.parentPID); got != tc.want {
+			t.Errorf("%s: got %t", name, got)
+		}
 	}
 }
 

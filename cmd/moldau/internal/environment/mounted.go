@@ -91,10 +91,13 @@ func ReadContainerConfig(base string) (ConfigSources, error) {
 	return src, err
 }
 
+// imageMark is the variable that Moldau's image sets to true.
+const imageMark = "MOLDAU_IN_CONTAINER"
+
 // showsContainer looks for the marks of Moldau's image, Kubernetes, systemd's convention, ECS, Docker and Podman.
 func (src ConfigSources) showsContainer() bool {
 	env := parseEnviron(src.Environ)
-	return env["MOLDAU_IN_CONTAINER"] == "true" || env["KUBERNETES_SERVICE_HOST"]+env["container"]+env["ECS_CONTAINER_METADATA_URI_V4"] != "" ||
+	return env[imageMark] == "true" || env["KUBERNETES_SERVICE_HOST"]+env["container"]+env["ECS_CONTAINER_METADATA_URI_V4"] != "" ||
 		slices.ContainsFunc([]string{"/.dockerenv", "/run/.containerenv"}, func(path string) bool {
 			_, err := src.ReadFile(path)
 			return !errors.Is(err, fs.ErrNotExist)
