@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
@@ -67,6 +69,7 @@ func (q *request) choose(versions iter.Seq[*state.Version]) (chosen *state.Versi
 	case chosen != nil:
 		return chosen, nil
 	case state.First(versions) != nil:
+		q.may(kmsg.ACLOperationDescribe, state.First(versions).Subject, true) // This puts the denial into the logs.
 		return nil, state.Errorf(state.Forbidden, "%s needs DESCRIBE permission on a topic that uses the schema %.40s.", q.principal, q.args[0])
 	}
 	return nil, state.Errorf(state.SchemaNotFound, "Schema %.40s not found", q.args[0])

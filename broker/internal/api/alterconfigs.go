@@ -165,7 +165,11 @@ func (r resourceConfigChanges) applyTo(before map[string]string, replacesAll boo
 		case o.Op == kmsg.IncrementalAlterConfigOpSet:
 			after[o.Key] = *o.Value
 		default:
-			after[o.Key] = o.AppendOrSubtractListItems(after[o.Key])
+			list, isSet := after[o.Key]
+			if !isSet {
+				list = controller.KafkaConfigSchema{}.DefaultValue(controller.ConfigResourceType(r.kind), o.Key)
+			}
+			after[o.Key] = o.AppendOrSubtractListItems(list)
 		}
 	}
 	return after

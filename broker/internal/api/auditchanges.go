@@ -5,7 +5,7 @@ import (
 	"context"
 	"crypto/hmac"
 	"fmt"
-	"hash/crc32"
+	"hash/maphash"
 	"maps"
 	"slices"
 	"strconv"
@@ -81,26 +81,43 @@ func isAdminClient(call *rpc.Request) bool {
 	return strings.Contains(strings.ToLower(call.ClientIDOrEmpty()), "admin")
 }
 
-// maxAuditedGroups bounds the memory of rpc.Conn.CommittedGroups.
-const maxAuditedGroups = 100
+// maxRememberedOffsets bounds the memory of rpc.Conn.CommittedOffsets.
+const maxRememberedOffsets = 1000
+
+var committedOffsetsSeed = maphash.MakeSeed()
 
 // isOffsetReset reports whether an offset commit counts as a reset. A reset is a commit without a group member, but a
-// consumer that assigns its own partitions sends the same request every few seconds. So only the first such commit for a
-// group on a connection counts, and each one of a known tool. The copies that a mirror commits never count.
-func isOffsetReset(call *rpc.Request, req *kmsg.OffsetCommitRequest) bool {
+// consumer that assigns its own partitions sends the same request every few seconds. So a commit does not count if it only
+// goes on from what its connection has committed before, unless it comes from a known tool. The copies that a mirror
+// commits never count.
+func isOffsetReset(call *rpc.Request, req *kmsg.OffsetCommitRequest) (isReset bool) {
 	if req.MemberID != "" || len(req.Topics) == 0 || len(req.Topics[0].Partitions) == 0 {
 		return false
 	}
 	if id := call.ClientIDOrEmpty(); id == "moldau-cli" || id == host.ConsoleClientID || strings.HasPrefix(id, "adminclient-") {
 		return true
 	}
-	c, hash := call.Conn, crc32.ChecksumIEEE([]byte(req.Group))
-	_, isCopy := offsetcopy.IfOffset.Get(&req.Topics[0].Partitions[0].UnknownTags)
-	if isCopy || len(c.CommittedGroups) == maxAuditedGroups || slices.Contains(c.CommittedGroups, hash) {
+	if _, isCopy := offsetcopy.IfOffset.Get(&req.Topics[0].Partitions[0].UnknownTags); isCopy {
 		return false
 	}
-	c.CommittedGroups = append(c.CommittedGroups, hash)
-	return true
+	if call.Conn.CommittedOffsets == nil {
+		call.Conn.CommittedOffsets = map[uint64]int64{}
+	}
+	type position struct {
+		group, topic string
+		topicID      kafkaid.ID
+		partition    int32
+	}
+	committed := call.Conn.CommittedOffsets
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			key := maphash.Comparable(committedOffsetsSeed, position{req.Group, t.Topic, t.TopicID, p.Partition})
+			if last, isKnown := committed[key]; isKnown || len(committed) < maxRememberedOffsets {
+				committed[key], isReset = p.Offset, isReset || !isKnown || p.Offset < last
+			}
+		}
+	}
+	return isReset
 }
 
 // readOffsets remembers the offsets that the request is about to change.

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 // auditReadTimeout is how long a query waits for disks and voters. It is below the patience of Moldau's clients.
@@ -48,7 +49,29 @@ func (a *auditLog) startCopies(context.Context) error {
 	a.copies.Go(func(ctx context.Context) {
 		a.CopyToVoters(ctx, a.otherVoters, func(id int32) audit.Voter { return a.connect(id) })
 	})
+	a.copies.Go(a.recheckRestartedVoters)
 	return nil
+}
+
+// recheckRestartedVoters watches the metadata until ctx ends. A controller registers a new incarnation id at each start.
+func (a *auditLog) recheckRestartedVoters(ctx context.Context) {
+	images, incarnations := a.node.images, map[int32]kafkaid.ID{}
+	for {
+		_, moved := images.Applied()
+		if im := images.Newest(); im != nil {
+			for c := range im.Controllers() {
+				if incarnations[c.ID] != c.Incarnation {
+					incarnations[c.ID] = c.Incarnation
+					a.RecheckVoters()
+				}
+			}
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func (a *auditLog) recordFailedLogin(c *rpc.Conn, reason error) {

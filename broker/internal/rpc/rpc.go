@@ -56,8 +56,9 @@ type Conn struct {
 	Notes *recorder.Notes
 	// Unsynced has the client's writes with acks=0 for which its next other request must wait.
 	Unsynced UnsyncedWrites
-	// CommittedGroups has a hash of each group for which the client has committed offsets without being a member.
-	CommittedGroups []uint32
+	// CommittedOffsets has the last offsets that the client has committed without being a group member. A key is the hash of
+	// a group, a topic and a partition.
+	CommittedOffsets map[uint64]int64
 }
 
 // Host returns the address of the client without its port, as Kafka shows it.

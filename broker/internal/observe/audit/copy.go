@@ -17,8 +17,7 @@ const (
 	maxCopyBytes = 256 << 10
 	// copyTimeout limits one exchange with a voter.
 	copyTimeout = 5 * time.Second
-	// recheckInterval is how often a node asks each voter for its positions. A voter may have got a new disk, or may lack
-	// the entries of a node that is gone.
+	// recheckInterval is how often a node asks each voter for its positions. A voter may lack the entries of a node that is gone.
 	recheckInterval = time.Minute
 )
 
@@ -72,12 +71,6 @@ func (l *Log) CopyToVoters(ctx context.Context, voters func() []int32, connect f
 	review := time.NewTicker(retryInterval)
 	defer review.Stop()
 	for {
-		select {
-		case <-l.wakeCopier:
-		case <-review.C:
-		case <-ctx.Done():
-			return
-		}
 		ids := voters()
 		for id, s := range senders {
 			if !slices.Contains(ids, id) {
@@ -90,19 +83,37 @@ func (l *Log) CopyToVoters(ctx context.Context, voters func() []int32, connect f
 				life, stop := context.WithCancel(ctx)
 				s := sender{make(chan struct{}, 1), stop}
 				senders[id] = s
-				running.Go(func() { l.supply(life, s.wake, func() Voter { return connect(id) }) })
+				progress := l.copies.addVoter()
+				running.Go(func() {
+					defer l.copies.removeVoter(progress)
+					l.supply(life, s.wake, progress, func() Voter { return connect(id) })
+				})
 			}
 			wake(senders[id].wake)
+		}
+		select {
+		case <-l.wakeCopier:
+		case <-review.C:
+		case <-ctx.Done():
+			return
 		}
 	}
 }
 
+// RecheckVoters makes CopyToVoters ask each voter at once what it lacks. Call it when a voter has restarted. That voter may
+// have a new disk, and an operator may replace the next disk as soon as the cluster is healthy.
+func (l *Log) RecheckVoters() {
+	l.rechecks.Add(1)
+	wake(l.wakeCopier)
+}
+
 // supply sends one voter what it lacks, whenever it is woken. It keeps the connection only while entries keep coming.
-func (l *Log) supply(ctx context.Context, woken <-chan struct{}, connect func() Voter) {
+func (l *Log) supply(ctx context.Context, woken <-chan struct{}, progress *voterProgress, connect func() Voter) {
 	var (
 		voter     Voter
 		has       auditlog.Positions // Nil if the voter must be asked.
 		checkedAt time.Time
+		rechecks  int64
 	)
 	disconnect := func() {
 		if voter != nil {
@@ -125,12 +136,15 @@ func (l *Log) supply(ctx context.Context, woken <-chan struct{}, connect func() 
 		case <-ctx.Done():
 			return
 		}
-		if time.Since(checkedAt) >= recheckInterval {
-			has, checkedAt = nil, time.Now()
+		if n := l.rechecks.Load(); n != rechecks || time.Since(checkedAt) >= recheckInterval {
+			has, checkedAt, rechecks = nil, time.Now(), n
 		}
 		var sent bool
 		var err error
-		if has, sent, err = l.sendMissing(ctx, has, send); err != nil || !sent {
+		writes := l.copies.currentWrites()
+		has, sent, err = l.sendMissing(ctx, has, send)
+		l.copies.report(progress, writes, err)
+		if err != nil || !sent {
 			disconnect()
 		}
 		if err != nil {

@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/tagged/auditlog"
@@ -46,6 +47,8 @@ type Log struct {
 	logger   *slog.Logger
 
 	wakeWriter, wakeCopier chan struct{}
+	rechecks               atomic.Int64 // The calls of RecheckVoters.
+	copies                 copyProgress
 	// turn holds a value while a goroutine uses the field files. It is held over I/O. It is a channel, so that a
 	// request can stop waiting for a disk that hangs.
 	turn  chan struct{}
@@ -84,8 +87,8 @@ func New(node int32, maxBytes int64, logger *slog.Logger) *Log {
 	return l
 }
 
-// Record adds entries, and sets their time and node. For a change it waits until they are on disk, but at most for a
-// second. For a failure it never waits.
+// Record adds entries, and sets their time and node. For a change it waits until they are on disk and another voter
+// has them, but at most for a second. For a failure it never waits.
 func (l *Log) Record(entries ...auditlog.Entry) {
 	now, mustWait := time.Now().UTC(), false
 	for i := range entries {
@@ -110,9 +113,11 @@ func (l *Log) Record(entries ...auditlog.Entry) {
 	if !mustWait {
 		return
 	}
+	timeout := time.After(writePatience)
 	select {
 	case <-attempted:
-	case <-time.After(writePatience):
+		l.copies.awaitOneCopy(timeout)
+	case <-timeout:
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		select {
@@ -301,6 +306,7 @@ func (l *Log) writeQueues(origin string) (failure error) {
 		})
 		failure = errors.Join(failure, err)
 		l.dequeue(kind, q, written)
+		l.copies.countWrite()
 		wake(l.wakeCopier)
 	}
 	l.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -264,6 +265,37 @@ func TestVotersGetEachEntryOnce(t *testing.T) {
 		replaceOne(emptied)
 		record("d")
 		emptied.expectDeletions("a b c d")
+	})
+}
+
+func TestChangeWaitsForOneCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency = 100 * time.Millisecond
+		l, voter, delay := startLog(t, 1, vfs.NewMemFS(), 1<<20), startLog(t, 2, vfs.NewMemFS(), 1<<20), new(atomic.Int64)
+		go l.CopyToVoters(t.Context(), func() []int32 { return []int32{2, 3} }, func(id int32) Voter {
+			return localVoter(func() *testLog {
+				if id == 3 {
+					return nil
+				}
+				time.Sleep(time.Duration(delay.Load()))
+				return voter
+			})
+		})
+		synctest.Wait()
+		delay.Store(int64(latency))
+		l.Record(deletion("a"))
+		voter.expectDeletions("a")
+
+		delay.Store(int64(3 * writePatience))
+		began := time.Now()
+		l.Record(deletion("b"))
+		l.Record(deletion("c"))
+		if waited := time.Since(began); waited != writePatience {
+			t.Errorf("two changes have waited %v for a slow voter, want %v", waited, writePatience)
+		}
+		delay.Store(0)
+		synctest.Sleep(retryInterval)
+		voter.expectDeletions("a b c")
 	})
 }
 

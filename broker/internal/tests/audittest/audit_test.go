@@ -115,6 +115,40 @@ func TestWhoDeletedTheTopic(t *testing.T) {
 	})
 }
 
+// TestRestartedVoterCatchesUpAtOnce guards against losing the log when the disks of all voters are replaced in turn.
+func TestRestartedVoterCatchesUpAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork(), brokertest.Topic("orders", 1))
+		absent := c.Controller()%3 + 1
+		c.Stop(absent)
+		c.DeleteTopic("orders")
+		synctest.Sleep(32*time.Second - time.Since(began)) // The other nodes have just tried it, and do so every 10 s.
+		c.Restart(absent)
+		synctest.Sleep(time.Second)
+		req := kmsg.NewPtrDescribeClusterRequest()
+		auditlog.Ask.Put(&req.UnknownTags, auditlog.Query{Kind: auditlog.Deletion})
+		resp, err := c.DoAt(t.Context(), absent, req)
+		must(t, err)
+		if reply, _ := auditlog.Answer.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags); len(reply.Entries) != 1 {
+			t.Errorf("after %v, node %d has the deletions %+v", time.Since(began), absent, reply)
+		}
+	})
+}
+
+func TestAppendToADefaultShowsTheWholeList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.MemoryNetwork(), brokertest.Topic("orders", 1))
+		synctest.Sleep(time.Second)
+		cl, since := connect(t, c, "tool"), auditlog.Query{Since: time.Now()}
+		req := setSetting(kmsg.ConfigResourceTypeTopic, "orders", "cleanup.policy", "compact")
+		req.Resources[0].Configs[0].Op = kmsg.IncrementalAlterConfigOpAppend
+		_, err := req.RequestWith(t.Context(), cl.Raw)
+		must(t, err)
+		expectEntries(t, cl, since, "User:ANONYMOUS tool IncrementalAlterConfigs topic orders | cleanup.policy: delete,compact")
+	})
+}
+
 func TestFailuresAndSecrets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.Start(t, brokertest.MemoryNetwork(), brokertest.Users(map[string]string{"root": "secret", "bob": "secret"}), brokertest.ACLs("root"))
@@ -183,6 +217,7 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 		for offset := range int64(4) { // Like a consumer that assigns its own partitions.
 			commit(consumer, offset+1)
 		}
+		commit(consumer, 3)
 		commit(tool, 2)
 		synctest.Sleep(time.Second)
 		_, err := kadm.NewClient(tool.Raw).DeleteRecords(t.Context(), kadm.Offsets{"t": {1: {Topic: "t", Partition: 1, At: 2}}})
@@ -190,7 +225,8 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 		expectEntries(t, tool, since,
 			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 0",
 			"User:ANONYMOUS admin-portal OffsetCommit group g, topic t | partition 0: 0 -> 1",
-			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 4 -> 2",
+			"User:ANONYMOUS admin-portal OffsetCommit group g, topic t | partition 0: 4 -> 3",
+			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 3 -> 2",
 			"User:ANONYMOUS adminclient-1 DeleteRecords topic t | start of partition 1: 0 -> 2")
 	})
 }
