@@ -62,14 +62,14 @@ func TestEachActionIsAudited(t *testing.T) {
 	other.post("login", "user=cy&password=c")
 	other.get("audit").expect(http.StatusForbidden, "!DeleteTopics")
 	for _, call := range []struct{ password, method, path string }{
-		{"wrong", http.MethodDelete, "subjects/orders-value"}, {"c", http.MethodDelete, "subjects/orders-value"}, {"c", http.MethodGet, "schemas/ids/1"},
+		{"wrong", http.MethodDelete, "subjects/orders-value"}, {"c", http.MethodDelete, "subjects/t-value"}, {"c", http.MethodGet, "schemas/ids/1"},
 	} {
 		r := httptest.NewRequest(call.method, "http://localhost/"+call.path, strings.NewReader(""))
 		r.SetBasicAuth("cy", call.password)
 		s.ownRegistry().ServeHTTP(httptest.NewRecorder(), r)
 	}
 	b.submitAction("create-topic", "topic=u") // It waits for the disk, also with the failures before it.
-	b.get("audit?user=cy").expectText("User:cy console LoginFailed", "User:cy registry LoginFailed", "User:cy registry AccessDenied topic orders needs DELETE",
+	b.get("audit?user=cy").expectText("User:cy console LoginFailed", "User:cy registry LoginFailed", "User:cy registry AccessDenied topic t needs DELETE",
 		"User:cy registry AccessDenied topic orders needs DESCRIBE")
 }
 
