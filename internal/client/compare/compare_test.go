@@ -129,3 +129,33 @@ func TestManyKeysTakeSeveralPasses(t *testing.T) {
 		t.Errorf("it finds %v", found)
 	}
 }
+
+// A mirror of release 0.3.0 could copy the lost marker of its own transaction back from its former mirror.
+func TestSplitTransactionIsFound(t *testing.T) {
+	for name, tc := range map[string]struct {
+		log  string // A leading * marks a batch that was copied from the other cluster.
+		want string
+	}{
+		"its marker was copied back":            {"a=1,txn:a=2,*txn:a=3,*commit", "1-4"},
+		"it has its own marker":                 {"txn:a=1,commit,*txn:a=2,*commit", ""},
+		"it is still open":                      {"txn:a=1,*txn:a=2", ""},
+		"the whole transaction has been copied": {"*txn:a=1,*abort", ""},
+	} {
+		var split splitTxns
+		for offset, text := range strings.Split(tc.log, ",") {
+			text, isCopied := strings.CutPrefix(text, "*")
+			b := build(int64(offset), text)
+			if isCopied {
+				b.MarkMirrored()
+			}
+			split.step(b)
+		}
+		got := ""
+		if split.found != nil {
+			got = fmt.Sprintf("%d-%d", split.found.From, split.found.To)
+		}
+		if got != tc.want {
+			t.Errorf("%s: the finding is %q, want %q", name, got, tc.want)
+		}
+	}
+}
