@@ -21,6 +21,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/compact"
+	producerstate "github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -211,6 +213,12 @@ func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replic
 			return nil, nil, err
 		}
 	}
+	// Tell the log that its gaps come from compaction. Otherwise it would report them as lost records once the topic is not compacted.
+	if p.HasGaps {
+		if err := log.InheritHorizon(compact.Horizon{Values: p.End(), Deletions: p.End()}); err != nil {
+			return nil, nil, err
+		}
+	}
 	missing = slices.DeleteFunc(slices.Clone(p.Extents), func(e catalog.Extent) bool { return e.End <= log.EndOffset() })
 	w.progress.add(catalog.SizeOf(p.Extents) - catalog.SizeOf(missing))
 	return log, missing, nil
@@ -262,7 +270,15 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 			return err
 		}
 	}
-	for _, producer := range log.ProducerStates() {
+	producers := log.ProducerStates()
+	// Also abort the transactions whose records are all deleted, because a mirror may have those records and wait for the marker.
+	// A producer that the log knows has a later batch or its marker in the log.
+	for _, txn := range p.OpenTxns {
+		if !log.KnowsProducer(txn.ProducerID) && txn.ProducerID >= 0 && txn.Epoch >= 0 {
+			producers = append(producers, producerstate.SnapshotEntry{ProducerID: txn.ProducerID, Epoch: txn.Epoch, TxnFirst: txn.First})
+		}
+	}
+	for _, producer := range producers {
 		// Leave a mirrored transaction open: the mirror will copy its marker from the source, or a promotion will abort it.
 		if producer.TxnFirst < 0 || batch.IsMirroredProducer(producer.ProducerID) {
 			continue

@@ -59,7 +59,7 @@ type replica struct {
 // gaps returns how many times the restore adds epochGap, producerIDGap and offsetGap: once for each generation since the restore point.
 func (r *nodeRestore) gaps() int32 { return r.generation - r.point.Name.Generation }
 
-func (r *nodeRestore) plan() (*plan, error) {
+func (r *nodeRestore) plan(ctx context.Context) (*plan, error) {
 	p := &plan{brokerEpoch: -1, layout: newLayout(r.point, r.old, r.Brokers)}
 	records, err := r.restoredRecords(p.layout)
 	if err != nil {
@@ -73,7 +73,7 @@ func (r *nodeRestore) plan() (*plan, error) {
 	}
 	r.planDirectories(p)
 	if r.settings.Roles.Broker {
-		r.planReplicas(p)
+		r.planReplicas(p, r.measureTiered(ctx, p.image))
 	}
 	return p, nil
 }
@@ -217,8 +217,9 @@ func (r *nodeRestore) planDirectories(p *plan) {
 	}
 }
 
-// planReplicas puts each replica into the directory that the metadata names, or else into the emptiest one.
-func (r *nodeRestore) planReplicas(p *plan) {
+// planReplicas puts each replica into the directory that the metadata names, or else into the emptiest one. tieredBytes has
+// the size of the tiered segments that each replica needs on its disk.
+func (r *nodeRestore) planReplicas(p *plan, tieredBytes map[catalog.ID]int64) {
 	dirs := slices.DeleteFunc(slices.Clone(p.dirs), func(d *directory) bool { return !d.hasReplicas })
 	for t := range p.image.Topics() {
 		for _, at := range t.Partitions {
@@ -231,7 +232,7 @@ func (r *nodeRestore) planReplicas(p *plan) {
 				dir = dirs[i]
 			}
 			backed := r.point.Partitions[idOf(t, at)]
-			size := catalog.SizeOf(backed.Extents)
+			size := catalog.SizeOf(backed.Extents) + tieredBytes[idOf(t, at)]
 			p.replicas, p.sizeBytes = append(p.replicas, replica{backed, t, at.ID, at.LeaderEpoch, dir}), p.sizeBytes+size
 			dir.sizeBytes += size + 1 // Add 1, so that empty replicas are also spread across directories.
 		}

@@ -103,7 +103,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 			return err
 		}
 	}
-	plan, err := r.plan()
+	plan, err := r.plan(ctx)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
@@ -221,6 +222,43 @@ func (t tieredPart) diskStart(ctx context.Context, pointEpoch int32) (int64, err
 	return max(entries[0].Base, t.start), nil
 }
 
+// measureTiered returns how many bytes of tiered segments the restore copies to the disk, for each of this node's replicas in im. It
+// leaves out a partition whose manifest cannot be read, because the preview reports that.
+func (r *nodeRestore) measureTiered(ctx context.Context, im *controller.Image) map[catalog.ID]int64 {
+	var ids []catalog.ID
+	for t := range im.Topics() {
+		for _, p := range t.Partitions {
+			if slices.Contains(p.Replicas, r.settings.NodeID) {
+				ids = append(ids, idOf(t, p))
+			}
+		}
+	}
+	var mu sync.Mutex
+	sizes := map[catalog.ID]int64{}
+	_ = forEach(ctx, ids, parallel, func(ctx context.Context, id catalog.ID) error {
+		p := r.point.Partitions[id]
+		t, err := r.openTiered(ctx, r.point.Name.Generation, id, p)
+		from := t.end
+		if err == nil {
+			from, err = t.diskStart(ctx, p.LeaderEpoch)
+		}
+		var entries []manifest.Entry
+		if err == nil && from < t.end {
+			entries, err = t.entries(ctx, from)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, e := range entries {
+			sizes[id] += e.SizeBytes
+		}
+		if classifyObjectError(err) != "" {
+			return nil
+		}
+		return err // The store is down, so do not wait for each of the other partitions.
+	})
+	return sizes
+}
+
 // copyTiered empties the local log, and fills it with the records in tiered storage between the given offset and t.end.
 func (w *logWriter) copyTiered(ctx context.Context, log *logstore.Log, p replica, t tieredPart, from int64) error {
 	below := t
@@ -231,6 +269,7 @@ func (w *logWriter) copyTiered(ctx context.Context, log *logstore.Log, p replica
 	}
 	readErr := t.forEachBlock(ctx, from, func(data []byte) bool {
 		err = appendBatches(log, data)
+		w.progress.add(int64(len(data)))
 		return err == nil
 	})
 	return errors.Join(err, readErr)

@@ -1,13 +1,17 @@
 package restore_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
@@ -467,4 +472,83 @@ func TestRestorePointDecidesATransactionThatWasUploadedAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSizeOfARestoreIncludesTheTieredSegmentsThatItDownloads(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := loseTieredMarker(t, store, nil, "k=a", "k=b")
+		abortAfterLoss(old)
+		old.stop(nil)
+		at := restore.Options{Choice: restore.Choice{At: time.Now()}}
+		waitForRestorePoint()
+		size := func() float64 {
+			report, err := newTieringNode(t, store).restoreNode(t.Context(), 1, at)
+			must(t, err)
+			found := regexp.MustCompile(`will hold .* \(([\d.]+) (B|KiB)\)`).FindStringSubmatch(report)
+			if found == nil {
+				t.Fatalf("the preview is %s", report)
+			}
+			n, _ := strconv.ParseFloat(found[1], 64)
+			return n * map[string]float64{"B": 1, "KiB": 1024}[found[2]]
+		}
+		before := size()
+		uploadAgain(old, 1)
+		var segments int
+		for base := range 2 {
+			data, err := objectstore.GetAll(t.Context(), store, segmentKey(t, store, base))
+			must(t, err)
+			segments += len(data)
+		}
+		if grown := size() - before; grown != float64(segments) {
+			t.Errorf("the size has grown by %v bytes, and the segments have %d", grown, segments)
+		}
+	})
+}
+
+// slowUploadConn delays each request of the backup leader for an upload.
+type slowUploadConn struct{ net.Conn }
+
+func (c slowUploadConn) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte(`"Step":"upload"`)) {
+		letPass(8 * time.Second)
+	}
+	return c.Conn.Write(p)
+}
+
+// Between each reading of the offsets and its upload, segments leave the disk of broker 2.
+func TestBackupReadsWhatHasLeftTheDiskFromTieredStorage(t *testing.T) {
+	slow.Test(t)
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		settings := []string{"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0"}
+		old := newCluster(t, store, 3, settings...)
+		old.nodes[0].DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := old.net.Dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return slowUploadConn{conn}, nil
+		}
+		old.start().createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=1000", "segment.ms=1000")
+		var moves kadm.AlterPartitionAssignmentsReq
+		moves.Assign("t", 0, []int32{2})
+		_, err := old.admin.AlterPartitionAssignments(t.Context(), moves)
+		must(t, err)
+		waitForRestorePoint()
+		var all []string
+		for i := range 60 {
+			old.produce(old.kafka, "t", fmt.Sprint("k=", i))
+			all = append(all, fmt.Sprintf("%d:k=%[1]d", i))
+			letPass(time.Second)
+		}
+		if s := old.backupState(); s.Trouble != "" || s.Age > 30*time.Second {
+			t.Errorf("the backup has the state %+v", s)
+		}
+		old.stop(broker.ErrAbort)
+		c := newCluster(t, store, 3, settings...)
+		c.restore(restore.Options{TakeOver: true})
+		got := strings.Fields(c.start().read("t"))
+		if len(got) < 30 || !slices.Equal(got, all[:len(got)]) {
+			t.Errorf("the restored topic has %v", got)
+		}
+	})
 }

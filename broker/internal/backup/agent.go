@@ -259,6 +259,9 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 		before := catalog.EpochStart{Epoch: manifest.EpochAt(remote.EpochsForManifest(log.Epochs()), n.Start-1), Start: n.Start - 1}
 		n.Epochs = slices.Insert(n.Epochs, 0, before)
 	}
+	for _, txn := range log.OpenTransactions() {
+		n.OpenTxns = append(n.OpenTxns, catalog.OpenTxn{ProducerID: txn.ProducerID, Epoch: txn.Epoch, First: txn.TxnFirst})
+	}
 	if c, ok := cleaningOf(p); ok {
 		n.Compaction = &catalog.Compaction{Cleaning: c, SizeBytes: log.Size()}
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
-	"github.com/moldau-broker/moldau/broker/internal/replica/reads"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -81,7 +80,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 	}
 	// Keep the log cleaner from removing tombstones, because a removal would force an upload that spans several jobs to start again.
 	kept := replica.Deletions().KeepUntil(p.until.Add(keepDeletionsFor + 2*p.cfg.Interval))
-	ok, err := reads.ForEachCommittedBatch(replica, job.LeaderEpoch, job.From, job.To, func(b batch.Batch) bool {
+	ok, err := forEachBatch(p.ctx, replica, job, func(b batch.Batch) bool {
 		if b.NextOffset() > job.To {
 			r.Failure, stopped = fmt.Sprintf("its high watermark %d is inside a batch", job.To), true
 			return false

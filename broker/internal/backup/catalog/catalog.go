@@ -32,12 +32,14 @@ type Note struct {
 	LeftOut bool         `json:"-"`
 	// Compaction is nil unless the log is compacted, or once was.
 	Compaction *Compaction `json:",omitempty"`
+	// OpenTxns lists the transactions that were open just after Start was read.
+	OpenTxns []OpenTxn `json:",omitempty"`
 }
 
 // LeaveOut excludes the partition's records from the backup, but keeps its end offset. The restored partition is empty
 // and continues at that offset, so the committed offsets of groups stay valid.
 func (n *Note) LeaveOut() {
-	*n = Note{ID: n.ID, LeaderEpoch: n.LeaderEpoch, Start: n.End, LogStart: n.End, End: n.End, LeftOut: true}
+	*n = Note{ID: n.ID, LeaderEpoch: n.LeaderEpoch, Start: n.End, LogStart: n.End, End: n.End, LeftOut: true, OpenTxns: n.OpenTxns}
 }
 
 // EpochStart is a leader epoch and its first offset.
@@ -116,7 +118,7 @@ type Catalog struct {
 }
 
 type partitionState struct {
-	Partition // Its fields Extents, Unfinished and NeedsLater are unused; the field main has their current values.
+	Partition // Its fields Extents, Unfinished, HasGaps and NeedsLater are unused; the field main has their current values.
 
 	main   logCopy
 	rebase *logCopy // Nil unless a smaller copy of a compacted log is being uploaded.
@@ -129,6 +131,7 @@ type partitionState struct {
 type logCopy struct {
 	extents    []Extent // Restore points share this array, so never modify an element or append in place.
 	unfinished bool
+	hasGaps    bool // Compaction had removed records from the uploaded ranges.
 	needsLater bool // Compaction may have removed values whose newer replacements are not uploaded yet.
 	// tail holds uploaded ranges that are separated from the field extents by a gap. For example, extents ends at offset 50 and tail
 	// begins at 80. Once the offsets 50-79 are uploaded, tail is appended to extents.
@@ -144,7 +147,7 @@ func New(from *RestorePoint) *Catalog {
 	c := &Catalog{states: map[ID]*partitionState{}}
 	if from != nil {
 		for id, p := range from.Partitions {
-			c.states[id] = &partitionState{Partition: p, main: logCopy{extents: p.Extents, unfinished: p.Unfinished, needsLater: p.NeedsLater, leaderEpoch: -1}}
+			c.states[id] = &partitionState{Partition: p, main: logCopy{extents: p.Extents, unfinished: p.Unfinished, hasGaps: p.HasGaps, needsLater: p.NeedsLater, leaderEpoch: -1}}
 		}
 	}
 	return c
@@ -181,7 +184,9 @@ func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*No
 func (t *partitionState) observe(n *Note) {
 	// Compaction on the old leader removed values because newer records replaced them. A new leader may lack those newer
 	// records. The old values are then current again, so the backup needs them.
-	mayUndoCleaning := n.Compaction != nil && n.LeaderEpoch != t.LeaderEpoch
+	// The new leader may not know that the log was ever compacted, because the topic's cleanup.policy may have changed since.
+	wasCompacted := n.Compaction != nil || t.main.hasGaps || t.rebase != nil
+	mayUndoCleaning := wasCompacted && n.LeaderEpoch != t.LeaderEpoch
 	if mayUndoCleaning && t.rebase != nil && t.rebase.needsLater {
 		t.rebase = nil
 	}
@@ -210,7 +215,7 @@ func (t *partitionState) observe(n *Note) {
 	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater {
 		tail = extents[1:] // Drop the first extent, because its base offset may be inside a batch.
 	}
-	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
+	if endOf(extents, -1) <= n.Start || diverged && wasCompacted || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
 		// Never move t.Start back. A new leader may have older records on its disk, but tiered storage already has those.
@@ -223,6 +228,7 @@ func (t *partitionState) observe(n *Note) {
 	if t.LogStart, t.Tiered, t.LeftOut = n.LogStart, n.Tiered, n.LeftOut; !n.Tiered {
 		t.LogStart = t.Start
 	}
+	t.OpenTxns = slices.DeleteFunc(slices.Clone(n.OpenTxns), func(txn OpenTxn) bool { return txn.First >= t.LogStart })
 	t.noteTieredEpoch(n)
 	t.noteProgress(false)
 }
@@ -372,7 +378,7 @@ func (c *logCopy) extend(n *Note, r Result) bool {
 		if c.leaderEpoch != n.LeaderEpoch || !noneRemoved && r.Cleaning.RemovedBelow > r.Job.From {
 			return false
 		}
-		c.needsLater = true
+		c.hasGaps, c.needsLater = true, true
 	}
 	c.extents = slices.Concat(c.extents, r.Extents)
 	if len(c.tail) > 0 && c.tail[0].Base == endOf(c.extents, -1) {
@@ -386,7 +392,7 @@ func (c *Catalog) RestorePoint() *RestorePoint {
 	point := &RestorePoint{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.states))}
 	for id, t := range c.states {
 		p := t.Partition
-		p.Extents, p.Unfinished, p.NeedsLater = t.main.extents, t.main.unfinished, t.main.needsLater
+		p.Extents, p.Unfinished, p.HasGaps, p.NeedsLater = t.main.extents, t.main.unfinished, t.main.hasGaps, t.main.needsLater
 		if point.Partitions[id] = p; !p.isValid() {
 			panic(fmt.Sprintf("BUG: the backup of %s-%d is %+v", t.at.Topic, id.Index, p))
 		}

@@ -102,6 +102,17 @@ type Partition struct {
 	// LeftOut is true if the settings exclude the topic from the backup. A restore then creates an empty log that begins at HighWatermark.
 	LeftOut bool     `json:"left_out,omitzero"`
 	Extents []Extent `json:"extents,omitempty"`
+	// HasGaps is true if compaction had removed records from the extents, even if the topic is no longer compacted.
+	HasGaps bool `json:"has_gaps,omitzero"`
+	// OpenTxns lists the open transactions that begin below LogStart. The backup may have none of their records.
+	OpenTxns []OpenTxn `json:"open_txns,omitempty"`
+}
+
+// OpenTxn is a transaction without a marker in one partition.
+type OpenTxn struct {
+	ProducerID int64 `json:"producer_id"`
+	Epoch      int16 `json:"epoch"` // The producer's epoch.
+	First      int64 `json:"first"` // The offset of its first record.
 }
 
 // End returns the offset after the last one in the backup.
@@ -117,7 +128,7 @@ func endOf(extents []Extent, start int64) int64 {
 func (p Partition) equal(o Partition) bool {
 	return p.Start == o.Start && p.LogStart == o.LogStart && p.HighWatermark == o.HighWatermark && p.LeaderEpoch == o.LeaderEpoch &&
 		p.Unfinished == o.Unfinished && p.Tiered == o.Tiered && p.TieredEpoch == o.TieredEpoch && p.LeftOut == o.LeftOut &&
-		p.NeedsLater == o.NeedsLater && slices.Equal(p.Extents, o.Extents)
+		p.NeedsLater == o.NeedsLater && p.HasGaps == o.HasGaps && slices.Equal(p.Extents, o.Extents) && slices.Equal(p.OpenTxns, o.OpenTxns)
 }
 
 // Metadata is a snapshot of the metadata log.

@@ -149,7 +149,7 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 		}
 		if i := slices.IndexFunc(t.main.extents, isLost); i >= 0 {
 			lost[t.main.extents[i].Pack] = true
-			t.main, t.rebase, t.note = logCopy{extents: t.main.extents[:i], unfinished: true, needsLater: true, leaderEpoch: -1}, nil, nil
+			t.main, t.rebase, t.note = logCopy{extents: t.main.extents[:i], unfinished: true, hasGaps: t.main.hasGaps, needsLater: true, leaderEpoch: -1}, nil, nil
 		}
 	}
 	return slices.Sorted(maps.Keys(lost))
