@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,6 +28,34 @@ func (e *MirrorError) Error() string { return e.Text }
 // Mirror sends a command to the coordinator of mirrors. It looks for the coordinator for at most Client.Timeout, and
 // repeats the command after a failover. The reply may have changes also with a *MirrorError.
 func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstate.Reply, error) {
+	if !c.Apply || c.Action != mirrorstate.Start && c.Action != mirrorstate.Recopy {
+		return cl.sendMirrorCommand(ctx, c)
+	}
+	// A repeated start or recopy does not mention what its first attempt has done, so the preview must supply those changes and
+	// their warnings. A promotion needs no preview, because the coordinator stores its warnings.
+	c.Apply = false
+	preview, err := cl.sendMirrorCommand(ctx, c)
+	if err != nil {
+		return mirrorstate.Reply{}, err
+	}
+	c.Apply = true
+	reply, err := cl.sendMirrorCommand(ctx, c)
+	isReported := map[mirrorstate.Change]bool{}
+	for _, change := range reply.Changes {
+		change.What = "" // The details can differ between two runs, for example in the size of a topic.
+		isReported[change] = true
+	}
+	unreported := slices.DeleteFunc(preview.Changes, func(change mirrorstate.Change) bool { change.What = ""; return isReported[change] })
+	if len(unreported) > 0 {
+		reply.Notes = append(slices.DeleteFunc(preview.Notes, func(note string) bool { return slices.Contains(reply.Notes, note) }), reply.Notes...)
+	}
+	if err == nil {
+		reply.Changes = append(unreported, reply.Changes...)
+	}
+	return reply, err
+}
+
+func (cl *Client) sendMirrorCommand(ctx context.Context, c mirrorstate.Command) (mirrorstate.Reply, error) {
 	const maxFailovers = 3 // A coordinator that cannot store its state ends at each try.
 	to, failovers := int32(AnyBroker), 0
 	var ended error

@@ -71,6 +71,17 @@ type OffsetLookupResult struct {
 // OffsetsForTimestamp returns, for each partition, the offset of the first record at or after timestamp
 // (in milliseconds). timestamp may also be a special value such as Latest.
 func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPartition, timestamp int64) (map[TopicPartition]OffsetLookupResult, error) {
+	found := make(map[TopicPartition]OffsetLookupResult, len(partitions))
+	for some := range ChunkBySize(partitions, func(p TopicPartition) int { return len(p.Topic) + 24 }) {
+		if err := cl.sendListOffsets(ctx, some, timestamp, found); err != nil {
+			return found, err
+		}
+	}
+	return found, nil
+}
+
+// sendListOffsets sends one ListOffsets request to each leader of the partitions, and adds the results to found.
+func (cl *Client) sendListOffsets(ctx context.Context, partitions []TopicPartition, timestamp int64, found map[TopicPartition]OffsetLookupResult) error {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	for topic, numbers := range GroupByTopic(partitions) {
@@ -84,8 +95,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPar
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	found := make(map[TopicPartition]OffsetLookupResult, len(partitions))
-	err := cl.retryWhile(ctx, cl.isFailoverError, func() error {
+	return cl.retryWhile(ctx, cl.isFailoverError, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 			if errors.Is(shard.Err, kerr.LeaderNotAvailable) { // One offline partition must not hide the others.
 				for _, rt := range shard.Req.(*kmsg.ListOffsetsRequest).Topics {
@@ -113,5 +123,4 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPar
 		}
 		return nil
 	})
-	return found, err
 }

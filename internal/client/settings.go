@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -52,9 +53,14 @@ func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Re
 	if len(resources) == 0 {
 		return nil, nil
 	}
-	all, err := cl.describeConfigs(ctx, broker, resources, names, false)
-	if err != nil {
-		return nil, err
+	var all []kmsg.DescribeConfigsResponseResource
+	namesBytes := len(strings.Join(names, " "))
+	for some := range ChunkBySize(resources, func(r Resource) int { return len(r.Name) + namesBytes + 8 }) {
+		described, err := cl.describeConfigs(ctx, broker, some, names, false)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, described...)
 	}
 	found := map[Resource]map[string]Setting{}
 	for _, described := range all {

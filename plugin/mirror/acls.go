@@ -72,7 +72,7 @@ func (r *runner) syncACLs(ctx context.Context) error {
 		{slices.DeleteFunc(c.create, isDeny), r.local.AddACLs},
 		{slices.DeleteFunc(c.remove, isAllow), r.local.RemoveACLs},
 	} {
-		for some := range chunkBySize(step.acls, aclBytes) {
+		for some := range client.ChunkBySize(step.acls, aclBytes) {
 			if err == nil {
 				err = step.change(ctx, some)
 			}
@@ -81,10 +81,10 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	return err
 }
 
-// aclBytes returns the size with which an ACL counts toward a request's limit, maxRequestBytes. Short ACLs count as larger than they
+// aclBytes returns the size with which an ACL counts toward a request's limit, client.MaxRequestBytes. Short ACLs count as larger than they
 // are, so that a request has at most about 500 of them.
 func aclBytes(a client.ACL) int {
-	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
+	return max(len(a.Name)+len(a.Principal)+len(a.Host), client.MaxRequestBytes/chunk)
 }
 
 // adoptACLs runs on the old primary in a failover with --reverse. It stores which ALLOW ACLs both clusters have on the topics that

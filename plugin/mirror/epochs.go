@@ -84,7 +84,7 @@ func (r *runner) askEpochEnds(ctx context.Context, round *plan.Round, epochs []e
 	for ends, epochs = map[epochOf]epochEnd{}, slices.Compact(epochs); len(epochs) > 0 && ctx.Err() == nil; {
 		req, asked, sizeBytes := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}, map[client.TopicPartition]int32{}, 0
 		epochs = slices.DeleteFunc(epochs, func(e epochOf) bool {
-			if _, has := asked[e.TopicPartition]; has || sizeBytes > maxRequestBytes { // A request can name each partition only once.
+			if _, has := asked[e.TopicPartition]; has || sizeBytes > client.MaxRequestBytes { // A request can name each partition only once.
 				return false
 			}
 			asked[e.TopicPartition], sizeBytes = e.epoch, sizeBytes+len(e.Topic)+20

@@ -55,7 +55,7 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 
 // askBuckets asks the leaders to check their tiered segments. A broker that does not answer in time causes no error, only missing reports.
 func (c *command) askBuckets(ctx context.Context, topics []string, patience time.Duration) (plan.Reports, error) {
-	reports, err := c.askBrokers(ctx, mirrorstate.Ask{CheckBucket: topics}, patience)
+	reports, err := c.askBrokersAbout(ctx, topics, patience, func(some []string) mirrorstate.Ask { return mirrorstate.Ask{CheckBucket: some} })
 	if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
 		return reports, fmt.Errorf("tiered records are not found: %w", err)
 	}
@@ -98,7 +98,7 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	if topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Local[name].Link.Topic != "" }); len(topics) == 0 {
 		return nil
 	}
-	reports, _ := c.askBrokers(ctx, mirrorstate.Ask{Anchor: topics}, 0)
+	reports, _ := c.askBrokersAbout(ctx, topics, 0, func(some []string) mirrorstate.Ask { return mirrorstate.Ask{Anchor: some} })
 	if why := plan.Unreported(w, reports, topics); why != "" {
 		return errors.New(why)
 	}
@@ -309,25 +309,22 @@ func (c *command) warnOfAges(ctx context.Context, topics []string) {
 
 // findLarger returns the partitions with a replica whose size on disk exceeds the topic's limit. A negative limit means none.
 func (c *command) findLarger(ctx context.Context, topics []string, limit func(plan.LocalTopic) int64) (map[client.TopicPartition]bool, error) {
-	var set kadm.TopicsSet
-	w := c.world()
+	w, limits := c.world(), map[string]int64{}
 	for _, name := range topics {
-		for i := range w.Local[name].Partitions {
-			if limit(w.Local[name]) >= 0 {
-				set.Add(name, i)
-			}
+		if bytes := limit(w.Local[name]); bytes >= 0 {
+			limits[name] = bytes
 		}
 	}
-	if len(set) == 0 {
+	if len(limits) == 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	larger := map[client.TopicPartition]bool{}
-	dirs, err := c.local.DescribeAllLogDirs(ctx, set)
+	dirs, err := c.local.DescribeAllLogDirs(ctx, nil) // Ask for all partitions, because a request that names them could be too large.
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if p.Size > limit(w.Local[p.Topic]) {
+			if bytes, has := limits[p.Topic]; has && p.Size > bytes {
 				larger[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] = true
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -51,6 +52,30 @@ func (r *runner) askBrokers(ctx context.Context, ask mirrorstate.Ask, patience t
 		return reports, nil
 	}
 	return reports, failures[slices.Min(slices.Collect(maps.Keys(failures)))]
+}
+
+// askBrokersAbout is askBrokers for a request that names topics, which must be sorted. It splits a request that would be too large,
+// and returns only the reports on those topics. It sends all parts even if a broker fails.
+func (r *runner) askBrokersAbout(ctx context.Context, topics []string, patience time.Duration, newAsk func(some []string) mirrorstate.Ask) (_ plan.Reports, failure error) {
+	all := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
+	for some := range chunkNames(topics) {
+		reports, err := r.askBrokers(ctx, newAsk(some), patience)
+		// Prefer an error that a broker has answered, because the callers ignore a broker that is silent.
+		if _, isAnswer := errors.AsType[*client.MirrorError](failure); !isAnswer {
+			failure = cmp.Or(err, failure)
+		}
+		for _, p := range reports.Partitions {
+			if _, isAsked := slices.BinarySearch(some, p.Topic); isAsked {
+				all.Add(p)
+			}
+		}
+	}
+	return all, failure
+}
+
+// chunkNames splits a list of topics into parts that each fit into a request.
+func chunkNames(topics []string) iter.Seq[[]string] {
+	return client.ChunkBySize(topics, func(name string) int { return len(name) + 8 })
 }
 
 // tellBrokers sends each broker its requests in order. Each request must have HintsOnly set.
@@ -292,7 +317,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 func (r *runner) giveHints(ctx context.Context, hints map[int32][]mirrorstate.Hint) error {
 	asks := map[int32][]mirrorstate.Ask{}
 	for id, all := range hints {
-		for some := range chunkBySize(all, hintBytes) {
+		for some := range client.ChunkBySize(all, hintBytes) {
 			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, Hints: some, HintsOnly: true})
 		}
 	}
@@ -400,7 +425,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 	for _, c := range commits {
 		sizeBytes += len(c.Topic) + len(c.Metadata) + 40
 	}
-	if sizeBytes > maxRequestBytes && len(commits) > 1 {
+	if sizeBytes > client.MaxRequestBytes && len(commits) > 1 {
 		return inHalves()
 	}
 	if isShare {

@@ -16,5 +16,5 @@ func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozenJSON[[]client.ACL](t, "mirror-acls", 1)
 	formattest.CheckFrozenJSON[[]plan.FailoverWarning](t, "mirror-doubts", 1)
 	formattest.CheckFrozenJSON[[]string](t, "mirror-own-ids", 1)
-	formattest.CheckFrozen(t, "mirror-keys", 2, fmt.Appendln(nil, specKind, topicKind, groupKind, warningsKind, aclsKind, adoptedKind, ownIDsKind, lossMarkKind), nil)
+	formattest.CheckFrozen(t, "mirror-keys", 3, fmt.Appendln(nil, specKind, topicKind, groupKind, warningsKind, aclsKind, adoptedKind, ownIDsKind, lossMarkKind, shareCopiesKind), nil)
 }

@@ -20,6 +20,9 @@ import (
 
 // This file has the requests that read groups and their offsets. Like those of source.go, they work with Kafka 1.0.
 
+// chunk is the maximum number of groups or ACLs in one request.
+const chunk = 500
+
 // listGroups returns the state of each matching group, which is empty before Kafka 2.6. After an error, some groups may be missing.
 func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern) (states map[string]string, share map[string]bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -101,40 +104,46 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topic
 // source. Its requests name each partition, because a response for all topics omits a partition whose only offset is still pending.
 func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
 	var topics []kmsg.OffsetFetchRequestGroupTopic
-	errs, bytesOfGroup := map[string]error{}, 0
 	for _, name := range w.Mirrors() {
 		if there := w.Source[name]; there.Partitions > 0 {
 			t := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
 			for i := range there.Partitions {
 				t.Partitions = append(t.Partitions, i)
 			}
-			topics, bytesOfGroup = append(topics, t), bytesOfGroup+len(name)+20+4*len(t.Partitions)
+			topics = append(topics, t)
 		}
 	}
-	if len(topics) == 0 {
-		return nil
-	}
+	sizeOf := func(t kmsg.OffsetFetchRequestGroupTopic) int { return len(t.Topic) + 20 + 4*len(t.Partitions) }
+	errs := map[string]error{}
 	var err error
-	for some := range slices.Chunk(groups, min(max(maxRequestBytes/bytesOfGroup, 1), chunk)) {
-		var answers map[string]kmsg.OffsetFetchResponseGroup
-		if !errors.Is(err, context.DeadlineExceeded) { // After one timeout, skip the other requests, which would probably time out too.
-			answers, err = fetchOffsets(ctx, cl, some, topics, onlyStable)
+	for someTopics := range client.ChunkBySize(topics, sizeOf) {
+		bytesOfGroup := 0
+		for _, t := range someTopics {
+			bytesOfGroup += sizeOf(t)
 		}
-		for _, name := range some {
-			g, answered := answers[name]
-			if refusal := kerr.ErrorForCode(g.ErrorCode); !answered || refusal != nil && !errors.Is(refusal, kerr.GroupIDNotFound) {
-				errs[name] = cmp.Or(refusal, err, errNoGroupInAnswer)
+		for some := range slices.Chunk(groups, min(max(client.MaxRequestBytes/bytesOfGroup, 1), chunk)) {
+			var answers map[string]kmsg.OffsetFetchResponseGroup
+			if !errors.Is(err, context.DeadlineExceeded) { // After one timeout, skip the other requests, which would probably time out too.
+				answers, err = fetchOffsets(ctx, cl, some, someTopics, onlyStable)
 			}
-			for _, t := range g.Topics {
-				if slices.ContainsFunc(t.Partitions, func(p kmsg.OffsetFetchResponseGroupTopicPartition) bool {
-					return p.ErrorCode == kerr.UnstableOffsetCommit.Code
-				}) {
+			for _, name := range some {
+				g, answered := answers[name]
+				if refusal := kerr.ErrorForCode(g.ErrorCode); !answered || refusal != nil && !errors.Is(refusal, kerr.GroupIDNotFound) {
+					errs[name] = cmp.Or(refusal, err, errNoGroupInAnswer)
+				}
+				if slices.ContainsFunc(g.Topics, hasPendingOffset) {
 					errs[name] = kerr.UnstableOffsetCommit
 				}
 			}
 		}
 	}
 	return errs
+}
+
+func hasPendingOffset(t kmsg.OffsetFetchResponseGroupTopic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p kmsg.OffsetFetchResponseGroupTopicPartition) bool {
+		return p.ErrorCode == kerr.UnstableOffsetCommit.Code
+	})
 }
 
 var errNoGroupInAnswer = errors.New("the response does not have the group")

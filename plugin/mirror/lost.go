@@ -279,7 +279,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 		c.note("WARNING: no sync cycle has completed since --groups was changed, so the groups that it added may have no offsets")
 	}
 	c.noteIfAny(slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsChained }),
-		"WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead")
+		"WARNING: the source's topics %s are themselves mirrors, or were until lately; if their copy there was not complete, the groups that write to them may be ahead")
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)
 	}

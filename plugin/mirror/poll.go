@@ -152,7 +152,6 @@ func (r *runner) poll(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	}
 	r.areEpochsDue = r.areEpochsDue || isSlow || round.MayHaveLostOffsets(r.rounds.Newest)
 	r.areOrphansDue = r.areOrphansDue || round.LacksOffsetsOf(r.rounds.Newest)
-	maps.Copy(r.wasShare, round.Share)
 	r.rounds.Add(round)
 	r.renewRounds(ctx, round)
 	r.setProblem("groups", round.Incomplete)
@@ -182,7 +181,7 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 	}
 	for _, name := range w.Mirrors() {
 		here := w.Local[name]
-		t := plan.RoundTopic{SinceMs: here.Link.SinceMs, Partitions: here.Partitions}
+		t := plan.RoundTopic{SinceMs: here.Link.SinceMs, IsAdopted: here.Link.Adopted, Partitions: here.Partitions}
 		if stored := w.Topics[name]; stored != nil && stored.SinceMs == t.SinceMs {
 			t.OwnSinceMs = stored.OwnSinceMs
 		}
@@ -299,13 +298,15 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal boo
 	known := r.warnings.Names(plan.Orphan, plan.AtSource)
 	for name, offsets := range local {
 		_, isKnown := slices.BinarySearch(known, name)
-		isOwnShare := share[name] && !r.wasShare[name] && !isKnown // A share group never seen at the source is a local one.
+		wasCopied := round.Share[name] || r.groups.ShareCopies.ByName[name] != nil
+		isOwnShare := share[name] && !wasCopied && !isKnown // A share group never seen at the source is a local one.
 		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool {
 			return isOwnShare || !o.IsCopy && !chosen.Matches(name)
 		})
 	}
 	if r.areOrphansDue = err != nil; err == nil { // After an error, keep the known warnings, and retry at the next poll.
 		known = nil
+		r.groups.ShareCopies.Forget(func(name, _ string, _ int64) bool { return listed.Matches(name) && !share[name] })
 	}
 	r.warnings.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
 }

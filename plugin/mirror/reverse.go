@@ -27,18 +27,27 @@ import (
 //
 // If the command fails between steps 1 and 2, both topics are read-only until the operator runs it again.
 
-func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirrorstate.Reply, error) {
+// askSource runs a command at the source. If the topics do not fit into one request, it runs the command once for each part of them.
+func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (all mirrorstate.Reply, _ error) {
 	if err := c.connect(); err != nil {
-		return mirrorstate.Reply{}, err
+		return all, err
 	}
 	ask.Source, ask.Cluster, ask.Apply = c.Reverse, c.node.Metadata().ClusterID(), c.Apply
-	ctx, cancel := context.WithTimeout(ctx, 3*catchUpTime)
-	defer cancel()
-	reply, err := c.source.Mirror(ctx, ask)
-	if err != nil {
-		return reply, fmt.Errorf("the source %s responded: %s", c.name, err.Error()) // Do not wrap the error, or a topic that the source lacks would be reported as missing in this cluster.
+	parts := slices.Collect(chunkNames(ask.Topics))
+	if len(parts) == 0 {
+		parts = [][]string{nil}
 	}
-	return reply, nil
+	all.Ends = map[string][]int64{}
+	for _, ask.Topics = range parts {
+		ctx, cancel := context.WithTimeout(ctx, 3*catchUpTime)
+		reply, err := c.source.Mirror(ctx, ask)
+		if cancel(); err != nil {
+			return all, fmt.Errorf("the source %s responded: %s", c.name, err.Error()) // Do not wrap the error, or a topic that the source lacks would be reported as missing in this cluster.
+		}
+		maps.Copy(all.Ends, reply.Ends)
+		all.Notes = append(all.Notes, reply.Notes...)
+	}
+	return all, nil
 }
 
 func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (ends map[string][]int64, _ error) {
@@ -156,7 +165,10 @@ func (c *command) handOver(ctx context.Context) error {
 		reports, err := c.flush(ctx, catchUpTime) // Sync now, because transaction markers may have been written after the link was set.
 		return cmp.Or(err, c.readFinalEnds(w, reports, links))
 	})
-	if err != nil {
+	if err == nil {
+		err = await(ctx, catchUpTime, func() error { return c.noteShareStarts(ctx, links) })
+	}
+	if err = errors.Join(err, c.storeGroups()); err != nil {
 		return err
 	}
 	// The new primary reads our group offsets next. A group that commits here after this moment keeps its offsets, because it still runs here.
@@ -164,6 +176,17 @@ func (c *command) handOver(ctx context.Context) error {
 		c.topics[name].HandedOverEnds, c.topics[name].OwnSinceMs = c.reply.Ends[name], time.Now().UnixMilli()
 	}
 	return c.storeTopics(c.Topics)
+}
+
+// noteShareStarts remembers where this cluster's share groups stand in the topics of links. Later progress is then known to be their own.
+func (c *command) noteShareStarts(ctx context.Context, links map[string]config.MirrorLink) error {
+	_, share, unlisted := listGroups(ctx, c.local, allGroups())
+	starts, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		return fmt.Errorf("its share groups cannot be read: %w", err)
+	}
+	c.groups.ShareCopies.NoteHandover(starts, links)
+	return nil
 }
 
 // checkSidesHaveNotChanged rejects a HandOver command that arrives after its failover has ended, because nothing would resume the topics it pauses.

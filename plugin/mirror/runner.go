@@ -27,7 +27,11 @@ const (
 )
 
 // The kinds of records in __moldau_mirrors. The kind is the first part of a record's key.
-const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, warningsKind, lossMarkKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts", "loss-mark"
+const (
+	specKind, topicKind, groupKind, shareCopiesKind = "source", "topic", "group", "share-copies"
+	aclsKind, adoptedKind, ownIDsKind               = "made-acls", "adopted-acls", "own-ids"
+	warningsKind, lossMarkKind                      = "doubts", "loss-mark"
+)
 
 // A runner does the mirror coordinator's work for one source cluster.
 type runner struct {
@@ -68,7 +72,6 @@ type runner struct {
 	storedWarnings []plan.FailoverWarning
 	areEpochsDue   bool              // The next poll must call findBeyondEpoch.
 	areOrphansDue  bool              // The next poll must call findOrphans.
-	wasShare       map[string]bool   // The share groups that this coordinator has seen at the source.
 	listed         map[string]string // The state of each group at the source that --groups matches.
 	// settings has, by topic, the source's settings that the mirror copies. A value is nil if the source does not reveal that topic's settings.
 	settings       map[string]map[string]string
@@ -92,7 +95,7 @@ func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
-		reverseMirrors: map[string]bool{}, unclearReverseMirrors: map[string]bool{}, chained: map[string]bool{}, setsRetention: map[string]bool{}, wasShare: map[string]bool{},
+		reverseMirrors: map[string]bool{}, unclearReverseMirrors: map[string]bool{}, chained: map[string]bool{}, setsRetention: map[string]bool{},
 		failingSince: map[string]time.Time{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
@@ -118,6 +121,10 @@ func (r *runner) load(kind, name string, value []byte) error {
 	case groupKind:
 		group := plan.Group{}
 		r.groups.ByName[name] = group
+		return json.Unmarshal(value, &group)
+	case shareCopiesKind:
+		group := plan.Group{}
+		r.groups.ShareCopies.ByName[name] = group
 		return json.Unmarshal(value, &group)
 	case warningsKind:
 		err := json.Unmarshal(value, &r.storedWarnings)
@@ -150,15 +157,22 @@ func (r *runner) storeTopics(names []string) error {
 	return r.store(values)
 }
 
+// storeGroups stores the groups that have changed. It stores the copies of share groups first, because they replace dropped positions.
 func (r *runner) storeGroups() error {
-	values := map[string]any{}
-	for name := range r.groups.Changed {
-		if values[r.key(groupKind, name)] = nil; r.groups.ByName[name] != nil {
-			values[r.key(groupKind, name)] = r.groups.ByName[name]
+	store := func(kind string, groups map[string]plan.Group, changed map[string]bool) error {
+		values := map[string]any{}
+		for name := range changed {
+			if values[r.key(kind, name)] = nil; groups[name] != nil {
+				values[r.key(kind, name)] = groups[name]
+			}
 		}
+		clear(changed)
+		return r.store(values)
 	}
-	clear(r.groups.Changed)
-	return r.store(values)
+	if err := store(shareCopiesKind, r.groups.ShareCopies.ByName, r.groups.ShareCopies.Changed); err != nil {
+		return err
+	}
+	return store(groupKind, r.groups.ByName, r.groups.Changed)
 }
 
 func (r *runner) storeFailoverWarnings() error {

@@ -99,7 +99,7 @@ func joinSettings(settings, other map[string]client.Setting) map[string]client.S
 func readSettingsAt(ctx context.Context, source *client.Client, broker int32, topics, names []string) (map[string]map[string]client.Setting, error) {
 	found := map[string]map[string]client.Setting{}
 	namesBytes := len(strings.Join(names, " "))
-	for some := range chunkBySize(topics, func(topic string) int { return len(topic) + namesBytes + 8 }) {
+	for some := range client.ChunkBySize(topics, func(topic string) int { return len(topic) + namesBytes + 8 }) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, name := range some {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})

@@ -190,7 +190,7 @@ func askOffsets(ctx context.Context, cl *client.Client, leader int32, partitions
 		replica, timestamp = debuggingReplica, latest
 	}
 	offsets := map[client.TopicPartition]int64{}
-	for some := range chunkBySize(partitions, func(c leadercheck.Claim) int { return len(c.Topic) + 24 }) {
+	for some := range client.ChunkBySize(partitions, func(c leadercheck.Claim) int { return len(c.Topic) + 24 }) {
 		req := &kmsg.ListOffsetsRequest{ReplicaID: replica, TimeoutMillis: int32(requestTimeout.Milliseconds())}
 		for _, c := range some {
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {

@@ -305,8 +305,8 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen m
 				own = append(own, group)
 			} else if t := c.topics[p.Topic]; t != nil && w.IsMirror(p.Topic) && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs) && c.groups.ByName[group] == nil {
 				own = append(own, group) // The topic is already a mirror, but the group was not copied so far.
-			} else if share[group] && w.IsMirror(p.Topic) && c.groups.ByName[group] == nil {
-				own = append(own, group) // A share group's offset does not show who has set it.
+			} else if share[group] && w.IsMirror(p.Topic) && c.groups.ByName[group] == nil && c.groups.ShareCopies.WouldReplace(w, group, p, o) {
+				own = append(own, group)
 			}
 		}
 	}

@@ -26,7 +26,7 @@ const (
 	// maxRecords limits the metadata records that one request causes, to half of the controller's limit.
 	maxRecords = 5000
 	// recordsPerTopic is how many metadata records a topic and its settings are assumed to cause, without its partitions. It is set
-	// too high on purpose: a request then has at most 100 topics, which keeps it below maxRequestBytes.
+	// too high on purpose: a request then has at most 100 topics, which keeps it below client.MaxRequestBytes.
 	recordsPerTopic = 50
 	changeTimeoutMs = 8000
 )
@@ -90,7 +90,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		return err
 	}
 	asks := map[int32][]mirrorstate.Ask{}
-	for some := range chunkBySize(limits, func(l mirrorstate.CleanLimit) int { return len(l.Topic) + 150 }) {
+	for some := range client.ChunkBySize(limits, func(l mirrorstate.CleanLimit) int { return len(l.Topic) + 150 }) {
 		for _, id := range r.node.Metadata().Brokers() {
 			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, CleanLimits: some, HintsOnly: true})
 		}
@@ -110,8 +110,8 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		if t, lacks := r.topicOf(w, name), r.settings[name] == nil || len(plan.ChangedSettings(local[name], r.settings[name])) > 0; r.wantedSettings(name) != nil && t.LacksSettings != lacks {
 			t.LacksSettings, changed = lacks, append(changed, name)
 		}
-		if t := r.topicOf(w, name); r.settings[name] != nil && t.IsChained != r.chained[name] {
-			t.IsChained, changed = r.chained[name], append(changed, name)
+		if t := r.topicOf(w, name); r.settings[name] != nil && t.NoteChained(time.Now(), w.Local[name], r.chained[name]) {
+			changed = append(changed, name)
 		}
 		if err != nil && changes[name] != nil { // Forget the source's settings, so that the next poll tries again and the problem stays in the status.
 			delete(r.settings, name)

@@ -1,6 +1,8 @@
 package mirrortest
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,6 +75,33 @@ func TestMirrorResumesWhenTheMiddleHasCopiedItsLossAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMirrorResumesAlthoughTheMiddleWasPromotedMeanwhile(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		c := a.world.start("c", 1).mirror("b")
+		a.produce("t", "k=0 k=1")
+		c.awaitSame(a, "t")
+		sleep(3 * time.Second)
+		b.do(mirrorstate.Pause, "a")
+		b.loseLog()
+		c.awaitReason("b", "t", mirrorstate.Diverged, "")
+		c.do(mirrorstate.Pause, "b")
+		b.do(mirrorstate.Resume, "a")
+		b.awaitSame(a, "t")
+		b.promoteAfterLoss("a")
+		sleep(time.Minute)
+		c.kill()
+		c.start().do(mirrorstate.Resume, "b")
+		b.produce("t", "k=2")
+		c.awaitSame(b, "t")
+		c.awaitText("b", mustVerify)
+		c.expectVerified("b")
+		sleep(time.Minute)
+		if notes := fmt.Sprint(c.promoteAfterLoss("b").Notes); strings.Contains(notes, "themselves mirrors") {
+			t.Errorf("after catching up, the notes are %s", notes)
+		}
+	})
 }
 
 // loseLog restarts the only node without its replica of the topic t.

@@ -1,14 +1,20 @@
 package mirrortest
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -192,15 +198,83 @@ func TestStuckRoundsHoldTheCleanerAtAGroup(t *testing.T) {
 	})
 }
 
-func TestChoiceNamesAShareGroupThatWorksHere(t *testing.T) {
+func TestChoiceNamesAShareGroupWhoseOffsetsAreReplaced(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0 k=1")
 		b.awaitSame(a, "t")
-		b.choose("a", mirrorstate.Choice{Topics: ".*"})
-		b.must(b.cl.AlterShareOffsets(b.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 2}))
-		preview, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything})
-		if b.must(err); !strings.Contains(fmt.Sprint(preview.Notes), "the groups queue have offsets here that those of the source replace") {
+		b.promoteAfterLoss("a")
+		a.setQueue(2)
+		_, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: mirrorstate.Choice{Topics: ".*"}, Existing: true})
+		a.must(err)
+		preview, err := a.cl.Mirror(a.ctx(), mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything})
+		if a.must(err); !strings.Contains(fmt.Sprint(preview.Notes), "the groups queue have offsets here that those of the source replace") {
 			t.Errorf("the preview has the notes %q", preview.Notes)
+		}
+	})
+}
+
+// The first coordinator cannot list the source's groups, so it cannot tell that one was deleted.
+func TestNextCoordinatorNamesADeletedShareGroup(t *testing.T) {
+	withQueue(t, func(a, b *cluster) {
+		a.rewire(func() { a.world.mu.breaks = func(request []byte) bool { return request[5] == byte(kmsg.ListGroups) } })
+		a.deleteGroup("queue")
+		sleep(3 * time.Minute)
+		b.kill()
+		a.rewire(func() { a.world.mu.breaks = nil })
+		b.start().awaitText("a", "old offsets that the source lacks, or that --groups leaves out: queue")
+	})
+}
+
+// replyLosingConn closes instead of delivering the first reply that lists the changes of an applied command.
+type replyLosingConn struct {
+	net.Conn
+
+	isApplying atomic.Bool
+	isLost     *atomic.Bool
+}
+
+func (c *replyLosingConn) Write(p []byte) (int, error) {
+	c.isApplying.Store(bytes.Contains(p, []byte(`"apply":true`)))
+	return c.Conn.Write(p)
+}
+
+func (c *replyLosingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.isApplying.Load() && bytes.Contains(p[:n], []byte(`"changes"`)) && !c.isLost.Swap(true) {
+		return 0, errors.Join(io.ErrUnexpectedEOF, c.Close())
+	}
+	return n, err
+}
+
+// loseFirstReply applies a command, which the client must repeat. It returns the changes and the notes of the reply.
+func (c *cluster) loseFirstReply(command mirrorstate.Command) string {
+	c.t.Helper()
+	var isLost atomic.Bool
+	cl := c.client(kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := c.dialer("test")(ctx, network, address)
+		return &replyLosingConn{Conn: conn, isLost: &isLost}, err
+	}))
+	command.Apply = true
+	reply, err := cl.Mirror(c.ctx(), command)
+	if c.must(err); !isLost.Load() {
+		c.t.Fatal("no reply was lost")
+	}
+	return fmt.Sprint(reply.Changes, reply.Notes)
+}
+
+func TestRepeatedCommandKeepsItsChangesAndWarnings(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.promoteAfterLoss("a")
+		a.produce("t", "k=stranded")
+		a.createTopic("own", 1)
+		a.commit("reader", "own", 0)
+		reply := a.loseFirstReply(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		if strings.Count(reply, "convert topic") != 2 || strings.Count(reply, "the groups g have offsets here") != 1 {
+			t.Errorf("the start replies %s", reply)
+		}
+		a.awaitReason("b", "t", mirrorstate.Diverged, "")
+		if reply := a.loseFirstReply(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "b"}); !strings.Contains(reply, "reader have offsets here that the mirror does not follow") {
+			t.Errorf("the recopy replies %s", reply)
 		}
 	})
 }

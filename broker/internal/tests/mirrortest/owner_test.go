@@ -65,6 +65,67 @@ func TestMovedShareGroupIsNeverReset(t *testing.T) {
 	})
 }
 
+// setQueue sets the start offset of the share group queue in t, and waits for a few polls.
+func (c *cluster) setQueue(start int64) {
+	c.t.Helper()
+	c.must(c.cl.AlterShareOffsets(c.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: start}))
+	sleep(10 * time.Second)
+}
+
+func (c *cluster) expectQueue(want int64) {
+	c.t.Helper()
+	if starts, err := c.cl.ShareStartOffsets(c.ctx(), "queue"); starts[client.TopicPartition{Topic: "t"}] != want {
+		c.t.Errorf("the share group has %v in %s, want %d: %v", starts, c.name, want, err)
+	}
+}
+
+// The failover is interrupted before its last step, and the old primary restarts.
+func TestShareGroupAfterAHandover(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(a *cluster)
+		want      int64
+	}{
+		"it goes on at the old primary": {func(a *cluster) { a.setQueue(3) }, 3},
+		"it has stopped there":          {func(*cluster) {}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withQueue(t, func(a, b *cluster) {
+				_, err := a.try(b.stepOfOldSide(mirrorstate.HandOver))
+				a.must(err)
+				b.promoteAfterLoss("a")
+				c.meanwhile(a)
+				a.kill()
+				_, err = a.start().try(b.stepOfOldSide(mirrorstate.Follow))
+				a.must(err)
+				b.setQueue(2)
+				a.expectQueue(c.want)
+			})
+		})
+	}
+}
+
+func TestShareGroupThatIsSelectedLater(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(b *cluster)
+		want      int64
+	}{
+		"it has gone on here":    {func(b *cluster) { b.setQueue(3) }, 3},
+		"it has begun anew here": {func(b *cluster) { b.deleteGroup("queue"); sleep(time.Minute); b.setQueue(3) }, 3},
+		"it has its old copy":    {func(b *cluster) { b.kill(); b.start() }, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withQueue(t, func(a, b *cluster) {
+				b.choose("a", mirrorstate.Choice{Topics: ".*"})
+				sleep(10 * time.Second)
+				c.meanwhile(b)
+				b.mirror("a")
+				a.setQueue(2)
+				b.expectQueue(c.want)
+			})
+		})
+	}
+}
+
 // The group goes back to the offset that a delayed request of the mirror wants to replace.
 func TestLateCopyDoesNotReplaceAnEqualOwnOffset(t *testing.T) {
 	withPipeline(t, func(a, b *cluster) {

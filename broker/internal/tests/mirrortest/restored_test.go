@@ -35,10 +35,17 @@ func (c *cluster) setLinksLate(command mirrorstate.Command) {
 		_, err := c.try(command)
 		failed <- err
 	}()
-	sleep(time.Second)
-	releaseTrial := c.letNewRequestsPass() // The first request only validates the links.
-	c.hold()
-	if releaseTrial(); <-failed == nil {
+	trials := 1 // The requests that only validate the links. The client precedes a start with a preview, which sends one more.
+	if command.Action == mirrorstate.Start {
+		trials++
+	}
+	for range trials {
+		sleep(time.Second)
+		releaseTrial := c.letNewRequestsPass()
+		c.hold()
+		releaseTrial()
+	}
+	if <-failed == nil {
 		c.t.Fatal("the command has succeeded")
 	}
 	c.release()
@@ -60,6 +67,24 @@ func TestInterruptedRelinkKeepsAMovedGroup(t *testing.T) {
 		a.commit("other", "t", 1)
 		b.awaitOffset("other", "t", 1)
 		b.expectOffsetStays("g", "t", 2)
+	})
+}
+
+func TestRestoredSourceAbortsATransactionWhoseRecordsItHadDeleted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		b := w.start("b", 1).mirror("a")
+		a.begin("x", "t", "k=open")
+		a.produce("t", "k=1 k=2")
+		b.awaitRecords("t", uncommitted, "0:k=open 1:k=1 2:k=2")
+		a.must(a.tryDeleteRecords("t", 0, 2))
+		a.loseAndRestore()
+		sleep(5 * time.Second)
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true, DeleteOlder: true})
+		b.must(err)
+		a.produce("t", "k=new")
+		b.awaitRecords("t", committed, "2:k=2 4:k=new")
 	})
 }
 

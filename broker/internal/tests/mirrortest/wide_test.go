@@ -76,15 +76,23 @@ func TestMirrorIsCompactedBesideManyPartitions(t *testing.T) {
 func TestManyTopicsWithLongNames(t *testing.T) {
 	slow.Test(t)
 	inWorld(t, func(w *world) {
-		a := w.start("a", 1, "queued.max.request.bytes=33000000") // That is the limit of a node with 128 MiB.
+		const limit = "queued.max.request.bytes=33000000" // That is the limit of a node with 128 MiB.
+		a := w.start("a", 1, limit)
 		for i := range 800 {
-			a.createTopic(fmt.Sprint(longName, i), 1)
+			a.createTopic(fmt.Sprint(longName, i), 1, "retention.ms=86400000 retention.bytes=1000000")
+			a.produce(fmt.Sprint(longName, i), "k=v")
 		}
-		b := w.start("b", 1).mirror("a")
+		a.commit("g", longName+"0", 0)
+		b := w.start("b", 1, limit).mirror("a")
 		b.awaitNoLag("a")
 		if n := len(b.status("a").Partitions); n != 800 {
 			t.Errorf("%d topics are mirrored", n)
 		}
+		reply, err := b.try(reverseA)
+		if w.must(err); strings.Contains(fmt.Sprint(reply.Notes), "not known") || strings.Contains(fmt.Sprint(reply.Notes), "WARNING") {
+			t.Errorf("the promotion has the notes %q", reply.Notes)
+		}
+		a.awaitNoLag("b")
 	})
 }
 

@@ -75,18 +75,24 @@ func (g Group) IsShare() bool {
 type Groups struct {
 	ByName map[string]Group
 	// Changed names the groups whose positions have changed. The caller must store them before it commits any offset.
-	Changed map[string]bool
+	Changed     map[string]bool
+	ShareCopies ShareCopies
 
 	retention time.Duration
 }
 
 // NewGroups returns a Groups that tracks no group yet. retention is this cluster's offsets.retention.minutes.
 func NewGroups(retention time.Duration) *Groups {
-	return &Groups{ByName: map[string]Group{}, Changed: map[string]bool{}, retention: retention}
+	copies := ShareCopies{ByName: map[string]Group{}, Changed: map[string]bool{}}
+	return &Groups{ByName: map[string]Group{}, Changed: map[string]bool{}, ShareCopies: copies, retention: retention}
 }
 
 func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) *Position {
-	if t := g.ByName[group][p.Topic]; t != nil && t.SinceMs == sinceMs {
+	return g.ByName[group].position(p, sinceMs)
+}
+
+func (g Group) position(p client.TopicPartition, sinceMs int64) *Position {
+	if t := g[p.Topic]; t != nil && t.SinceMs == sinceMs {
 		return t.Partitions[p.Partition]
 	}
 	return nil
@@ -101,8 +107,12 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			here, t := local.of(name, p), round.Topics[p.Topic]
 			at := g.position(name, p, t.SinceMs)
 			if at == nil {
-				at = g.add(name, p, t.SinceMs, here.At)
-				g.ByName[name][p.Topic].IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
+				if at = (&Position{Here: here.At, Seen: NoOffset}); round.Share[name] {
+					at = g.ShareCopies.firstPosition(name, p, t.SinceMs, t.IsAdopted, here.At)
+				}
+				tracked := topicOf(g.ByName, name, p.Topic, t.SinceMs)
+				tracked.Partitions[p.Partition], g.Changed[name] = at, true
+				tracked.IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
 			}
 			if at.observe(here, source.At, at.isOwn(here, cmp.Or(t.OwnSinceMs, t.SinceMs), round.Share[name]), hasChanged) {
 				g.Changed[name] = true
@@ -135,17 +145,15 @@ func (g *Groups) hasChangedAtSource(round *Round, name string) bool {
 	return false
 }
 
-func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) *Position {
-	if g.ByName[name] == nil {
-		g.ByName[name] = Group{}
+// topicOf returns a group's entry for a mirror topic. It adds an empty entry if there is none, or only one for an earlier mirror.
+func topicOf(groups map[string]Group, name, topic string, sinceMs int64) *GroupTopic {
+	if groups[name] == nil {
+		groups[name] = Group{}
 	}
-	t := g.ByName[name][p.Topic]
-	if t == nil || t.SinceMs != sinceMs {
-		t = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
-		g.ByName[name][p.Topic] = t
+	if t := groups[name][topic]; t == nil || t.SinceMs != sinceMs {
+		groups[name][topic] = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
 	}
-	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here, Seen: NoOffset}, true
-	return t.Partitions[p.Partition]
+	return groups[name][topic]
 }
 
 // Recall brings the tracked offsets up to date when the source is lost, so that no poll can do that. local has this cluster's group
@@ -171,6 +179,11 @@ func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
 			t.SinceMs, g.Changed[name] = sinceMs, true
+		}
+	}
+	for name, group := range g.ShareCopies.ByName {
+		if t := group[topic]; t != nil {
+			t.SinceMs, g.ShareCopies.Changed[name] = sinceMs, true
 		}
 	}
 }
@@ -200,10 +213,19 @@ func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has boo
 
 // Drop forgets the positions in topics that are no longer mirrors. If listed is not nil, it also forgets the groups not in it.
 func (g *Groups) Drop(w World, listed map[string]bool) {
+	isGone := func(_, topic string, sinceMs int64) bool {
+		return !w.IsMirror(topic) || w.Local[topic].Link.SinceMs != sinceMs
+	}
+	defer g.ShareCopies.Forget(isGone)
 	maps.DeleteFunc(g.ByName, func(name string, group Group) bool {
-		before := len(group)
+		before, isUnlisted := len(group), listed != nil && !listed[name]
 		maps.DeleteFunc(group, func(topic string, t *GroupTopic) bool {
-			return !w.IsMirror(topic) || w.Local[topic].Link.SinceMs != t.SinceMs || listed != nil && !listed[name]
+			if isUnlisted && t.IsShare {
+				for i, at := range t.Partitions {
+					g.ShareCopies.remember(name, client.TopicPartition{Topic: topic, Partition: i}, t.SinceMs, at)
+				}
+			}
+			return isUnlisted || isGone(name, topic, t.SinceMs)
 		})
 		if len(group) < before {
 			g.Changed[name] = true

@@ -16,6 +16,7 @@ func TestUnchangedStartOfAShareGroupIsSetOnce(t *testing.T) {
 	g, began := NewGroups(time.Hour), time.Unix(1, 0)
 	for i, want := range []int{1, 0} {
 		round := &Round{Number: i + 1, Began: began.Add(time.Duration(i) * time.Hour), Offsets: offsets, Share: map[string]bool{"queue": true}}
+		round.Topics = map[string]RoundTopic{"t": {IsAdopted: true}} // The local offset dates from before the mirror.
 		g.Observe(round, offsets)
 		due := g.Due(round, func(client.TopicPartition) int64 { return 200 })["queue"]
 		if len(due) != want {

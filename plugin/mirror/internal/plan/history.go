@@ -38,7 +38,7 @@ type Topic struct {
 	NeededEnds []int64 `json:"needed_ends,omitempty"`
 	// IsPassedOver is true if the last copy of group offsets did not wait for this topic's records, because the source had deleted the topic.
 	IsPassedOver bool `json:"is_passed_over,omitempty"`
-	// IsChained is true if the source's topic was itself a mirror when the coordinator last read its settings.
+	// IsChained is true if the source's topic is itself a mirror. After a promotion there, it stays true until this topic has caught up.
 	IsChained bool `json:"is_chained,omitempty"`
 	// SourceCompacts is true if the source's cleanup.policy included compact when it was last read. The mirror's own policy can differ.
 	SourceCompacts bool `json:"source_compacts,omitempty"`
@@ -54,6 +54,7 @@ type Topic struct {
 
 	// The following times tell whether a poll or a run of `moldau mirror verify` began too early to count. They are not stored, because
 	// such work ends with its coordinator.
+	unchainedAt  time.Time           // When this coordinator first saw that the source's topic is no longer a mirror.
 	lossSeenAt   time.Time           // When a leader last reported a higher LossEpoch.
 	distrustedAt time.Time           // When RequireComparison was last called.
 	failedAt     map[int32]time.Time // By partition: a comparison that began before this time does not count.
@@ -121,6 +122,22 @@ func (t *Topic) NoteRetention(here LocalTopic) (isChanged bool) {
 		t.LowestRetention = &retention
 	}
 	return isChanged
+}
+
+// NoteChained keeps IsChained up to date, and reports whether the topic must be stored. isChained says whether the source's topic
+// is a mirror now.
+//
+// A promotion at the source does not change how its earlier records came there. It may have lost some and copied them again, or have
+// missed tombstones. So the topic counts as chained until each of its partitions has all records that the source had after the promotion.
+func (t *Topic) NoteChained(now time.Time, here LocalTopic, isChained bool) (isChanged bool) {
+	was := t.IsChained
+	if isChained || !was {
+		t.IsChained, t.unchainedAt = isChained, time.Time{}
+	} else {
+		t.unchainedAt = cmp.Or(t.unchainedAt, now)
+		t.IsChained = slices.ContainsFunc(indexes(here.Partitions), func(i int32) bool { return !t.synced[i].at.After(t.unchainedAt) })
+	}
+	return t.IsChained != was
 }
 
 // NoteAdopted keeps AdoptedPartitions up to date, and reports whether the topic must be stored.

@@ -39,6 +39,7 @@ type Round struct {
 type RoundTopic struct {
 	SinceMs       int64
 	OwnSinceMs    int64 // Local commits after this time belong to their group; see Topic.OwnSinceMs.
+	IsAdopted     bool  // The topic existed before it became a mirror; see config.MirrorLink.
 	Starts, Marks []int64
 	Epochs        []int32 // The source's leader epochs in which the high watermarks (Marks) were read.
 	// Problem says why the source's high watermarks (Marks) are missing. IsAbsent is true if the source's metadata lacks the topic, and
