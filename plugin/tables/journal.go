@@ -1,12 +1,17 @@
 package tables
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
@@ -19,8 +24,10 @@ import (
 const journalTimeout = 20 * time.Second
 
 // journalState is the content of the topic __moldau_tables. A record's key is a table's id, and its value is that table's state (plan.Head).
+// A table that is not created yet has a record with its plan.Starts instead.
 type journalState struct {
-	heads plan.Heads
+	heads  plan.Heads
+	starts map[string]*plan.Starts // By topic id.
 	// err is set while the state of some table cannot be decoded. That table's name and topic are unknown, so no table may change.
 	err error
 }
@@ -33,7 +40,7 @@ type headJournal struct {
 
 func newHeadJournal(life context.Context, node host.Node) *headJournal {
 	topic := &journal.Topic{Name: config.TablesTopic, Cluster: journal.ClusterOf(node)}
-	f := journal.NewFollower[journalState](life, topic, &replayer{log: node.Logger, heads: plan.Heads{}, unreadable: map[string]error{}})
+	f := journal.NewFollower[journalState](life, topic, &replayer{log: node.Logger, heads: plan.Heads{}, starts: map[string]*plan.Starts{}, unreadable: map[string]error{}})
 	return &headJournal{f, journal.NewWriter(f, journal.WriterOptions{})}
 }
 
@@ -70,7 +77,11 @@ func (j *headJournal) Write(ctx context.Context, id string, next *plan.Head, che
 		if v.State.err != nil {
 			return nil, v.State.err
 		}
-		return []journal.Record{r}, check(v.State.heads)
+		records := []journal.Record{r}
+		if next != nil && next.Dropped == nil && v.State.starts[next.TopicID] != nil { // The table has its starts now.
+			records = append(records, journal.Record{Key: []byte(plan.StartsKeyPrefix + next.TopicID)})
+		}
+		return records, check(v.State.heads)
 	})
 	if err != nil {
 		return fmt.Errorf("writing the topic %s: %w", config.TablesTopic, err)
@@ -78,10 +89,53 @@ func (j *headJournal) Write(ctx context.Context, id string, next *plan.Head, che
 	return nil
 }
 
+// knownStarts returns this broker's cached starts for the table of a topic, or nil.
+func (j *headJournal) knownStarts(topicID string) *plan.Starts {
+	if v := j.follower.Newest(); v != nil {
+		return v.State.starts[topicID]
+	}
+	return nil
+}
+
+// addStarts adds the answers of t's leaders to the stored starts of its table, and returns the result. It returns nil if the
+// table exists. It also removes the starts of the topics that m shows to be deleted.
+func (j *headJournal) addStarts(ctx context.Context, m host.Metadata, t *topic, answers map[int32]position.End) (starts *plan.Starts, _ error) {
+	if _, err := j.Read(ctx); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
+	defer cancel()
+	id := plan.Identity{Name: plan.NameOf(t.Topic), TopicID: t.TopicID.String()}
+	err := j.writer.Write(ctx, func(v *journal.View[journalState]) ([]journal.Record, error) {
+		// If this broker's metadata is older than a drop of the table, the table is not turned on.
+		if starts = nil; hasTable(v.State.heads, t) || errors.Is(v.State.heads.CheckCreate(id, t.MetadataOffset), plan.ErrDropped) {
+			return nil, nil
+		}
+		stored := v.State.starts[id.TopicID]
+		starts = cmp.Or(stored, plan.NewStarts(t.Topic, t.partitions, t.MetadataOffset)).With(answers)
+		if stored != nil && len(stored.Unknown) == len(starts.Unknown) {
+			return nil, nil
+		}
+		records := []journal.Record{{Key: []byte(plan.StartsKeyPrefix + id.TopicID), Value: starts.Encode()}}
+		for _, topicID := range slices.Sorted(maps.Keys(v.State.starts)) {
+			other := v.State.starts[topicID]
+			if now, exists := m.Topic(other.Topic); other.MetadataOffset <= m.Offset() && (!exists || now.ID.String() != topicID) && topicID != id.TopicID {
+				records = append(records, journal.Record{Key: []byte(plan.StartsKeyPrefix + topicID)})
+			}
+		}
+		return records, v.State.err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("writing the topic %s: %w", config.TablesTopic, err)
+	}
+	return starts, nil
+}
+
 // replayer implements journal.Machine. It builds the state of each table from the records of the topic __moldau_tables.
 type replayer struct {
-	log   *slog.Logger
-	heads plan.Heads
+	log    *slog.Logger
+	heads  plan.Heads
+	starts map[string]*plan.Starts
 	// unreadable has an error for each table id whose newest record cannot be decoded.
 	unreadable map[string]error
 	published  journalState // The cached result of Publish. Each change resets it.
@@ -91,17 +145,39 @@ func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
 	id := string(in.Key)
 	r.published = journalState{}
 	delete(r.unreadable, id)
-	if in.Value == nil {
-		delete(r.heads, id)
-		return
-	}
-	h, err := plan.DecodeHead(in.Value)
-	if err == nil && h.ID != id {
-		err = fmt.Errorf("it has the key of another table than %s", h.ID)
+	var err error
+	if topicID, isStarts := strings.CutPrefix(id, plan.StartsKeyPrefix); isStarts {
+		err = r.applyStarts(topicID, in.Value)
+	} else {
+		err = r.applyHead(id, in.Value)
 	}
 	if err != nil {
 		r.unreadable[id] = fmt.Errorf("the record at offset %d of the topic %s cannot be read: %w; was a newer release here?", offset, config.TablesTopic, err)
-		return
+	}
+}
+
+func (r *replayer) applyStarts(topicID string, value []byte) error {
+	if delete(r.starts, topicID); value == nil {
+		return nil
+	}
+	starts, err := plan.DecodeStarts(value)
+	if err == nil {
+		r.starts[topicID] = starts
+	}
+	return err
+}
+
+func (r *replayer) applyHead(id string, value []byte) error {
+	if value == nil {
+		delete(r.heads, id)
+		return nil
+	}
+	h, err := plan.DecodeHead(value)
+	if err != nil {
+		return err
+	}
+	if h.ID != id {
+		return fmt.Errorf("it has the key of another table than %s", h.ID)
 	}
 	if r.heads[id] == nil && h.Dropped == nil {
 		if old := r.heads.Named(h.Name); old != nil {
@@ -117,11 +193,12 @@ func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
 		}
 	}
 	r.heads[id] = h
+	return nil
 }
 
 func (r *replayer) Publish() journalState {
 	if r.published.heads == nil {
-		r.published.heads = maps.Clone(r.heads)
+		r.published.heads, r.published.starts = maps.Clone(r.heads), maps.Clone(r.starts)
 		for _, err := range r.unreadable {
 			r.published.err = err
 		}
@@ -136,7 +213,7 @@ func (r *replayer) Notice(e journal.Event) {
 			r.log.Error("the table journal has lost records; each table continues from the state that is left, or begins again in a new folder",
 				slog.String("topic", config.TablesTopic), runbook.TableStopped.Attr())
 		}
-		r.heads, r.unreadable, r.published = plan.Heads{}, map[string]error{}, journalState{}
+		r.heads, r.starts, r.unreadable, r.published = plan.Heads{}, map[string]*plan.Starts{}, map[string]error{}, journalState{}
 	case journal.Corrupt:
 		r.log.Error("the table journal has a corrupt batch; a table may continue from an earlier state",
 			slog.String("topic", config.TablesTopic), slog.Int64("offset", e.Offset), slog.Any("err", e.Err), runbook.TableStopped.Attr())

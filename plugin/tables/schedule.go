@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -39,7 +38,8 @@ type topic struct {
 	// The field Leaders of the Source has only the partitions that this broker leads.
 	keeper.Source
 
-	interval time.Duration
+	partitions int
+	interval   time.Duration
 	// topicRetention is the topic's retention.ms. It is negative if records never expire.
 	topicRetention int64
 	leaderless     error // An error that names a partition without a leader, or nil.
@@ -56,7 +56,7 @@ func (s *service) readTopic(m host.Metadata, name string) *topic {
 		return nil
 	}
 	source, _ := s.readSource(m, name, mode)
-	out := &topic{Source: source, interval: t.Settings.DurationFromMillis(config.TableInterval), topicRetention: t.Settings.Int(config.RetentionMs)}
+	out := &topic{Source: source, partitions: len(t.Partitions), interval: t.Settings.DurationFromMillis(config.TableInterval), topicRetention: t.Settings.Int(config.RetentionMs)}
 	for i, l := range t.Partitions {
 		if l.Broker < 0 && out.leaderless == nil {
 			out.leaderless = keeper.Blame(keeper.CauseLog, fmt.Errorf("partition %d has no leader; run: moldau cluster", i))
@@ -119,13 +119,8 @@ type job struct {
 type feed struct {
 	job
 	topic *topic
-	// since is the offset in the cluster's metadata log at which this broker created this state.
-	since int64
 
-	// enabledAt is when this broker saw the table being turned on, or zero. A job that begins soon after that saves the partitions'
-	// log start offsets in starts. Without them, the table would report every record that the topic has ever deleted as missed.
-	enabledAt time.Time
-	// starts says where the new table will begin to read. It is cleared once the table exists. Only the running job uses it.
+	// starts has the answers of the leaders for a new table, until they are stored; see plan.Starts. Only the running job uses it.
 	starts map[int32]position.End
 	// version is the highest plan.Head.Version that a job has seen; a lower one shows that commits were lost. It is 0 before
 	// the first append, and -1 after checkVersion has failed. Only the running job uses it.
@@ -209,8 +204,6 @@ func (s *service) wakeUp() {
 
 // refreshLocked updates s.mu.feeds from the newest cluster metadata, so that each topic whose table is on has an entry. It returns the metadata.
 func (s *service) refreshLocked() host.Metadata {
-	s.forgetMadeTablesLocked()
-	defer s.renewDroppedFeedsLocked()
 	m := s.node.Metadata()
 	if m.Offset() == s.mu.metadataOffset {
 		return m
@@ -218,23 +211,13 @@ func (s *service) refreshLocked() host.Metadata {
 	before := s.mu.feeds
 	s.mu.metadataOffset, s.mu.feeds = m.Offset(), map[string]*feed{}
 	for _, name := range m.TopicsWith(config.Table) {
-		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
+		t, f := s.readTopic(m, name), before[name]
 		if t == nil {
-			if source, ok := s.readSource(m, name, ""); ok && before == nil {
-				// The table is off at startup, but may have been on before. Remember that, so that records deleted since then count as missed.
-				s.mu.paused[name] = &feed{topic: &topic{Source: source}, since: m.Offset()}
-			}
 			continue
 		}
-		delete(s.mu.paused, name)
-		switch {
-		case before == nil:
-			f = &feed{since: m.Offset()}
-		case f == nil || f.topic.TopicID != t.TopicID:
-			f = &feed{since: m.Offset(), enabledAt: time.Now()}
-		case len(t.Leaders) == 0:
-			// This broker leads no partition of the topic any more, so forget its errors. The new leaders report their own.
-			f = &feed{since: m.Offset(), enabledAt: f.enabledAt}
+		// If this broker leads no partition of the topic any more, forget its errors. The new leaders report their own.
+		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 {
+			f = new(feed)
 		}
 		f.hasInherited = f.hasInherited || f.topic != nil && t.leadsMoreThan(f.topic)
 		f.topic, s.mu.feeds[name] = t, f
@@ -243,46 +226,8 @@ func (s *service) refreshLocked() host.Metadata {
 		if s.mu.feeds[name] != f && (f.isRunning || f.isUnpublished) {
 			s.mu.ended = append(s.mu.ended, f)
 		}
-		if s.mu.feeds[name] == nil {
-			// The table was turned off. Keep the saved log start offsets, because this broker may still create the table when it is turned on again.
-			s.mu.paused[name] = f
-		}
 	}
-	maps.DeleteFunc(s.mu.paused, func(name string, f *feed) bool {
-		t, exists := m.Topic(name)
-		return !exists || t.ID != f.topic.TopicID
-	})
 	return m
-}
-
-// renewDroppedFeedsLocked resets the append state of each topic whose table was dropped and turned on again. It learns of the drop
-// from the table's stored state, because this broker may never see the short-lived cluster metadata in which the table was off.
-func (s *service) renewDroppedFeedsLocked() {
-	for _, h := range s.journal.known() {
-		f := s.mu.feeds[h.Topic]
-		if f == nil || h.Dropped == nil || keeper.CheckOwner(h, &f.topic.Source) != nil {
-			continue
-		}
-		if t, droppedAt := f.topic, h.Dropped.MetadataOffset; f.since <= droppedAt && droppedAt < t.MetadataOffset {
-			s.mu.ended = append(s.mu.ended, f)
-			s.mu.feeds[h.Topic] = &feed{topic: t, since: t.MetadataOffset, enabledAt: time.Now()}
-		}
-	}
-}
-
-// forgetMadeTablesLocked removes the entries of s.mu.paused that are no longer needed. An entry keeps a topic's log start offsets
-// for the creation of its table, so it can go once that table was created. An earlier table of the topic, which was dropped before
-// the entry was made, does not count.
-func (s *service) forgetMadeTablesLocked() {
-	if len(s.mu.paused) == 0 {
-		return
-	}
-	for _, h := range s.journal.known() {
-		f := s.mu.paused[h.Topic]
-		if f != nil && keeper.CheckOwner(h, &f.topic.Source) == nil && (h.Dropped == nil || h.Dropped.MetadataOffset >= f.topic.MetadataOffset) {
-			delete(s.mu.paused, h.Topic)
-		}
-	}
 }
 
 // firstUnread returns the first offset of a partition that its table has not read, or math.MaxInt64 if the table is not turned on.
@@ -441,17 +386,11 @@ func (s *service) checkAdoption(h *plan.Head) error {
 	return s.keeper.CheckAdoption(h)
 }
 
-// sourceOf describes the topic for an append job. For a new table it first saves the log start offsets, which needs no object
-// store. So if the store is down, the table can later report the records that retention has deleted during the outage.
-func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Source {
+// sourceOf describes the topic for an append job. It fails if the table does not exist yet, and its starts are not all stored.
+func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) (_ *keeper.Source, err error) {
 	source := t.Source
-	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
-		f.starts = nil
-	} else if deadline := f.enabledAt.Add(patience); f.starts == nil && time.Now().Before(deadline) {
-		// Ask at once, without waiting for a job slot, because records may be deleted in the meantime.
-		f.starts = s.findStarts(ctx, t, deadline)
-	}
-	source.Starts = f.starts
+	source.Starts, err = s.storeStarts(ctx, f, t)
+	source.LacksStarts = source.Starts == nil
 	newest := &t.Source
 	source.Newest = func() *keeper.Source {
 		if m := s.node.Metadata(); newest != nil && m.Offset() != newest.MetadataOffset {
@@ -459,47 +398,12 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 		}
 		return newest
 	}
-	return &source
-}
-
-// findStarts returns the log start offsets for a new table, and never nil. It asks the leaders in parallel, because retention
-// keeps deleting records while one leader hangs. Until the deadline, it asks again for the partitions that got no answer.
-func (s *service) findStarts(ctx context.Context, t *topic, deadline time.Time) map[int32]position.End {
-	starts, isAnswered := map[int32]position.End{}, map[int32]bool{}
-	for id := t.TopicID; t != nil && t.TopicID == id; t = s.readTopic(s.node.Metadata(), t.Topic) {
-		byBroker := map[int32][]checkedread.Leader{}
-		for _, l := range slices.Concat(t.Leaders, t.Others) {
-			if !isAnswered[l.Partition] {
-				byBroker[l.Broker] = append(byBroker[l.Broker], l)
-			}
-		}
-		var mu sync.Mutex
-		var asking sync.WaitGroup
-		for _, leaders := range byBroker {
-			part := t.Source
-			part.Leaders, part.Others = leaders, nil
-			asking.Go(func() {
-				found, answered := s.keeper.FindStarts(ctx, &part)
-				mu.Lock()
-				defer mu.Unlock()
-				maps.Copy(starts, found)
-				for _, p := range answered {
-					isAnswered[p] = true
-				}
-			})
-		}
-		asking.Wait()
-		isComplete := t.leaderless == nil && len(isAnswered) == len(t.Leaders)+len(t.Others)
-		if isComplete || time.Now().After(deadline) || retry.Sleep(ctx, tick/5) != nil {
-			break
-		}
-	}
-	return starts
+	return &source, err
 }
 
 func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan struct{}) {
 	ctx, name := s.life, plan.NameOf(t.Topic)
-	source := s.sourceOf(ctx, f, t)
+	source, unstarted := s.sourceOf(ctx, f, t)
 	s.mu.Lock()
 	checkHint := f.hasInherited
 	f.hasInherited = false
@@ -511,6 +415,9 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	}
 	h := s.journal.known().Named(name)
 	lag, err := s.poll(ctx, t, h)
+	if unstarted != nil && h == nil {
+		lag.HasWork, err = false, unstarted
+	}
 	if keeper.CheckOwner(h, source) != nil {
 		// The table with this name belongs to another topic.
 		// Ignore it, because an error about its files would reveal their location to this topic's users.

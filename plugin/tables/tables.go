@@ -81,8 +81,6 @@ type service struct {
 		feeds map[string]*feed
 		// chores has the state of the maintenance jobs, by table id.
 		chores map[string]*chore
-		// paused has, by topic, the state of tables that were turned off before they were created. It keeps their log start offsets.
-		paused map[string]*feed
 		// republished has, by table id, the value of s.foreignHints when this broker last scheduled a rewrite of the table's
 		// version-hint.text. If s.foreignHints is higher, another cluster may have overwritten that file since, so it is written again.
 		republished map[string]int32
@@ -157,7 +155,6 @@ func (s *service) Start() error {
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
-	s.mu.paused = map[string]*feed{}
 	s.journal = newHeadJournal(s.life, node)
 	s.store = &watchedStore{store: store, place: place}
 	s.keeper = &keeper.Keeper{
@@ -176,10 +173,6 @@ func (s *service) Start() error {
 		return err
 	}
 	s.journal.follower.Start()
-	// Read the cluster metadata before serving any client, so that a table which a client turns on from now on is recognized as new.
-	s.mu.Lock()
-	s.refreshLocked()
-	s.mu.Unlock()
 	s.running.Go(s.schedule)
 	if !s.isDrill {
 		s.running.Go(s.watchForClone)

@@ -294,6 +294,9 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 			return nil, err
 		}
 	}
+	if h == nil && s.LacksStarts {
+		return nil, plan.ErrDropped
+	}
 	if h == nil {
 		return k.create(ctx, s, heads)
 	}
@@ -355,11 +358,9 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 // startTimeout is how long FindStarts waits for a leader. Records that retention deletes during the wait are not reported as missed.
 const startTimeout = 10 * time.Second
 
-// FindStarts returns where a table that is turned on now begins to read each partition. If retention or compaction removes an unread record after this
-// call, the table reports it as missed (plan.Gap). For a partition that is not in the result, the table reports all records that were ever removed.
-//
-// answered lists the partitions whose leaders have answered, so the caller need not ask for them again.
-func (k *Keeper) FindStarts(ctx context.Context, s *Source) (_ map[int32]position.End, answered []int32) {
+// FindStarts returns where a table that is turned on now begins to read each partition whose leader answers. If retention or
+// compaction removes an unread record after this call, the table reports it as missed (plan.Gap).
+func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]position.End {
 	ends, isSilent := map[int32]position.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
 		if isSilent[l.Broker] {
@@ -369,16 +370,12 @@ func (k *Keeper) FindStarts(ctx context.Context, s *Source) (_ map[int32]positio
 		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil {
 			isSilent[l.Broker] = !isAnswer
 		} else {
-			answered = append(answered, l.Partition)
-		}
-		if first.Offset > 0 || first.Baseline != (position.Baseline{}) {
 			ends[l.Partition] = first
 		}
 	}
-	return ends, answered
+	return ends
 }
 
-// findStart returns where a new table begins to read one partition. With an error, the result may have the offset but lack Baseline.
 func (k *Keeper) findStart(ctx context.Context, s *Source, l checkedread.Leader) (position.End, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -113,8 +113,10 @@ type Source struct {
 	Newest func() *Source
 	// Leaders has the partitions to read, each with its leader. Others has the partitions that other brokers lead and read.
 	Leaders, Others []checkedread.Leader
-	// Starts says where a new table begins to read each partition. It comes from FindStarts, and may be nil. An existing table ignores it.
+	// Starts says where a new table begins to read each partition. It is plan.Starts.Ends, and may be nil. An existing table ignores it.
 	Starts map[int32]position.End
+	// LacksStarts means that the caller has not found Starts, as when the table still seemed to exist. The table must then not be created.
+	LacksStarts bool
 	// MetadataOffset is the offset of the cluster metadata from which this Source was built.
 	MetadataOffset int64
 }

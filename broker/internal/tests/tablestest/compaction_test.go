@@ -1,8 +1,10 @@
 package tablestest
 
 import (
+	"maps"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -11,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
@@ -206,5 +209,29 @@ func TestGapsOfFormerCompactionAreNoLoss(t *testing.T) {
 		c.set("t", "moldau.table=raw")
 		c.wantRows("t", "0:4 0:5")
 		c.wantCompactedGaps("t")
+	})
+}
+
+func TestGapsOfFormerCompactionAreNoLossAfterARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old := newBackedUp(t, lake, backup)
+		maps.Copy(old.config.Settings, parse(eagerCleaner, "moldau.backup.interval.ms=120000"))
+		old.start()
+		_, err := old.admin.CreateTopic(old.ctx(), 1, 1, map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("1000"), "min.cleanable.dirty.ratio": new("0")}, "t")
+		old.must(err)
+		for range 6 {
+			pass(2 * time.Second)
+			old.must(old.admin.Raw.ProduceSync(old.ctx(), &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte("a")}).FirstErr())
+		}
+		pass(20 * time.Second)
+		old.set("t", "cleanup.policy=delete")
+		pass(5 * time.Minute)
+		old.stop()
+		restored := newBackedUp(t, lake, backup)
+		restored.restore(restore.Options{TakeOver: true})
+		restored.set("t", "moldau.table=raw")
+		restored.wantRows("t", "0:4 0:5")
+		restored.wantCompactedGaps("t")
 	})
 }

@@ -101,17 +101,18 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 	slow.Test(t)
 	for name, tc := range map[string]struct {
 		// log has a letter for each step: r is a record, t one of a transaction, c its commit marker, o transactions in another topic,
-		// w a wait, and k a kill. The capital is corrupt.
+		// w a wait, k a kill, and j a kill that loses the journal. The capital is corrupt.
 		settings, log string
 		rows          string
 		gapOffsets    int64
 	}{
-		"compacted":         {"cleanup.policy=compact min.compaction.lag.ms=3600000", "rRr", "0:0 0:2", 1},
-		"in a transaction":  {"", "tTtc", "0:0 0:2", 1},
-		"the last record":   {"", "rrR", "0:0 0:1", 1},
-		"the commit marker": {"", "ttCtcwk", "0:0 0:1 0:3", 0},
-		"the last marker":   {"", "ttCro", "0:0 0:1 0:3", 0},
-		"and a crash":       {"", "ttCrowk", "0:0 0:1 0:3", 0}, // Only the journal shows that the transaction has ended.
+		"compacted":           {"cleanup.policy=compact min.compaction.lag.ms=3600000", "rRr", "0:0 0:2", 1},
+		"in a transaction":    {"", "tTtc", "0:0 0:2", 1},
+		"the last record":     {"", "rrR", "0:0 0:1", 1},
+		"the commit marker":   {"", "ttCtcwk", "0:0 0:1 0:3", 0},
+		"the last marker":     {"", "ttCro", "0:0 0:1 0:3", 0},
+		"and a crash":         {"", "ttCrowk", "0:0 0:1 0:3", 0}, // Only the journal shows that the transaction has ended.
+		"without the journal": {"", "ttCrowj", "0:3", 1},         // Nothing proves the commit, so the operator must delete its records first.
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -147,12 +148,15 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 				}
 				copy(data[end-4:], "ZZ")
 				c.must(os.WriteFile(files[0], data, 0o600))
-				if strings.Contains(tc.log, "k") {
-					c.must(errors.Join(c.Kill(old), c.Restart(old)))
+				if strings.ContainsAny(tc.log, "kj") {
+					if c.must(c.Kill(old)); strings.Contains(tc.log, "j") {
+						c.must(os.Remove(filepath.Join(files[0], "..", "..", "moldau-journal")))
+					}
+					c.must(c.Restart(old))
 				}
 				var moves kadm.AlterPartitionAssignmentsReq
 				moves.Assign("t", 0, []int32{int32(old%3 + 1)})
-				c.await(func() error {
+				salvage := func(wantLog string) error {
 					req := kmsg.NewPtrFetchRequest()
 					wanted := kmsg.NewFetchRequestTopicPartition()
 					topics, _ := c.admin.ListTopics(c.ctx(), "t")
@@ -160,8 +164,16 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 					req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: topics["t"].ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
 					_, err := c.admin.Raw.Broker(old).Request(c.ctx(), req)
 					c.admin.Scrub(c.ctx(), []int32{int32(old)}, scrubstate.Request{AcceptLosses: []scrubstate.Corruption{{Topic: "t", Last: 9}}})
-					return cmp.Or(err, map[bool]error{false: errors.New("nothing is given up")}[strings.Contains(c.log.String(), "records lost")])
-				})
+					return cmp.Or(err, map[bool]error{false: fmt.Errorf("the log lacks %q", wantLog)}[strings.Contains(c.log.String(), wantLog)])
+				}
+				if strings.Contains(tc.log, "j") {
+					c.await(func() error { return salvage("no running replica can repair") })
+					if pass(10 * time.Second); salvage("records lost") == nil {
+						t.Fatal("a salvage has guessed the outcome of the transaction")
+					}
+					c.deleteRecords("t", 0, 2)
+				}
+				c.await(func() error { return salvage("records lost") })
 				_, err = c.admin.AlterPartitionAssignments(c.ctx(), moves)
 				c.must(err)
 				c.await(func() error { return map[bool]error{true: errors.New("it has not moved")}[c.leader("t", 0) == old] })

@@ -445,29 +445,6 @@ func TestGapInAPartitionThatWasNeverRead(t *testing.T) {
 	})
 }
 
-// A broker that has restarted does not know where the topic began, so it counts all that is deleted.
-func TestGapOfATableThatBeginsLate(t *testing.T) {
-	for restarts, start := range map[bool]int64{false: 1, true: 0} {
-		runWith(t, testcluster.Config{Nodes: 1, Dir: t.TempDir(), Settings: parse()}, func(c *cluster) {
-			c.createTopic("t", 1, "moldau.table=off")
-			c.produce("t", 0, "before the table", "missed", "a")
-			c.deleteRecords("t", 0, 1)
-			c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
-			c.set("t", "moldau.table=raw")
-			c.awaitTrouble("t", "store")
-			if c.deleteRecords("t", 0, 2); restarts {
-				c.must(c.Stop())
-				c.must(c.Restart())
-			}
-			c.lake.SetFaults(nil)
-			c.wantRows("t", "0:2")
-			if g := c.head("t").Gaps; len(g) != 1 || g[0].Start != start || g[0].End != 2 {
-				t.Errorf("the gaps are %+v, want one from %d", g, start)
-			}
-		})
-	}
-}
-
 // The overruled replica leads again, and has compacted its own records at the offsets of the lost rows.
 func TestForkThatCompactionHides(t *testing.T) {
 	slow.Test(t)

@@ -195,7 +195,8 @@ func (s *sim) startBroker(g *generation, broker int32) {
 			}
 			if lag.HasWork {
 				if g.heads.Named("t") == nil && a.random.IntN(2) == 0 {
-					source.Starts, _ = k.FindStarts(ctx, source)
+					found := k.FindStarts(ctx, source)
+					source.Starts = (&plan.Starts{Unknown: slices.Sorted(maps.Keys(found))}).With(found).Ends
 				}
 				_, err := k.Append(ctx, source)
 				a.checkError(err)

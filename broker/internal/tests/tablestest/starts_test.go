@@ -1,6 +1,7 @@
 package tablestest
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
@@ -65,6 +67,42 @@ func TestPauseKeepsTheGapForAnotherProcess(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestartBeforeTheTableIsMadeKeepsItsStart(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		c.produce("t", 0, "before the table", "missed", "a")
+		c.deleteRecords("t", 0, 1)
+		c.failBucket()
+		c.set("t", "moldau.table=raw")
+		c.awaitTrouble("t", "store")
+		c.deleteRecords("t", 0, 2)
+		c.must(errors.Join(c.Kill(1), c.Restart(1)))
+		c.mendBucket()
+		c.wantRows("t", "0:2")
+		c.wantGap("t", 1, 2)
+	})
+}
+
+func TestNewTableWaitsForTheStartOfEachPartition(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("other", 1) // This creates the journal with all its replicas.
+		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 2, Replicas: 1, Configs: parse("moldau.table.interval.ms=1000")})
+		c.must(err)
+		c.produce("t", 0, "a")
+		c.produce("t", 1, "before the table", "a")
+		c.deleteRecords("t", 1, 1)
+		pass(5 * time.Second)
+		away := c.leader("t", 1)
+		c.must(c.Stop(away))
+		c.await(func() error { return set(c.ctx(), c.admin, "t", "moldau.table=raw") })
+		pass(2 * time.Minute)
+		c.must(c.Restart(away))
+		if c.wantRows("t", "0:0 1:1"); len(c.head("t").Gaps) > 0 {
+			t.Errorf("the gaps are %+v", c.head("t").Gaps)
+		}
+	})
 }
 
 func TestTableAfterADropBeginsWithoutAGap(t *testing.T) {
