@@ -280,7 +280,7 @@ func (s *Shard) startRejoinTimer(g *group, m *consumerMember) {
 }
 
 // handleClassicLeaveInConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
-func (s *Shard) handleClassicLeaveInConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
+func (s *Shard) handleClassicLeaveInConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember, version int16) (codes []int16) {
 	var gone []*consumerMember
 	for _, l := range leaving {
 		m, code := g.consumers.members[l.MemberID], int16(0)
@@ -299,7 +299,7 @@ func (s *Shard) handleClassicLeaveInConsumerGroup(g *group, leaving []kmsg.Leave
 		codes = append(codes, code)
 	}
 	if len(gone) > 0 {
-		s.fenceMembers(g, ReasonLeft, gone...)
+		s.fenceMembers(g, ReasonLeft+formatJoinOrLeaveReason(version, leaveReasonVersion, leaving[0].Reason), gone...)
 	}
 	return codes
 }

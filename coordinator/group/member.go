@@ -62,7 +62,7 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 	g := s.groups[req.Group]
 	var codes []int16
 	if g != nil && g.consumers != nil {
-		codes = s.handleClassicLeaveInConsumerGroup(g, leaving)
+		codes = s.handleClassicLeaveInConsumerGroup(g, leaving, req.Version)
 	}
 	left := false
 	for i, l := range leaving {
