@@ -99,13 +99,80 @@ func TestStoryExplainsCommonMistakes(t *testing.T) {
 			},
 			`Hint: group "g" rebalances again and again, because client "app"`,
 		},
+		"only one side has the prefix of the environment": {
+			nil,
+			func(t *testing.T, mb *brokertest.Cluster) {
+				pollFor(t, groupClient(t, mb, "g", "dev.orders", app), time.Second)
+			},
+			`topic "dev.orders", which does not exist; there is "orders"`,
+		},
+		"a producer is not flushed": {
+			nil,
+			func(t *testing.T, mb *brokertest.Cluster) {
+				cl := client(t, mb, app, kgo.ManualFlushing())
+				cl.Produce(t.Context(), &kgo.Record{Topic: "orders"}, nil)
+				time.Sleep(time.Second)
+				cl.Close()
+			},
+			"closed without a flush",
+		},
+		"a consumer reads one of the partitions": {
+			[]brokertest.Option{brokertest.Topic("clicks", 4), brokertest.Records("clicks", brokertest.Record{}, brokertest.Record{Partition: 1}, brokertest.Record{Partition: 2})},
+			func(t *testing.T, mb *brokertest.Cluster) {
+				start := kgo.NewOffset().AtStart()
+				pollFor(t, client(t, mb, app, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"clicks": {0: start, 2: start}})), time.Minute)
+			},
+			`Records went to client "app", but none of those in partition 1. A consumer without a group`,
+		},
+		"related records have no key": {
+			[]brokertest.Option{brokertest.Topic("steps", 2)},
+			func(t *testing.T, mb *brokertest.Cluster) {
+				cl := client(t, mb, app, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+				produce(t, cl, "steps", "paid")
+				produce(t, cl, "steps", "sent")
+			},
+			"2 records have no key, and are spread over 2 partitions",
+		},
+		"two services share a group": {
+			nil,
+			func(t *testing.T, mb *brokertest.Cluster) {
+				groupClient(t, mb, "g", "orders", kgo.ClientID("billing"))
+				groupClient(t, mb, "g", "orders", kgo.ClientID("shipping"))
+				mb.WaitForStableGroup("g", 2)
+			},
+			`Group "g" had 2 members at once ("billing", "shipping")`,
+		},
+		"a consumer commits the offset of its record": {
+			[]brokertest.Option{brokertest.Records("orders", brokertest.Record{}, brokertest.Record{})},
+			func(t *testing.T, mb *brokertest.Cluster) {
+				cl := groupClient(t, mb, "g", "orders", app)
+				last := cl.PollFetches(t.Context()).Records()[1]
+				last.Offset-- // The client adds one.
+				failOnError(t, cl.CommitRecords(t.Context(), last))
+			},
+			`Group "g" has committed 1 of 2 records. It will get the last record of each partition again`,
+		},
+		"a consumer commits after its session": {
+			[]brokertest.Option{brokertest.Records("orders", brokertest.Record{})},
+			func(t *testing.T, mb *brokertest.Cluster) {
+				// The coordinator gets no heartbeats, as if the application sent none.
+				mb.On(kmsg.Heartbeat).Handle(func(_ context.Context, r *brokertest.Request) (kmsg.Response, error) {
+					return r.Body.ResponseKind(), nil
+				})
+				cl := groupClient(t, mb, "g", "orders", app)
+				records := cl.PollFetches(t.Context()).Records()
+				time.Sleep(time.Minute)
+				cl.CommitRecords(t.Context(), records...)
+			},
+			`Hint: client "app" at 127.0.0.1 dropped out of group "g" before it had committed its work (a member's session expired)`,
+		},
 		"the password is wrong": {
 			secured,
 			func(t *testing.T, mb *brokertest.Cluster) { client(t, mb, app, login("hunter2")).Ping(t.Context()) },
 			"Check the client's user name, password and sasl.mechanism",
 		},
 		"the client does not log in": {
-			secured, func(t *testing.T, mb *brokertest.Cluster) { send(t, client(t, mb, app), "orders", 1) }, "is the client's security.protocol PLAINTEXT?",
+			secured, func(t *testing.T, mb *brokertest.Cluster) { send(t, client(t, mb, app), "orders", 1) }, "is the client's security.protocol PLAINTEXT? Set the client's security.protocol",
 		},
 		"an ACL is missing": {
 			secured,
@@ -145,6 +212,31 @@ func TestStoryOfAWorkingApplicationHasNoHint(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestMemberThatTheTestRemovesGetsNoHint(t *testing.T) {
+	evict := func(mb *brokertest.Cluster) { mb.Evict("g", "app") }
+	for name, tc := range map[string]struct {
+		options []kgo.Opt
+		remove  func(*brokertest.Cluster)
+	}{
+		"an eviction from a classic group":  {nil, evict},
+		"an eviction from a consumer group": {[]kgo.Opt{kgo.ServerSideBalancer()}, evict},
+		"a skip in time":                    {nil, func(mb *brokertest.Cluster) { mb.Advance(time.Minute) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Records("orders", brokertest.Record{}))
+				cl := groupClient(t, mb, "g", "orders", append(tc.options, kgo.ClientID("app"))...)
+				records := cl.PollFetches(t.Context()).Records()
+				tc.remove(mb)
+				cl.CommitRecords(t.Context(), records...)
+				if story := mb.Story(); !strings.Contains(story, "UNKNOWN_MEMBER_ID") || strings.Contains(story, "Hint") {
+					t.Errorf("the commit was not refused, or the story has a hint")
+				}
+			})
+		})
+	}
 }
 
 func TestEventsShowFaultsAndOutlastRestarts(t *testing.T) {

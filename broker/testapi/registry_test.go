@@ -46,6 +46,22 @@ func TestFaultsReachTheRegistry(t *testing.T) {
 	}
 }
 
+func TestStoryHasTheRequestsToTheRegistry(t *testing.T) {
+	s := startServer(t, Config{}, config.RegistryListener, "127.0.0.1:0")
+	s.runScript(`POST faults {"registry":"/subjects/","action":"error","errorCode":503,"times":2}
+		POST faults {"registry":"/subjects/","action":"lose-response","times":1}`)
+	for range 4 {
+		s.askRegistry("POST", "/subjects/orders-value/versions", dishSchema)
+	}
+	s.askRegistry("GET", "/schemas/ids/9", "")
+	s.runScript(`GET story => 200 POST /subjects/orders-value/versions: HTTP 503 Service Unavailable (injected by the test) (2 times
+		GET story => 200 POST /subjects/orders-value/versions: CONNECTION_CLOSED (injected by the test)
+		GET story => 200 POST /subjects/orders-value/versions\n
+		GET story => 200 GET /schemas/ids/9: HTTP 404 Not Found"
+		POST reset
+		GET story => 200 No client has sent a request`)
+}
+
 func TestRecordsAreDecodedBySchema(t *testing.T) {
 	s := startServer(t, Config{}, config.RegistryListener, "127.0.0.1:0")
 	s.askRegistry("POST", "/subjects/orders-value/versions", dishSchema)

@@ -146,6 +146,9 @@ func (cl *Client) Diagnose(ctx context.Context, a Activity) ([]explain.Hint, err
 			}
 			return isEmpty, err == nil && ends.Error() == nil
 		},
+		FindUnfinished: func(group string, before time.Time) []explain.Position {
+			return cl.findUnfinishedRecords(ctx, group, before)
+		},
 	}
 	var topicsErr, transactionsErr error
 	if slices.ContainsFunc(facts.Events, explain.NeedsTopics) {
@@ -159,6 +162,33 @@ func (cl *Client) Diagnose(ctx context.Context, a Activity) ([]explain.Hint, err
 	}
 	facts.Transactions, transactionsErr = cl.listBlockingTransactions(ctx, a.answering)
 	return explain.Hints(facts), cmp.Or(topicsErr, transactionsErr)
+}
+
+// findUnfinishedRecords returns the committed offsets of a group that point to a record from before a time. It leaves
+// out what it cannot read, because the hint is useful without it.
+func (cl *Client) findUnfinishedRecords(ctx context.Context, group string, before time.Time) (unfinished []explain.Position) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // A partition may have no leader.
+	defer cancel()
+	fetched, _ := cl.FetchOffsets(ctx, group)
+	committed := offsetsByPartition(fetched)
+	if len(committed) == 0 {
+		return nil
+	}
+	partitions := slices.SortedFunc(maps.Keys(committed), TopicPartition.Compare)
+	newer, _ := cl.OffsetsForTimestamp(ctx, partitions, before.UnixMilli())
+	ends, _ := cl.OffsetsForTimestamp(ctx, partitions, Latest)
+	for _, p := range partitions {
+		firstNewer, ok := newer[p]
+		if firstNewer.At < 0 && firstNewer.Err == nil { // All records are older.
+			firstNewer = ends[p]
+		}
+		// A consumer that has finished a transaction's records may commit the offset of the transaction's marker. So a
+		// single offset that is left proves nothing.
+		if ok && firstNewer.Err == nil && committed[p]+1 < firstNewer.At {
+			unfinished = append(unfinished, explain.Position{Topic: p.Topic, Partition: p.Partition, Offset: committed[p]})
+		}
+	}
+	return unfinished
 }
 
 // listBlockingTransactions does not retry, so that a coordinator that is down does not hold up the other hints.

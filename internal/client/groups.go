@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // Group describes a group and its members.
@@ -18,6 +21,29 @@ type Group struct {
 	Coordinator           kadm.BrokerDetail
 	Members               []GroupMember
 	Epoch, TargetEpoch    *int32 // Nil with the classic protocol.
+}
+
+// DescribeIdleMembers returns a clause about the members that get no records because the group has too few partitions.
+// It returns "" if there are none. Such members are no mistake, because a team may want them as standbys.
+func (g Group) DescribeIdleMembers() string {
+	idle, partitionsOfTopic := 0, map[string]int{}
+	for _, m := range g.Members {
+		if len(m.Assigned) == 0 && len(m.Subscribed) > 0 {
+			idle++
+		}
+		for _, p := range m.Assigned {
+			partitionsOfTopic[p.Topic]++
+		}
+	}
+	if g.State != "Stable" || g.IsShare || idle == 0 || len(partitionsOfTopic) == 0 {
+		return ""
+	}
+	most := slices.Max(slices.Collect(maps.Values(partitionsOfTopic)))
+	if most >= len(g.Members) {
+		return ""
+	}
+	return fmt.Sprintf("the group gives no records to %d of its %d members, because each partition goes to one member, and its largest topic has only %s; "+
+		"to use more members, add partitions", idle, len(g.Members), units.Count(most, "partition"))
 }
 
 // GroupMember is one member of a group.

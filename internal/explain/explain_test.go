@@ -33,13 +33,24 @@ func TestHints(t *testing.T) {
 	fetch := request("Fetch", "orders", "", "", 1)
 	fetch.Bytes = 1
 	events := func(e ...activity.Event) []activity.Event { return e }
+	refusedCommit := request("OffsetCommit", "orders", "", "UNKNOWN_MEMBER_ID", 1)
+	refusedCommit.Group = "g"
+	leaves := func(reason string, at int64) activity.Event {
+		e := membership("-a")[0]
+		e.Reason, e.Last = reason, e.Last.Add(time.Duration(at))
+		return e
+	}
+	lostCommit := func(reason string) []string {
+		return []string{app + ` dropped out of group "g" before it had committed its work (` + reason + `), so the group gets those records again`}
+	}
+	const pollTimeout = "a member left; client: consumer poll timeout has expired."
 	for name, tc := range map[string]struct {
 		events []activity.Event
 		want   []string
 	}{
 		"clients with the same rejection share a hint": {
 			events(other, request("Produce", "orders", "", "MESSAGE_TOO_LARGE", 3)),
-			[]string{`topic "orders" rejected the records of 5 requests from ` + app + ` and 1 other client: MESSAGE_TOO_LARGE`},
+			[]string{`topic "orders" rejected the records of 5 requests from ` + app + ` and client "other" at 10.0.0.1: MESSAGE_TOO_LARGE`},
 		},
 		"an injected error is no mistake":   {events(injected), nil},
 		"a retried error is no mistake":     {events(request("Produce", "orders", "", "NOT_LEADER_OR_FOLLOWER", 9)), nil},
@@ -55,6 +66,10 @@ func TestHints(t *testing.T) {
 			[]string{app + ` asked for topic "payment", which was then created automatically; there is also "payments", and one of the two has no records`},
 		},
 		"two similar topics with records": {events(request("Metadata", "borders", activity.AutoCreated, "", 1)), nil},
+		"a typo has created a topic with records": {
+			events(request("Metadata", "paymnets", activity.AutoCreated, "", 1)),
+			[]string{app + ` asked for topic "paymnets", which was then created automatically; there is also "payments"`},
+		},
 		"a denial": {
 			events(request("Fetch", "orders", "", "TOPIC_AUTHORIZATION_FAILED", 1)),
 			[]string{`User:ann, with ` + app + `, was denied Fetch topic "orders": TOPIC_AUTHORIZATION_FAILED`},
@@ -69,6 +84,12 @@ func TestHints(t *testing.T) {
 			membership("+a -a +b -b +c -c"),
 			[]string{`group "g" rebalances again and again, because ` + app + ` has joined and dropped out 3 times (last: a member left)`},
 		},
+		"a commit after a leave":           {events(leaves("a member left", 0), refusedCommit), lostCommit("a member left")},
+		"a commit after the session":       {events(leaves("a member's session expired", 0), refusedCommit), lostCommit("a member's session expired")},
+		"Java's consumer polls too late":   {events(leaves(pollTimeout, 0)), lostCommit(pollTimeout)},
+		"a commit after a stated reason":   {events(leaves("a member left; client: member was removed by an admin", 0), refusedCommit), nil},
+		"a leave after a refused commit":   {events(refusedCommit, leaves("a member left", 1)), nil},
+		"a refused commit of no member":    {events(refusedCommit), nil},
 		"two flaps":                        {membership("+a -a +b -b +c"), nil},
 		"a rolling restart":                {membership("-a +d -b +e -c +f -g +h"), nil},
 		"a short run of several consumers": {membership("+a +b +c -a -b -c"), nil},
@@ -76,7 +97,7 @@ func TestHints(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var got []string
 			for _, h := range Hints(Facts{
-				Events: tc.events, Topics: []string{"borders", "orders", "payment", "payments"},
+				Events: tc.events, Topics: []string{"borders", "orders", "payment", "payments", "paymnets"},
 				IsEmpty: func(topic string) (bool, bool) { return topic == "payment", true },
 			}) {
 				got = append(got, h.Problem)
@@ -89,10 +110,11 @@ func TestHints(t *testing.T) {
 }
 
 func TestFindSimilarName(t *testing.T) {
-	names := []string{"orders", "orders-1", "orders-eu", "customer.events", "log"}
+	names := []string{"orders", "orders-1", "orders-eu", "customer.events", "log", "qa-stock"}
 	for name, want := range map[string]string{
 		"order": "orders", "Orders": "orders", "odrers": "orders", "ordres-eu": "orders-eu", "customer_events": "customer.events", "costumer-events": "customer.events",
 		"orders": "", "ord": "", "offers": "", "orders-2": "", "orders-es": "", "lag": "", "LOG": "log",
+		"dev.orders": "orders", "orders_PROD": "orders", "stock": "qa-stock", "prod-stock": "", "orders.dlt": "", "new-orders": "", "devorders": "",
 	} {
 		if got := findSimilarName(name, names); got != want {
 			t.Errorf("%q is similar to %q, want %q", name, got, want)
@@ -115,10 +137,10 @@ func TestStory(t *testing.T) {
   3.000s  app   Metadata topic "a" "b"
   3.000s  \x1b  rebalance of group "g": a member left
 Hint: something failed. Fix it.`
-	if diff := cmp.Diff(want, Story(events, 0, []Hint{{Problem: "something failed", Advice: "Fix it."}}, 3)); diff != "" {
+	if diff := cmp.Diff(want, Story(events, 0, nil, []Hint{{Problem: "something failed", Advice: "Fix it."}}, 3)); diff != "" {
 		t.Errorf("story (-want +got):\n%s", diff)
 	}
-	if got := Story(slices.Clip(events[:1]), 0, nil, 3); !strings.Contains(got, "ApiVersions") {
+	if got := Story(slices.Clip(events[:1]), 0, nil, nil, 3); !strings.Contains(got, "ApiVersions") {
 		t.Errorf("a client that has only connected is missing: %s", got)
 	}
 }

@@ -22,6 +22,10 @@ type Facts struct {
 	IsEmpty func(topic string) (isEmpty, ok bool)
 	// Transactions lists the transactions that have been open for too long.
 	Transactions []Transaction
+	// HasSkippedTime means that a test has advanced the brokers' clock, which expires the members of healthy consumers.
+	HasSkippedTime bool
+	// FindUnfinished, if not nil, returns the committed offsets of a group that point to a record from before a time.
+	FindUnfinished func(group string, before time.Time) []Position
 }
 
 // Hint is a likely mistake of an application.
@@ -48,7 +52,7 @@ func Hints(f Facts) []Hint {
 	requests := slices.DeleteFunc(slices.Clone(f.Events), func(e activity.Event) bool { return e.IsRebalance() || e.IsInjected || e.IsInternal })
 	var all []Hint
 	for _, find := range []func([]activity.Event) []Hint{
-		rejectedRecords, deniedRequests, f.misspeltTopics, f.openTransactions, f.flappingMembers, lastingErrors, f.skippedRecords,
+		rejectedRecords, deniedRequests, f.misspeltTopics, f.openTransactions, f.flappingMembers, f.lostCommits, lastingErrors, f.skippedRecords,
 	} {
 		hints := find(requests)
 		all = append(all, hints[:min(len(hints), maxHintsOfAKind)]...)
@@ -85,11 +89,16 @@ func groupEvents(events []activity.Event, keyOf func(activity.Event) string) (pr
 	return problems
 }
 
-// who names the clients that have a problem.
+// who names the clients that have a problem. It names both of two clients, because they may disturb each other.
 func (p *problem) who() string {
 	text := nameClient(p.Identity)
-	if len(p.clients) > 1 {
-		text += " and " + units.Count(len(p.clients)-1, "other client")
+	if len(p.clients) > 2 {
+		return text + " and " + units.Count(len(p.clients)-1, "other client")
+	}
+	for other := range p.clients {
+		if name := nameClient(other); name != nameClient(p.Identity) {
+			text += " and " + name
+		}
 	}
 	return text
 }
@@ -133,9 +142,13 @@ func deniedRequests(events []activity.Event) (hints []Hint) {
 		return keyIf(strings.HasSuffix(e.Error, "_AUTHORIZATION_FAILED"), e.Principal, e.Error, e.Topic, e.Group, e.TransactionalID, e.Reason)
 	}) {
 		p.Partition, p.Bytes = nil, 0
+		advice := "Add an ACL that allows it, or give the client another login."
+		if p.Error == "GROUP_AUTHORIZATION_FAILED" { // A consumer is first denied only DESCRIBE, which would not suffice.
+			advice += " A consumer needs READ on its group, as well as on its topics."
+		}
 		hints = append(hints, Hint{
 			Problem: fmt.Sprintf("%s, with %s, was denied %s", Escape(p.Principal), p.who(), Describe(p.Event)),
-			Advice:  "Add an ACL that allows it, or give the client another login.", Last: p.Last,
+			Advice:  advice, Last: p.Last,
 		})
 	}
 	return hints
@@ -159,8 +172,12 @@ func lastingErrors(events []activity.Event) (hints []Hint) {
 	for _, p := range groupEvents(events, func(e activity.Event) string {
 		return keyIf(adviceForErrors[e.Error] != "", e.Error, e.Topic, e.Group, e.TransactionalID)
 	}) {
+		advice := adviceForErrors[p.Error]
+		if strings.Contains(p.Reason, "security.protocol") {
+			advice = "Set the client's security.protocol to that of the listener, and add the SASL or TLS settings that it needs."
+		}
 		hints = append(hints, Hint{
-			Problem: fmt.Sprintf("%s failed %s: %s", p.who(), units.Count(p.Count, "time"), Describe(p.Event)), Advice: adviceForErrors[p.Error], Last: p.Last,
+			Problem: fmt.Sprintf("%s failed %s: %s", p.who(), units.Count(p.Count, "time"), Describe(p.Event)), Advice: advice, Last: p.Last,
 		})
 	}
 	return hints
@@ -172,48 +189,6 @@ func (f Facts) openTransactions([]activity.Event) (hints []Hint) {
 			Problem: fmt.Sprintf("the transaction of %q has been open for %v, and blocks the consumers of %s that use read_committed",
 				t.ID, t.Age.Round(100*time.Millisecond), Escape(units.Abridge(t.Topics))),
 			Advice: "Its producer must commit or abort it.", Runbook: runbook.OpenTransaction.URL(),
-		})
-	}
-	return hints
-}
-
-// minFlaps is how often a client must join a group and drop out of it to count as flapping.
-const minFlaps = 3
-
-// flappingMembers finds the clients that join a group and drop out of it, one time after the other. A restart of many
-// consumers does not count, because their old members have not joined recently. Neither does a short run of many
-// consumers at the same time, because none of them joins after another has dropped out.
-func (f Facts) flappingMembers([]activity.Event) (hints []Hint) {
-	type client struct{ group, id, host string }
-	type record struct {
-		joined map[string]bool // The members that have joined since the last counted flap.
-		flaps  int
-		last   activity.Event
-	}
-	records, flapping := map[client]*record{}, []*record{}
-	for _, e := range f.Events {
-		key := client{e.Group, e.ClientID, e.Host}
-		switch r := records[key]; {
-		case e.Kind == activity.MemberJoined && r == nil:
-			records[key] = &record{joined: map[string]bool{e.Member: true}}
-		case e.Kind == activity.MemberJoined:
-			r.joined[e.Member] = true
-		case e.Kind == activity.MemberRemoved && r != nil && r.joined[e.Member]:
-			clear(r.joined)
-			if r.flaps, r.last = r.flaps+1, e; r.flaps == minFlaps {
-				flapping = append(flapping, r)
-			}
-		}
-	}
-	for _, r := range flapping {
-		advice := "Check whether the application restarts, creates a consumer for each task, or takes longer than max.poll.interval.ms between two polls."
-		if strings.Contains(r.last.Reason, "session expired") {
-			advice = "Check whether its process crashes, pauses or loses its network."
-		}
-		hints = append(hints, Hint{
-			Problem: fmt.Sprintf("group %q rebalances again and again, because %s has joined and dropped out %d times (last: %s)",
-				r.last.Group, nameClient(r.last.Identity), r.flaps, Escape(r.last.Reason)),
-			Advice: advice, Runbook: runbook.RepeatedRebalances.URL(), Last: r.last.Last,
 		})
 	}
 	return hints

@@ -1,5 +1,6 @@
 // Package explain turns the events that brokers have recorded into text for people. hints.go names the common
-// mistakes of applications. The report of a failed test, `moldau doctor` and the web console all show the same hints.
+// mistakes of applications, and records.go tells where the records of a test have gone.
+// The report of a failed test, `moldau doctor` and the web console all show the same hints.
 //
 // Names and reasons come from clients. Every function here escapes them, so that its result is safe in a terminal.
 package explain
@@ -81,11 +82,14 @@ type storyLine struct {
 	topics []string
 }
 
-// Story lists events in at most maxLines lines, and then the hints. If the lines do not suffice, it leaves out the
-// oldest successful requests first. dropped is the number of events that the caller no longer has.
-func Story(events []activity.Event, dropped int64, hints []Hint, maxLines int) string {
+// Story lists events in at most maxLines lines, then the topics, and then the hints. If the lines do not suffice, it
+// leaves out the oldest successful requests first. dropped is the number of events that the caller no longer has.
+func Story(events []activity.Event, dropped int64, topics []Topic, hints []Hint, maxLines int) string {
 	if len(events) == 0 {
 		return "No client has sent a request. Check that the application has started, and that it uses this broker's address."
+	}
+	if dropped > 0 { // What the clients have sent and received is then not known.
+		topics = nil
 	}
 	lines := storyLines(events)
 	excess := len(lines) - maxLines
@@ -115,6 +119,7 @@ func Story(events []activity.Event, dropped int64, hints []Hint, maxLines int) s
 		fmt.Fprintf(w, "  %.3fs\t%s\t%s\n", l.First.Sub(events[0].First).Seconds(), cmp.Or(Escape(l.ClientID), "-"), text)
 	}
 	_ = w.Flush() // A strings.Builder takes every write.
+	b.WriteString(describeTopics(topics, events))
 	for _, h := range hints {
 		fmt.Fprintf(&b, "Hint: %s\n", h)
 	}

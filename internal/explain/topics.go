@@ -47,6 +47,9 @@ func (f Facts) misspeltTopics(events []activity.Event) (hints []Hint) {
 		case exists[p.Topic] && similar != "" && !named[p.Topic] && (f.isKnownEmpty(p.Topic) || f.isKnownEmpty(similar)):
 			hint.Problem += fmt.Sprintf(", which was then created automatically; there is also %q, and one of the two has no records", similar)
 			hint.Advice, named[similar] = "Check that producers and consumers use the same name.", true
+		case exists[p.Topic] && similar != "" && !named[p.Topic] && isTypo(p.Topic, similar):
+			hint.Problem += fmt.Sprintf(", which was then created automatically; there is also %q", similar)
+			hint.Advice, named[similar] = "Check that producers and consumers use the same name.", true
 		default:
 			continue
 		}
@@ -73,6 +76,7 @@ func (f Facts) isKnownEmpty(topic string) bool {
 // findSimilarName returns the other name that is most likely meant by name, or "". Case and separators do not count.
 // Names of ten letters or more may differ in two letters, and shorter ones in one. Names with different numbers or
 // short suffixes are not similar, because "orders-1" and "orders-2", or "orders-eu" and "orders-es", are two topics.
+// A name is also similar to itself with the name of an environment before or after it, as in "dev.orders".
 func findSimilarName(name string, names []string) (similar string) {
 	letters, tags := splitName(name)
 	best := 1 // Only distances below it count.
@@ -83,6 +87,9 @@ func findSimilarName(name string, names []string) (similar string) {
 		best = 2
 	}
 	for _, other := range names {
+		if similar == "" && (hasEnvironment(name, other) || hasEnvironment(other, name)) {
+			similar = other
+		}
 		if other == name || len(other) > len(name)+4 || len(other) < len(name)-4 {
 			continue
 		}
@@ -93,6 +100,33 @@ func findSimilarName(name string, names []string) (similar string) {
 		}
 	}
 	return similar
+}
+
+// isTypo reports whether two similar names can hardly be meant as two topics, even if both have records. They differ
+// only in case, separators, a plural s, or in swapped or doubled letters. So "ordres" is a typo of "orders", but "borders" is not.
+func isTypo(a, b string) bool {
+	normalize := func(name string) []byte {
+		letters, _ := splitName(name)
+		return slices.Compact(slices.Sorted(slices.Values([]byte(strings.TrimSuffix(letters, "s")))))
+	}
+	return !hasEnvironment(a, b) && !hasEnvironment(b, a) && slices.Equal(normalize(a), normalize(b))
+}
+
+// environments lists the words with which teams keep the topics of their environments apart.
+var environments = []string{"dev", "development", "local", "test", "qa", "uat", "stage", "staging", "prod", "production"}
+
+// hasEnvironment reports whether name is base with a separator and the name of an environment before or after it.
+func hasEnvironment(name, base string) bool {
+	const separators = ".-_"
+	isEnvironment := func(word string) bool { return slices.Contains(environments, strings.ToLower(word)) }
+	if len(name) <= len(base) {
+		return false
+	}
+	if prefix, ok := strings.CutSuffix(name, base); ok && strings.Contains(separators, prefix[len(prefix)-1:]) {
+		return isEnvironment(prefix[:len(prefix)-1])
+	}
+	suffix, ok := strings.CutPrefix(name, base)
+	return ok && strings.Contains(separators, suffix[:1]) && isEnvironment(suffix[1:])
 }
 
 // splitName returns the letters of a name's words in lower case. Numbers and words of up to two letters go into tags.

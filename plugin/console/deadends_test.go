@@ -27,6 +27,16 @@ func TestMembersWithTheSameClientID(t *testing.T) {
 	}, ordersTopic)
 }
 
+func TestGroupPageExplainsIdleMembers(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		for i, want := range []string{"!gives no records", "!gives no records", "gives no records to 1 of its 3 members"} {
+			newKafkaClient(t, c, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.Balancers(kgo.RangeBalancer()))
+			c.WaitForStableGroup("g", i+1)
+			openConsole(t, c).get("groups/details?id=g").expectText(want)
+		}
+	}, ordersTopic)
+}
+
 func TestReadOnlyPagesSayHowToAllowChanges(t *testing.T) {
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		for _, path := range []string{"topics", "topics/orders", "users"} {

@@ -150,6 +150,9 @@ func groupPage(v *userRequest) (ui.Page, error) {
 	topics, ends, err := v.loadOffsetsAndLags([]*group{gr}, assigned.topicNames()...)
 	v.warnIfLoadFailed("Offsets", err)
 	v.warnOfBlockingTransactions(gr, assigned)
+	if idle := described.DescribeIdleMembers(); idle != "" {
+		v.notices = append(v.notices, ui.NoticeBox(ui.Neutral, asSentence(idle)))
+	}
 	offsets, uncommitted := v.renderGroupOffsetsTable(gr, described.Members, topics, ends)
 	members := ui.NewTable("Members", "This group has no members.", "Client", "Host", "Member id", "Instance id", "Partitions")
 	members.HideOnPhones("Instance id")

@@ -150,7 +150,22 @@ type Event struct {
 	Error           string `json:"error,omitzero"`    // Kafka's name of the error, or ConnectionClosed.
 	Reason          string `json:"reason,omitzero"`   // A clause that explains the error or the rebalance.
 	IsInjected      bool   `json:"injected,omitzero"` // A fault that a test has added is the cause of the error.
+
+	// PartitionsWithRecords has the partitions that Bytes counts. Only the story of a test uses it, so it is not sent.
+	PartitionsWithRecords PartitionSet `json:"-"`
 }
+
+// MaxPartitionsInSet is the lowest partition number that a PartitionSet cannot hold.
+const MaxPartitionsInSet = 64
+
+// PartitionSet is a set of partition numbers with a fixed size. It has one bit for each number.
+type PartitionSet uint64
+
+// With returns the set with one more partition. It ignores a number that does not fit.
+func (s PartitionSet) With(partition int32) PartitionSet { return s | 1<<uint32(partition) }
+
+// Has reports whether the set has a partition.
+func (s PartitionSet) Has(partition int32) bool { return s&(1<<uint32(partition)) != 0 }
 
 // IsRebalance reports whether the event is the cause of a rebalance.
 func (e *Event) IsRebalance() bool { return e.Kind != Request }

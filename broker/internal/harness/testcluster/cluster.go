@@ -23,12 +23,13 @@ func (e NotFoundError) Error() string { return string(e) }
 // Cluster is a test cluster of one or more nodes, which are numbered from 1. It is safe for
 // concurrent use.
 type Cluster struct {
-	cfg   Config
-	nodes []*node
-	links *interNodeNetwork
-	hooks *hookRegistry
-	clock clockJumpHistory
-	story recorder.Story
+	cfg           Config
+	nodes         []*node
+	links         *interNodeNetwork
+	hooks         *hookRegistry
+	clock         clockJumpHistory
+	story         recorder.Story
+	registryStory registryStory
 
 	// nodesLock is a channel used as a lock. Hold it to start or stop nodes, and to use the fields
 	// below. Cluster.Close closes the channel.

@@ -143,7 +143,7 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	hooks.KeepsAllWrites = c.keepsAllWrites(n)
 	hooks.SkippedSince, hooks.FirstProducerID, hooks.Remote = c.clock.timeSkippedSince, c.firstProducerID, c.cfg.Remote
 	hooks.SkippedForGroups = c.clock.timeSkippedForGroups
-	hooks.WrapRegistry = func(h http.Handler) http.Handler { return c.hooks.interceptRegistry(n.id, h) }
+	hooks.WrapRegistry = func(h http.Handler) http.Handler { return c.hooks.interceptRegistry(n.id, &c.registryStory, h) }
 	if c.brokerStarts++; c.cfg.Seed != 0 {
 		// Use a different seed for each broker start, so that topic ids do not repeat after a reset.
 		// Clients recognize a recreated topic by its new id.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // RegistryRule selects the HTTP requests to the schema registry that a fault disturbs.
@@ -57,18 +58,24 @@ func (r RegistryRule) Delay(d time.Duration) *Hook {
 
 // Drop implements brokertest.RegistryRule.Drop.
 func (r RegistryRule) Drop() *Hook {
-	return r.register("drop", func(http.ResponseWriter, *http.Request, http.Handler) { panic(http.ErrAbortHandler) })
+	return r.register("drop", func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { closeRegistryConnection(w) })
 }
 
 // LoseResponse implements brokertest.RegistryRule.LoseResponse.
 func (r RegistryRule) LoseResponse() *Hook {
-	return r.register("lose-response", func(_ http.ResponseWriter, req *http.Request, next http.Handler) {
+	return r.register("lose-response", func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 		next.ServeHTTP(discardedResponse{http.Header{}}, req)
-		panic(http.ErrAbortHandler) // Package http then closes the connection, and logs nothing.
+		closeRegistryConnection(w)
 	})
 }
 
+func closeRegistryConnection(w http.ResponseWriter) {
+	recordInjectedError(w, activity.ConnectionClosed)
+	panic(http.ErrAbortHandler) // Package http then closes the connection, and logs nothing.
+}
+
 func writeRegistryError(w http.ResponseWriter, status int) {
+	recordInjectedError(w, nameStatus(status))
 	w.Header().Set("Content-Type", "application/vnd.schemaregistry.v1+json")
 	w.WriteHeader(status)
 	_, _ = fmt.Fprintf(w, `{"error_code":%d,"message":"The test has injected this error."}`, status) // The client may be gone.
@@ -81,8 +88,9 @@ func (d discardedResponse) Header() http.Header       { return d.header }
 func (discardedResponse) Write(b []byte) (int, error) { return len(b), nil }
 func (discardedResponse) WriteHeader(int)             {}
 
-// interceptRegistry returns a handler that passes the requests to a node's schema registry through the hooks.
-func (h *hookRegistry) interceptRegistry(node int, registry http.Handler) http.Handler {
+// interceptRegistry returns a handler that passes the requests to a node's schema registry through the hooks,
+// and adds them to a story.
+func (h *hookRegistry) interceptRegistry(node int, story *registryStory, registry http.Handler) http.Handler {
 	var through func(hooks []*Hook) http.Handler
 	through = func(hooks []*Hook) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -96,5 +104,5 @@ func (h *hookRegistry) interceptRegistry(node int, registry http.Handler) http.H
 			registry.ServeHTTP(w, req)
 		})
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { through(h.all()).ServeHTTP(w, req) })
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { through(h.all()).ServeHTTP(story.begin(w, req), req) })
 }

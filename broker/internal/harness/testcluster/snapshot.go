@@ -122,6 +122,7 @@ func (c *Cluster) startNodesFromSnapshot(from *Snapshot) error {
 	c.SetMaxVersions(c.cfg.MaxVersions)
 	c.clock.skips.Store(nil)
 	c.story.Clear()
+	c.registryStory.clear()
 	if from != nil {
 		c.clock.skips.Store(&from.skips)
 		c.brokerStarts, c.firstProducerID = max(c.brokerStarts, from.brokerStarts), max(c.firstProducerID, from.firstProducerID)

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/internal/explain"
+	"github.com/moldau-broker/moldau/internal/tagged/activity"
 )
 
 // The number of lines of a story in the report of a failed test, and in the error of a failed wait.
@@ -50,15 +51,17 @@ func (c *Cluster) Events() []Event {
 	return events
 }
 
-// Story describes the events for a person in at most maxLines lines, followed by hints at likely mistakes.
+// Story describes the events for a person in at most maxLines lines, followed by the state of the topics and by hints.
 func (c *Cluster) Story(maxLines int) string {
 	events, dropped := c.story.Events()
-	if len(events) == 0 {
-		return explain.Story(nil, 0, nil, maxLines)
+	withRegistry := c.registryStory.mergeInto(events)
+	if len(withRegistry) == 0 {
+		return explain.Story(nil, 0, nil, nil, maxLines)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), hintTimeout)
 	defer cancel()
-	facts := explain.Facts{Events: events, IsEmpty: func(topic string) (isEmpty, ok bool) {
+	skipped := c.clock.timeSkippedSince(time.Time{})
+	facts := explain.Facts{Events: events, HasSkippedTime: skipped > 0, IsEmpty: func(topic string) (isEmpty, ok bool) {
 		t, err := c.DescribeTopic(ctx, topic)
 		has := func(sign int) bool {
 			return slices.ContainsFunc(t.Partitions, func(p PartitionState) bool { return cmp.Compare(p.EndOffset, 0) == sign })
@@ -68,12 +71,67 @@ func (c *Cluster) Story(maxLines int) string {
 	// The errors are ignored, because a story without some hints is better than none.
 	facts.Topics, _ = c.ListTopics(ctx)
 	for _, node := range c.availableNodeIDs() {
-		open, _ := explain.OpenTransactions(0, time.Now().Add(c.clock.timeSkippedSince(time.Time{})), func(req kmsg.Request) (kmsg.Response, error) {
+		open, _ := explain.OpenTransactions(0, time.Now().Add(skipped), func(req kmsg.Request) (kmsg.Response, error) {
 			return c.sendRequest(ctx, node, req, false)
 		})
 		facts.Transactions = append(facts.Transactions, open...)
 	}
-	return explain.Story(events, dropped, explain.Hints(facts), maxLines)
+	hints := explain.Hints(facts)
+	return explain.Story(withRegistry, dropped, c.readTopicsForStory(ctx, facts.Topics, events), hints, maxLines)
+}
+
+// These limits keep the story short, and bound the time and the memory that it takes.
+const maxTopicsInStory, maxRecordsInStory, maxRecordBytesInStory = 8, 10_000, 32 << 20
+
+// readTopicsForStory returns the state of some topics, first those that the clients have named. It leaves out a topic
+// that it cannot read.
+func (c *Cluster) readTopicsForStory(ctx context.Context, names []string, events []activity.Event) (topics []explain.Topic) {
+	groupsOfTopic := map[string]map[string]bool{}
+	for _, e := range events {
+		if groupsOfTopic[e.Topic] == nil {
+			groupsOfTopic[e.Topic] = map[string]bool{}
+		}
+		if e.Group != "" {
+			groupsOfTopic[e.Topic][e.Group] = true
+		}
+	}
+	isNamed := func(name string) bool { return groupsOfTopic[name] != nil }
+	names = append(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !isNamed(name) }), slices.DeleteFunc(slices.Clone(names), isNamed)...)
+	for _, name := range names[:min(len(names), maxTopicsInStory)] {
+		t, ok := c.readTopicForStory(ctx, name)
+		if !ok {
+			continue
+		}
+		for group := range groupsOfTopic[name] {
+			// A share group finishes records in any order, so its offset does not count them.
+			if g, err := c.DescribeGroup(ctx, group); err == nil && g.Type != "share" {
+				t.Committed[group] = map[int32]int64{}
+				for _, o := range g.Offsets {
+					if o.Topic == name && o.Offset >= 0 {
+						t.Committed[group][o.Partition] = o.Offset
+					}
+				}
+			}
+		}
+		topics = append(topics, t)
+	}
+	return topics
+}
+
+// readTopicForStory returns a topic without committed offsets. It does not wait for a partition that has no leader.
+func (c *Cluster) readTopicForStory(ctx context.Context, name string) (_ explain.Topic, ok bool) {
+	state, err := c.DescribeTopic(ctx, name)
+	if err != nil || slices.ContainsFunc(state.Partitions, func(p PartitionState) bool { return p.EndOffset < 0 }) {
+		return explain.Topic{}, false
+	}
+	t := explain.Topic{Name: name, Partitions: len(state.Partitions), Committed: map[string]map[int32]int64{}}
+	records, err := c.ReadRecords(ctx, RecordQuery{Topic: name, MaxRecords: maxRecordsInStory, MaxBytes: maxRecordBytesInStory})
+	if t.IsTooLarge = len(records) == maxRecordsInStory; !t.IsTooLarge {
+		for _, r := range records {
+			t.Records = append(t.Records, explain.Record{Partition: r.Partition, Offset: r.Offset, Key: r.Key})
+		}
+	}
+	return t, err == nil
 }
 
 // outcomeKeeper passes requests to the broker's handler, and keeps what the handler has reported for the recorder.

@@ -52,6 +52,7 @@ func (h *history) addOrCount(e activity.Event) *entry {
 			break
 		}
 		e.First, e.Count, e.Bytes = old.First, old.Count+1, old.Bytes+e.Bytes
+		e.PartitionsWithRecords |= old.PartitionsWithRecords
 		old.Event = e
 		h.byAge.MoveToBack(old.age)
 		return old

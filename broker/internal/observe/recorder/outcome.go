@@ -28,6 +28,7 @@ type Result struct {
 	Group, TransactionalID string
 	Detail                 string // See activity.Event.
 	Bytes                  int64
+	withRecords            activity.PartitionSet // The partitions that Bytes counts. Outcome.Add sets it.
 
 	Code int16
 	// Message or Err explains the code. Neither may contain records or secrets.
@@ -50,14 +51,17 @@ func (r *Result) HasSameSubject(other Result) bool {
 // keeps the first partition and its reason. An error replaces the success of the same topic. If the outcome is
 // full, an error replaces the success of another topic.
 func (o Outcome) Add(r Result) Outcome {
+	if r.HasPartition && r.Bytes > 0 {
+		r.withRecords = r.withRecords.With(r.Partition)
+	}
 	for i := range o {
 		switch old := &o[i]; {
 		case !old.HasSameSubject(r):
 		case old.Code == r.Code || !r.hasFailed():
-			old.Bytes += r.Bytes
+			old.Bytes, old.withRecords = old.Bytes+r.Bytes, old.withRecords|r.withRecords
 			return o
 		case !old.hasFailed():
-			r.Bytes += old.Bytes
+			r.Bytes, r.withRecords = old.Bytes+r.Bytes, old.withRecords|r.withRecords
 			*old = r
 			return o
 		}

@@ -116,7 +116,7 @@ func (r *Recorder) Record(req Request, outcome Outcome) {
 		e := activity.Event{
 			Kind: activity.Request, First: now, Last: now, Count: 1, Node: r.opts.NodeID, Identity: identity,
 			Topic: shortenName(result.Topic), Group: shortenName(result.Group), TransactionalID: shortenName(result.TransactionalID),
-			Detail: result.Detail, Bytes: result.Bytes, TookMs: now.Sub(req.Received).Milliseconds(),
+			Detail: result.Detail, Bytes: result.Bytes, PartitionsWithRecords: result.withRecords, TookMs: now.Sub(req.Received).Milliseconds(),
 			Error: result.errorName(), Reason: shortenReason(result.reason()), IsInjected: result.IsInjected || req.Notes.isInjected,
 		}
 		if req.Key >= 0 {

@@ -89,6 +89,44 @@ func TestClientsTraceAndDoctor(t *testing.T) {
 	})
 }
 
+func TestDoctorNamesTheRecordThatAGroupFailsOn(t *testing.T) {
+	for name, tc := range map[string]struct {
+		finished int
+		want     string
+	}{
+		"the group is stuck":     {1, `3 times \(last: .*\); it has not got past offset 1 of orders-0, .*\n.*poison pill`},
+		"the group has finished": {3, `3 times \(last: .*\)\n +Check whether`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := testCluster{t: t, Cluster: brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Records("orders", make([]brokertest.Record, 3)...))}
+				c.wait(time.Second)
+				for run := range 3 {
+					worker := c.newApplication("worker", kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+					c.Produce("orders", brokertest.Record{}) // A record that is newer than the first attempt proves nothing.
+					if records := worker.PollFetches(t.Context()).Records(); run == 0 {
+						worker.CommitRecords(t.Context(), records[:tc.finished]...)
+					}
+					worker.Close()
+				}
+				c.expect(hintsCommand, "", 0, tc.want)
+			})
+		})
+	}
+}
+
+func TestDescribeNotesIdleMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testCluster{t: t, Cluster: brokertest.Start(t, brokertest.Topic("orders", 2))}
+		for i, want := range []string{`\d\nnote: [^\n]*rebalance[^\n]*\n$`, `\d\nnote: [^\n]*rebalance[^\n]*\n$`, `no records to 1 of its 3 members.* only 2 partitions`} {
+			c.newApplication("worker", kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()))
+			c.WaitForStableGroup("g", i+1)
+			c.expect(groupsCommand, "describe g", 0, want)
+		}
+		c.expect(hintsCommand, "", 0, `^clients: 0 problems`)
+	})
+}
+
 func TestActivityObeysTheACLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testCluster{t: t, Cluster: brokertest.Start(t, brokertest.Users(map[string]string{"admin": "p", "ops": "p", "app": "p"}), brokertest.ACLs("admin"),

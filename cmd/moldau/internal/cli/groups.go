@@ -78,6 +78,11 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 			if err := a.printTable(cmd, t); err != nil || a.format == "json" {
 				return err
 			}
+			for _, g := range groups {
+				if idle := g.DescribeIdleMembers(); idle != "" {
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: group %q: %s\n", g.Name, idle)
+				}
+			}
 			noteRecentRebalances(ctx, cmd.ErrOrStderr(), adm, names)
 			return nil
 		}),
