@@ -8,8 +8,7 @@ import (
 )
 
 func TestFrozenFormats(t *testing.T) {
-	// Both samples have the format 1, because older releases ignore the added fields.
-	formattest.CheckFrozenJSON[Object](t, "backup-cut", 2)
+	formattest.CheckFrozenJSON[Object](t, "backup-cut", formatVersion)
 	name := Name{Stamp: formattest.Filled[Stamp](), Node: 1, Consistent: true, Full: true, Keep: Weekly, AheadMs: 2000}
 	keys := fmt.Appendln(nil, name.Key(), RestoreMarker{2, name, 3}.Key(), PacksFolder+PackName(name.Stamp, 4, 5))
 	formattest.CheckFrozen(t, "backup-keys", 1, keys, nil)

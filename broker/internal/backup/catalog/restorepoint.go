@@ -171,8 +171,8 @@ func (c *RestorePoint) Packs() map[string]int64 {
 	return live
 }
 
-// formatVersion must be raised when the format changes in a way that older releases would misread.
-const formatVersion = 1
+// formatVersion must be raised whenever the format changes. Version 2 adds has_gaps and open_txns.
+const formatVersion = 2
 
 // Object is the stored form of a restore point. It is either full, or a diff that holds only the changes since Parent.
 type Object struct {
