@@ -5,6 +5,8 @@ revision=55b0b416308b9e597a5a6b97b0a6fd6b846255dc
 
 prepare() {
 	type docker-compose yarn
+	# A library of the tests uses SlowBuffer, which Node.js 26 does not have.
+	node -e 'require("buffer").SlowBuffer || (console.log("its tests need Node.js 22"), process.exit(1))'
 	need_image confluentinc/cp-zookeeper:5.4.2
 	yarn install --frozen-lockfile --ignore-scripts
 }
