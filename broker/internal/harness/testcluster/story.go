@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -95,8 +96,15 @@ func (c *Cluster) readTopicsForStory(ctx context.Context, names []string, events
 			groupsOfTopic[e.Topic][e.Group] = true
 		}
 	}
-	isNamed := func(name string) bool { return groupsOfTopic[name] != nil }
-	names = append(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !isNamed(name) }), slices.DeleteFunc(slices.Clone(names), isNamed)...)
+	var named, others []string
+	for _, name := range names {
+		if groupsOfTopic[name] != nil {
+			named = append(named, name)
+		} else if !strings.HasPrefix(name, "_") { // Such a topic belongs to a service, as _schemas does.
+			others = append(others, name)
+		}
+	}
+	names = slices.Concat(named, others)
 	for _, name := range names[:min(len(names), maxTopicsInStory)] {
 		t, ok := c.readTopicForStory(ctx, name)
 		if !ok {
