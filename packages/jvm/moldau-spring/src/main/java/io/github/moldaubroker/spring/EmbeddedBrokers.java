@@ -10,10 +10,11 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
+import org.apache.kafka.common.test.KafkaClusterTestKit;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
-import org.springframework.util.Assert;
 
 /** Connects Spring's embedded brokers with Moldau. */
 public final class EmbeddedBrokers {
@@ -24,13 +25,23 @@ public final class EmbeddedBrokers {
    * for waits, faults and the rest of the test API. The broker's topics return after a reset.
    */
   public static Moldau moldau(EmbeddedKafkaBroker broker) {
-    if (broker instanceof EmbeddedMoldauBroker own) {
-      return own.moldau();
+    Moldau cluster =
+        running(broker)
+            .orElseThrow(() -> new IllegalStateException(EmbeddedKafkaBroker.BROKER_NEEDED));
+    if (broker instanceof EmbeddedKafkaKraftBroker) {
+      cluster.keepAcrossResets(topicsOf(broker));
     }
-    var kit = ((EmbeddedKafkaKraftBroker) broker).getCluster();
-    Assert.state(kit != null, EmbeddedKafkaBroker.BROKER_NEEDED);
-    kit.moldau().keepAcrossResets(topicsOf(broker));
-    return kit.moldau();
+    return cluster;
+  }
+
+  /** Returns the cluster of a bean, if the bean is an embedded broker that runs. */
+  static Optional<Moldau> running(Object bean) {
+    return switch (bean) {
+      case EmbeddedMoldauBroker own -> own.running();
+      case EmbeddedKafkaKraftBroker spring ->
+          Optional.ofNullable(spring.getCluster()).map(KafkaClusterTestKit::moldau);
+      case null, default -> Optional.empty();
+    };
   }
 
   /** Starts a cluster in a process of its own. Its settings may name files and addresses. */

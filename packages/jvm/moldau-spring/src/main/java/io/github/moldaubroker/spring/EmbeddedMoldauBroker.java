@@ -16,6 +16,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -27,6 +28,7 @@ import org.apache.kafka.clients.admin.CreateTopicsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.errors.TopicExistsException;
 import org.springframework.core.io.DefaultResourceLoader;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.util.Assert;
@@ -115,6 +117,10 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
     return moldau;
   }
 
+  Optional<Moldau> running() {
+    return Optional.ofNullable(moldau);
+  }
+
   @Override
   public synchronized void afterPropertiesSet() {
     if (moldau != null) {
@@ -201,13 +207,17 @@ public final class EmbeddedMoldauBroker implements EmbeddedKafkaBroker {
 
   @Override
   public void addTopics(NewTopic... added) {
-    Set<String> names = getTopics();
+    var names = new HashSet<String>();
     for (NewTopic topic : added) {
-      Assert.isTrue(names.add(topic.name()), () -> "the topic exists: " + topic);
+      Assert.isTrue(names.add(topic.name()), () -> "the topic is named twice: " + topic);
       Assert.isTrue(
           topic.replicationFactor() <= count, () -> "more replicas than brokers: " + topic);
     }
     for (Exception failure : addTopicsWithResults(added).values()) {
+      // The cluster decides whether a topic exists, because a reset deletes added topics.
+      if (failure != null && failure.getCause() instanceof TopicExistsException exists) {
+        throw new IllegalArgumentException(exists.getMessage(), exists);
+      }
       if (failure != null) {
         throw new KafkaException(failure);
       }

@@ -17,7 +17,7 @@ import org.springframework.test.context.junit.jupiter.SpringExtension;
 
 /**
  * Runs the broker of {@link EmbeddedMoldau} for a test class without an application context, and
- * prints the broker's log after any failed test.
+ * reports that broker after a failed test.
  */
 final class EmbeddedMoldauExtension
     implements BeforeAllCallback, ParameterResolver, AfterTestExecutionCallback {
@@ -41,15 +41,10 @@ final class EmbeddedMoldauExtension
     return parameter.getParameter().getType() == Moldau.class ? broker.moldau() : broker;
   }
 
-  // Not afterEach, by when Spring may have closed a dirty context.
   @Override
   public void afterTestExecution(ExtensionContext context) {
-    if (context.getExecutionException().isPresent()) {
-      Moldau moldau =
-          usesSpring(context)
-              ? SpringExtension.getApplicationContext(context).getBean("moldau", Moldau.class)
-              : ownBroker(context).moldau();
-      System.err.println("Moldau's log:\n" + moldau.log() + "\n" + moldau.story());
+    if (context.getExecutionException().isPresent() && !usesSpring(context)) {
+      System.err.println(FailureReports.of(ownBroker(context).moldau()));
     }
   }
 

@@ -118,6 +118,20 @@ class EmbeddedMoldauTest {
   }
 
   @Test
+  void anAddedTopicCanBeAddedAgainAfterAReset() {
+    var broker = new EmbeddedMoldauBroker(1, 4);
+    broker.afterPropertiesSet();
+    try {
+      broker.addTopics("menu");
+      broker.moldau().reset();
+      broker.addTopics("menu");
+      assertEquals(4, partitions(broker.moldau(), "menu"));
+    } finally {
+      broker.destroy();
+    }
+  }
+
+  @Test
   void settingsAreNoArguments() {
     var broker =
         new EmbeddedMoldauBroker(1, 1).brokerProperties(Map.of("ssl.key.password", "made-up"));

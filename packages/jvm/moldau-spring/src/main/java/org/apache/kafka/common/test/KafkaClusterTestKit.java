@@ -2,6 +2,7 @@ package org.apache.kafka.common.test;
 
 import io.github.moldaubroker.Moldau;
 import io.github.moldaubroker.spring.EmbeddedBrokers;
+import io.github.moldaubroker.spring.FailureReports;
 import java.util.HashMap;
 import java.util.Map;
 
@@ -28,6 +29,7 @@ public final class KafkaClusterTestKit implements AutoCloseable {
   /** Starts the cluster, and returns when it is ready. */
   public void startup() {
     moldau = EmbeddedBrokers.start(nodes, settings);
+    FailureReports.started(moldau);
   }
 
   /** Does nothing, because {@link #startup} has waited. */
@@ -45,6 +47,7 @@ public final class KafkaClusterTestKit implements AutoCloseable {
   @Override
   public void close() {
     if (moldau != null) {
+      FailureReports.stopping(moldau);
       moldau.close();
     }
   }
