@@ -4,9 +4,6 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
-import static org.junit.jupiter.api.Assumptions.abort;
-import static org.springframework.core.NestedExceptionUtils.getMostSpecificCause;
-import static org.springframework.test.annotation.DirtiesContext.ClassMode.AFTER_EACH_TEST_METHOD;
 
 import io.github.moldaubroker.Fault;
 import io.github.moldaubroker.Moldau;
@@ -18,6 +15,7 @@ import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.DynamicTest;
@@ -29,6 +27,7 @@ import org.junit.platform.launcher.core.LauncherFactory;
 import org.junit.platform.launcher.listeners.SummaryGeneratingListener;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
@@ -114,7 +113,7 @@ class FailedTestTest {
     }
     return new Outcome(
         summary.getSummary().getFailures().stream()
-            .map(failure -> getMostSpecificCause(failure.getException()))
+            .map(failure -> NestedExceptionUtils.getMostSpecificCause(failure.getException()))
             .map(cause -> String.valueOf(cause.getMessage()))
             .toList(),
         output.toString(UTF_8));
@@ -147,13 +146,13 @@ class FailedTestTest {
 
     @Test
     void isAborted() {
-      abort();
+      Assumptions.abort();
     }
   }
 
   @SpringJUnitConfig(Empty.class)
   @EmbeddedKafka(topics = "orders", partitions = 3)
-  @DirtiesContext(classMode = AFTER_EACH_TEST_METHOD)
+  @DirtiesContext(classMode = DirtiesContext.ClassMode.AFTER_EACH_TEST_METHOD)
   static class DirtyContextFailsBeforeEach {
     @BeforeEach
     void fails(@Autowired EmbeddedKafkaBroker broker) {
