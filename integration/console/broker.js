@@ -20,7 +20,7 @@ async function findFreePort() {
 }
 
 // startBroker runs a broker with SASL and ACLs until the test ends. Its super user is admin:secret.
-export async function startBroker(test) {
+export async function startBroker(test, ...moreSettings) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "moldau-console-"));
   const portFile = path.join(directory, "port");
   const adminAddress = `127.0.0.1:${await findFreePort()}`;
@@ -29,6 +29,7 @@ export async function startBroker(test) {
     `moldau.registry.listener=${registryAddress}`,
     `moldau.admin.listener=${adminAddress}`, "moldau.console=read-write", "moldau.users=admin:secret", "super.users=User:admin",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "message.max.bytes=60000000", "group.initial.rebalance.delay.ms=0",
+    ...moreSettings,
   ];
   const flags = ["--listen=127.0.0.1:0", `--data-dir=${directory}/data`, `--port-file=${portFile}`, "--log-level=error"];
   const child = spawn(binDirectory + "moldau", ["serve", ...flags, ...settings.map((s) => `--set=${s}`)], { stdio: "inherit" });
@@ -45,6 +46,7 @@ export async function startBroker(test) {
   const sasl = { mechanism: "scram-sha-256", username: "admin", password: "secret" };
   return {
     url: `http://${adminAddress}/console/`,
+    kill: () => child.kill("SIGKILL"),
     // connect returns an "admin", a "producer" or a "consumer".
     async connect(kind, options) {
       const kafka = new kafkajs.Kafka({ clientId: "shop", brokers, sasl, logLevel: 0, connectionTimeout: 60_000, requestTimeout: 300_000 });
@@ -62,6 +64,35 @@ export async function startBroker(test) {
       const [userTicks, systemTicks] = fs.readFileSync(`/proc/${child.pid}/stat`, "utf8").split(" ").slice(13, 15).map(Number);
       return 10 * (userTicks + systemTicks);
     },
+  };
+}
+
+// startCluster runs three nodes without authentication until the test ends. It returns when the console of node 1 answers.
+export async function startCluster(test) {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), "moldau-console-"));
+  const [adminPort, ...ports] = await Promise.all(Array.from({ length: 7 }, findFreePort));
+  const voters = [1, 2, 3].map((id) => `${id}@127.0.0.1:${ports[id + 2]}`);
+  const nodes = [1, 2, 3].map((id) => {
+    const settings = [
+      `node.id=${id}`, "process.roles=broker,controller", `controller.quorum.voters=${voters}`, "controller.listener.names=CONTROLLER",
+      `listeners=PLAINTEXT://127.0.0.1:${ports[id - 1]},CONTROLLER://127.0.0.1:${ports[id + 2]}`, `log.dirs=${directory}/${id}`,
+      ...(id === 1 ? [`moldau.admin.listener=127.0.0.1:${adminPort}`] : []),
+    ];
+    return spawn(binDirectory + "moldau", ["serve", "--log-level=error", ...settings.map((s) => `--set=${s}`)], { stdio: "inherit" });
+  });
+  const exited = Promise.all(nodes.map((node) => once(node, "exit")));
+  test.after(async () => {
+    for (const node of nodes) node.kill("SIGKILL");
+    await exited;
+    fs.rmSync(directory, { recursive: true });
+  });
+  const url = `http://127.0.0.1:${adminPort}/console/`;
+  const isReady = () => fetch(url).then((response) => response.ok, () => false);
+  while (nodes.every((node) => node.exitCode === null) && !(await isReady())) await delay(200);
+  return {
+    url,
+    signal: (id, name) => nodes[id - 1].kill(name),
+    runCommand: (...args) => promisify(execFile)(binDirectory + "moldau", [...args, `--bootstrap-server=127.0.0.1:${ports[0]}`, "--timeout=5m"]),
   };
 }
 

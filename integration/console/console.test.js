@@ -4,7 +4,8 @@ import fs from "node:fs";
 import test from "node:test";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { binDirectory, fillShop, makeOrders, startBroker } from "./broker.js";
+import { binDirectory, fillShop, makeOrders, startBroker, startCluster } from "./broker.js";
+import { proxyHost, startProxy } from "./proxy.js";
 
 // Only a benchmark sets a limit, because CPU time also grows with the load of the machine.
 const maxPageCPUMs = Number(process.env.MAX_PAGE_CPU_MS ?? Infinity);
@@ -12,15 +13,22 @@ const maxPageBytes = 150_000; // Before compression.
 const wideScreen = { width: 1280, height: 800 };
 const appearances = [["narrow", "light", { width: 375, height: 800 }], ["dark", "dark", wideScreen], ["light", "light", wideScreen]];
 
+const repository = new URL("../../", import.meta.url);
+const repositoryOnTheWeb = `https://${fs.readFileSync(new URL("go.mod", repository), "utf8").match(/^module (.*)/)[1]}/blob/main/`;
+const isExpectedVisit = (request) => request.isNavigationRequest() && request.url().startsWith(repositoryOnTheWeb);
+
 // openBrowser returns the login page. The test fails on script errors and violations of the content security policy.
+// It also fails if a page of the console loads anything from elsewhere. The browser reaches only this machine.
 async function openBrowser(t, broker, options) {
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
-  const page = await browser.newPage({ baseURL: broker.url, viewport: wideScreen, ...options });
+  const args = ["--no-proxy-server", "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
+  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
+  const context = await browser.newContext({ baseURL: broker.url, viewport: wideScreen, ...options });
+  const page = await context.newPage();
   const problems = [];
   page.setDefaultTimeout(120_000);
   page.on("pageerror", (error) => problems.push(error.message));
   page.on("console", (message) => message.text().includes("Content Security Policy") && problems.push(message.text()));
-  page.on("request", (request) => request.url().startsWith(broker.url) || problems.push(request.url()));
+  page.on("request", (request) => request.url().startsWith(broker.url) || isExpectedVisit(request) || problems.push(request.url()));
   t.after(async () => {
     await browser.close();
     assert.deepEqual(problems, []);
@@ -238,12 +246,6 @@ test("slips and stale pages", async (t) => {
     assert.ok(await hasFocus(table));
     assert.equal(await page.evaluate(() => String(getSelection())), "billing");
   });
-  await t.test("a page says since when its node has not answered", async () => {
-    await page.goto("groups");
-    await page.route("**/groups", () => {});
-    await waitForText(page, /out of date, because the node does not answer. It shows the state of \d/);
-    await page.unrouteAll({ behavior: "ignoreErrors" });
-  });
   await t.test("the live tail follows a transaction, and a topic that is created again", async () => {
     await broker.runCommand("topics", "create", "refunds");
     await page.goto("topics/refunds");
@@ -254,6 +256,12 @@ test("slips and stale pages", async (t) => {
     await waitForText(page, "pending");
     await transaction.abort();
     await waitForText(page, "aborted");
+    const second = await refunds.transaction();
+    await second.send({ topic: "refunds", messages: [{ value: "new refund" }] });
+    await waitForText(page, "pending");
+    await second.commit();
+    await page.getByText("pending").waitFor({ state: "detached" });
+    assert.deepEqual(await page.locator("#records .badge").allTextContents(), ["aborted"]);
     await refunds.disconnect();
     await broker.runCommand("topics", "delete", "refunds", "--apply");
     await broker.runCommand("topics", "create", "refunds");
@@ -277,6 +285,131 @@ test("slips and stale pages", async (t) => {
     await page.goto("topics/orders/configuration?search=message.timestamp.after");
     await expectOnScreen(page.getByRole("button", { name: "Change" }));
     await inspect(page, "phone-configuration");
+  });
+});
+
+// followRunbookLinks clicks each link to the runbook, and returns the headings that they lead to. The pages come from this
+// repository instead of GitHub, with the anchors that GitHub gives to headings.
+async function followRunbookLinks(page) {
+  await page.route(`${repositoryOnTheWeb}**`, (route) => {
+    const text = fs.readFileSync(new URL(route.request().url().slice(repositoryOnTheWeb.length), repository), "utf8");
+    const anchorOf = (heading) => heading.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-");
+    const body = [...text.matchAll(/^#+ (.*)/gm)].map(([, heading]) => `<h2 id="${anchorOf(heading)}">${heading}</h2>`).join("");
+    return route.fulfill({ contentType: "text/html", body });
+  });
+  const headings = new Set();
+  for (const url of await page.locator("a[href*='//']").evaluateAll((links) => links.map((link) => link.href))) {
+    await page.locator(`a[href="${url}"]`).first().click();
+    await page.waitForURL(url);
+    headings.add(await page.evaluate(() => document.querySelector(":target")?.textContent));
+    await page.goBack();
+  }
+  return [...headings];
+}
+
+test("an outage", async (t) => {
+  const cluster = await startCluster(t);
+  const page = await openBrowser(t, cluster);
+  await t.test("the overview shows a dead node while it has the focus and a selection", async () => {
+    await waitForText(page, "3 of 3");
+    await cluster.runCommand("topics", "create", "orders");
+    await page.keyboard.press("Tab"); // Only the keyboard makes the focus visible.
+    await page.getByRole("group", { name: "Nodes" }).focus();
+    await page.getByText("3 of 3").first().evaluate((element) => getSelection().selectAllChildren(element));
+    cluster.signal(3, "SIGKILL");
+    await waitForText(page, "2 of 3");
+  });
+  await t.test("the overview links to the runbook", async () => {
+    await waitForText(page, "What to do");
+    const headings = await followRunbookLinks(page);
+    assert.ok(headings.includes("A node is down") && !headings.includes(undefined), String(headings));
+  });
+  await t.test("a page says since when its frozen node has not answered", async () => {
+    await waitForText(page, "2 of 3");
+    cluster.signal(1, "SIGSTOP");
+    await waitForText(page, /out of date, because the node does not answer. It shows the state of \d/);
+  });
+});
+
+test("hints link to the runbook", async (t) => {
+  const broker = await startBroker(t);
+  await broker.runCommand("topics", "create", "table", "--config=cleanup.policy=compact");
+  const producer = await broker.connect("producer", { retry: { retries: 0 } });
+  await assert.rejects(producer.send({ topic: "table", messages: [{ value: "no key" }] }));
+  for (let i = 0; i < 3; i++) {
+    const consumer = await broker.connect("consumer", { groupId: "billing", maxWaitTimeInMs: 10 });
+    await consumer.subscribe({ topic: "table" });
+    await consumer.run({ eachBatch: async () => {} });
+    await consumer.disconnect();
+  }
+  const page = await openBrowser(t, broker);
+  await logIn(page);
+  await click(page, "link", "Clients");
+  await waitForText(page, "Runbook");
+  await inspect(page, "clients");
+  assert.deepEqual(await followRunbookLinks(page), ["Records of a producer are rejected", "A group rebalances again and again"]);
+  await waitForText(page, "Log out"); // The session has outlasted the visits.
+});
+
+test("behind an HTTPS proxy", async (t) => {
+  const openThroughProxy = async (broker) => {
+    const origin = `https://${proxyHost}:${await startProxy(t, broker)}`;
+    return [origin, await openBrowser(t, { url: `${origin}/console/` }, { ignoreHTTPSErrors: true })];
+  };
+  await t.test("a missing setting is named", async (t) => {
+    const [origin, page] = await openThroughProxy(await startBroker(t));
+    await waitForText(page, "add the name to moldau.admin.hosts");
+    const byAddress = await page.context().browser().newPage({ ignoreHTTPSErrors: true });
+    await byAddress.goto(`${origin.replace(proxyHost, "127.0.0.1")}/console/`); // It must not count as a local request.
+    await waitForText(byAddress, "set moldau.console.remote=true");
+  });
+
+  const broker = await startBroker(t, `moldau.admin.hosts=${proxyHost}`, "moldau.console.remote=true");
+  const producer = await broker.connect("producer");
+  await producer.send({ topic: "orders", messages: [{ value: "first" }] });
+  const [origin, page] = await openThroughProxy(broker);
+  await t.test("the login leads to the page that was asked for, and sets a secure cookie", async () => {
+    await page.goto("topics/orders?value=first");
+    await submit(page, "Log in", { user: "admin", password: "wrong" });
+    await waitForText(page, "incorrect");
+    await logIn(page);
+    assert.equal(page.url(), `${origin}/console/topics/orders?value=first`);
+    const cookies = (await page.context().cookies()).map(({ domain, path, secure, httpOnly, sameSite }) => ({ domain, path, secure, httpOnly, sameSite }));
+    assert.deepEqual(cookies, [{ domain: proxyHost, path: "/console", secure: true, httpOnly: true, sameSite: "Lax" }]);
+  });
+  await t.test("forms, the live tail and exports work", async () => {
+    await page.goto("topics/orders");
+    await submitDialog(page, "Produce", { value: "by form" }, "The record was written");
+    await page.goto("topics/orders");
+    await click(page, "button", "Live tail");
+    await producer.send({ topic: "orders", messages: [{ value: "live" }] });
+    await page.locator("#records code", { hasText: "live" }).waitFor();
+    const [download] = await Promise.all([page.waitForEvent("download"), click(page, "link", "Export JSON")]);
+    assert.deepEqual(fs.readFileSync(await download.path(), "utf8").trim().split("\n").map((line) => JSON.parse(line).value), ["first", "by form", "live"]);
+  });
+  await t.test("a page of a neighboring host can link to the console, but cannot send a form", async () => {
+    const other = await page.context().newPage();
+    const body = `<a href="${origin}/console">Console</a>
+      <form method="post" action="${origin}/console/actions/delete-topic?topic=orders"><input name="confirmation" value="orders"><button>Send</button></form>`;
+    const url = `${origin.replace("kafka.", "wiki.")}/other?${new URLSearchParams({ body })}`;
+    await other.goto(url);
+    const [response] = await Promise.all([other.waitForResponse(/delete-topic/), click(other, "button", "Send")]);
+    assert.equal(response.status(), 403);
+    await other.goto(url);
+    await click(other, "link", "Console");
+    await click(other, "link", "Topics");
+    await waitForText(other, "orders");
+    await other.close();
+  });
+  await t.test("the logout removes the cookie", async () => {
+    await submit(page, "Log out");
+    await waitForText(page, "Use your Kafka credentials");
+    assert.deepEqual(await page.context().cookies(), []);
+  });
+  await t.test("a page is out of date if only the proxy answers", async () => {
+    await logIn(page);
+    broker.kill();
+    await waitForText(page, "out of date, because the last update failed");
   });
 });
 
