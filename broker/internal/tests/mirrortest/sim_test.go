@@ -249,7 +249,7 @@ func (s *sim) crashTarget() {
 		s.note("the mirror loses power")
 		if s.target.cutPower(); !s.isFlushed {
 			s.onTargetLoss()
-			s.mayHaveOldTrial = !s.trialEndedAt.IsZero()
+			s.mayHaveOldTrial, s.mayHaveLostState = !s.trialEndedAt.IsZero(), true
 		}
 		elect := s.findVanishedLogs()
 		defer elect()

@@ -31,6 +31,9 @@ type oracle struct {
 	// These stay, because they describe the records of the pipeline.
 	mayRepeat, maySkip bool
 	hasEverLost        bool
+	// mayHaveLostState is true once the mirror has lost power without syncs. It may have forgotten a divergence then, so it
+	// stops a partition whose last batch the source no longer has.
+	mayHaveLostState bool
 }
 
 // history has the records of each partition at both isolation levels, also those that were deleted later.
@@ -39,7 +42,7 @@ type history map[client.TopicPartition][2][]record
 func (o *oracle) reset() {
 	*o = oracle{
 		histories: []history{{}}, ends: map[client.TopicPartition]int64{}, settledAt: time.Now(), mayHaveMissed: true,
-		mayRepeat: o.mayRepeat, maySkip: o.maySkip, hasEverLost: o.hasEverLost,
+		mayRepeat: o.mayRepeat, maySkip: o.maySkip, hasEverLost: o.hasEverLost, mayHaveLostState: o.mayHaveLostState,
 	}
 }
 
@@ -212,7 +215,8 @@ func (s *sim) recopyStopped() error {
 		case mirrorstate.Paused:
 			return cmp.Or(s.command(mirrorstate.Resume), problem)
 		case mirrorstate.Diverged, mirrorstate.Stale:
-			if p.Reason == mirrorstate.Diverged && !s.hasLost || p.Reason == mirrorstate.Stale && time.Since(s.settledAt) < tombstoneTime/2 {
+			hasCause := s.hasLost || s.mayHaveLostState && strings.HasPrefix(p.Detail, "__moldau_mirrors has lost records")
+			if p.Reason == mirrorstate.Diverged && !hasCause || p.Reason == mirrorstate.Stale && time.Since(s.settledAt) < tombstoneTime/2 {
 				s.violate("liveness", "without a cause, %v", problem)
 			}
 			s.note("stopped as "+string(p.Reason), p.Topic)
