@@ -96,8 +96,8 @@ func (p *problem) who() string {
 		return text + " and " + units.Count(len(p.clients)-1, "other client")
 	}
 	for other := range p.clients {
-		if name := nameClient(other); name != nameClient(p.Identity) {
-			text += " and " + name
+		if name := nameClient(other); name != text {
+			return text + " and " + name
 		}
 	}
 	return text

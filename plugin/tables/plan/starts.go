@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 )
 
-// StartsKeyPrefix, followed by a topic's id, is the key of the topic's Starts in __moldau_tables.
+// StartsKeyPrefix begins the key of a topic's Starts in __moldau_tables. The topic's id follows it.
 const StartsKeyPrefix = "starts/"
 
 // Starts says where a table that is turned on, but not created yet, begins to read its topic. Records that were deleted earlier do
