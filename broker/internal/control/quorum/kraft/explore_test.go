@@ -41,6 +41,11 @@ func TestExplore(t *testing.T) {
 			searchLimits{elections: 2, messages: 2, states: 60_000},
 			searchLimits{elections: 2, appends: 1, crashes: 1, messages: 3},
 		},
+		"a voter crashes during an election that is not the first": {
+			(*explorer).lostLeadersCluster,
+			searchLimits{elections: 2, crashes: 1, messages: 2, states: 150_000},
+			searchLimits{elections: 2, crashes: 1, messages: 2},
+		},
 		"a follower has not synced a committed record": {
 			(*explorer).unsyncedCopyCluster,
 			searchLimits{elections: 2, crashes: 1, messages: 2, states: 60_000},
