@@ -65,7 +65,7 @@ func (e *HandlerEnv) isAdministrative(call *rpc.Request, req kmsg.Request) bool 
 	case *kmsg.OffsetCommitRequest:
 		return isOffsetReset(call, req)
 	case *kmsg.LeaveGroupRequest:
-		return isAdminClient(call)
+		return slices.ContainsFunc(req.Members, func(m kmsg.LeaveGroupRequestMember) bool { return !isSender(call, m) })
 	case *kmsg.InitProducerIDRequest:
 		return req.TransactionalID != nil && isAdminClient(call)
 	case *kmsg.WriteTxnMarkersRequest:
@@ -74,6 +74,12 @@ func (e *HandlerEnv) isAdministrative(call *rpc.Request, req kmsg.Request) bool 
 		return !isCoordinator || !e.hasClusterActionPermission(call.Conn)
 	}
 	return false
+}
+
+// isSender reports whether a member leaves its group by itself. A member's id begins with its instance id or, if it has
+// none, with its client id. Tools name a static member by its instance id alone.
+func isSender(call *rpc.Request, m kmsg.LeaveGroupRequestMember) bool {
+	return strings.HasPrefix(m.MemberID, *cmp.Or(m.InstanceID, new(call.ClientIDOrEmpty()))+"-")
 }
 
 // isAdminClient recognizes the admin clients of Java and of most tools, whose ids are like "adminclient-1".

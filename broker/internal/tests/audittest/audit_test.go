@@ -231,6 +231,30 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 	})
 }
 
+func TestRemovedMemberIsRecordedWhateverTheToolIsCalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.MemoryNetwork(), brokertest.Topic("t", 3))
+		member := func(id string, opts ...kgo.Opt) *kgo.Client {
+			return connect(t, c, id, append(opts, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"))...).Raw
+		}
+		leaving, dynamic := member("admin-portal"), member("app")
+		member("app", kgo.InstanceID("static"))
+		synctest.Sleep(10 * time.Second)
+		since := auditlog.Query{Since: time.Now()}
+		must(t, leaving.LeaveGroupContext(t.Context()))
+		tool := connect(t, c, "script")
+		id, _ := dynamic.GroupMetadata()
+		for _, m := range []kmsg.LeaveGroupRequestMember{{MemberID: id}, {InstanceID: new("static")}} {
+			synctest.Sleep(time.Millisecond)
+			_, err := (&kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{m}}).RequestWith(t.Context(), tool.Raw)
+			must(t, err)
+		}
+		expectEntries(t, tool, since,
+			"User:ANONYMOUS script LeaveGroup group g | member 1: was "+id,
+			"User:ANONYMOUS script LeaveGroup group g | member 1: was static")
+	})
+}
+
 func TestAutomaticCreationNamesTheClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.Start(t, brokertest.MemoryNetwork())
