@@ -197,6 +197,9 @@ func TestOddNamesNeitherForgeNorHideAnEntry(t *testing.T) {
 func TestDailyWorkLeavesNoEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.MemoryNetwork(), brokertest.Topic("t", 3))
+		// A commit that meets the creation of the offsets topic is refused once, and gets an entry with an unknown outcome.
+		_, err := kadm.NewClient(connect(t, c, "early").Raw).FetchOffsets(t.Context(), "g")
+		must(t, err)
 		synctest.Sleep(time.Second)
 		since := auditlog.Query{Since: time.Now()}
 		app := connect(t, c, "app", kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -220,7 +223,7 @@ func TestDailyWorkLeavesNoEntries(t *testing.T) {
 		commit(consumer, 3)
 		commit(tool, 2)
 		synctest.Sleep(time.Second)
-		_, err := kadm.NewClient(tool.Raw).DeleteRecords(t.Context(), kadm.Offsets{"t": {1: {Topic: "t", Partition: 1, At: 2}}})
+		_, err = kadm.NewClient(tool.Raw).DeleteRecords(t.Context(), kadm.Offsets{"t": {1: {Topic: "t", Partition: 1, At: 2}}})
 		must(t, err)
 		expectEntries(t, tool, since,
 			"User:ANONYMOUS adminclient-1 OffsetCommit group g, topic t | partition 0: 0",
