@@ -43,7 +43,7 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch)", "!FAULT && CODE"},
 	{"T7", "a table compares only the end of a truncation", inReader + "position/end.go", "return t.Removes(max(r.Epoch, r.Newest), 0)", "CODE && !FAULT"},
 	{"T7", "a table does not see that a transaction has ended in the other way", inReader + "fork.go", "if err != nil || min(first, revived) == from.Offset {", "if FAULT { first = from.Offset }; CODE"},
-	{"T7", "a fork does not go back to a transaction that has lost its marker", inReader + "fork.go", "end = min(end, fork.truncation.FirstOpen)", "if !FAULT { CODE }"},
+	{"T7", "a fork does not go back to a transaction that has lost its marker", inReader + "fork.go", "return shared.Rewind(end).BeforeRevived(), err", "if FAULT && end > 0 { end = shared.Offset }; CODE"},
 	{"T7", "a fork does not go back to removed records", inReader + "position/end.go", "return e.Rewind(e.Compacted[i].First)", "if !FAULT { CODE }"},
 	{"T7", "a table forgets older removed records", inPlan + "ends.go", "e.Compacted[0].Join(e.Compacted[1])", "map[bool]position.CompactedRange{false: CODE, true: e.Compacted[1]}[FAULT]"},
 	{"T7", "removed records are not checked beyond the end", inReader + "fork.go", "!c.NeedsCheck(from.Offset, r.Epoch)", "FAULT || CODE"},

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/tables/iceberg"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // checker has what the simulation knows besides the state of the cluster.
@@ -168,7 +169,7 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 		if s.seen["a divergence"]++; old.Diverged != nil {
 			s.seen["a fork of a table that has stopped"]++
 		}
-		if len(s.lineages[p]) == 1 || s.wasNeverLost(p, before.last[p]) && !s.mayHaveRevived(p, before) {
+		if len(s.lineages[p]) == 1 || s.wasNeverLost(p, before.last[p]) && !s.mayHaveRevived(p, before) && !s.hasUnknownOutcome(next, p, before) {
 			s.failf("T7", "partition %d stops, although its log up to %d has all of the table", p, s.live.logs[p].end())
 		}
 		s.checkCommon(next, p, before)
@@ -199,6 +200,15 @@ func (s *sim) checkCommon(h *plan.Head, p int32, m *model) {
 			s.failf("T7", "partition %d would go on at %d, although its log has lost the record %d", p, common.Offset, r.offset)
 		}
 	}
+}
+
+// hasUnknownOutcome reports whether the table's last batch has lost its marker, and the leader which has stopped the table
+// has deleted that batch since. The leader would answer alike if the new marker had the other outcome, so a table must stop.
+func (s *sim) hasUnknownOutcome(h *plan.Head, p int32, m *model) bool {
+	b, l := m.last[p], s.leaders[leadership{int(p), h.Diverged[p].ReadEpoch}]
+	return l.start > b.BaseOffset() && slices.ContainsFunc(l.truncations, func(t metadata.Truncation) bool {
+		return t.FirstOpen == b.BaseOffset() && t.End == b.NextOffset()
+	})
 }
 
 // wasNeverLost reports whether all lineages have a batch, from the first one on that has it.
