@@ -105,9 +105,11 @@ func (s testServer) produceInBackground(value string) <-chan kgo.ProduceResult {
 	}
 	s.t.Cleanup(cl.Close)
 	result := make(chan kgo.ProduceResult, 1)
-	cl.Produce(s.t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}, func(r *kgo.Record, err error) {
-		result <- kgo.ProduceResult{Record: r, Err: err}
-	})
+	go func() {
+		produced := cl.ProduceSync(s.t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)})
+		cl.Close() // Otherwise it can connect again, and add to the events that a test expects.
+		result <- produced[0]
+	}()
 	return result
 }
 
