@@ -506,6 +506,7 @@ func TestForkThatRetentionHasPassed(t *testing.T) {
 		c.set("t", "moldau.table=off")
 		c.handOver(first, second)
 		c.must(c.Restart(first))
+		pass(30 * time.Second) // Until it is in sync. Otherwise the next election is unclean too, and can lose the deletion.
 		c.produce("t", 0, "deleted", "deleted", "c")
 		c.deleteRecords("t", 0, 4)
 		c.must(c.Restart(second)) // The leader that has noticed the loss forgets it, so only the metadata knows it.
