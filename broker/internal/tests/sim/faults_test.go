@@ -164,7 +164,7 @@ func TestPlantedPartialFaults(t *testing.T) {
 	for _, f := range partialFaults {
 		t.Run(f.name, func(t *testing.T) {
 			const test = "-test.run=^TestPartialDisasters$"
-			out, _ := program.Run(t.Context(), f.name, test, "-partial.disasters="+strconv.Itoa(faultSeeds))
+			out, _ := program.Run(t.Context(), f.name, test, "-test.failfast", "-partial.disasters="+strconv.Itoa(faultSeeds))
 			found := regexp.MustCompile(`seed (\d+) violates`).FindSubmatch(out)
 			if found == nil {
 				t.Fatalf("not found within %d seeds:\n%s", faultSeeds, out)
