@@ -159,6 +159,20 @@ func (p *partial) createSingleReplicas() {
 	}
 }
 
+func (p *partial) singleReplicas() (partitions kadm.TopicsSet) {
+	for i := range p.nodes {
+		partitions.Add("single", int32(i))
+	}
+	return partitions
+}
+
+// acceptLosses gives a leader to those of the partitions that wait for a lost disk. nil stands for all partitions.
+func (p *partial) acceptLosses(partitions kadm.TopicsSet) {
+	time.Sleep(15 * time.Second)
+	_, err := p.admin.ElectLeaders(p.t.Context(), kadm.ElectLiveReplica, partitions)
+	must(p.t, err)
+}
+
 // live lets the old cluster work, with the accidents that it survives.
 func (p *partial) live(topics ...string) {
 	for range 2 {
@@ -175,6 +189,7 @@ func (p *partial) live(topics ...string) {
 			p.note(diskReplaced, "node %d gets new disks", id)
 			p.loseNode(id)
 			p.start()
+			p.acceptLosses(p.singleReplicas())
 		case 3:
 			p.electUncleanly(topic)
 		}
@@ -385,9 +400,9 @@ func (p *partial) keepOldCluster() {
 		must(p.t, p.undo(1))
 	}
 	if p.start(); p.killed && len(p.lost) > 0 { // Only the operator knows that the lost disk will not come back.
-		time.Sleep(15 * time.Second)
-		_, err := p.admin.ElectLeaders(p.t.Context(), kadm.ElectLiveReplica, nil)
-		must(p.t, err)
+		p.acceptLosses(nil)
+	} else if len(p.lost) > 0 {
+		p.acceptLosses(p.singleReplicas())
 	}
 	p.awaitInSync()
 	p.write("plain", "tiered", "later")
