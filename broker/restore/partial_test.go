@@ -87,12 +87,14 @@ type partial struct {
 	point    restore.Choice
 	verified map[string][]string // What the restore point has.
 	lost     map[int]bool        // The nodes that have lost a disk of the old cluster.
+	restored map[int]bool        // The nodes that a restore has filled.
 	killed   bool                // A node has ended without a clean stop. On these disks, that looks like a power cut.
 	taken    bool                // A restore has taken the store over.
 }
 
 func playPartial(t *testing.T, store *objectstore.Mem, seed uint64, counts map[string]int) {
 	p := &partial{dice: rand.New(rand.NewPCG(seed, 0)), counts: counts, acked: map[string][]string{}, ends: map[string]int64{}, lost: map[int]bool{}}
+	p.restored = map[int]bool{}
 	p.settings = []string{"log.dirs=/a,/b", "log.retention.check.interval.ms=2000", "log.initial.task.delay.ms=0", "moldau.backup.interval.ms=4000"}
 	if p.dice.IntN(3) == 0 {
 		p.settings = append(p.settings, "controller.quorum.voters=", "controller.quorum.bootstrap.servers=n1:9093,n2:9093,n3:9093", "controller.quorum.auto.join.enable=true")
@@ -307,7 +309,7 @@ func (p *partial) restoreOne(id int) {
 		}
 		p.counts[storeTakenOver]++
 	}
-	p.taken = p.taken || !o.ReadOnly
+	p.taken, p.restored[id] = p.taken || !o.ReadOnly, true
 	p.note("", "node %d is restored as %s", id, p.idOn(id, "/a"))
 }
 
@@ -351,6 +353,9 @@ func (p *partial) checkCompleteOrRefused() {
 		}
 		if running[id] = true; p.serves(i + 1) {
 			seeds[id] = append(seeds[id], fmt.Sprintf("n%d:9092", i+1))
+			if lineage.Of(id).Generation > 0 && !p.restored[i+1] { // Its partition of "single" would stay offline, although the backup has it.
+				p.t.Errorf("node %d serves in %s, and was not restored", i+1, id)
+			}
 		}
 		if !p.lost[i+1] && !slices.ContainsFunc([]string{"/a", "/b"}, func(dir string) bool { return p.idOn(i+1, dir) == p.firstID }) {
 			p.t.Errorf("node %d has become a part of %s", i+1, id)
