@@ -220,6 +220,7 @@ func TestGapsOfFormerCompactionAreNoLossAfterARestore(t *testing.T) {
 		old.start()
 		_, err := old.admin.CreateTopic(old.ctx(), 1, 1, map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("1000"), "min.cleanable.dirty.ratio": new("0")}, "t")
 		old.must(err)
+		pass(30 * time.Second) // The backup's first round may need three tries, and must not copy a record before its compaction.
 		for range 6 {
 			pass(2 * time.Second)
 			old.must(old.admin.Raw.ProduceSync(old.ctx(), &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte("a")}).FirstErr())
