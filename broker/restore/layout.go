@@ -104,7 +104,7 @@ func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
 	// Some settings are really internal state: the offsets at which a mirror restarted its partitions, and the creation time of a
 	// topic that waits for more brokers. Drop them, because the restore replaces the logs and the replica assignments that they
 	// describe.
-	if r := (controller.ConfigResource{Kind: controller.ConfigResourceType(c.ResourceType), Name: c.ResourceName}); r.HasRestarts() || r.HasCreationTime() {
+	if r, _ := controller.SettingOf(c); r.HasRestarts() || r.HasCreationTime() {
 		return false
 	}
 	id, err := strconv.ParseInt(c.ResourceName, 10, 32)

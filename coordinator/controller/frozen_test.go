@@ -23,8 +23,9 @@ func TestFrozenFormats(t *testing.T) {
 		restored = fmt.Appendln(restored, c.ResourceType, c.ResourceName, c.Name, *c.Value)
 	}
 	formattest.CheckFrozen(t, "metadata-restored", 1, restored, nil)
-	c := creationRecord(kafkaid.ID{0: 1, 15: 0xff}, time.UnixMilli(1767225600000))
-	formattest.CheckFrozen(t, "metadata-topic-creation", 1, fmt.Appendln(nil, c.ResourceType, c.ResourceName, c.Name, *c.Value), nil)
+	topic := kafkaid.ID{0: 1, 15: 0xff}
+	checkFrozenSetting(t, "metadata-topic-creation", 2, creationRecord(topic, time.UnixMilli(1767225600000)))
+	checkFrozenSetting(t, "metadata-restart-key", 1, restartsResource(logreport.PartitionID{TopicID: topic, Partition: 65}).record("65", new("{}")))
 	formattest.CheckFrozen(t, "metadata-min-isr-notes", 1, fmt.Appendln(nil, chosenResource, chosenKey, assumedKey), nil)
 	formattest.CheckFrozen(t, "mirror-link", 1, []byte(formattest.Filled[config.MirrorLink]().String()), nil)
 	formattest.CheckFrozen(t, "metadata-mirror-promotions", 1, fmt.Appendln(nil, promotionsResource, promotionsKey), nil)
@@ -32,4 +33,18 @@ func TestFrozenFormats(t *testing.T) {
 	formattest.CheckFrozen(t, "metadata-truncations", 1, fmt.Appendf(nil, "%d %x\n", tagged.Truncations, truncations.Bytes()), nil)
 	tags := fmt.Appendln(nil, tagged.CleanEpochs, tagged.Lossless, tagged.LossEpoch, tagged.MirrorOrigin, tagged.ShareInitOffset)
 	formattest.CheckFrozen(t, "stored-tags", 1, tags, nil)
+}
+
+// checkFrozenSetting also checks that the record of each version changes the same setting.
+func checkFrozenSetting(t *testing.T, name string, version int, c *metadata.ConfigRecord) {
+	t.Helper()
+	wantResource, wantKey := SettingOf(c)
+	formattest.CheckFrozen(t, name, version, fmt.Appendln(nil, c.ResourceType, c.ResourceName, c.Name, *c.Value), func(sample []byte) error {
+		var old metadata.ConfigRecord
+		_, err := fmt.Sscan(string(sample), &old.ResourceType, &old.ResourceName, &old.Name)
+		if resource, key := SettingOf(&old); err == nil && (resource != wantResource || key != wantKey) {
+			err = fmt.Errorf("it sets %s of %v", key, resource)
+		}
+		return err
+	})
 }

@@ -20,6 +20,9 @@ import (
 // the feature "moldau.mirrors:NAME" for each of its sources.
 const FeatureMirrors = "moldau.mirrors"
 
+// MirrorsVersion is the version of FeatureMirrors. Since version 2, the records of restarts have a broker name that is a number.
+const MirrorsVersion = 2
+
 func (s *clusterState) mirrorLinkOf(topic string) string {
 	return s.resourceConfig(ConfigResource{KindTopic, topic})[config.Mirror]
 }

@@ -346,16 +346,16 @@ func (mr *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) erro
 }
 
 func (mr *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
-	resource := ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
+	resource, key := SettingOf(r)
 	// Copy the map, because a published metadata image may still use it.
 	next := maps.Clone(mr.resourceConfig(resource))
 	switch {
 	case r.Value == nil:
-		delete(next, r.Name)
+		delete(next, key)
 	case next == nil:
-		next = map[string]string{r.Name: *r.Value}
+		next = map[string]string{key: *r.Value}
 	default:
-		next[r.Name] = *r.Value
+		next[key] = *r.Value
 	}
 	if len(next) == 0 {
 		mr.configs.Delete(configKey(resource))

@@ -66,9 +66,7 @@ func (r ConfigResource) HasCreationTime() bool {
 }
 
 func creationRecord(topic kafkaid.ID, created time.Time) *metadata.ConfigRecord {
-	return &metadata.ConfigRecord{
-		ResourceType: int8(KindBroker), ResourceName: creationResource(topic).Name, Name: creationKey, Value: new(strconv.FormatInt(created.UnixMilli(), 10)),
-	}
+	return creationResource(topic).record(creationKey, new(strconv.FormatInt(created.UnixMilli(), 10)))
 }
 
 // expectedBrokers returns the brokers that can take a replica now or later. Those that are shutting down, and the voters
@@ -222,7 +220,7 @@ func (s *Shard) forgetYoungTopic(name string) []metadata.Record {
 	if !ok || s.resourceConfig(creationResource(t.ID)) == nil {
 		return nil
 	}
-	return []metadata.Record{&metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: creationResource(t.ID).Name, Name: creationKey}}
+	return []metadata.Record{creationResource(t.ID).record(creationKey, nil)}
 }
 
 // isYoung reports whether a topic follows the brokers. Its time of creation may come from a clock that was ahead.

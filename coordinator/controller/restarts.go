@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -56,15 +57,19 @@ func (s *Shard) storeRestarts(broker int32, requests []logreport.RestartRequest)
 		if !ok || p.Leader != broker || p.LeaderEpoch != r.LeaderEpoch || !link.IsSet() || link.Paused || link.SinceMs != r.MirrorSinceMs {
 			continue
 		}
-		if !s.restart(r.PartitionID).Covers(r.Restart) {
+		if !s.restart(r.PartitionID).Covers(r.Restart) && !slices.ContainsFunc(p.Replicas, s.overlooksRestarts) {
 			seen[r.PartitionID] = true
 			text, _ := json.Marshal(r.Restart) // It has only numbers.
-			recs = append(recs, &metadata.ConfigRecord{
-				ResourceType: int8(KindBroker), ResourceName: restartsResource(r.PartitionID).Name, Name: strconv.Itoa(int(r.Partition)), Value: new(string(text)),
-			})
+			recs = append(recs, restartsResource(r.PartitionID).record(strconv.Itoa(int(r.Partition)), new(string(text))))
 		}
 	}
 	return recs
+}
+
+// overlooksRestarts reports whether a broker runs release 0.3.0, which would not find a new restart in the metadata.
+func (s *Shard) overlooksRestarts(broker int32) bool {
+	b, ok := s.brokers.Get(broker)
+	return ok && b.Features[FeatureMirrors].Max == 1
 }
 
 // markRestartsChanged names the topic in the delta. A change of a broker's settings would make each broker look at all partitions.

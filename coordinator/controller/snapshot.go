@@ -140,7 +140,7 @@ func (s *clusterState) partitionRecord(topic kafkaid.ID, p *Partition) *metadata
 func (s *clusterState) yieldConfigRecords(yield func(metadata.Record) bool) bool {
 	for key, set := range s.configs.Scan {
 		for _, name := range slices.Sorted(maps.Keys(set)) {
-			if !yield(&metadata.ConfigRecord{ResourceType: int8(key[0]), ResourceName: key[1:], Name: name, Value: new(set[name])}) {
+			if !yield(ConfigResource{ConfigResourceType(key[0]), key[1:]}.record(name, new(set[name]))) {
 				return false
 			}
 		}

@@ -95,7 +95,8 @@ func brokerRegistrationRequest(
 		f := kmsg.BrokerRegistrationRequestFeature{Name: name, MinSupportedVersion: levels.Min, MaxSupportedVersion: levels.Max}
 		req.Features = append(req.Features, f)
 	}
-	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
+	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1},
+		kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureMirrors, MaxSupportedVersion: controller.MirrorsVersion})
 	if own := s.Controller.MinInsyncReplicas; own != 1 {
 		version := int16(min(max(own, 1), math.MaxInt16))
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureSafeMinISR, MaxSupportedVersion: version})

@@ -54,7 +54,7 @@ func (o *Options) CheckPlugins() error {
 // topics to protect, and whether each broker can serve a new mirror or table.
 func (o *Options) pluginFeatures() []string {
 	values := o.Settings.Values
-	features := []string{controller.FeatureMirrors}
+	var features []string
 	sources, _ := config.ParseMirrorSources(values(config.MirrorSources)) // The settings were checked.
 	for _, source := range sources {
 		features = append(features, controller.FeatureMirrors+":"+source.Name)
