@@ -1,8 +1,8 @@
 // Command kfake runs franz-go's fake broker as a process, for comparisons with real brokers.
 //
-//	kfake PORT [DATA_DIR]
+//	kfake PORT [DATA_DIR [sync]]
 //
-// It listens on 127.0.0.1:PORT until SIGTERM or SIGINT. Without DATA_DIR it keeps records only in memory. It sets
+// It listens on 127.0.0.1:PORT until SIGTERM or SIGINT. Without DATA_DIR it keeps records only in memory. With "sync" it syncs each write. It sets
 // the options that bring kfake closer to the defaults of Apache Kafka.
 package main
 
@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -25,8 +26,8 @@ func main() {
 }
 
 func run(args []string) error {
-	if len(args) != 1 && len(args) != 2 {
-		return fmt.Errorf("want the arguments PORT [DATA_DIR], got %q", args)
+	if len(args) == 0 || len(args) > 2 && !slices.Equal(args[2:], []string{"sync"}) {
+		return fmt.Errorf("want the arguments PORT [DATA_DIR [sync]], got %q", args)
 	}
 	port, err := strconv.ParseUint(args[0], 10, 16)
 	if err != nil {
@@ -39,8 +40,11 @@ func run(args []string) error {
 		kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(1), kfake.GroupMaxSessionTimeout(30 * time.Minute),
 		kfake.BrokerConfigs(map[string]string{"log.cleaner.backoff.ms": "1000"}), // As in compat/suite.properties.
 	}
-	if len(args) == 2 {
+	if len(args) >= 2 {
 		options = append(options, kfake.DataDir(args[1]))
+	}
+	if len(args) == 3 {
+		options = append(options, kfake.SyncWrites())
 	}
 	cluster, err := kfake.NewCluster(options...)
 	if err != nil {

@@ -15,10 +15,11 @@ import (
 
 // clusterBench compares a Moldau cluster with an Apache Kafka cluster.
 type clusterBench struct {
-	scale                       float64
-	moldau, apache, dir, report string
+	scale                              float64
+	moldau, apache, kfake, dir, report string
 
 	parts      []string
+	busy       []int
 	partitions int
 	idle       time.Duration
 	// rounds and apacheRounds say how often each outage is measured.
@@ -41,7 +42,8 @@ type clusterMeasurementGroup struct {
 // node, and that would disturb the idle measurement.
 var clusterParts = []clusterMeasurementGroup{
 	{"small", "Batches of 16 KiB", true, (*clusterBench).measureSmallBatches}, // First: its many requests warm the JVM.
-	{"speed", "Speed", true, (*clusterBench).measureLatencyAndCPU},
+	{"one", "One waiting client", true, (*clusterBench).measureOneClient},
+	{"speed", "Speed", true, (*clusterBench).measureSpeed},
 	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
@@ -59,7 +61,7 @@ func newClusterBenchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "cluster",
 		Hidden: true,
-		Short:  "Measure three nodes of this broker and three of Apache Kafka (make check WHAT=bench-cluster)",
+		Short:  "Measure three nodes of this broker and three of Apache Kafka (make check WHAT=speed/cluster)",
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
@@ -73,11 +75,13 @@ func newClusterBenchCommand() *cobra.Command {
 	set.Float64Var(&b.scale, "scale", 1, "a factor for the length of each run that measures speed")
 	set.StringVar(&b.moldau, "moldau", "bin/moldau", "the `program` of this broker")
 	set.StringVar(&b.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
+	set.StringVar(&b.kfake, "kfake", "", "the `program` built from compat/kfake (default: leave kfake out)")
 	set.StringVar(&b.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
 	set.StringVar(&b.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
-	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
+	set.StringSliceVar(&b.parts, "parts", []string{"small", "one", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
 	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover, freeze and cut measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
+	set.IntSliceVar(&b.busy, "busy", []int{6, 600, 10_000}, "the numbers of partitions for the part speed")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
 	return cmd
@@ -150,6 +154,8 @@ func (b *clusterBench) killClustersExceptFirstN(n int) {
 func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGroup, out io.Writer) error {
 	limit := partLimit
 	switch part.name {
+	case "speed":
+		limit *= time.Duration(max(len(b.busy), 1))
 	case "idle":
 		limit += b.idle
 	case "failover", "freeze", "cut":

@@ -27,6 +27,16 @@ func (b *clusterBench) measureSmallBatches(ctx context.Context) ([]kafkaComparis
 	return rows, nil
 }
 
+// measureMedianPerCluster runs a load several times on each cluster, and returns one median for each.
+func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(context.Context, *cluster) (float64, error)) ([]float64, error) {
+	var trials []func() (float64, error)
+	for _, c := range b.clusters {
+		trials = append(trials, func() (float64, error) { return load(ctx, c) })
+	}
+	runs, err := runTrialsInterleaved(trials)
+	return mediansOf(runs, func(value float64) float64 { return value }), err
+}
+
 // measureSingleProducerThroughput returns the throughput of one producer in MiB per second.
 func (b *clusterBench) measureSingleProducerThroughput(ctx context.Context, c *cluster) (float64, error) {
 	count := int64(b.scale * (128 << 10))
@@ -34,7 +44,7 @@ func (b *clusterBench) measureSingleProducerThroughput(ctx context.Context, c *c
 		return 0, err
 	}
 	r, err := MeasureProduce(ctx, c.asTargetBroker(1), ProduceConfig{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: count})
-	return r.BytesPerSecond() / (1 << 20), err
+	return mebibytesPerSecond(r), err
 }
 
 // measureCPUUnderJavaProducer returns the CPU seconds that all nodes together use per GiB that Kafka's own

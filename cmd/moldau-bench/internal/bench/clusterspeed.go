@@ -2,107 +2,178 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os/exec"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// measurementFunc runs a load once and returns the measured value.
-type measurementFunc = func() (float64, error)
+// clusterLoad runs once on a topic of a cluster.
+type clusterLoad func(context.Context, *cluster, TargetBroker) (Result, error)
 
-// measureMedianPerCluster runs load several times on each cluster and returns one median per cluster.
-// It also runs each function in further several times. The medians of those functions come last in
-// the result.
-func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
-	trials := make([]measurementFunc, 0, len(b.clusters)+len(further))
+// busyTopics has one topic for each cluster of the benchmark, and measures loads on all their partitions.
+type busyTopics struct {
+	*clusterBench
+
+	partitions int
+	targets    []TargetBroker
+}
+
+// measureSpeed measures Moldau with its syncs against Apache Kafka without any, for each number of busy partitions.
+func (b *clusterBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRow, err error) {
+	diskRate, err := measureDiskRate(b.dir, int64(b.scale*2*gib))
+	if err != nil {
+		return nil, err
+	}
+	for _, partitions := range b.busy {
+		more, err := b.measureBusyPartitions(ctx, partitions, diskRate)
+		if err != nil {
+			return nil, fmt.Errorf("%d partitions: %w", partitions, err)
+		}
+		for _, row := range more {
+			row.name = fmt.Sprintf("%d partitions: %s", partitions, row.name)
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}
+
+func (b *clusterBench) measureBusyPartitions(ctx context.Context, partitions int, diskRate float64) ([]kafkaComparisonRow, error) {
+	topics := busyTopics{clusterBench: b, partitions: partitions}
 	for _, c := range b.clusters {
-		trials = append(trials, func() (float64, error) { return load(ctx, c) })
+		t := c.asTargetBroker(partitions)
+		topic, remove, err := t.ensureTopic(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer remove()
+		if err := (topicsFixture{[]string{topic}, []int{partitions}}).produceToEachPartition(ctx, t); err != nil {
+			return nil, err
+		}
+		if err := c.awaitReplicasInSync(ctx, 0); err != nil {
+			return nil, err
+		}
+		t.Topic, t.Partitions = topic, 1 // A run need not create the partitions' files again.
+		topics.targets = append(topics.targets, t)
 	}
-	trials = append(trials, further...)
-	runs, err := runTrialsInterleaved(trials)
-	var medians []float64
-	for _, values := range runs {
-		medians = append(medians, medianOf(values))
+	batches, err := topics.measureBatches(ctx, diskRate)
+	if err != nil {
+		return nil, err
 	}
-	return medians, err
+	latencies, err := topics.measureLatencies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	waiting, err := topics.measureWaitingClients(ctx)
+	return append(append(batches, latencies...), waiting...), err
 }
 
-// measureLatencyAndCPU measures the latency, and the CPU time with large batches.
-func (b *clusterBench) measureLatencyAndCPU(ctx context.Context) ([]kafkaComparisonRow, error) {
-	p99, err := b.measureMedianPerCluster(ctx, b.measureP99Latency)
-	if err != nil {
-		return nil, err
+// trialsOf returns a function for each cluster that runs the load once. No run pays for the dirty pages of an earlier one.
+func (t busyTopics) trialsOf(ctx context.Context, load clusterLoad) (trials []func() (Result, error)) {
+	for i, c := range t.clusters {
+		trials = append(trials, func() (Result, error) {
+			if err := exec.CommandContext(ctx, "sync", "-f", t.dir).Run(); err != nil {
+				return Result{}, fmt.Errorf("sync: %w", err)
+			}
+			return load(ctx, c, t.targets[i])
+		})
 	}
-	probe, err := newMinimalServerProcess(b.dir)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := probe.start(ctx); err != nil {
-		return nil, err
-	}
-	defer func() { _ = probe.stop() }()
-	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUSecondsPerGiB, func() (float64, error) { return b.measureCPUPerGiBLowerBound(ctx, probe) })
-	if err != nil {
-		return nil, err
-	}
-	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
-	return []kafkaComparisonRow{
-		{"CPU of all nodes", "%.2f s/GiB", cpu, []performanceGoal{
-			{text: fmt.Sprintf("≤ 1.3 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.3 * floor},
-			{text: "≤ 0.4 of Apache's", limit: 0.4, ofApache: true},
-		}},
-		{"p99 from producer to consumer at 1,000 records/s", "%.2f ms", p99, []performanceGoal{{text: "≤ Apache's", limit: 1, ofApache: true}}},
-	}, nil
+	return trials
 }
 
-// measureP99Latency returns the 99th percentile of the latency, in milliseconds.
-func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float64, error) {
-	r, err := MeasureEndToEndLatency(ctx, c.asTargetBroker(1), EndToEndLatencyConfig{
-		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
-	})
-	return r.Latency.P99.Seconds() * 1000, err
+// producing returns a load whose result has the CPU time of all nodes.
+func (t busyTopics) producing(config ProduceConfig) clusterLoad {
+	config.RecordBytes, config.Acks, config.Duration = 1024, -1, time.Duration(t.scale*float64(2*time.Second))
+	return func(ctx context.Context, c *cluster, target TargetBroker) (r Result, err error) {
+		cpu, err := c.measureCPUTime(func() (err error) {
+			r, err = MeasureProduce(ctx, target, config)
+			return err
+		})
+		r.Broker = &ResourceUsage{CPU: cpu}
+		return r, err
+	}
 }
 
-// measureCPUSecondsPerGiB produces records to the cluster. It returns the CPU seconds that all nodes
-// together use per GiB of records.
-func (b *clusterBench) measureCPUSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
-	t := c.asTargetBroker(clusterSize)
-	topic, remove, err := t.ensureTopic(ctx)
+// measureBatches measures the CPU time for three sizes of batches, and the rate for the largest.
+func (t busyTopics) measureBatches(ctx context.Context, diskRate float64) (rows []kafkaComparisonRow, err error) {
+	var runs [][]Result
+	for _, kib := range []int{1, 16, 256} {
+		const batchesInFlight = 8
+		load := t.producing(ProduceConfig{BatchRecords: kib, BufferBytes: min(batchesInFlight*t.partitions*kib<<10, 32<<20)})
+		if runs, err = runTrialsInterleaved(t.trialsOf(ctx, load)); err != nil {
+			return nil, err
+		}
+		rows = append(rows, kafkaComparisonRow{
+			fmt.Sprintf("CPU of all nodes, batches of %d KiB", kib), "%.1f s/GiB", mediansOf(runs, Result.CPUPerGiB),
+			[]performanceGoal{{text: "≤ 0.4 ×", limit: 0.4, ofApache: true}},
+		})
+	}
+	rates, share := mediansOf(runs, mebibytesPerSecond), diskRate/clusterSize/(1<<20)
+	goal := performanceGoal{text: fmt.Sprintf("≥ 0.8 of the disk's %.0f MiB/s for each node, or 2 ×", share), limit: 0.8 * share, isMinimum: true}
+	if len(rates) > 1 {
+		goal.limit = min(goal.limit, 2*rates[1])
+	}
+	return append(rows, kafkaComparisonRow{"highest rate", "%.0f MiB/s", rates, []performanceGoal{goal}}), nil
+}
+
+// measureLatencies measures one long run at each rate, because the median of short ones would hide the tail.
+func (t busyTopics) measureLatencies(ctx context.Context) (rows []kafkaComparisonRow, _ error) {
+	for i, mib := range []int{10, 1, 10, 50} { // The first run warms the JVM.
+		config := EndToEndLatencyConfig{RecordBytes: 1024, RatePerSecond: mib << 10, Acks: -1, Duration: time.Duration(t.scale * float64(10*time.Second))}
+		var p50, p99 []float64
+		for _, try := range t.trialsOf(ctx, func(ctx context.Context, _ *cluster, target TargetBroker) (Result, error) {
+			return MeasureEndToEndLatency(ctx, target, config)
+		}) {
+			r, err := try()
+			if err != nil {
+				return nil, err
+			}
+			p50, p99 = append(p50, r.Latency.P50.Seconds()*1000), append(p99, r.Latency.P99.Seconds()*1000)
+		}
+		if i > 0 {
+			rows = append(rows, kafkaComparisonRow{fmt.Sprintf("p99 from end to end at %d MiB/s", mib), "%.1f ms", p99, []performanceGoal{
+				{text: "≤ 0.25 ×", limit: 0.25, ofApache: true}, {text: fmt.Sprintf("≤ 5 medians of %.1f ms", p50[0]), limit: 5 * p50[0]},
+			}})
+		}
+	}
+	return rows, nil
+}
+
+// measureWaitingClients measures the rate of many clients that each wait for one record. It leaves the topics with flush.messages=1.
+func (t busyTopics) measureWaitingClients(ctx context.Context) (rows []kafkaComparisonRow, _ error) {
+	const clients = 64
+	for _, variant := range []struct {
+		name   string
+		factor float64
+	}{{"64 waiting clients", 1}, {"the same with `flush.messages=1`", 10}} {
+		runs, err := runTrialsInterleaved(t.trialsOf(ctx, t.producing(ProduceConfig{Connections: clients, OneByOne: true, BatchRecords: 1})))
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, kafkaComparisonRow{
+			variant.name, "%.0f records/s", mediansOf(runs, Result.RecordsPerSecond),
+			[]performanceGoal{{text: fmt.Sprintf("≥ %g ×", variant.factor), limit: variant.factor, ofApache: true, isMinimum: true}},
+		})
+		for _, target := range t.targets {
+			if err := target.flushEachMessage(ctx); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return rows, nil
+}
+
+func (t TargetBroker) flushEachMessage(ctx context.Context) error {
+	cl, err := t.newClient()
 	if err != nil {
-		return 0, err
-	}
-	defer remove()
-	if err := warmPageCache(b.dir, clusterSize*b.largeBatchProduceConfig().Count<<10); err != nil {
-		return 0, err
-	}
-	var r Result
-	cpu, err := c.measureCPUTime(func() (err error) {
-		r, err = produceToTopic(ctx, t, b.largeBatchProduceConfig(), topic)
 		return err
-	})
-	r.Broker = &ResourceUsage{CPU: cpu}
-	return r.CPUPerGiB(), err
-}
-
-// measureCPUPerGiBLowerBound returns a lower bound for the CPU seconds that a cluster needs per GiB of
-// records. It counts only the unavoidable work: each replica receives, checks and writes the records,
-// and the leader sends them to each follower. It measures these costs on probe, a process that runs
-// MinimalServer.
-func (b *clusterBench) measureCPUPerGiBLowerBound(ctx context.Context, probe *brokerProcess) (float64, error) {
-	t := probe.asTargetBroker()
-	t.Partitions = clusterSize
-	topic, remove, err := t.ensureTopic(ctx)
-	if err != nil {
-		return 0, err
 	}
-	defer remove()
-	t.Topic = topic
-	if err := warmPageCache(b.dir, b.largeBatchProduceConfig().Count<<10); err != nil {
-		return 0, err
+	defer cl.CloseAllowingRebalance()
+	responses, err := kadm.NewClient(cl).AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "flush.messages", Value: new("1")}}, t.Topic)
+	for _, r := range responses {
+		err = errors.Join(err, r.Err)
 	}
-	written, err := MeasureProduce(ctx, t, b.largeBatchProduceConfig())
-	if err != nil {
-		return 0, err
-	}
-	sent, err := MeasureConsume(ctx, t, ConsumeConfig{})
-	return clusterSize*written.CPUPerGiB() + (clusterSize-1)*sent.CPUPerGiB(), err
+	return err
 }

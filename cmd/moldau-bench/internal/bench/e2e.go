@@ -1,11 +1,13 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/retry"
@@ -50,15 +52,19 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLa
 	}
 	defer producer.CloseAllowingRebalance()
 	// The consumer starts at the end, because an existing topic may have records.
-	consumer, err := t.newClient(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	if err := produce.sendWarmUpRecords(ctx, []*kgo.Client{producer}, 1); err != nil {
+		return Result{}, fmt.Errorf("the first record was not accepted: %w", err)
+	}
+	ends, err := kadm.NewClient(producer).ListEndOffsets(ctx, topic)
+	if err := cmp.Or(err, ends.Error()); err != nil {
+		return Result{}, err
+	}
+	consumer, err := t.newClient(kgo.ConsumePartitions(ends.KOffsets()))
 	if err != nil {
 		return Result{}, err
 	}
 	defer consumer.CloseAllowingRebalance()
 
-	if err := produceUntilConsumerReady(ctx, producer, consumer); err != nil {
-		return Result{}, err
-	}
 	total := load.recordCount(warmUp + load.Duration)
 	skip := load.recordCount(warmUp)
 	return runWorkers(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
@@ -71,22 +77,6 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLa
 
 func (load EndToEndLatencyConfig) recordCount(d time.Duration) int64 {
 	return int64(d.Seconds() * float64(load.RatePerSecond))
-}
-
-// produceUntilConsumerReady sends unmeasured records until the consumer receives one. This is needed
-// because the consumer starts at the end of the log and misses earlier records.
-func produceUntilConsumerReady(ctx context.Context, producer, consumer *kgo.Client) error {
-	for {
-		if err := producer.ProduceSync(ctx, &kgo.Record{Value: []byte("first")}).FirstErr(); err != nil {
-			return fmt.Errorf("the first record was not accepted: %w", err)
-		}
-		wait, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-		got := consumer.PollFetches(wait)
-		cancel()
-		if got.NumRecords() > 0 || ctx.Err() != nil {
-			return ctx.Err()
-		}
-	}
 }
 
 // produceAtRate sends records at the configured rate. The first eight bytes of each value hold the
@@ -132,7 +122,7 @@ func consumeAndMeasureLatency(ctx context.Context, cl *kgo.Client, skip, total i
 		}
 		polled.EachRecord(func(rec *kgo.Record) {
 			if len(rec.Value) < 8 {
-				return // A late record from produceUntilConsumerReady.
+				return // A warm-up record that was not committed when the consumer began.
 			}
 			sum.records++
 			sum.bytes += int64(len(rec.Value))

@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,6 +17,10 @@ type ProduceConfig struct {
 	RecordBytes int
 	// BatchBytes is the maximum size of a batch. 0 selects the client's default of 1 MB.
 	BatchBytes int32
+	// BatchRecords, if positive, replaces BatchBytes. So many records in a row then go to one partition, and fill a batch.
+	BatchRecords int
+	// BufferBytes limits the unacknowledged records of each client. 0 selects enough to keep each connection busy.
+	BufferBytes int
 	// Compression is none, gzip, snappy, lz4 or zstd.
 	Compression string
 	// Acks is the producer's acks setting: 0, 1 or -1 (all). With -1, the producer is idempotent.
@@ -114,9 +120,12 @@ func (load ProduceConfig) clientOptions(topic string) ([]kgo.Opt, error) {
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.ProducerBatchCompression(codec),
 		kgo.MaxBufferedRecords(1 << 20),
-		// Buffer enough to keep each connection busy, but limit the total memory of all
-		// clients.
-		kgo.MaxBufferedBytes(max(64<<20/max(load.Connections, 1), 4<<20)),
+		kgo.MaxBufferedBytes(cmp.Or(load.BufferBytes, max(64<<20/max(load.Connections, 1), 4<<20))),
+	}
+	if load.BatchRecords > 0 {
+		const recordOverheadBytes, batchOverheadBytes = 16, 100
+		load.BatchBytes = int32(load.BatchRecords*(load.RecordBytes+recordOverheadBytes) + batchOverheadBytes)
+		opts = append(opts, kgo.RecordPartitioner(partitionInTurns(load.BatchRecords)))
 	}
 	if load.OneByOne {
 		opts = append(opts, kgo.ProducerLinger(0))
@@ -133,6 +142,19 @@ func (load ProduceConfig) clientOptions(topic string) ([]kgo.Opt, error) {
 		return append(opts, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), nil
 	}
 	return nil, fmt.Errorf("acks %d: use 0, 1 or -1 (all)", load.Acks)
+}
+
+// partitionInTurns sends so many records to each partition before it goes on to the next. Clients begin at different ones.
+func partitionInTurns(records int) kgo.Partitioner {
+	const stride = 157 // A prime, so that it spreads the clients over any round number of partitions.
+	var clients atomic.Int32
+	return kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
+		sent := records * stride * int(clients.Add(1))
+		return func(_ *kgo.Record, partitions int) int {
+			sent++
+			return sent / records % partitions
+		}
+	})
 }
 
 // produceAsync produces records asynchronously, fast enough to keep the client's buffer full.

@@ -10,11 +10,6 @@ import (
 	"time"
 )
 
-// largeBatchProduceConfig returns the load used to measure CPU time: half a GiB in large batches.
-func (b *clusterBench) largeBatchProduceConfig() ProduceConfig {
-	return ProduceConfig{RecordBytes: 1024, Acks: -1, Count: int64(b.scale * (512 << 10))}
-}
-
 // writeReportSection prints a table of results and writes it to the report file, if there is one.
 func (b *clusterBench) writeReportSection(out io.Writer, title string, figures []kafkaComparisonRow) error {
 	m := readMachineInfo()
@@ -59,3 +54,17 @@ func runTrialsInterleaved[R any](trials []func() (R, error)) ([][]R, error) {
 func medianOf[T cmp.Ordered](values []T) T {
 	return slices.Sorted(slices.Values(values))[len(values)/2]
 }
+
+// mediansOf returns the median of a figure for each list of runs.
+func mediansOf[R any](runs [][]R, figure func(R) float64) (medians []float64) {
+	for _, results := range runs {
+		var values []float64
+		for _, r := range results {
+			values = append(values, figure(r))
+		}
+		medians = append(medians, medianOf(values))
+	}
+	return medians
+}
+
+func mebibytesPerSecond(r Result) float64 { return r.BytesPerSecond() / (1 << 20) }

@@ -13,11 +13,12 @@ type kafkaComparisonRow struct {
 	goals  []performanceGoal
 }
 
-// performanceGoal is a performance target: an upper limit for a value measured on Moldau.
+// performanceGoal is a performance target: a limit for a value measured on Moldau.
 type performanceGoal struct {
-	text     string
-	limit    float64
-	ofApache bool // limit is multiplied by Apache Kafka's value.
+	text      string
+	limit     float64
+	ofApache  bool // limit is multiplied by Apache Kafka's value.
+	isMinimum bool
 }
 
 func (g performanceGoal) formatPassOrFail(values []float64) string {
@@ -27,7 +28,7 @@ func (g performanceGoal) formatPassOrFail(values []float64) string {
 		}
 		g.limit *= values[1]
 	}
-	if values[0] <= g.limit {
+	if g.isMinimum && values[0] >= g.limit || !g.isMinimum && values[0] <= g.limit {
 		return g.text + ": met"
 	}
 	return g.text + ": **missed**"

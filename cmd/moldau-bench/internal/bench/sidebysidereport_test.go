@@ -14,6 +14,15 @@ func TestWithSection(t *testing.T) {
 	}
 }
 
+func TestGoalThatIsAMinimum(t *testing.T) {
+	twice := performanceGoal{text: "twice", limit: 2, ofApache: true, isMinimum: true}
+	for want, values := range map[string][]float64{"twice: met": {9, 4}, "twice: **missed**": {7, 4}} {
+		if got := twice.formatPassOrFail(values); got != want {
+			t.Errorf("%v: got %q, want %q", values, got, want)
+		}
+	}
+}
+
 func TestGoalRelativeToApache(t *testing.T) {
 	half := performanceGoal{text: "half", limit: 0.5, ofApache: true}
 	for want, values := range map[string][]float64{"half: met": {2, 4}, "half: **missed**": {2.1, 4}, "half: not measured": {0}} {

@@ -41,6 +41,9 @@ func (t TargetBroker) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)
 }
 
+// maxPartitionsPerRequest is below the 10,000 metadata records that Apache Kafka allows for one request.
+const maxPartitionsPerRequest = 5000
+
 // ensureTopic returns the topic to use, and creates one if t.Topic is empty. The returned function
 // deletes the topic only if ensureTopic created it.
 func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func(), err error) {
@@ -57,9 +60,16 @@ func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func
 	for key, value := range t.TopicConfigs {
 		configs[key] = &value
 	}
-	_, err = adm.CreateTopic(ctx, int32(max(t.Partitions, 1)), max(t.Replicas, 1), configs, name)
+	partitions := min(max(t.Partitions, 1), maxPartitionsPerRequest)
+	_, err = adm.CreateTopic(ctx, int32(partitions), max(t.Replicas, 1), configs, name)
+	for err == nil && partitions < t.Partitions {
+		var responses kadm.CreatePartitionsResponses
+		partitions = min(partitions+maxPartitionsPerRequest, t.Partitions)
+		responses, err = adm.UpdatePartitions(ctx, partitions, name)
+		err = cmp.Or(err, responses.Error())
+	}
 	if err == nil {
-		err = awaitLeaders(ctx, adm, name)
+		err = awaitLeaders(ctx, adm, name, partitions)
 	}
 	if err != nil {
 		adm.Close()
@@ -77,7 +87,7 @@ func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func
 
 // awaitLeaders waits until every partition of a new topic has a leader, because Kafka
 // answers CreateTopics before its brokers know the topic.
-func awaitLeaders(ctx context.Context, adm *kadm.Client, name string) error {
+func awaitLeaders(ctx context.Context, adm *kadm.Client, name string, partitions int) error {
 	for {
 		topics, err := adm.ListTopics(ctx, name)
 		if err != nil {
@@ -88,7 +98,7 @@ func awaitLeaders(ctx context.Context, adm *kadm.Client, name string) error {
 		for _, p := range detail.Partitions {
 			err = cmp.Or(err, p.Err)
 		}
-		if err == nil && len(detail.Partitions) > 0 {
+		if err == nil && len(detail.Partitions) >= partitions {
 			return nil
 		}
 		if err != nil && !kerr.IsRetriable(err) {

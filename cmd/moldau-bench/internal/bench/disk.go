@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"time"
 )
 
 // warmPageCache writes and deletes a file of the given size before a benchmark run. In a virtual
@@ -22,4 +23,22 @@ func warmPageCache(dir string, bytes int64) error {
 		_, err = f.Write(block)
 	}
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
+}
+
+// measureDiskRate returns how many bytes a plain program can write and sync in a second.
+func measureDiskRate(dir string, bytes int64) (float64, error) {
+	if err := warmPageCache(dir, bytes); err != nil {
+		return 0, err
+	}
+	f, err := os.Create(filepath.Join(dir, "plain"))
+	if err != nil {
+		return 0, err
+	}
+	block, began, written := make([]byte, 8<<20), time.Now(), int64(0)
+	for ; written < bytes && err == nil; written += int64(len(block)) {
+		if _, err = f.Write(block); err == nil {
+			err = f.Sync()
+		}
+	}
+	return float64(written) / time.Since(began).Seconds(), errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
