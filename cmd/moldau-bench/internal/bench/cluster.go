@@ -42,8 +42,8 @@ type clusterMeasurementGroup struct {
 // node, and that would disturb the idle measurement.
 var clusterParts = []clusterMeasurementGroup{
 	{"small", "Batches of 16 KiB", true, (*clusterBench).measureSmallBatches}, // First: its many requests warm the JVM.
-	{"one", "One waiting client", true, (*clusterBench).measureOneClient},
 	{"speed", "Speed", true, (*clusterBench).measureSpeed},
+	{"one", "One waiting client", true, (*clusterBench).measureOneClient},
 	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
@@ -78,7 +78,7 @@ func newClusterBenchCommand() *cobra.Command {
 	set.StringVar(&b.kfake, "kfake", "", "the `program` built from compat/kfake (default: leave kfake out)")
 	set.StringVar(&b.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
 	set.StringVar(&b.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
-	set.StringSliceVar(&b.parts, "parts", []string{"small", "one", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
+	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "one", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
 	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover, freeze and cut measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
 	set.IntSliceVar(&b.busy, "busy", []int{6, 600, 10_000}, "the numbers of partitions for the part speed")

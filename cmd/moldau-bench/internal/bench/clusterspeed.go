@@ -71,11 +71,15 @@ func (b *clusterBench) measureBusyPartitions(ctx context.Context, partitions int
 }
 
 // trialsOf returns a function for each cluster that runs the load once. No run pays for the dirty pages of an earlier one.
-func (t busyTopics) trialsOf(ctx context.Context, load clusterLoad) (trials []func() (Result, error)) {
+// expectedBytes is about the most that a run writes to each node at scale 1.
+func (t busyTopics) trialsOf(ctx context.Context, expectedBytes int, load clusterLoad) (trials []func() (Result, error)) {
 	for i, c := range t.clusters {
 		trials = append(trials, func() (Result, error) {
 			if err := exec.CommandContext(ctx, "sync", "-f", t.dir).Run(); err != nil {
 				return Result{}, fmt.Errorf("sync: %w", err)
+			}
+			if err := warmPageCache(t.dir, int64(t.scale*clusterSize*float64(expectedBytes))); err != nil {
+				return Result{}, err
 			}
 			return load(ctx, c, t.targets[i])
 		})
@@ -102,7 +106,7 @@ func (t busyTopics) measureBatches(ctx context.Context, diskRate float64) (rows 
 	for _, kib := range []int{1, 16, 256} {
 		const batchesInFlight = 8
 		load := t.producing(ProduceConfig{BatchRecords: kib, BufferBytes: min(batchesInFlight*t.partitions*kib<<10, 32<<20)})
-		if runs, err = runTrialsInterleaved(t.trialsOf(ctx, load)); err != nil {
+		if runs, err = runTrialsInterleaved(t.trialsOf(ctx, min(kib<<25, 512<<20), load)); err != nil {
 			return nil, err
 		}
 		rows = append(rows, kafkaComparisonRow{
@@ -123,7 +127,7 @@ func (t busyTopics) measureLatencies(ctx context.Context) (rows []kafkaCompariso
 	for i, mib := range []int{10, 1, 10, 50} { // The first run warms the JVM.
 		config := EndToEndLatencyConfig{RecordBytes: 1024, RatePerSecond: mib << 10, Acks: -1, Duration: time.Duration(t.scale * float64(10*time.Second))}
 		var p50, p99 []float64
-		for _, try := range t.trialsOf(ctx, func(ctx context.Context, _ *cluster, target TargetBroker) (Result, error) {
+		for _, try := range t.trialsOf(ctx, 12*mib<<20, func(ctx context.Context, _ *cluster, target TargetBroker) (Result, error) {
 			return MeasureEndToEndLatency(ctx, target, config)
 		}) {
 			r, err := try()
@@ -148,7 +152,7 @@ func (t busyTopics) measureWaitingClients(ctx context.Context) (rows []kafkaComp
 		name   string
 		factor float64
 	}{{"64 waiting clients", 1}, {"the same with `flush.messages=1`", 10}} {
-		runs, err := runTrialsInterleaved(t.trialsOf(ctx, t.producing(ProduceConfig{Connections: clients, OneByOne: true, BatchRecords: 1})))
+		runs, err := runTrialsInterleaved(t.trialsOf(ctx, 32<<20, t.producing(ProduceConfig{Connections: clients, OneByOne: true, BatchRecords: 1})))
 		if err != nil {
 			return nil, err
 		}
