@@ -59,7 +59,9 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLa
 	if err := cmp.Or(err, ends.Error()); err != nil {
 		return Result{}, err
 	}
-	consumer, err := t.newClient(kgo.ConsumePartitions(ends.KOffsets()))
+	starts := map[int32]kgo.Offset{} // Without leader epochs, because MinimalServer cannot validate them.
+	ends.Each(func(end kadm.ListedOffset) { starts[end.Partition] = kgo.NewOffset().At(end.Offset) })
+	consumer, err := t.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}))
 	if err != nil {
 		return Result{}, err
 	}
