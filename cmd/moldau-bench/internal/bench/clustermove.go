@@ -36,26 +36,16 @@ func (b *clusterBench) measureThrottledMove(ctx context.Context) ([]kafkaCompari
 	if err != nil {
 		return nil, err
 	}
-	medians := func(value func(moveResult) float64) (perCluster []float64) {
-		for _, results := range runs {
-			var values []float64
-			for _, r := range results {
-				values = append(values, value(r))
-			}
-			perCluster = append(perCluster, medianOf(values))
-		}
-		return perCluster
-	}
 	return []kafkaComparisonRow{
-		{fmt.Sprintf("rate of a move with a throttle of %d MiB/s", moveRate>>20), "%.1f MiB/s", medians(func(r moveResult) float64 { return r.bytesPerSecond / (1 << 20) }), nil},
+		{fmt.Sprintf("rate of a move with a throttle of %d MiB/s", moveRate>>20), "%.1f MiB/s", mediansOf(runs, func(r moveResult) float64 { return r.bytesPerSecond / (1 << 20) }), nil},
 		{
-			"its distance from the throttle", "%.1f %%", medians(func(r moveResult) float64 { return 100 * math.Abs(r.bytesPerSecond/moveRate-1) }),
+			"its distance from the throttle", "%.1f %%", mediansOf(runs, func(r moveResult) float64 { return 100 * math.Abs(r.bytesPerSecond/moveRate-1) }),
 			[]performanceGoal{{text: "≤ 10 %", limit: 10}},
 		},
-		{"p99 of a producer before the move", "%.2f ms", medians(func(r moveResult) float64 { return r.before.Seconds() * 1000 }), nil},
-		{"p99 during the move", "%.2f ms", medians(func(r moveResult) float64 { return r.during.Seconds() * 1000 }), nil},
+		{"p99 of a producer before the move", "%.2f ms", mediansOf(runs, func(r moveResult) float64 { return r.before.Seconds() * 1000 }), nil},
+		{"p99 during the move", "%.2f ms", mediansOf(runs, func(r moveResult) float64 { return r.during.Seconds() * 1000 }), nil},
 		{
-			"its rise", "%+.0f %%", medians(func(r moveResult) float64 { return 100 * (r.during.Seconds()/r.before.Seconds() - 1) }),
+			"its rise", "%+.0f %%", mediansOf(runs, func(r moveResult) float64 { return 100 * (r.during.Seconds()/r.before.Seconds() - 1) }),
 			[]performanceGoal{{text: "≤ 20 %", limit: 20}},
 		},
 	}, nil
