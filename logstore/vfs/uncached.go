@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// pageBytes is the alignment that reads past the page cache need on all common disks.
+	// pageBytes is the alignment that I/O past the page cache needs on all common disks.
 	pageBytes = 4096
 	// blockBytes is the size of one such read. A request of a consumer waits for at most one of them.
 	blockBytes = 1 << 20
@@ -37,11 +37,22 @@ type uncachedBlock struct {
 	loaded sync.WaitGroup
 }
 
-var uncachedBlocks = sync.Pool{New: func() any {
-	buf := make([]byte, blockBytes+pageBytes)
+var uncachedBlocks = sync.Pool{New: func() any { return &uncachedBlock{buf: AlignedBytes(blockBytes)} }}
+
+// AlignedBytes returns n zeros that begin at a page of memory, as I/O past the page cache needs.
+func AlignedBytes(n int) []byte {
+	buf := make([]byte, n+pageBytes)
 	skip := -reflect.ValueOf(buf).Pointer() % pageBytes
-	return &uncachedBlock{buf: buf[skip:][:blockBytes]}
-}}
+	return buf[skip:][:n:n]
+}
+
+// WriteUncached makes later writes to a file go past the page cache, if its file system can do that. They must then be whole
+// pages of 4 KiB from AlignedBytes, and still need a sync.
+func WriteUncached(f File) {
+	if fd, ok := f.Fd(); ok && takesAlignedPages(fd) {
+		bypassCache(fd)
+	}
+}
 
 // OpenUncached opens a file. pace, which may be nil, is told of the bytes that have been read, at most 1 MiB at a
 // time. It may wait, and its error ends the read.

@@ -3,3 +3,5 @@
 package vfs
 
 func bypassCache(uintptr) bool { return false }
+
+func takesAlignedPages(uintptr) bool { return false }

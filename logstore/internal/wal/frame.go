@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
@@ -97,7 +98,7 @@ func (r Range) SizeBytes() int64 { return r.End.Position - r.Position }
 
 // Frame collects the entries that one sync makes durable. The zero value is an empty frame. One goroutine at a time may use it.
 type Frame struct {
-	buf []byte // Empty, or room for the header followed by the entries.
+	buf []byte // Empty, or room for the header followed by the entries. Only grow may replace it; see vfs.WriteUncached.
 }
 
 // Clear removes all entries, and keeps the memory.
@@ -125,7 +126,7 @@ func (f *Frame) Add(log LogID, r Range) {
 }
 
 func (f *Frame) addLogID(kind byte, log LogID) {
-	f.grow(0)
+	f.grow(logIDBytes + len(log.Topic) + rangeBytes)
 	b := order.AppendUint32(append(f.buf, kind), uint32(log.Partition))
 	f.buf = append(order.AppendUint16(b, uint16(len(log.Topic))), log.Topic...)
 }
@@ -134,7 +135,7 @@ func (f *Frame) addLogID(kind byte, log LogID) {
 func (f *Frame) grow(n int) {
 	length := max(len(f.buf), frameHeaderBytes)
 	if length+n > cap(f.buf) { // It doubles, because the smaller steps of append would copy a large frame five times.
-		f.buf = append(make([]byte, 0, 2*(length+n)), f.buf...)
+		f.buf = append(vfs.AlignedBytes(2 * (length + n))[:0], f.buf...)
 	}
 	f.buf = f.buf[:length]
 }

@@ -267,3 +267,44 @@ func TestFrozenFormat(t *testing.T) {
 		return nil
 	})
 }
+
+// The machine's file system refuses a frame that is not aligned, if it takes writes past the page cache.
+func TestSmallFramesRarelyMakeAFileGrow(t *testing.T) {
+	const frames = 300
+	dir := t.TempDir()
+	w, err := Create(vfs.OS, dir, salt)
+	must(t, err)
+	defer w.Close()
+	sizes := map[int64]bool{}
+	for range frames {
+		must(t, w.Append(frameOf("a1")))
+		info, err := w.files[0].Stat()
+		must(t, err)
+		sizes[info.Size()] = true
+	}
+	if len(sizes) > frames/5 {
+		t.Errorf("%d of %d frames have made the file grow", len(sizes), frames)
+	}
+	must(t, w.Append(frameOf("b1"+strings.Repeat(".", 3*blockBytes))))
+	must(t, w.Fence(slices.Repeat([]LogID{{"c", 3}}, 5000)))
+	c, err := Read(vfs.OS, dir)
+	must(t, err)
+	defer c.Close()
+	if c.Loss != nil || len(c.Logs) != 2 || len(c.Logs[0].Entries) != frames {
+		t.Errorf("a replay finds %d logs, and the loss %v", len(c.Logs), c.Loss)
+	}
+}
+
+func TestFrameNeedsNoRoomForTheZerosBehindIt(t *testing.T) {
+	disk := vfs.NewMemFS()
+	faults := vfs.NewFaultFS(disk)
+	w := create(t, faults)
+	for range 100 {
+		faults.ClearRules()
+		faults.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Skip: 1, Err: syscall.ENOSPC, PartialBytes: blockBytes})
+		must(t, w.Append(frameOf("a1")))
+	}
+	if got, hasLoss := read(t, disk); hasLoss || strings.Count(got, "a1") != 100 {
+		t.Errorf("a replay finds %q; a loss: %v", got, hasLoss)
+	}
+}

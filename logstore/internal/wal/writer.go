@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -19,6 +20,11 @@ const KeptPrefix = "damaged-wal-"
 
 var fileNames = [2]string{"0", "1"}
 
+// maxGrowthBytes limits the zeros for which one commit waits.
+const maxGrowthBytes = 256 << 10
+
+var zeros = sync.OnceValue(func() []byte { return vfs.AlignedBytes(maxGrowthBytes) })
+
 // ErrFull means that the disk had no room for a frame. The Writer stays usable. A replay may still find that frame.
 var ErrFull = errors.New("the disk has no room for the write-ahead log")
 
@@ -28,6 +34,7 @@ var ErrFull = errors.New("the disk has no room for the write-ahead log")
 // may have dropped the frame and would report success.
 type Writer struct {
 	files  [2]vfs.File
+	ends   [2]int64 // How far each file has been written, with frames or zeros.
 	salt   uint64
 	failed error
 
@@ -75,6 +82,7 @@ func (w *Writer) writeFileHeader(i int) error {
 	if _, err := w.files[i].WriteAt(encodeFileHeader(w.salt), 0); err != nil {
 		return err
 	}
+	vfs.WriteUncached(w.files[i]) // Only a startup reads the frames, so the page cache would only cost time and memory.
 	return w.files[i].Sync()
 }
 
@@ -135,11 +143,37 @@ func (w *Writer) write(f *Frame, oldest uint64) error {
 	if vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
+	w.position, w.next = w.position+int64(len(blocks)), w.next+1
+	if err == nil {
+		err = w.growAhead(int64(len(blocks)))
+	}
 	if err == nil {
 		err = vfs.SyncData(file)
 	}
-	w.position, w.next = w.position+int64(len(blocks)), w.next+1
 	return w.failIf(err)
+}
+
+// growAhead writes zeros behind a small frame that has made the active file grow. The sync of a file that grows also writes
+// the file system's metadata, and takes about three times as long. The next frames are spared that.
+func (w *Writer) growAhead(frameBytes int64) error {
+	const (
+		share     = 8 // A file grows by an eighth, so that a small one stays small.
+		minFrames = 4 // The zeros must make room for so many such frames.
+	)
+	i := w.generation % 2
+	if w.position <= w.ends[i] {
+		return nil
+	}
+	w.ends[i] = w.position
+	room := min(w.position/share/blockBytes*blockBytes, maxGrowthBytes)
+	if room < minFrames*frameBytes {
+		return nil
+	}
+	n, err := w.files[i].WriteAt(zeros()[:room], w.position)
+	if w.ends[i] += int64(n); vfs.IsNoSpace(err) {
+		return nil
+	}
+	return err
 }
 
 // Clear durably voids all entries, and gives their disk space back. It needs no free space.
@@ -150,7 +184,7 @@ func (w *Writer) Clear() error {
 			return w.failed
 		}
 	}
-	w.position, w.first, w.oldest, w.hasOldFile = blockBytes, w.next, w.next, false
+	w.position, w.first, w.oldest, w.hasOldFile, w.ends = blockBytes, w.next, w.next, false, [2]int64{}
 	return nil
 }
 
