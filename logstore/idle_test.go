@@ -116,3 +116,20 @@ func TestStartRemovesBothSignsOfACleanStop(t *testing.T) {
 		}
 	}
 }
+
+// With many partitions, these files would be most of the time of the startup.
+func TestStartAfterACrashCreatesNoFileInALog(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{})
+	mustAppend(t, l, plainBatch(1, t0, "value"))
+	closeWithoutFlush(t, s)
+	before, _ := disk.ReadDir(l.Dir())
+	s = openStore(t, disk, Config{})
+	if after, err := disk.ReadDir(l.Dir()); err != nil || len(after) != len(before) {
+		t.Errorf("the log had the files %v, and has %v: %v", before, after, err)
+	}
+	closeStore(t, s)
+	if after, err := disk.ReadDir(l.Dir()); err != nil || len(after) < len(before)+3 {
+		t.Errorf("the clean shutdown has not written both indexes and a producer snapshot, but left %v: %v", after, err)
+	}
+}

@@ -196,11 +196,8 @@ func (ld *logLoader) replay(segs []*segment.Segment, scanned []recovery.Scanned)
 		if err := r.Reindex(i, seg.Txns); err != nil {
 			return nil, err
 		}
-		if err := seg.StoreIndexes(); err != nil {
+		if err := ld.storeIndexes(seg.Segment, i+1 == len(segs)); err != nil {
 			return nil, err
-		}
-		if i+1 < len(segs) || ld.IsClean {
-			l.sealSegment(seg.Segment)
 		}
 	}
 	if tail == len(segs) || r.State() == nil {
@@ -209,6 +206,18 @@ func (ld *logLoader) replay(segs []*segment.Segment, scanned []recovery.Scanned)
 	}
 	// The crash may have torn them, and takeProducerSnapshot would not replace them.
 	return r.State(), l.snapshots.Delete(func(offset int64) bool { return offset > segs[len(segs)-1].BaseOffset() })
+}
+
+// storeIndexes creates no files for a small active segment after a crash. The next crash would have it scanned again anyway.
+func (ld *logLoader) storeIndexes(seg *segment.Segment, isActive bool) error {
+	if isActive && !ld.IsClean {
+		return seg.ResumeIndexes()
+	}
+	if err := seg.StoreIndexes(); err != nil {
+		return err
+	}
+	ld.log.sealSegment(seg)
+	return nil
 }
 
 // queueNewestSnapshot is for a snapshot that stays, and that the last process may not have synced.
@@ -351,6 +360,9 @@ func (ld *logLoader) loadProducers(st *logState, replayed *producer.StateManager
 	}
 	if end > 0 && !l.snapshots.Has(end) {
 		ld.idle = nil
+	}
+	if base := st.activeSegment().BaseOffset(); replayed != nil && !ld.IsClean && (base == 0 || l.snapshots.Has(base)) {
+		return nil // As after appends, the snapshot at the active segment is enough. The next crash would void a later one.
 	}
 	return l.takeProducerSnapshot(end)
 }

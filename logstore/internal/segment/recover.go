@@ -118,10 +118,21 @@ func (s *Segment) Reindex(visit func(batch.Batch) error) error {
 
 // StoreIndexes writes the indexes that Reindex has built to new files, and does not sync them.
 func (s *Segment) StoreIndexes() error {
-	if err := errors.Join(s.offsets.file.Delete(), s.times.file.Delete()); err != nil {
+	if err := s.ResumeIndexes(); err != nil {
 		return err
 	}
 	return s.FinalizeIndexes()
+}
+
+// ResumeIndexes is StoreIndexes for a segment that stays active. As after appends, small indexes remain in memory.
+func (s *Segment) ResumeIndexes() error {
+	if err := errors.Join(s.offsets.file.Delete(), s.times.file.Delete()); err != nil {
+		return err
+	}
+	s.sums.turn.Lock()
+	defer s.sums.turn.Unlock()
+	s.maybeFlushIndexes()
+	return nil
 }
 
 // Adopt makes the sums of the next maxBytes of a segment that needs adoption, and returns the corrupt
