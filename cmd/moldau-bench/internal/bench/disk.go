@@ -2,8 +2,10 @@ package bench
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 )
 
@@ -25,20 +27,37 @@ func warmPageCache(dir string, bytes int64) error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-// measureDiskRate returns how many bytes a plain program can write and sync in a second.
+// measureDiskRate returns how many bytes a plain program can write and sync in a second. It has several files, because a single
+// writer leaves the disk idle while it copies.
 func measureDiskRate(dir string, bytes int64) (float64, error) {
+	const writers = 6
 	if err := warmPageCache(dir, bytes); err != nil {
 		return 0, err
 	}
-	f, err := os.Create(filepath.Join(dir, "plain"))
-	if err != nil {
-		return 0, err
+	block, began := make([]byte, 4<<20), time.Now()
+	blocks, errs := max(bytes/writers/int64(len(block)), 1), make([]error, writers)
+	pathOf := func(writer int) string { return filepath.Join(dir, fmt.Sprint("plain", writer)) }
+	var wg sync.WaitGroup
+	for i := range writers {
+		wg.Go(func() { errs[i] = writeAndSyncBlocks(pathOf(i), block, blocks) })
 	}
-	block, began, written := make([]byte, 8<<20), time.Now(), int64(0)
-	for ; written < bytes && err == nil; written += int64(len(block)) {
+	wg.Wait()
+	rate := float64(writers*blocks*int64(len(block))) / time.Since(began).Seconds()
+	for i := range writers {
+		errs = append(errs, os.Remove(pathOf(i)))
+	}
+	return rate, errors.Join(errs...)
+}
+
+func writeAndSyncBlocks(path string, block []byte, count int64) error {
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	for ; count > 0 && err == nil; count-- {
 		if _, err = f.Write(block); err == nil {
 			err = f.Sync()
 		}
 	}
-	return float64(written) / time.Since(began).Seconds(), errors.Join(err, f.Close(), os.Remove(f.Name()))
+	return errors.Join(err, f.Close())
 }
