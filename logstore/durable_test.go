@@ -164,7 +164,7 @@ func TestIdleStoreStopsWriting(t *testing.T) {
 			synctest.Wait()
 		}
 		idle()
-		if contents, err := wal.Read(faults, dataDir); err != nil || len(contents.Logs) > 0 {
+		if contents, err := wal.Read(faults, dataDir, wal.SyncMark{}); err != nil || len(contents.Logs) > 0 {
 			t.Errorf("no checkpoint has emptied the write-ahead log: %v", err)
 		}
 		faults.StartTrace(dataDir)

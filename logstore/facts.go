@@ -20,8 +20,9 @@ const (
 	// ClockJumps lists the jumps of the wall clock that the node has seen.
 	ClockJumps = Fact(journal.ClockJumps)
 
-	lastStart = Fact(journal.LastStart)
-	cleanStop = Fact(journal.CleanStop)
+	lastStart   = Fact(journal.LastStart)
+	cleanStop   = Fact(journal.CleanStop)
+	walSyncMark = Fact(journal.WALSyncMark)
 )
 
 func (f Fact) key() journal.Key { return journal.Key{Kind: journal.Kind(f)} }
@@ -31,22 +32,25 @@ func (s *Store) Fact(f Fact) (value []byte, exists bool) { return s.journal.Get(
 
 // SetFact durably stores a fact. After an error, Fact returns the new value, and RunMaintenance tries again to store it.
 func (s *Store) SetFact(f Fact, value []byte) error {
-	var b journal.Batch
-	if old, exists := s.Fact(f); !exists || string(old) != string(value) {
-		b.Set(f.key(), value)
-	}
-	s.journal.Apply(&b)
+	s.changeFact(f, value, true)
 	return s.journal.Sync()
 }
 
 // DeleteFact durably removes a fact, if it exists. Errors are handled as by SetFact.
 func (s *Store) DeleteFact(f Fact) error {
+	s.changeFact(f, nil, false)
+	return s.journal.Sync()
+}
+
+// changeFact sets or removes a fact, unless that would change nothing. It does not sync the journal.
+func (s *Store) changeFact(f Fact, value []byte, exists bool) {
 	var b journal.Batch
-	if _, exists := s.Fact(f); exists {
+	if old, existed := s.Fact(f); exists && (!existed || string(old) != string(value)) {
+		b.Set(f.key(), value)
+	} else if existed && !exists {
 		b.Delete(f.key())
 	}
 	s.journal.Apply(&b)
-	return s.journal.Sync()
 }
 
 // MarkUnverified notes that a log has lost what its batches cannot bring back, such as its seals. New seals and snapshots only

@@ -92,6 +92,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	}
 	s.runDueDeletions(now)
 	s.adoptSegments()
+	s.recordWALSyncMark()
 	return errors.Join(append(errs, s.journal.Sync(), s.shelf.Expire(s.trusted(now, s.shelf.Retention())))...)
 }
 

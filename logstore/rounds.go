@@ -219,7 +219,9 @@ func (c *syncer) noteFrame(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.noteEntriesLocked()
-	c.mu.lastEntries = c.store.now()
+	if c.mu.lastEntries = c.store.now(); err == nil {
+		c.mu.syncMark = c.wal.writer.SyncMark()
+	}
 	c.confirmLaterLocked(confirmDelay)
 	if c.mu.walErr == nil && (errors.Is(err, wal.ErrFull) || c.wal.writer.SizeBytes() >= c.opt.CheckpointBytes) {
 		c.startCheckpointLocked()

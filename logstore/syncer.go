@@ -46,12 +46,13 @@ type syncer struct {
 		began    map[*Log]time.Time // When each running direct sync has begun. The key nil is for the round.
 		progress chan struct{}      // Closed after the next job; nil if nobody waits.
 
-		hasWAL        bool      // wal.writer is not nil.
-		hasCheckpoint bool      // A checkpoint is running or about to run.
-		dirtySince    time.Time // When the oldest entry was written that no checkpoint has begun to cover; zero if there is none.
-		walErr        error     // Why the last checkpoint has failed, or nil.
-		lastEntries   time.Time // When the last frame with records was written; zero if another frame has followed it.
-		hasTimer      bool      // See confirmLaterLocked.
+		hasWAL        bool         // wal.writer is not nil.
+		hasCheckpoint bool         // A checkpoint is running or about to run.
+		dirtySince    time.Time    // When the oldest entry was written that no checkpoint has begun to cover; zero if there is none.
+		walErr        error        // Why the last checkpoint has failed, or nil.
+		lastEntries   time.Time    // When the last frame with records was written; zero if another frame has followed it.
+		hasTimer      bool         // See confirmLaterLocked.
+		syncMark      wal.SyncMark // Of the last frame with records.
 
 		// With SyncOptions.Manual, these wait for Store.RunRound.
 		manualJobs []syncJob

@@ -79,10 +79,14 @@ func NewDirVerifier(r *DirReader) *DirVerifier {
 // readWAL checks the write-ahead log that a crash has left.
 func (v *DirVerifier) readWAL() {
 	path := filepath.Join(v.reader.dir, WALFolder)
-	if !v.reader.Has(WALFolder) {
+	if !v.reader.Has(WALFolder) && (v.clean || v.journal == nil || !v.journal.HasWAL()) {
 		return
 	}
-	contents, err := wal.Read(v.reader.fs, v.reader.dir)
+	var mark []byte
+	if v.journal != nil {
+		mark, _ = v.journal.Get(walSyncMark.key())
+	}
+	contents, err := wal.Read(v.reader.fs, v.reader.dir, wal.DecodeSyncMark(mark))
 	if err != nil {
 		v.add(Unchecked, path, "%v", err)
 		return

@@ -28,7 +28,8 @@ func (s *Store) recoverWAL(kafkaHasRun bool) error {
 	if !isExpected && !wal.Exists(s.fs, s.dir) {
 		return nil
 	}
-	contents, err := wal.Read(s.fs, s.dir)
+	mark, _ := s.Fact(walSyncMark)
+	contents, err := wal.Read(s.fs, s.dir, wal.DecodeSyncMark(mark))
 	if v, ok := errors.AsType[*wal.VersionError](err); ok {
 		return &FormatTooNewError{s.pathInDataDir(WALFolder), v.Version, v.Max}
 	} else if err != nil {
@@ -117,7 +118,7 @@ func (c *syncer) setWriter(w *wal.Writer) {
 	c.wal.writer = w
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.hasWAL = w != nil
+	c.mu.hasWAL, c.mu.syncMark = w != nil, wal.SyncMark{}
 }
 
 func (c *syncer) hasWAL() bool {
@@ -198,12 +199,23 @@ func (s *Store) retryWAL() error {
 	return s.applySyncMode()
 }
 
+// recordWALSyncMark lets a startup notice that the write-ahead log has lost its end. It does not sync the journal.
+func (s *Store) recordWALSyncMark() {
+	s.syncer.mu.Lock()
+	mark := s.syncer.mu.syncMark
+	s.syncer.mu.Unlock()
+	if mark != (wal.SyncMark{}) {
+		s.changeFact(walSyncMark, mark.Encode(), true)
+	}
+}
+
 // removeWAL removes a write-ahead log that has no entries.
 func (s *Store) removeWAL() error {
 	if err := s.syncer.closeWAL(); err != nil {
 		return err
 	}
 	s.syncer.setWriter(nil)
+	s.changeFact(walSyncMark, nil, false)
 	if err := s.journal.SetHasWAL(false); err != nil && !vfs.IsNoSpace(err) {
 		return err
 	}

@@ -308,3 +308,31 @@ func TestGapAndItsEpochsSurvivePowerCut(t *testing.T) {
 		t.Errorf("a power cut leaves the end %d and the epochs %v, want 11 and %v", after.EndOffset(), after.Epochs(), l.Epochs())
 	}
 }
+
+// The frames that are left look like a whole write-ahead log, as after an interrupted copy of the directory.
+func TestLostEndOfTheWALIsReported(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s := openSynced(t, disk, manualWAL)
+	l := createLogs(t, s, 1)[0]
+	for range 6 {
+		appendDurably(t, "value", l)
+	}
+	mustSucceed(t, s.RunMaintenance(time.Now()))
+	change := func(how func([]byte) []byte) func(*vfs.MemFS) {
+		return func(disk *vfs.MemFS) { corruptFile(t, disk, dataDir+"/"+WALFolder+"/0", how) }
+	}
+	for name, harm := range map[string]func(*vfs.MemFS){
+		"intact":     func(*vfs.MemFS) {},
+		"truncated":  change(func(b []byte) []byte { return b[:3*4096] }),
+		"last frame": change(func(b []byte) []byte { clear(b[6*4096:]); return b }),
+		"missing":    func(disk *vfs.MemFS) { mustSucceed(t, disk.RemoveAll(dataDir+"/"+WALFolder)) },
+	} {
+		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
+		harm(after)
+		findings := NewDirVerifier(NewUnlockedDirReader(after, dataDir)).Findings
+		isFound := slices.ContainsFunc(findings, func(f Finding) bool { return f.Severity == Corrupt })
+		if isReported, want := openSynced(t, after, manualWAL).MayHaveLostCommits(), name != "intact"; isFound != want || isReported != want {
+			t.Errorf("%s: the startup reports a loss: %v; the findings are %v", name, isReported, findings)
+		}
+	}
+}

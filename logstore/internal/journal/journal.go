@@ -381,7 +381,7 @@ func (j *Journal) Close() error {
 
 // Read returns the entries of a directory that is not open, for a caller that only reads them. It changes nothing.
 func Read(fsys vfs.FS, dir string) (*Journal, Condition, error) {
-	j := new(Journal)
+	j := &Journal{syncTurn: make(turn, 1), writeTurn: make(turn, 1)}
 	data, err := vfs.ReadFile(fsys, filepath.Join(dir, FileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return j, Missing, nil
@@ -391,7 +391,7 @@ func Read(fsys vfs.FS, dir string) (*Journal, Condition, error) {
 	}
 	entries, _, condition, err := decodeFile(data, true)
 	if err == nil && condition != Corrupt {
-		j.mu.entries = entries
+		j.mu.entries, j.hasWAL = entries, versionOf(data) == versionWithWAL
 	}
 	return j, condition, err
 }

@@ -24,6 +24,8 @@ const (
 	CleanStop Kind = 8
 	// ClockJumps lists the jumps of the wall clock, as JSON with a version of its own. Owner: package clock.
 	ClockJumps Kind = 9
+	// WALSyncMark is a wal.SyncMark. It exists only while the directory has a write-ahead log. Owner: logstore.Store.
+	WALSyncMark Kind = 10
 )
 
 // The kinds from 32 to 63 describe the files of a log. They are dropped if Apache Kafka has used the directory.

@@ -11,6 +11,7 @@
 // Only one frame is written at a time, and frames are numbered. So a valid frame proves that all frames with lower numbers
 // were synced, and Read reports a missing one as corruption. An invalid last frame looks like a torn write. To keep that
 // harmless, each fence and each release is written in two frames, and the caller appends an empty frame when it becomes idle.
+// A SyncMark lets Read notice that several of the last frames are gone, as in a truncated file.
 //
 // Begin with writer.go. frame.go has the layout, which docs/internals/format/wal.md describes. This package knows nothing
 // of a log's files: package logstore decides what is written, and applies what Read returns.

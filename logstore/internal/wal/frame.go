@@ -79,6 +79,23 @@ func decodeFrameHeader(b []byte, position int64) (_ frameHeader, ok bool) {
 	return h, order.Uint32(b[36:]) == checksum(b[:36])^uint32(position/blockBytes)
 }
 
+// SyncMark names a frame that was synced. The caller keeps it in another file, because the frames cannot show that the newest
+// of them are gone. The zero value names none.
+type SyncMark struct{ salt, number uint64 }
+
+// Encode returns the salt and the number of the frame.
+func (m SyncMark) Encode() []byte {
+	return order.AppendUint64(order.AppendUint64(nil, m.salt), m.number)
+}
+
+// DecodeSyncMark is the inverse of SyncMark.Encode. It returns the zero value for no bytes.
+func DecodeSyncMark(b []byte) SyncMark {
+	if len(b) < 16 {
+		return SyncMark{}
+	}
+	return SyncMark{order.Uint64(b), order.Uint64(b[8:])}
+}
+
 // LogID names a log of the data directory.
 type LogID struct {
 	Topic     string

@@ -47,6 +47,7 @@ type Contents struct {
 
 	fs        vfs.FS
 	folder    string
+	synced    SyncMark
 	files     [2]vfs.File
 	hasHeader [2]bool
 	salt      uint64
@@ -64,8 +65,8 @@ type storedFrame struct {
 
 // Read reads the write-ahead log of a data directory, and changes nothing. The caller must call Close. The error is a
 // *VersionError or an error of the file system.
-func Read(fsys vfs.FS, dataDir string) (*Contents, error) {
-	c := &Contents{fs: fsys, folder: filepath.Join(dataDir, FolderName)}
+func Read(fsys vfs.FS, dataDir string, synced SyncMark) (*Contents, error) {
+	c := &Contents{fs: fsys, folder: filepath.Join(dataDir, FolderName), synced: synced}
 	if err := c.read(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -175,13 +176,16 @@ func (c *Contents) collect(frames map[uint64]storedFrame, sizes [2]int64) {
 			}
 		}
 	}
+	if c.synced.salt == c.salt && c.synced.number > last.number { // A frame behind it would prove the same.
+		numbers = append(numbers, c.synced.number+1)
+	}
 	logs := map[LogID][]Entry{}
 	for _, number := range numbers {
 		if number < expected {
 			continue
 		}
 		if number > expected {
-			c.Loss = fmt.Errorf("frame %d of the write-ahead log is corrupt", expected)
+			c.Loss = fmt.Errorf("frame %d of the write-ahead log is corrupt or missing", expected)
 		}
 		if number > expected+1 { // Both copies of a fence may be among the missing frames.
 			clear(logs)
@@ -216,7 +220,7 @@ func (c *Contents) ReadBatches(e Entry, buf []byte) ([]byte, error) {
 // salt must be random. Some file systems can show the blocks of earlier frames again after a power cut, and those must not be valid.
 func (c *Contents) Reuse(salt uint64) (_ *Writer, err error) {
 	w := newWriter(salt)
-	w.generation = uint32(c.newest)
+	w.newest = c.newest
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, w.Close())

@@ -48,7 +48,7 @@ func frameOf(texts ...string) *Frame {
 // read returns the first two bytes of each entry, and whether there is a loss.
 func read(t *testing.T, disk vfs.FS) (entries string, hasLoss bool) {
 	t.Helper()
-	c, err := Read(disk, "/")
+	c, err := Read(disk, "/", SyncMark{})
 	must(t, err)
 	defer c.Close()
 	var texts []string
@@ -121,7 +121,7 @@ func TestPowerCutAtEachCall(t *testing.T) {
 
 	// The caller of Reuse has made all entries needless, so any that are not void may stay.
 	allowed = []string{"a4 b3", "b3", ""}
-	c, err := Read(faults, "/")
+	c, err := Read(faults, "/", SyncMark{})
 	must(t, err)
 	w, err = c.Reuse(salt + 1)
 	must(t, err)
@@ -238,7 +238,7 @@ func TestNewerVersionIsRefused(t *testing.T) {
 	create(t, disk)
 	header := order.AppendUint64(order.AppendUint32([]byte(magic), version+1), salt)
 	overwrite(t, disk, 0, 0, order.AppendUint32(header, checksum(header)))
-	if _, err := Read(disk, "/"); !errors.As(err, new(*VersionError)) {
+	if _, err := Read(disk, "/", SyncMark{}); !errors.As(err, new(*VersionError)) {
 		t.Errorf("the error is %v, want a *VersionError", err)
 	}
 }
@@ -287,7 +287,7 @@ func TestSmallFramesRarelyMakeAFileGrow(t *testing.T) {
 	}
 	must(t, w.Append(frameOf("b1"+strings.Repeat(".", 3*blockBytes))))
 	must(t, w.Fence(slices.Repeat([]LogID{{"c", 3}}, 5000)))
-	c, err := Read(vfs.OS, dir)
+	c, err := Read(vfs.OS, dir, SyncMark{})
 	must(t, err)
 	defer c.Close()
 	if c.Loss != nil || len(c.Logs) != 2 || len(c.Logs[0].Entries) != frames {
@@ -307,4 +307,21 @@ func TestFrameNeedsNoRoomForTheZerosBehindIt(t *testing.T) {
 	if got, hasLoss := read(t, disk); hasLoss || strings.Count(got, "a1") != 100 {
 		t.Errorf("a replay finds %q; a loss: %v", got, hasLoss)
 	}
+}
+
+// The active file has only released frames of its last turn. If the other file went first, a replay would take them for the newest.
+func TestPowerCutInAClearRightAfterASwitchRevivesNothing(t *testing.T) {
+	disk := vfs.NewMemFS()
+	faults := vfs.NewFaultFS(disk)
+	w := create(t, faults)
+	must(t, w.Append(frameOf("a1")))
+	w.Switch()
+	must(t, errors.Join(w.Release(), w.Append(frameOf("b1"))))
+	w.Switch()
+	faults.SetBeforeCallHook(func(vfs.FileSystemCall) {
+		if got, hasLoss := read(t, disk.SimulateCrash(nil, vfs.CrashKeepAll)); hasLoss || strings.Contains(got, "a1") {
+			t.Errorf("the entries are %q; a loss: %v", got, hasLoss)
+		}
+	})
+	must(t, w.Clear())
 }

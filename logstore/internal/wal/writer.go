@@ -43,6 +43,7 @@ type Writer struct {
 	next       uint64 // The number of the next frame.
 	first      uint64 // The number of the first frame in the active file.
 	oldest     uint64 // The number of the first frame that a replay needs.
+	newest     int    // The index of the file with the newest frame.
 	hasOldFile bool   // See HasOldFile.
 }
 
@@ -98,6 +99,9 @@ func (w *Writer) Fence(logs []LogID) error {
 	return w.writeTwice(&f, w.oldest)
 }
 
+// SyncMark returns the mark of the newest frame. It is valid only if no call has failed.
+func (w *Writer) SyncMark() SyncMark { return SyncMark{w.salt, w.next - 1} }
+
 // SizeBytes returns how much of the active file is used.
 func (w *Writer) SizeBytes() int64 { return w.position }
 
@@ -143,7 +147,7 @@ func (w *Writer) write(f *Frame, oldest uint64) error {
 	if vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
-	w.position, w.next = w.position+int64(len(blocks)), w.next+1
+	w.position, w.next, w.newest = w.position+int64(len(blocks)), w.next+1, int(w.generation%2)
 	if err == nil {
 		err = w.growAhead(int64(len(blocks)))
 	}
@@ -179,7 +183,7 @@ func (w *Writer) growAhead(frameBytes int64) error {
 // Clear durably voids all entries, and gives their disk space back. It needs no free space.
 func (w *Writer) Clear() error {
 	// The older file goes first. Without the fences of the newer one, its entries would be replayed.
-	for _, file := range []vfs.File{w.files[(w.generation+1)%2], w.files[w.generation%2]} {
+	for _, file := range []vfs.File{w.files[1-w.newest], w.files[w.newest]} {
 		if w.failed != nil || w.failIf(file.Truncate(blockBytes)) != nil || w.failIf(file.Sync()) != nil {
 			return w.failed
 		}
