@@ -28,6 +28,9 @@ func serveMetadata(ctx context.Context, env *HandlerEnv, call *rpc.Request, req 
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	im := env.Image()
 	alive := env.liveBrokers(call.Conn, im)
+	if len(alive) == 0 { // librdkafka would forget all brokers that it knows.
+		return nil, fmt.Errorf("%w: all brokers are fenced", rpc.ErrUnavailable)
+	}
 	for _, b := range alive {
 		rb := kmsg.NewMetadataResponseBroker()
 		rb.NodeID, rb.Rack = b.ID, b.Rack

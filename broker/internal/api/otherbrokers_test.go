@@ -352,3 +352,13 @@ func TestPartitionsThatAreNotHere(t *testing.T) {
 		t.Errorf("DescribeLogDirs: %+v", dirs)
 	}
 }
+
+// That happens for a moment when all nodes of a cluster start again.
+func TestMetadataNeverListsNoBroker(t *testing.T) {
+	n := newNode(t, 1)
+	self, _ := n.image().Broker(1)
+	n.commitMetadata(&record.FenceBrokerRecord{ID: 1, Epoch: self.Epoch})
+	if _, err := n.Serve(t.Context(), rawRequestOf(kmsg.NewPtrMetadataRequest())); !errors.Is(err, rpc.ErrUnavailable) {
+		t.Errorf("the error is %v, want one that closes the connection", err)
+	}
+}
