@@ -75,9 +75,9 @@ func (a *metadataImageApplier) logLostRecords() {
 			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]), runbook.NodeLostData.Attr())
 	}
 	if names := a.losses.offline; len(names) > 0 {
-		a.m.logger.Warn("partitions have no leader, and this broker has lost their records; start their other replicas. "+
-			"If they stay offline, run: moldau cluster recover",
-			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]))
+		a.m.logger.Warn("partitions have no leader, and this broker's replicas may be incomplete because its disk was replaced, "+
+			"corrupt, full or slow; start their other replicas",
+			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]), runbook.NoLeader.Attr())
 	}
 }
 
