@@ -373,6 +373,9 @@ func (ld *logLoader) checkEnd(end int64) {
 	if !ld.MayHaveLostWrites { // A power failure may lose records below the high watermark.
 		expected = max(expected, ld.points.hw)
 	}
+	if len(ld.Listing.Bases) == 0 && l.Store().hasLostJournal { // Nothing tells how far its segments have reached.
+		expected = max(expected, end+1)
+	}
 	if end >= expected || l.topic == metadataTopic {
 		return
 	}

@@ -121,7 +121,7 @@ func (s sealer) recordWith(b *journal.Batch, older []*segment.Segment) {
 	}
 	s.update(b, journal.GapEnd, 0, encodeOffset(min(s.offset(journal.GapEnd), l.EndOffset())))
 	if start, local := l.StartOffsets(); start < local || s.offset(journal.LocalStart) > 0 {
-		s.update(b, journal.LocalStart, 0, encodeOffset(local))
+		s.update(b, journal.LocalStart, 0, encodeOffset(l.ReleasedEnd()))
 	}
 	s.addLostProducers(b)
 	s.update(b, journal.Compacted, 0, encodeOffset(l.cleaning.Confirmed()))

@@ -69,9 +69,8 @@ func (c *Config) keepsKafkaFiles() bool { return c.Tiered && c.CopyDisabled }
 
 // startForCheckpoint returns the entry of log-start-offset-checkpoint.
 func (l *Log) startForCheckpoint() (start int64, needed bool) {
-	start, local := l.StartOffsets()
-	if !l.config.Load().keepsKafkaFiles() {
-		start = local
+	if start = l.ReleasedEnd(); l.config.Load().keepsKafkaFiles() {
+		start = l.StartOffset()
 	}
 	return start, start > 0
 }

@@ -24,6 +24,10 @@ func (l *Log) IsStartGuess() bool { return l.tiering().IsStartGuess() }
 // MayBeNewlyTiered reports whether the topic may have become tiered while this replica was down.
 func (l *Log) MayBeNewlyTiered() bool { return l.tiering().MayBeNew() }
 
+// ReleasedEnd returns the offset below which records are known to have left the disk on purpose. It is LocalStartOffset, unless
+// the replica has lost its journal.
+func (l *Log) ReleasedEnd() int64 { return l.bucket.State().ReleasedEnd(l.LocalStartOffset()) }
+
 // SetUploadedEnd lets local retention delete the segments below end. A confirmed segment manifest must cover them.
 func (l *Log) SetUploadedEnd(end int64) { l.tiering().SetUploadedEnd(end) }
 
@@ -55,7 +59,9 @@ func (l *Log) loadTieredState() error {
 		l.bucket.SetState(&s)
 		l.bucket.Configure(c.tiering(), local)
 	} else if c.Tiered {
-		l.bucket.SetState(&tiered.State{IsGuess: local > 0, MayBeNew: l.Store().recordedStart(l.key()) == local})
+		s, recorded := l.Store(), l.Store().recordedStart(l.key())
+		expected := max(s.points[l.key()].start, recorded, sealer{l}.offset(journal.LocalStart))
+		l.bucket.SetState(&tiered.State{IsGuess: local > 0, MayBeNew: recorded == local, Expected: expected, Found: local})
 	}
 	l.snapshots.SetLostBelow(max(l.snapshots.LostBelow(), sealer{l}.offset(journal.LostProducers)))
 	l.recordStartLocked()

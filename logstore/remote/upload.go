@@ -34,7 +34,9 @@ func (f Folder) Do(ctx context.Context, t manifest.Task, log *logstore.Log, now 
 			}
 		}
 	case manifest.Upload:
-		if r.Err = f.checkNotTakenOver(ctx, t.ID.Term); r.Err == nil {
+		if r.Err = f.checkNotTakenOver(ctx, t.ID.Term); r.Err == nil && t.Lost != nil {
+			r.Entry, r.Err = f.uploadLoss(ctx, log, t, now)
+		} else if r.Err == nil {
 			r.Entry, r.Err = f.Upload(ctx, log, t.From, t.To, t.ID, now)
 		}
 	case manifest.None:
@@ -69,6 +71,27 @@ func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64,
 		return manifest.Entry{}, err
 	}
 	aux.Entry.ID = id
+	return aux.Entry, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
+}
+
+// uploadLoss stores a segment without records, which stands for lost offsets before the first one on disk.
+func (f Folder) uploadLoss(ctx context.Context, log *logstore.Log, t manifest.Task, now time.Time) (manifest.Entry, error) {
+	span := logstore.NewMemorySpan(batch.NewEmptyBatch(batch.DefaultHeaderFields(t.To-1, *t.Lost), 0, batch.NoTimestamp), t.From)
+	defer span.Release()
+	view := log.View()
+	written := view.WriteTime(t.To, now).UnixMilli()
+	view.Release()
+	aux := &manifest.Aux{Entry: manifest.Entry{Base: t.From, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, WrittenMs: written, ID: t.ID}}
+	err := indexBlocks(ctx, span, t.To, aux, func(batch.Batch) {})
+	if err == nil {
+		aux.Producers, err = log.ProducerSnapshotAt(t.To)
+	}
+	if err == nil && (log.LocalStartOffset() != t.To || log.HasLostProducers()) {
+		err = logstore.ErrStale
+	}
+	if err != nil {
+		return manifest.Entry{}, err
+	}
 	return aux.Entry, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
 }
 

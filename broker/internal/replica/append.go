@@ -117,6 +117,9 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	if err := p.checkLeaderLocked(o.Acks, epoch); err != nil {
 		return a, err
 	}
+	if err := p.tiered.CheckEndIsKnown(); err != nil {
+		return a, err
+	}
 	if m := p.mirror.Load(); m != nil {
 		if skipped, err := m.admitLocked(now, b); err != nil || skipped.Duplicate {
 			return skipped, err

@@ -146,15 +146,20 @@ func (s *mirrorState) restartLocked(now time.Time) error {
 	if err := p.log.TruncateFully(start); err != nil {
 		return p.handleLogErrorLocked(err)
 	}
-	p.log.AssignEpoch(p.view.Load().LeaderEpoch)
-	p.started.Store(start)
-	p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: start})
-	if p.Condition().IsCorrupt {
-		p.stepStateMachineLocked(now, state.CorruptionChanged{})
-	}
+	p.reportLeaderRestartLocked(now)
 	if end > 0 {
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "the source has deleted records before they were copied; the mirror begins again after them",
 			p.LogAttrs(slog.Int64("from", end), slog.Int64("to", start), runbook.MirrorStopped.Attr())...)
 	}
 	return nil
+}
+
+// reportLeaderRestartLocked runs after a leader has emptied its disk, and has moved the end of its log up.
+func (p *Partition) reportLeaderRestartLocked(now time.Time) {
+	p.log.AssignEpoch(p.view.Load().LeaderEpoch)
+	p.started.Store(p.log.StartOffset())
+	p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: p.log.StartOffset(), End: p.log.EndOffset()})
+	if p.Condition().IsCorrupt {
+		p.stepStateMachineLocked(now, state.CorruptionChanged{})
+	}
 }

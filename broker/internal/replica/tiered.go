@@ -72,3 +72,18 @@ func (p tieredReplica) BeginAt(now time.Time, start *tiering.Start) {
 	p.stepStateMachineLocked(now, start.Event)
 	p.owner.bucketStart = nil
 }
+
+func (p tieredReplica) ResumeAt(now time.Time, start *tiering.Start) error {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if p.owner.closed || !p.tiered.LeadsIn(start.Event.CurrentEpoch) || p.log.EndOffset() != start.Event.From {
+		return logstore.ErrStale
+	}
+	defer p.tiered.ForgetManifest()
+	if err := start.ResetLog(); err != nil {
+		return p.handleLogErrorLocked(err)
+	}
+	p.reportLeaderRestartLocked(now)
+	p.txns.inheritLocked(true)
+	return nil
+}

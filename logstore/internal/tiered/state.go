@@ -17,6 +17,17 @@ type State struct {
 	IsGuess bool
 	// MayBeNew goes with IsGuess. It means that the log had no records in the bucket when it was last open.
 	MayBeNew bool
+	// Expected and Found go with IsGuess. They are the first offset on disk according to the checkpoint, and to the files.
+	Expected, Found int64
+}
+
+// ReleasedEnd returns the offset below which records are known to have left the disk on purpose. The disk begins at localStart.
+// The offsets between the two are uploaded, deleted or lost, and only the segment manifest can tell.
+func (s *State) ReleasedEnd(localStart int64) int64 {
+	if s != nil && s.IsGuess && s.Found == localStart {
+		return min(s.Expected, localStart)
+	}
+	return localStart
 }
 
 // RaiseStart records that the records below an offset are deleted on purpose.

@@ -21,8 +21,9 @@ import (
 //  3. After each manifest it lists again. The manifest is confirmed only if no higher term shows.
 //  4. An adopted manifest is not confirmed, because a rival may have overtaken it. The writer stores its own first.
 //  5. Only a confirmed manifest permits a deletion, on a disk or in the bucket.
-//  6. It stores no manifest that lacks records which have left its disk. So the right bucket can still replace a wrong one.
+//  6. It stores no manifest that lacks records which have left its disk on purpose. So the right bucket can still replace a wrong one.
 //  7. It deletes no object that a Hold covers. Before a manifest forgets such objects, it quarantines the old one.
+//  8. Files that the only replica has lost cost no record in the bucket; see onlycopy.go.
 //
 // A rival with a higher term either claims before the listing of rule 3, and stops this writer, or afterwards,
 // and then adopts the confirmed manifest or a later one.
@@ -42,6 +43,7 @@ type Writer struct {
 	pages     map[ObjectID][]Entry
 	isStored  map[string]bool // By Entry.stem, for the segments that dropAbsent has looked for.
 	recall    *recall         // Nil unless the writer looks for a manifest that was quarantined.
+	resumeAt  int64           // See ResumeAt.
 	chores    chores
 	notices   []error
 	// hasLateAborts says that the confirmed manifest has all that concern the uploads of earlier terms.
@@ -95,6 +97,10 @@ type Facts struct {
 	StartIsGuess bool
 	// MayBeNew says that the log was not tiered when its replica last ran, so an empty bucket ends the guess.
 	MayBeNew bool
+	// IsOnlyCopy says that neither another replica nor the source of a mirror has the records.
+	IsOnlyCopy bool
+	// Released is the offset below which records are known to have left the disk on purpose. It counts only with IsOnlyCopy.
+	Released int64
 	// Epochs are the leader epochs of the log, as far as the replica knows them. The epoch -1 marks a gap in that knowledge.
 	Epochs []Epoch
 	// Aborted lists the aborted transactions that begin below Writer.End, and whose markers do not. IsTxnOpen says
@@ -138,6 +144,8 @@ type Task struct {
 	// Upload stores the batches from the offset From to the end of their segment, which must not be above To.
 	From, To int64
 	ID       ObjectID
+	// Lost makes Upload store one empty batch for all offsets from From to To, with this leader epoch. It may be nil.
+	Lost *int32
 
 	lane int
 	page Entry // The page that a Get loads.
@@ -286,25 +294,13 @@ func (w *Writer) decide(nowMs int64, f Facts) Task {
 // beginFirstManifest makes the adopted manifest agree with the log.
 func (w *Writer) beginFirstManifest(nowMs int64, f Facts) Task {
 	next, notices := &Manifest{Start: f.Start}, len(w.notices)
-	if w.current != nil {
-		next = w.current.Clone()
-		if g := w.term.Generation; next.Version.Generation < g || g > 0 && next.Version == Handover(g) {
-			if load := w.takeOver(nowMs, next, f); load.Kind != None {
+	isEvidence := f.IsOnlyCopy && w.describesLog(f)
+	if w.resumeAt = 0; w.current != nil {
+		if next = w.current.Clone(); !isEvidence {
+			if load := w.fitToLog(nowMs, next, f); load.Kind != None {
 				return load
 			}
 		}
-		end := f.End
-		if later := next.firstLaterOffset(f.Epochs); later < next.Start { // An unclean election has given deleted offsets to new records.
-			end = min(end, later)
-		}
-		if at := next.DivergesAt(f.Epochs, end); at < next.End {
-			page, load := w.pageAt(at)
-			if _, paged := next.PageAt(at); paged && load.Kind != None {
-				return load
-			}
-			w.truncate(next, at, page, f)
-		}
-		next.Start = min(next.Start, max(end, f.Start))
 	}
 	namedEnd := next.End
 	if check := w.dropAbsent(next, f); check.Kind != None {
@@ -312,11 +308,17 @@ func (w *Writer) beginFirstManifest(nowMs int64, f Facts) Task {
 		return check
 	}
 	clear(w.isStored)
-	hasDropped := next.End < namedEnd
+	hasDropped, released := next.End < namedEnd, f.LocalStart
+	if isEvidence && max(next.End, next.Start) > f.End {
+		w.resumeAt = max(next.End, next.Start)
+		return Task{}
+	} else if isEvidence && !hasDropped {
+		released = min(f.Released, released)
+	}
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
 	// A guessed log start is no excuse for a missing manifest. That may only be away, and a higher start would delete its objects.
 	mayBeEmpty := f.MayBeNew || f.StartIsGuess && w.current != nil
-	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !mayBeEmpty || hasDropped) {
+	if from := max(next.End, next.Start, f.Start); from < released && (!isEmpty || !mayBeEmpty || hasDropped) {
 		w.recall, w.puts, w.notices = &recall{missing: &MissingError{from, f.LocalStart}}, nil, w.notices[:notices]
 		if w.current == nil || w.current.Version.Generation != w.term.Generation || hasDropped { // No election has done that.
 			w.endRecall(nowMs, nil)
@@ -328,10 +330,45 @@ func (w *Writer) beginFirstManifest(nowMs int64, f Facts) Task {
 		w.notices = append(w.notices, fmt.Errorf("the bucket lacks the objects of the offsets %d to %d; this leader still has the records, and uploads them again", next.End, namedEnd-1))
 	}
 	if isEmpty {
-		next.raiseStart(nowMs, f, f.LocalStart)
+		next.raiseStart(nowMs, f, released)
+	}
+	if upload := w.reachDisk(next, f); upload.Kind != None {
+		return upload
 	}
 	w.storeFirst(nowMs, next)
 	return Task{}
+}
+
+// fitToLog removes from a manifest what a restore or an unclean election has made void. It may return a task that must come first.
+func (w *Writer) fitToLog(nowMs int64, l *Manifest, f Facts) Task {
+	if w.isFromBeforeRestore(l) {
+		if load := w.takeOver(nowMs, l, f); load.Kind != None {
+			return load
+		}
+	}
+	end := l.comparableEnd(f)
+	if at := l.DivergesAt(f.Epochs, end); at < l.End {
+		page, load := w.pageAt(at)
+		if _, paged := l.PageAt(at); paged && load.Kind != None {
+			return load
+		}
+		w.truncate(l, at, page, f)
+	}
+	l.Start = min(l.Start, max(end, f.Start))
+	return Task{}
+}
+
+func (w *Writer) isFromBeforeRestore(l *Manifest) bool {
+	g := w.term.Generation
+	return l.Version.Generation < g || g > 0 && l.Version == Handover(g)
+}
+
+// comparableEnd returns the log end offset, or the offset from which on an unclean election has given deleted offsets to new records.
+func (l *Manifest) comparableEnd(f Facts) int64 {
+	if later := l.firstLaterOffset(f.Epochs); later < l.Start {
+		return min(f.End, later)
+	}
+	return f.End
 }
 
 func (w *Writer) storeFirst(nowMs int64, l *Manifest) {
@@ -433,14 +470,19 @@ func (w *Writer) beginChange(nowMs int64, f Facts) bool {
 		}
 	}
 	if w.uploaded != nil {
-		if page := next.Append(*w.uploaded, f.Epochs); page != nil {
-			w.puts = append(w.puts, Task{Kind: Put, Key: next.Pages[len(next.Pages)-1].PageKey(), Data: EncodePage(page)})
-		}
+		w.append(next, *w.uploaded, f)
 		w.uploaded = nil
 	}
 	next.raiseStart(nowMs, f, f.Start)
 	w.store(nowMs, next)
 	return true
+}
+
+// append adds an entry to the next manifest.
+func (w *Writer) append(l *Manifest, e Entry, f Facts) {
+	if page := l.Append(e, f.Epochs); page != nil {
+		w.puts = append(w.puts, Task{Kind: Put, Key: l.Pages[len(l.Pages)-1].PageKey(), Data: EncodePage(page)})
+	}
 }
 
 // store begins to store a manifest. It is stored again and again with the same bytes until that works, because

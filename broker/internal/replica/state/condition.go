@@ -79,6 +79,15 @@ func (c Condition) IsUnverifiedAt(end int64) bool {
 // EndsAtLoss reports whether a log with the given end offset has got no record since LastLoss.
 func (c Condition) EndsAtLoss(end int64) bool { return c.LastLoss != nil && c.LastLoss.End == end }
 
+// EndsAtTruncation reports whether a log with the given end offset has got no record since a leader began an epoch after a
+// possible loss. Unlike EndsAtLoss, it remembers that across a restart, and ignores a salvage.
+func (c Condition) EndsAtTruncation(end int64) bool {
+	if c.Truncation != nil && c.Truncation.End == end {
+		return true
+	}
+	return c.StoredTruncations != nil && slices.ContainsFunc(*c.StoredTruncations, func(t metadata.Truncation) bool { return t.End == end })
+}
+
 // IsBeforeLoss reports whether the record at an offset is older than the last loss that the metadata knows. The leader of
 // that time may have ended before it dealt with the loss.
 func (c Condition) IsBeforeLoss(offset int64, epochForOffset func(int64) int32) bool {

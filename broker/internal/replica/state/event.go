@@ -78,9 +78,9 @@ type CorruptionChanged struct{ IsCorrupt bool }
 // LeaderLogAppended reports the leader's new log end after an append.
 type LeaderLogAppended struct{ End int64 }
 
-// LeaderLogRestarted reports that the leader of a mirror has removed all records, because its source has deleted the next
-// ones. The log now begins and ends at Start, which is above its old end.
-type LeaderLogRestarted struct{ Start int64 }
+// LeaderLogRestarted reports that a leader has removed all records from its disk, because the next ones are deleted at the source
+// of its mirror, or are only in the bucket. The log now begins at Start, and ends at End, which is above its old end.
+type LeaderLogRestarted struct{ Start, End int64 }
 
 // LogFlushed reports that all records below To are synced.
 type LogFlushed struct{ To int64 }

@@ -174,8 +174,8 @@ func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogApp
 }
 
 func (s *ReplicaStateMachine) onLeaderLogRestarted(now time.Time, ev LeaderLogRestarted) Effects {
-	eff := s.onLeaderLogAppended(now, LeaderLogAppended{End: ev.Start})
-	s.start, s.hw, s.flushed = ev.Start, ev.Start, ev.Start
+	eff := s.onLeaderLogAppended(now, LeaderLogAppended{End: ev.End})
+	s.start, s.hw, s.flushed = ev.Start, ev.End, ev.End
 	eff.HighWatermark = -1 // The log has already moved its high watermark.
 	return eff
 }

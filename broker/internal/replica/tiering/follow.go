@@ -117,7 +117,7 @@ func (q Question) pollForClaim(ctx context.Context) bool {
 	return s.shared
 }
 
-// Start is where a follower begins, and what it would know if it had copied all earlier records.
+// Start is where a replica goes on, and what it would know if it had copied all earlier records.
 type Start struct {
 	Event state.BucketStartFound
 

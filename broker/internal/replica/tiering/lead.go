@@ -26,7 +26,7 @@ type leadership struct {
 
 	reopenings int64 // Counts the calls of onTxnsReopened, which make earlier facts void.
 
-	isRestoring  bool      // A task runs RestoreProducers.
+	isRestoring  bool      // A task restores the log's end or its producers.
 	restoreErr   error     // Of the last such task.
 	restoreAfter time.Time // When the next one may begin.
 }
@@ -125,7 +125,7 @@ type Task struct {
 	lead   *leadership
 	result manifest.Result
 
-	restoresProducers bool // It is no task of the writer.
+	restore func(context.Context) error // Nil for a task of the writer.
 }
 
 // NextTask applies retention to the records in the bucket, and returns what the leader must do there next. It
@@ -166,26 +166,34 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		return nil
 	}
 	facts.IsTxnOpen = facts.IsTxnOpen || lead.reopenings != reopenings
-	hasLostProducers := p.log.HasLostProducers()
-	if hasLostProducers {
-		facts.Ready, facts.IsTxnOpen, err = 0, true, errors.Join(err, lead.restoreErr)
+	var restore func(context.Context) error
+	if p.log.HasLostProducers() {
+		facts.Ready, facts.IsTxnOpen, restore = 0, true, p.RestoreProducers
 	}
 	facts.Hold = p.updateHold(lead, facts)
 	// The writer may only delete what this replica no longer serves, so it gets the new start in the next round.
 	start := lead.writer.Start(now.UnixMilli(), facts)
 	task := lead.writer.Next(now.UnixMilli(), facts)
+	if end := lead.writer.ResumeAt(); end > 0 {
+		restore = func(ctx context.Context) error { return p.restoreEnd(ctx, lead.epoch, facts.End, end) }
+	}
+	if restore != nil {
+		err = errors.Join(err, lead.restoreErr)
+	}
 	b.mu.status = p.describeBucket(now, lead, backlog, err)
 	p.publishManifestLocked(b)
-	restores := hasLostProducers && task.Kind == manifest.None && !lead.isRestoring && !now.Before(lead.restoreAfter)
-	lead.isRestoring = lead.isRestoring || restores
+	if task.Kind != manifest.None || lead.isRestoring || now.Before(lead.restoreAfter) {
+		restore = nil
+	}
+	lead.isRestoring = lead.isRestoring || restore != nil
 	b.mu.Unlock()
 	if start > facts.Start {
 		p.replica.ExpireRecords(now, lead.epoch, start)
 	}
-	if task.Kind == manifest.None && !restores {
+	if task.Kind == manifest.None && restore == nil {
 		return nil
 	}
-	return &Task{Task: task, p: p, lead: lead, restoresProducers: restores}
+	return &Task{Task: task, p: p, lead: lead, restore: restore}
 }
 
 // LeadsIn reports whether the replica is online, and leads in the epoch.
@@ -205,7 +213,7 @@ func (p *Partition) updateLeadershipLocked(now time.Time, b *partitionBucket) *l
 	}
 	mayWrite := p.LeadsIn(epoch) && !s.opt.ReadOnly() && p.usesBucket()
 	// A log that has its first segment and no other has had no reason to use the bucket.
-	hasReason := p.log.LocalStartOffset() != 0 || p.log.SegmentCount() != 1 || b.mu.wanted == epoch
+	hasReason := p.log.LocalStartOffset() != 0 || p.log.SegmentCount() != 1 || b.mu.wanted == epoch || p.mayEndBelowBucket()
 	if !mayWrite || !hasReason {
 		return nil
 	}
@@ -232,6 +240,7 @@ func (p *Partition) bucketFacts(now time.Time, backlog logstore.Backlog) manifes
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}
 	f.Start, f.LocalStart = p.log.StartOffsets()
+	f.IsOnlyCopy, f.Released = p.isOnlyCopy(), p.log.ReleasedEnd()
 	if c.Tiered && !c.Compact && !c.CopyDisabled {
 		f.Ready = backlog.Due
 	}
@@ -294,8 +303,8 @@ func (p *Partition) setUploadedEnd(epoch int32, end int64) {
 
 // Run performs the task. It waits for the store.
 func (t *Task) Run(ctx context.Context, now time.Time) {
-	if t.restoresProducers {
-		t.result.Err = t.p.RestoreProducers(ctx)
+	if t.restore != nil {
+		t.result.Err = t.restore(ctx)
 		return
 	}
 	folder := t.p.bucket().folder
@@ -308,7 +317,7 @@ func (t *Task) Finish(now time.Time) {
 	p.replica.OnTaskEnded(now, t.result.Err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if t.restoresProducers {
+	if t.restore != nil {
 		t.lead.isRestoring, t.lead.restoreErr, t.lead.restoreAfter = false, t.result.Err, now.Add(restoreRetry)
 	} else if b.mu.lead == t.lead && p.LeadsIn(t.lead.epoch) {
 		t.lead.writer.Done(now.UnixMilli(), t.result)

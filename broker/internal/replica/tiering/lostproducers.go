@@ -15,7 +15,7 @@ import (
 // A leader whose log has lost its producer snapshots reads them from the bucket. Until then it uploads nothing, serves no tiered
 // record to a read_committed consumer, and makes unknown producers retry. A follower copies its log again instead.
 
-// restoreRetry is the pause after a failed attempt to restore the producers.
+// restoreRetry is the pause after a failed attempt to restore the producers, or the end of the log.
 const restoreRetry = 3 * time.Second
 
 // TornTxnError means that a mirror has lost the end of a transaction from before it became a mirror. A copy of that end

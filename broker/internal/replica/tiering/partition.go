@@ -43,6 +43,8 @@ type Replica interface {
 	ExpireRecords(now time.Time, epoch int32, start int64)
 	// BeginAt passes start.Event to the replication state of a follower, and calls start.ResetLog if that agrees.
 	BeginAt(now time.Time, start *Start)
+	// ResumeAt calls start.ResetLog if the replica still leads in the epoch of start.Event, and its log still ends at From.
+	ResumeAt(now time.Time, start *Start) error
 	// OnTaskEnded takes the error of a Task, or nil. An upload may have found corruption on the disk.
 	OnTaskEnded(now time.Time, err error)
 	// OnProducersRestored says that the log may have open transactions that it had forgotten.
@@ -141,8 +143,13 @@ func (p *Partition) AwaitsManifest() bool {
 	if corrupt := p.log.Corruption(); corrupt == nil || corrupt.From >= p.log.ActiveBaseOffset() {
 		return false
 	}
+	return !p.hasConfirmedManifest()
+}
+
+// hasConfirmedManifest reports whether the log was told in this leader epoch what is uploaded.
+func (p *Partition) hasConfirmedManifest() bool {
 	epoch := p.bucket().knownIn.Load()
-	return epoch == nil || *epoch != v.LeaderEpoch
+	return epoch != nil && *epoch == p.replica.LeaderAndISR().LeaderEpoch
 }
 
 // DropUploadedCorruption mends a tiered log whose corrupt ranges are in uploaded segments. Service.Run calls it each second.
