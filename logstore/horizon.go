@@ -44,7 +44,7 @@ func (l *Log) loadHorizon() *compact.Horizon {
 // InheritHorizon must succeed before a follower appends batches from a log with the given horizon.
 func (l *Log) InheritHorizon(source compact.Horizon) error {
 	own := l.Horizon()
-	if l.EndOffset() > l.LocalStartOffset() {
+	if l.EndOffset() > l.StartOffset() { // The records in the bucket count, too.
 		source.Values, source.Deletions = max(source.Values, own.Values), max(source.Deletions, own.Deletions)
 	}
 	if source.Values == own.Values && source.Deletions == own.Deletions {
@@ -58,7 +58,7 @@ func (l *Log) InheritHorizon(source compact.Horizon) error {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if l.EndOffset() == l.LocalStartOffset() {
+	if l.EndOffset() == l.StartOffset() {
 		return l.storeHorizonLocked(source)
 	}
 	return l.raiseHorizonLocked(source)

@@ -451,6 +451,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, miss
 		r.out.code, r.cause = f.errorCodeForVersion(err), err
 		if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
 			r.out.highWatermark, r.out.logStart = moved.HighWatermark, moved.LogStart
+			if moved.Horizon.Values > 0 {
+				r.out.horizon = &moved.Horizon
+			}
 		}
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
@@ -101,7 +102,11 @@ var ErrLoading = remote.ErrLoading
 
 // MovedToBucketError means that a follower fetches records that the leader has only in the bucket. It maps to
 // OFFSET_MOVED_TO_TIERED_STORAGE.
-type MovedToBucketError struct{ Offset, LogStart, HighWatermark int64 }
+type MovedToBucketError struct {
+	Offset, LogStart, HighWatermark int64
+	// Horizon tells the follower how far the records that it will skip are compacted.
+	Horizon compact.Horizon
+}
 
 func (e *MovedToBucketError) Error() string {
 	return fmt.Sprintf("offset %d is only in tiered storage", e.Offset)

@@ -35,7 +35,7 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 // latest offsets, and pass them to OnLeaderOffsetsReceived. epochs is the leader's reads.Result.Epochs.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte, epochs ...logstore.EpochEntry) (askBounds bool) {
 	if f.Failure == state.MovedToBucket {
-		defer p.tiered.NoteMovedToBucket(f.Request)
+		defer p.tiered.NoteMovedToBucket(f)
 	}
 	if p.Dir().MayStall() {
 		return p.handleFetchResponseOrGiveUp(now, f, records, epochs)

@@ -88,6 +88,9 @@ func checkEpochsAreKnown(p *replica.Partition, lastEpoch int32, offset int64, by
 // horizonAfterRead returns Result.Horizon for a read at an offset. before is the log's horizon from before the read.
 func horizonAfterRead(p *replica.Partition, offset int64, before compact.Horizon) compact.Horizon {
 	h := p.Log().Horizon()
+	if start, local := p.Log().StartOffsets(); start < local { // All replicas share the records in the bucket.
+		offset = min(offset, start)
+	}
 	if offset >= h.Values {
 		return compact.Horizon{}
 	}

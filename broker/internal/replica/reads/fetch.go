@@ -220,7 +220,7 @@ func readWithoutRetry(p *replica.Partition, now time.Time, q Request) (Result, e
 	r.Loading = errors.Is(err, replica.ErrLoading)
 	r.FromBucket = aborted != nil || r.Loading
 	if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
-		moved.LogStart, moved.HighWatermark = r.LogStart, r.HighWatermark
+		moved.LogStart, moved.HighWatermark, moved.Horizon = r.LogStart, r.HighWatermark, horizonAfterRead(p, q.Offset, horizon)
 	}
 	if err != nil && !r.FromBucket {
 		return Result{}, p.HandleLogError(err)

@@ -163,7 +163,7 @@ type FetchResponseReceived struct {
 	HighWatermark int64
 	LogStart      int64
 	Records       bool // Whether there are records. They begin at Request.Offset.
-	// Horizon is that of the leader's log, if the records begin below its Values. Apache Kafka sends none.
+	// Horizon is that of the leader's log, if the records, or those in its bucket, begin below its Values. Apache Kafka sends none.
 	Horizon compact.Horizon
 	// WriteAge is how long ago the leader wrote the records, at least. It is 0 for a follower that keeps up.
 	WriteAge time.Duration

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/manifest"
@@ -32,13 +33,14 @@ type Question struct {
 	Timestamp int64
 
 	fetchOffset int64
+	horizon     compact.Horizon // The leader's.
 }
 
 // BeginsAnew reports whether the answer must go to StartFromBucket, and not to OnUploadedOffset.
 func (q Question) BeginsAnew() bool { return q.Timestamp != LatestTiered }
 
 // NoteMovedToBucket records that the leader has answered a fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
-func (p *Partition) NoteMovedToBucket(f state.FetchRequest) {
+func (p *Partition) NoteMovedToBucket(f state.FetchResponseReceived) {
 	if b := p.bucket(); b != nil {
 		b.mu.Lock()
 		b.mu.moved = &f
@@ -60,9 +62,9 @@ func (p *Partition) NextQuestion() (q Question, ok bool) {
 		moved, starting := b.mu.moved, b.mu.starting
 		b.mu.moved = nil
 		b.mu.Unlock()
-		stillRefused := moved != nil && moved.CurrentEpoch == v.LeaderEpoch && moved.Offset == p.log.EndOffset()
+		stillRefused := moved != nil && moved.Request.CurrentEpoch == v.LeaderEpoch && moved.Request.Offset == p.log.EndOffset()
 		if stillRefused && !starting {
-			q.Timestamp, q.fetchOffset = EarliestLocal, moved.Offset
+			q.Timestamp, q.fetchOffset, q.horizon = EarliestLocal, moved.Request.Offset, moved.Horizon
 			if p.service.skipUploaded.Load() && p.log.Size() == 0 {
 				q.Timestamp = EarliestPending
 			}
@@ -125,6 +127,7 @@ type Start struct {
 	logStart, end int64
 	epochs        []manifest.Epoch
 	producers     []byte
+	horizon       compact.Horizon
 	at            time.Time
 }
 
@@ -156,7 +159,7 @@ func (q Question) StartFromBucket(ctx context.Context, now func() time.Time, ans
 	p.service.chores.run(ctx, func() { start, err = b.findStart(ctx, answer) })
 	if err == nil && start.end > q.fetchOffset {
 		start.p, start.Event = p, state.BucketStartFound{CurrentEpoch: q.LeaderEpoch, From: q.fetchOffset, Offset: start.end}
-		if start.at = now(); start.repeats(b.lastStart.Load()) {
+		if start.at, start.horizon = now(), q.horizon; start.repeats(b.lastStart.Load()) {
 			err = fmt.Errorf("%s: %w", b.folder.Prefix, errOtherHistory)
 		} else {
 			p.replica.BeginAt(start.at, start)
@@ -198,7 +201,11 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*Start, 
 // ResetLog performs the truncation state.ToBucket. The caller holds the replica's owner lock.
 func (s *Start) ResetLog() error {
 	p, was := s.p, s.p.log.EndOffset()
-	if err := p.log.ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
+	err := p.log.InheritHorizon(s.horizon) // First, or a crash could make the gaps in the bucket look like lost records.
+	if err == nil {
+		err = p.log.ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers)
+	}
+	if err != nil {
 		return fmt.Errorf("begin at offset %d, after the records in the bucket: %w", s.end, err)
 	}
 	s.producers = nil

@@ -39,7 +39,8 @@ func (p *Partition) restoreEnd(ctx context.Context, epoch int32, from, to int64)
 	if err != nil {
 		return err
 	}
-	start.p, start.Event = p, state.BucketStartFound{CurrentEpoch: epoch, From: from, Offset: start.end}
+	start.p, start.horizon = p, p.log.Horizon()
+	start.Event = state.BucketStartFound{CurrentEpoch: epoch, From: from, Offset: start.end}
 	if err := p.replica.ResumeAt(p.service.opt.Now(), start); err != nil {
 		return err
 	}

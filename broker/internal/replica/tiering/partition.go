@@ -94,8 +94,8 @@ type partitionBucket struct {
 		wanted int32       // The leader epoch in which somebody has asked what is uploaded, or -1.
 		status Status
 
-		moved     *state.FetchRequest // A follower's fetch that the leader has answered with error 109.
-		starting  bool                // The follower is reading from the bucket where it begins.
+		moved     *state.FetchResponseReceived // A follower's fetch that the leader has answered with error 109.
+		starting  bool                         // The follower is reading from the bucket where it begins.
 		sighting  sighting
 		isPolling bool // The follower is looking for its leader's claim.
 	}
