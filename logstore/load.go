@@ -42,7 +42,7 @@ func loadLog(l *Log, dir recovery.Listing, clean bool, p checkpointOffsets) erro
 	ld := &logLoader{log: l, points: p, Loader: recovery.Loader{
 		FS: s.fs, Dir: l.dir, Logger: s.logger, Now: s.now(), IndexIntervalBytes: l.config.Load().IndexIntervalBytes,
 		Listing: dir, Seals: readSeals(s.journal, id, journal.Seal), Replacement: readReplacement(s.journal, id),
-		Start: p.start, RecoveryPoint: p.flushed, FirstEpochStart: math.MaxInt64,
+		Start: p.start, RecoveryPoint: p.flushed, HighWatermark: p.hw, Compacted: p.cleaned, FirstEpochStart: math.MaxInt64, HasLostSeals: s.hasLostJournal,
 		IsClean: clean, MayHaveLostWrites: !clean && !s.sameBoot, MayBeCompacted: l.MayBeCompacted(), AllowsNoCorruption: l.topic == metadataTopic,
 		Keep: evidence.Keep, OnKept: func(name string) { evidence.Expire(name, s.now()) }, Drop: l.removeTrailingSegments, OnLostEnd: l.setLostEnd,
 	}}

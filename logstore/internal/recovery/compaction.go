@@ -31,7 +31,7 @@ func (ld *Loader) recoverCompaction() (changed bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	ld.DroppedEnd = endOfDroppedSegments(entries)
+	ld.DroppedEnd, ld.mayBeReplaced = endOfDroppedSegments(entries), findReplaced(entries)
 	isWhole := true
 	plan, err := planCompactionRecovery(entries, func(base int64) (int64, error) {
 		end, ok, err := ld.checkSwapFile(base)

@@ -8,7 +8,7 @@
 //   - After a power failure, a seal counts only up to its synced mark. The first invalid batch behind that ends the log.
 //
 // Batches without a seal follow Kafka's rules: they are believed below the recovery point and after a clean shutdown,
-// and scanned otherwise. Unlike Kafka, a Loader makes a corrupt range of invalid bytes that no crash can have left, and
+// and scanned otherwise. unsealed.go judges their gaps. Unlike Kafka, a Loader makes a corrupt range of invalid bytes that no crash can have left, and
 // keeps what follows them. Whatever it removes from a log is kept for a day, unless it is the beginning of one batch.
 //
 // Begin with loader.go. Package logstore then rebuilds the indexes and the producer state of the segments that were scanned.

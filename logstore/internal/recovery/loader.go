@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // Loader opens the segments of one log. Set the exported fields, call Open, and then Recover. Only one goroutine may use it.
@@ -30,7 +31,7 @@ type Loader struct {
 	// WasChanged reports whether another program has written to a segment's files. It may be nil.
 	WasChanged func(base int64) bool
 
-	Start, RecoveryPoint int64 // 0 if they are unknown.
+	Start, RecoveryPoint, HighWatermark, Compacted int64 // From the checkpoints; 0 if they are unknown.
 	// FirstEpochStart is the offset at which Kafka's files say that the log begins, or math.MaxInt64. It shows a missing
 	// first segment in a log without seals.
 	FirstEpochStart int64
@@ -38,6 +39,7 @@ type Loader struct {
 	IsClean           bool // The last shutdown was clean.
 	MayHaveLostWrites bool // The machine may have lost its power.
 	MayBeCompacted    bool
+	HasLostSeals      bool // Moldau has written the log last, and its journal is gone.
 	// NeedsReindex reports whether the indexes of a segment without a seal must be derived again. It may be nil.
 	NeedsReindex func(*segment.Segment) bool
 	// AllowsNoCorruption makes any invalid batch end the log. It is for the metadata log, whose owner keeps copies itself.
@@ -51,11 +53,14 @@ type Loader struct {
 	OnKept func(name string)
 	// Drop durably removes the given segments from the end of the log.
 	Drop func([]*segment.Segment) error
-	// OnLostEnd is called before corrupt bytes are removed from the end of the log.
+	// OnLostEnd is called before corrupt bytes are removed from the end of the log, and if nothing confirms that end.
 	OnLostEnd func()
 
 	// DroppedEnd is set by Open. It is above the base offsets of the segments whose files were awaiting their deletion, or 0.
 	DroppedEnd int64
+
+	// mayBeReplaced reports whether an interrupted compaction or deletion explains why a data file is missing. It may be nil.
+	mayBeReplaced func(base int64) bool
 }
 
 // Scanned is a segment whose batches Recover has read. Its indexes must be built again.
@@ -144,6 +149,9 @@ func (ld *Loader) rulesFor(segs []*segment.Segment, i int, tornFrom int64) segme
 	rules := ld.Rules
 	rules.End, rules.TornFrom, rules.IgnoresNext = math.MaxInt64, tornFrom, ld.AllowsNoCorruption
 	if i+1 == len(segs) {
+		if !rules.IsAnnounced {
+			rules.RefutesGap = ld.refutesGap
+		}
 		return rules
 	}
 	next := segs[i+1]
@@ -156,7 +164,7 @@ func (ld *Loader) rulesFor(segs []*segment.Segment, i int, tornFrom int64) segme
 			return false, nil
 		case isSealed && end < seal.Written.Offset:
 			return true, nil
-		case isSealed && isNextSealed, ld.MayBeCompacted, ld.isUnconfirmed(segs, i+1):
+		case isSealed && isNextSealed, ld.compactionExplains(end, next.BaseOffset(), tornFrom), ld.isUnconfirmed(segs, i+1):
 			return false, nil
 		}
 		isWide, err := next.IsBeyondReachOf(end)
@@ -195,6 +203,9 @@ func (ld *Loader) check(segs []*segment.Segment, i int, rules segment.Rules) (is
 	}
 	if reason = seg.SanityCheckIndexes(isLast || !ld.IsClean); reason != nil {
 		return false, reason, nil
+	}
+	if rules.RefutesGap != nil { // HasValidEnd may not see the batch before the last one, so it leaves the decision to a scan.
+		rules.RefutesGap = func(_ int64, last batch.Batch) bool { return last.NextOffset() > ld.confirmedEnd() }
 	}
 	isValid, err := seg.HasValidEnd(rules)
 	if err != nil || !isValid {

@@ -105,30 +105,6 @@ func (ld *Loader) createMissingSegments() (changed bool, _ error) {
 	return changed, nil
 }
 
-// sealOrphans is for a log without seals, in which a missing segment would pass for a gap of compaction. Its indexes may still show
-// it. After a clean shutdown, no deletion can have left them between two other segments.
-func (ld *Loader) sealOrphans() {
-	bases := ld.Listing.Bases
-	for _, base := range slices.Backward(slices.Sorted(maps.Keys(ld.Listing.Segments))) { // Each one ends at the next.
-		sizes := ld.Listing.Segments[base]
-		i, hasData := slices.BinarySearch(bases, base)
-		if !ld.IsClean || !ld.MayBeCompacted || hasData || i == 0 || i == len(bases) || sizes.Index < 0 || sizes.TimeIndex < 0 || bases[i] <= ld.Start {
-			continue
-		}
-		before := ld.open(bases[i-1])
-		end, err := before.ScanForEndOffset()
-		if before.Files().Close(); err != nil || end > base { // Somebody has put the indexes there.
-			continue
-		}
-		if ld.Seals == nil {
-			ld.Seals = map[int64]segment.Seal{}
-		}
-		mark := segment.Mark{Offset: base}.SkipTo(0, bases[i])
-		ld.Seals[base] = segment.Seal{Written: mark, Synced: mark, Txns: segment.TxnSeal{End: base}}
-		bases = slices.Insert(slices.Clone(bases), i, base)
-	}
-}
-
 // hasExpired reports whether retention has removed a missing segment, although a full disk has kept the journal from recording that.
 // Retention removes the oldest segment first.
 func (ld *Loader) hasExpired(base int64) bool {

@@ -159,6 +159,8 @@ type Rules struct {
 	// before it ends above GapEnd.
 	IsAnnounced bool
 	GapEnd      int64
+	// RefutesGap judges a batch that follows a gap, and that no other batch follows. The gap begins at the offset "from". It may be nil.
+	RefutesGap func(from int64, last batch.Batch) bool
 	// IgnoresNext keeps a batch from being compared with the next one.
 	IgnoresNext bool
 }
@@ -240,6 +242,8 @@ func (c *scanner) checkOrder(b batch.Batch, next Mark, size int64, rules Rules) 
 	switch after, err := c.s.headerAt(c.r, next.Position, size); {
 	case rules.IsAnnounced && hasNewEpoch && (err != nil || c.at.Offset >= rules.TornFrom): // The journal may be out of date.
 		return c.at.Position, misfit()
+	case err != nil && hasGap && rules.RefutesGap != nil && rules.RefutesGap(c.at.Offset, b):
+		return c.at.Position, misfit()
 	case err != nil:
 	case after.BaseOffset() < c.at.Offset || 0 <= after.LeaderEpoch() && after.LeaderEpoch() < c.epoch: // That one is wrong in any case.
 	case after.BaseOffset() < next.Offset || hasNewEpoch && 0 <= after.LeaderEpoch() && after.LeaderEpoch() < epoch:
@@ -263,7 +267,7 @@ func (c *scanner) findEndOfCorruptRange(pos, size int64, rules Rules) (Mark, err
 			continue
 		}
 		b = append(c.header[:0], b[:batch.HeaderLen]...)
-		rules.GapEnd = math.MaxInt64 // The corrupt range explains the gap.
+		rules.GapEnd, rules.RefutesGap = math.MaxInt64, nil // The corrupt range explains the gap.
 		if _, why := c.checkOrder(b, next, size, rules); why == nil {
 			return c.at.SkipTo(pos, b.BaseOffset()), nil
 		}
