@@ -37,7 +37,7 @@ var faults = []struct{ name, file, code, replacement string }{
 		"CODE; if FAULT { w.puts = slices.DeleteFunc(w.puts, func(t Task) bool { return t.Key != l.Version.Key() }) }",
 	},
 	{"a failed ledger is replaced by another content", writer, "\tdefault:\n\t\tw.fail(nowMs, t.lane, r.Err)", "CODE; if FAULT && w.phase == storing && w.confirmed { w.phase, w.puts, w.draft = deciding, nil, nil }"},
-	{"a leader goes on in an old copy of the bucket", writer, "from < f.LocalStart &&", "!FAULT && CODE"},
+	{"a leader goes on in an old copy of the bucket", writer, "from < released &&", "!FAULT && CODE"},
 	{"the newest ledger is deleted with the old ones", writer, "key == own ||", "!FAULT && CODE"},
 	{"the sweep deletes the uploads of a later leader", retention, "id.Epoch <= w.term.Epoch", "(FAULT || CODE)"},
 	{"no leader sweeps what earlier ones have left", writer, "w.chores.sweepSinceMs, w.chores.mustSweep = nowMs, true", "CODE && !FAULT"},
