@@ -73,13 +73,17 @@ func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
 func ReadCheckedOffsets(fsys vfs.FS, path string) (offsets []PartitionOffset, hasChecksum bool, err error) {
 	offsets, err = decodeFileIfExists(fsys, path, DecodeOffsets)
 	last := len(offsets) - 1
-	switch {
-	case last < 0 || offsets[last].Topic != checksumTopic:
+	if last < 0 {
 		return offsets, false, err
-	case offsets[last] != checksumOf(EncodeOffsets(offsets[:last])):
+	}
+	// Both the name and the value show the entry. Otherwise a flipped bit in the name would pass for the work of Apache Kafka.
+	switch got, want := offsets[last], checksumOf(EncodeOffsets(offsets[:last])); {
+	case got == want:
+		return offsets[:last], true, nil
+	case got.Topic == want.Topic || last > 0 && got.Offset == want.Offset:
 		return nil, false, &CorruptFileError{Path: path, Reason: "the entries do not have the checksum in the last line"}
 	}
-	return offsets[:last], true, nil
+	return offsets, false, nil
 }
 
 // WriteOffsets replaces an offset checkpoint. It builds the content in buf, which the caller may keep for the next call.

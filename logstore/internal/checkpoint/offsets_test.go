@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -142,4 +143,23 @@ func FuzzDecodeOffsets(f *testing.F) {
 			t.Fatalf("%v (-first +again):\n%s", err, diff)
 		}
 	})
+}
+
+// A file without the checksum says that Apache Kafka has run, and the store then gives up its seals and its write-ahead log.
+func TestFlippedBitDoesNotHideTheChecksum(t *testing.T) {
+	disk, offsets := vfs.NewMemFS(), []PartitionOffset{{"a", 0, 78}, {"b", 1, 9}}
+	if err := WriteCheckedOffsets(disk, "/f", offsets, new([]byte)); err != nil {
+		t.Fatal(err)
+	}
+	content, _ := vfs.ReadFile(disk, "/f")
+	for bit := range 8 * len(content) {
+		flipped := slices.Clone(content)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		if err := vfs.WriteFileAtomic(disk, "/f", flipped); err != nil {
+			t.Fatal(err)
+		}
+		if got, hasChecksum, err := ReadCheckedOffsets(disk, "/f"); err == nil && (!hasChecksum || !slices.Equal(got, offsets)) {
+			t.Errorf("%q is read as %v; with the checksum: %v", flipped, got, hasChecksum)
+		}
+	}
 }
