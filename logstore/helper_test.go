@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,8 +39,14 @@ func tryOpenStore(fs vfs.FS, cfg Config) (*Store, error) {
 	return tryOpenStoreWith(Options{Dir: dataDir, FS: fs}, cfg)
 }
 
+// walsOpened gives each write-ahead log its own salt.
+var walsOpened atomic.Uint64
+
 func tryOpenStoreWith(o Options, cfg Config) (*Store, error) {
 	o.Rand = rand.New(rand.NewPCG(1, 2))
+	if o.Sync.Mode == SyncAlways {
+		o.Rand = rand.New(rand.NewPCG(walsOpened.Add(1), 2))
+	}
 	s, err := Open(o)
 	if err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ type Options struct {
 	FS      vfs.FS       // Default vfs.OS.
 	Logger  *slog.Logger // Default: none.
 	Metrics *Metrics     // Default: none.
-	Rand    *rand.Rand   // For segment.jitter.ms. Default: a random seed.
+	Rand    *rand.Rand   // For segment.jitter.ms and the salt of the write-ahead log, so each Open needs another seed. Default: a random one.
 
 	// LoadThreads is the number of logs that are opened in parallel. Shutdown closes max(LoadThreads,
 	// closeThreads) logs in parallel. Default 2. It corresponds to Kafka's

@@ -295,6 +295,9 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		return
 	}
 	log, ok := p.log(k)
+	if r := p.replica(k); !ok && r != nil && r.ID().TopicID == w.history.topicIDs[k] && !w.history.hasLoss {
+		w.extendFromAppends(p, k, r.Log()) // Its disk may have failed right after a commit.
+	}
 	if !ok || log.TopicID() != w.history.topicIDs[k] {
 		return
 	}
@@ -382,7 +385,7 @@ func (p *process) hasHistory(k partitionIndex, log *logstore.Log) bool {
 	return c.end >= l.end
 }
 
-// extendFromAppends adds the batches to the history that a corrupted leader has committed.
+// extendFromAppends adds the batches to the history that a leader has committed whose files cannot be read.
 func (w *simulation) extendFromAppends(p *process, k partitionIndex, log *logstore.Log) {
 	for l := &w.history.parts[k]; l.end < log.HighWatermark() && p.replica(k) != nil && p.replica(k).LeaderAndISR().Role == state.Leader; {
 		b := l.appended[batchKey{log.EpochForOffset(l.end), l.end}]

@@ -46,7 +46,8 @@ func (p *process) openDirs() {
 			continue
 		}
 		store, err := logstore.Open(logstore.Options{
-			Dir: d.Path, Logger: p.logger(), FS: p.dirs.FS, Sibling: p.dirs.Metadata.Store, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
+			Dir: d.Path, Logger: p.logger(), FS: p.dirs.FS, Sibling: p.dirs.Metadata.Store, LoadThreads: 1,
+			Rand:                  rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 1)), // Each write-ahead log needs its own salt.
 			HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second, Sync: p.syncOptions(),
 		})
 		must(err)
