@@ -38,6 +38,12 @@ func IsOldMessage(in []byte) bool {
 	return len(in) > atMagic && in[atMagic] < Magic && Batch(in).Size() >= MinStoredLen
 }
 
+// IsFromOldMessage reports whether b stands for a message of format 0 or 1, or compaction has converted it from one. Such a message
+// spans only the offsets of the records that it still has. So replicas that are compacted to different degrees disagree on its bounds.
+func (b Batch) IsFromOldMessage() bool {
+	return b.LeaderEpoch() == NoLeaderEpoch && b.ProducerID() < 0 && b.RecordCount() > 0
+}
+
 // OldLengthsAgree reports whether the lengths of an old message's key and value add up to its size. in may end
 // early, and then only the lengths within it count. So a search can reject random bytes without reading on.
 func OldLengthsAgree(in []byte) bool {

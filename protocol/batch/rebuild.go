@@ -83,6 +83,34 @@ func (b Batch) FilterRecords(keep func(index int32) bool, deleteHorizonMs int64)
 	return finalizeHeader(out.b, attrs, base, newest), nil
 }
 
+// Tail returns a new batch that begins at offset, which must lie within b, and has the records of b from there on. It encodes
+// them again, so the result has no varint with excess bits. maxRecordBytes is as in [Batch.Records].
+func (b Batch) Tail(offset, maxRecordBytes int64) (Batch, error) {
+	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: math.MaxInt32}
+	zw, err := codec.NewWriter(&out, b.Codec(), codec.DefaultLevel)
+	if err != nil {
+		return nil, err
+	}
+	it := b.Records(maxRecordBytes)
+	defer it.Close()
+	var scratch []byte
+	count, newest := uint32(0), int64(NoTimestamp)
+	for err == nil && it.Next() {
+		if r := *it.Record(); it.Offset() >= offset {
+			r.OffsetDelta, count, newest = int32(it.Offset()-offset), count+1, max(newest, it.Timestamp())
+			scratch = r.appendTo(scratch[:0])
+			_, err = zw.Write(scratch)
+		}
+	}
+	if err := errors.Join(err, it.Err(), zw.Close()); err != nil {
+		return nil, err
+	}
+	Batch(out.b).SetBaseOffset(offset)
+	binary.BigEndian.PutUint32(out.b[atLastOffsetDelta:], uint32(b.LastOffset()-offset))
+	binary.BigEndian.PutUint32(out.b[atCount:], count)
+	return finalizeHeader(out.b, b.Attributes(), b.BaseTimestamp(), newest), nil
+}
+
 // finalizeHeader writes the header fields that depend on the records, and the CRC.
 func finalizeHeader(b Batch, attrs int16, base, newest int64) Batch {
 	b.setAttributes(attrs)

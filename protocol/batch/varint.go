@@ -36,3 +36,13 @@ func decodeVarint64(p []byte) (int64, int) {
 	}
 	return 0, 0
 }
+
+// DecodeVarint decodes a varint of a record, and returns its value and its length in bytes, or the length 0 if it is invalid.
+// Only the timestamp delta has 64 bits.
+func DecodeVarint(p []byte, is64Bits bool) (int64, int) {
+	if is64Bits {
+		return decodeVarint64(p)
+	}
+	v, n := decodeVarint32(p)
+	return int64(v), n
+}
