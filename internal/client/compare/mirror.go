@@ -400,10 +400,10 @@ func (cur *leaderCursor) add(records []byte, highWatermark int64) error {
 				break
 			}
 		}
-		if batch.IsOldMessage(records) {
+		if b.IsFromOldMessage() {
 			cur.oldEnd = b.NextOffset()
 		}
-		if records, cur.next = rest, b.NextOffset(); b.CheckCRC() != nil {
+		if cur.next = b.NextOffset(); b.CheckCRC() != nil {
 			cur.ready = append(cur.ready, b)
 		} else if !b.IsFiller() {
 			cur.split.step(b)

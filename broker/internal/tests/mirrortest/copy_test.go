@@ -699,3 +699,40 @@ func TestCompactionChangesTheBoundsOfOldMessages(t *testing.T) {
 		}
 	})
 }
+
+// The mirror ends with a compressed message of format 0. Then a replica leads that is compacted to another degree.
+func TestLastOldMessageGetsOtherBounds(t *testing.T) {
+	converted := func(message []byte) []byte {
+		b, _, _ := batch.ParseStored(message) // The mirror would report an error.
+		return b
+	}
+	whole, short := newOldWrapper(0, "a", "b", "c", "d"), newOldWrapper(1, "b", "c")
+	for name, c := range map[string]struct {
+		before, after []byte
+		last          int64 // The last offset of before.
+		want          string
+	}{
+		"it is whole again":         {short, whole, 2, "1:kb=b 2:kc=c 3:kd=d 4:ka=a 5:kd=d"},
+		"it is whole and converted": {short, converted(whole), 2, "1:kb=b 2:kc=c 3:kd=d 4:ka=a 5:kd=d"},
+		"it is short and converted": {whole, converted(newOldWrapper(1, "b", "c", "d")), 3, "0:ka=a 1:kb=b 2:kc=c 3:kd=d 4:ka=a 5:kd=d"},
+		"it has another record":     {short, newOldWrapper(0, "a", "b", "x", "d"), 2, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.startOldSource()
+				a.change("t", func(t *oldTopic) { t.compacted = true })
+				a.add("t", c.last, c.before)
+				b := w.start("b", 1).mirror("a")
+				b.awaitNoLag("a")
+				a.change("t", func(t *oldTopic) { t.batches[0], t.last[0], t.epoch = c.after, 3, 1 })
+				a.add("t", 5, newOldWrapper(4, "a", "d"))
+				if c.want == "" {
+					b.awaitReason("a", "t", mirrorstate.Diverged, "offset 2")
+					return
+				}
+				b.awaitRecords("t", committed, c.want)
+				b.expectVerified("a")
+			})
+		})
+	}
+}

@@ -13,19 +13,24 @@ import (
 const maxRecordBytes = 64 << 20
 
 // anchor compares the last batch of the local log with the source's batch at that offset. It needs neither leader epochs nor topic
-// ids. If the partition may continue, anchor switches it to copying, and returns the records after that batch.
+// ids. If the partition may continue, anchor switches it to copying, and returns the batches that end after the local log.
 func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	ok, eff := p.checkTruncations(log, r.Records)
 	if !ok {
 		return nil, eff
 	}
 	ok = false
-	switch theirs, after, err := parseBatch(r.Records); {
+	theirs, rest, err := parseBatch(r.Records)
+	if log.isEmpty() || err == nil && theirs.NextOffset() > log.End {
+		rest = r.Records
+	} else if err != nil {
+		rest = nil
+	}
+	switch {
 	case log.isEmpty() && (log.End == 0 || r.LogStart >= log.Start):
-		ok, rest, p.isProven = true, r.Records, true
+		ok, p.isProven = true, true
 		p.unanchoredEnd = log.End
 	case log.isEmpty(): // The source has older records, so it may have recreated the topic.
-		rest = r.Records
 		// The local records are deleted, so nothing can be compared. A crash could bring them back, and they may differ from the
 		// source's.
 		ok, eff = p.mayGoOnUnproven(log)
@@ -38,25 +43,19 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	case err != nil:
 		eff = p.refuseBatch(log.End-1, err)
 	case theirs.BaseOffset() >= log.End:
-		rest = r.Records
 		ok, eff = p.mayGoOnWithoutAnchor(log)
 	case log.Last != nil && isSameEmptiedBatch(log.Last, theirs):
-		rest = after
 		ok, eff = p.mayGoOnWithAnchor(log, theirs)
 	case log.Last == nil || log.Last.IsFiller() || theirs.IsFiller():
 		// One log has only an empty batch here, so there is nothing to compare. That can happen because the source's replicas compact separately.
-		if rest = after; theirs.NextOffset() > log.End && theirs.IsFiller() {
-			rest = r.Records
-		} else if theirs.NextOffset() > log.End {
+		if theirs.NextOffset() > log.End && !mayBeSplit(theirs) {
 			return nil, p.diverge(fmt.Sprintf("the source has a batch from offset %d to %d, and the mirror ends within it", theirs.BaseOffset(), theirs.LastOffset()))
 		}
 		ok, eff = p.mayGoOnUnproven(log)
 	default:
-		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok && shareARecord(log.Last, theirs) {
-			rest = after
+		if eff, ok = p.compare(log.Last, theirs); ok && shareARecord(log.Last, theirs) {
 			ok, eff = p.mayGoOnWithAnchor(log, theirs)
 		} else if ok { // The batches have no record in common. Equal headers prove nothing, because two clusters assign the same producer ids.
-			rest = after
 			ok, eff = p.mayGoOnUnproven(log)
 		}
 	}
@@ -69,6 +68,10 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	return rest, eff
 }
 
+// mayBeSplit reports whether the local log may end within a batch of the source. The replica from which the log was copied may
+// have had other bounds there, because the source's replicas compact separately.
+func mayBeSplit(theirs batch.Batch) bool { return theirs.IsFiller() || theirs.IsFromOldMessage() }
+
 func hasRecords(b batch.Batch) bool { return b != nil && b.RecordCount() > 0 }
 
 // isSameEmptiedBatch reports whether two batches are the same, although compaction has removed all records from at least one of them.
@@ -79,9 +82,9 @@ func isSameEmptiedBatch(a, b batch.Batch) bool {
 		batch.HaveSameWriter(a, b) && a.MaxTimestamp() == b.MaxTimestamp() && a.MaxTimestamp() != batch.NoTimestamp
 }
 
-// compare reports whether two batches agree, and stops the partition if not. The parameters are those of findDifference.
-func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effects, agree bool) {
-	at, err := findDifference(ours, theirs, isOldFormat)
+// compare reports whether two batches agree, and stops the partition if not.
+func (p *Partition) compare(ours, theirs batch.Batch) (_ Effects, agree bool) {
+	at, err := findDifference(ours, theirs)
 	if err != nil {
 		return p.refuseBatch(theirs.BaseOffset(), err), false
 	}
@@ -92,10 +95,10 @@ func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effec
 }
 
 // findDifference returns the first offset at which two batches differ, or a negative number if they agree. Compaction may have removed
-// records from either batch. The base offsets must still be equal, except for a compressed message of the old formats, whose base
-// offset compaction can change.
-func findDifference(ours, theirs batch.Batch, isOldFormat bool) (int64, error) {
-	if ours.LastOffset() == theirs.LastOffset() && (ours.BaseOffset() == theirs.BaseOffset() || isOldFormat) && batch.HaveSameWriter(ours, theirs) {
+// records from either batch. Their bounds must still be equal, except for a message of the old formats.
+func findDifference(ours, theirs batch.Batch) (int64, error) {
+	hasSameBounds := ours.BaseOffset() == theirs.BaseOffset() && ours.LastOffset() == theirs.LastOffset()
+	if (hasSameBounds || theirs.IsFromOldMessage()) && batch.HaveSameWriter(ours, theirs) {
 		return batch.CompareRecords(ours, theirs, maxRecordBytes)
 	}
 	return min(ours.BaseOffset(), theirs.BaseOffset()), nil

@@ -37,6 +37,11 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may truncate the last batch of a response.
 			break
 		}
+		isRewritten := batch.IsOldMessage(rest)
+		if err == nil && b.IsFromOldMessage() && b.BaseOffset() < p.end && p.end < b.NextOffset() { // See mayBeSplit.
+			b, err = b.Tail(p.end, maxRecordBytes)
+			isRewritten = true
+		}
 		// Reject a batch that overlaps what is already copied. There are two exceptions, if the batch also has new offsets: an empty
 		// batch that only fills skipped offsets, and the first batch for an empty log, which may start in the middle of it.
 		if err == nil && (b.NextOffset() <= p.end || b.BaseOffset() < p.end && !b.IsFiller() && (!log.isEmpty() || p.end > log.End)) {
@@ -74,7 +79,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		switch p.last = last; {
 		case b.IsFiller():
 			out.addCopy(appendFillers(nil, p.end, b.NextOffset()))
-		case b.BaseOffset() > p.end || batch.IsOldMessage(rest):
+		case b.BaseOffset() > p.end || isRewritten:
 			out.addCopy(appendFillers(nil, p.end, b.BaseOffset()), b)
 		default:
 			out.addNext(b)

@@ -74,6 +74,6 @@ func beginsWith(records []byte, ours batch.Batch) bool {
 	case isSameEmptiedBatch(ours, theirs):
 		return true
 	}
-	at, err := findDifference(ours, theirs, false)
+	at, err := findDifference(ours, theirs)
 	return err == nil && at < 0 && shareARecord(ours, theirs)
 }
