@@ -7,7 +7,6 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,19 +28,6 @@ func CloneRecord(timestampMs int64, from *batch.Record) *kgo.Record {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: bytes.Clone(h.Value)})
 	}
 	return record
-}
-
-// ExplainFetchError returns the error of a franz-go poll as a command should print it. If franz-go cannot decode a
-// record, its error recommends a Go method, so the result recommends commands instead. Other errors, and nil, are unchanged.
-func ExplainFetchError(err error) error {
-	if err == nil {
-		return nil
-	}
-	problem, _, isUndecodable := strings.Cut(err.Error(), "; use SetOffsets") // franz-go does not export the error's type.
-	if !isUndecodable {
-		return err
-	}
-	return errors.New(problem + "; start at a later offset, or read the topic with `moldau export`")
 }
 
 // FetchedBatch is a batch of a Fetch response.

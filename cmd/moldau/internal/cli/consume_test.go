@@ -3,9 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,20 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
-	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/internal/testkit/oddbatch"
 )
 
-// The length of a record has a bit above the 32nd, which Kafka ignores and franz-go cannot parse.
-func TestConsumeLeavesNoRecordOutInSilence(t *testing.T) {
+func TestConsumeReadsVarintsAsKafkaDoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("t", 1))
 		mb.Produce("t", brokertest.Record{Value: []byte("first")})
-		builder := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
-		builder.Append(time.Now().UnixMilli(), nil, []byte("hidden"))
-		b := builder.Build()
-		b = slices.Concat(b[:batch.HeaderLen], []byte{b[batch.HeaderLen] | 0x80, 0x80, 0x80, 0x80, 0x10}, b[batch.HeaderLen+1:])
-		binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
-		b.UpdateCRC()
+		b := oddbatch.New(time.Now().UnixMilli())
 		name := "t"
 		found, err := mb.Do(t.Context(), &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
 		if err != nil {
@@ -50,15 +41,16 @@ func TestConsumeLeavesNoRecordOutInSilence(t *testing.T) {
 			err := cmd.ExecuteContext(t.Context())
 			return out.String(), err
 		}
-		out, err := consume()
-		if text := fmt.Sprint(err); out != "first\n" || !strings.Contains(text, "offset 1") || !strings.HasSuffix(text, "`moldau export`") {
-			t.Errorf("from the beginning: %q, %v", out, err)
-		}
-		if out, err := consume("--max-messages", "1"); out != "first\n" || err != nil {
-			t.Errorf("up to the record: %q, %v", out, err)
-		}
-		if out, err := consume("--from", "2"); out != "last\n" || err != nil {
-			t.Errorf("after the record: %q, %v", out, err)
+		for _, c := range []struct{ flags, want string }{
+			{"", "first before odd after last"},
+			{"--from 2", "odd after last"},
+			{"--from 3", "after last"},
+			{"--group g --max-messages 3", "first before odd"},
+			{"--group g", "after last"},
+		} {
+			if out, err := consume(strings.Fields(c.flags)...); strings.Join(strings.Fields(out), " ") != c.want || err != nil {
+				t.Errorf("with %q: %q, %v", c.flags, out, err)
+			}
 		}
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -49,34 +48,17 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 // request with a wait time of zero. If there are such records, the result "waiting" is true.
 // Otherwise the result "at" is the offset to which the reader can skip.
 func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader *kgo.Broker, id kafkaid.ID, partition int32, offset int64) (at int64, waiting bool, err error) {
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1
-	level := kgo.ReadUncommitted()
-	if r.committed {
-		req.IsolationLevel, level = 1, kgo.ReadCommitted()
-	}
-	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = partition, offset, 1<<20
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: r.topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{rp}}}
-	resp, err := req.RequestWith(ctx, leader)
-	switch {
-	case err != nil:
-		return 0, false, err
-	case resp.ErrorCode != 0:
-		return 0, false, kerr.ErrorForCode(resp.ErrorCode)
-	case len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1:
-		return 0, false, kerr.UnknownTopicOrPartition
-	}
-	got := &resp.Topics[0].Partitions[0]
-	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
+	fetch := client.SingleFetch{Topic: r.topic, Partition: partition, TopicID: id, Offset: offset, IsCommitted: r.committed}
+	got, isThrottled, err := fetch.Send(ctx, leader)
+	if err != nil {
 		return 0, false, err
 	}
-	end := got.HighWatermark
+	end, level := got.HighWatermark, kgo.ReadUncommitted()
 	if r.committed {
-		end = got.LastStableOffset
+		end, level = got.LastStableOffset, kgo.ReadCommitted()
 	}
 	if len(got.RecordBatches) == 0 {
-		if resp.ThrottleMillis > 0 && offset < end { // A quota has held the records back.
+		if isThrottled && offset < end { // A quota has held the records back.
 			return offset, true, nil
 		}
 		if got.PreferredReadReplica >= 0 || client.MayBeTiered(ctx, leader, r.topic, partition, offset) {

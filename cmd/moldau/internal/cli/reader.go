@@ -172,10 +172,11 @@ func (r *topicReader) isDone() bool {
 // is a timeout: the function fails if it has not reached the end offsets and makes no progress for
 // that long.
 func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
+	var poller client.Poller
 	heard := time.Now()
 	for !r.isDone() {
 		poll, cancel := context.WithTimeout(ctx, time.Second)
-		fs := cl.PollFetches(poll)
+		fs := poller.Poll(poll, cl)
 		cancel()
 		r.reportGaps(ctx, cl, fs)
 		if ctx.Err() != nil && r.ends != nil {
@@ -240,7 +241,7 @@ func (r *topicReader) reportGaps(ctx context.Context, cl *kgo.Client, polled kgo
 func (r *topicReader) firstFetchError(fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
-			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, client.ExplainFetchError(e.Err))
+			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, e.Err)
 		}
 	}
 	return nil

@@ -300,13 +300,14 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 }
 
 func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client) error {
+	var poller client.Poller
 	last := time.Now()
 	for c.max < 0 || c.count < c.max {
 		wait, cancel := ctx, context.CancelFunc(func() {})
 		if c.timeout != math.MaxInt64 {
 			wait, cancel = context.WithDeadline(ctx, last.Add(c.timeout))
 		}
-		fetches := cl.PollFetches(wait)
+		fetches := poller.Poll(wait, cl)
 		cancel()
 		for _, gap := range c.gaps.Take(ctx, cl, fetches) {
 			fmt.Fprintln(c.e.Err, gap)
@@ -372,7 +373,7 @@ func firstFatalFetchError(fetches kgo.Fetches) *javaException {
 		if errors.Is(e.Err, context.DeadlineExceeded) || kerr.IsRetriable(e.Err) {
 			continue // There were no records, or the client retries.
 		}
-		f := toJavaException(client.ExplainFetchError(e.Err))
+		f := toJavaException(e.Err)
 		place := e.Topic
 		if e.Partition >= 0 {
 			place = client.TopicPartition{Topic: e.Topic, Partition: e.Partition}.String()

@@ -262,18 +262,21 @@ func (r *rpk) consumeCommand() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			var poller client.Poller
 			for left := most; most <= 0 || left > 0; {
-				fetches := cl.PollRecords(cmd.Context(), left)
+				fetches := poller.Poll(cmd.Context(), cl)
 				for _, gap := range gaps.Take(cmd.Context(), cl, fetches) {
 					fmt.Fprintln(cmd.ErrOrStderr(), gap)
 				}
 				if cmd.Context().Err() != nil {
 					return nil
 				}
-				err := client.ExplainFetchError(fetches.Err())
+				err := fetches.Err()
 				for record := range fetches.RecordsAll() {
 					err = cmp.Or(write(record), err)
-					left--
+					if left--; left == 0 {
+						break
+					}
 				}
 				if err != nil {
 					return err
