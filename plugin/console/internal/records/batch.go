@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
@@ -151,7 +153,7 @@ func (in *batchReader) readRecord(b Batch, r *Record) {
 	in.fields, r.Headers, r.Problem = in.fields[:0], r.Headers[:0], ""
 	in.readVarint() // The length of the record.
 	in.skipBytes(1) // The attributes.
-	if r.TimestampMs = b.BaseTimestamp() + in.readVarint(); b.UsesLogAppendTime() {
+	if r.TimestampMs = b.BaseTimestamp() + in.readVarintOf(true); b.UsesLogAppendTime() {
 		r.TimestampMs = b.MaxTimestamp()
 	}
 	offset := b.BaseOffset() + in.readVarint()
@@ -185,18 +187,24 @@ func (in *batchReader) readKeyOrValue() KeyOrValue {
 	return KeyOrValue{Bytes: in.fields[start:], Size: size}
 }
 
-func (in *batchReader) readVarint() (n int64) {
+func (in *batchReader) readVarint() int64 { return in.readVarintOf(false) }
+
+func (in *batchReader) readVarintOf(is64Bits bool) int64 {
 	if in.err != nil {
 		return 0
 	}
-	// Most varints have one byte. binary.ReadVarint is a sixth of a search through small records.
+	// Most varints have one byte, so spare them the longer way.
 	first, err := in.buffered.ReadByte()
 	if in.err = err; first < 0x80 {
 		return int64(first>>1) ^ -int64(first&1)
 	}
 	_ = in.buffered.UnreadByte() // It cannot fail after ReadByte.
-	n, in.err = binary.ReadVarint(&in.buffered)
-	return n
+	ahead, err := in.buffered.Peek(binary.MaxVarintLen64)
+	value, size := batch.DecodeVarint(ahead, is64Bits)
+	if in.skipBytes(size); size == 0 {
+		in.err = cmp.Or(err, errors.New("a varint is too long"))
+	}
+	return value
 }
 
 func (in *batchReader) skipBytes(n int) {

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/internal/client/recordtext"
+	"github.com/moldau-broker/moldau/internal/testkit/oddbatch"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
@@ -131,6 +132,14 @@ func TestHostileBatchesAreReportedAndSkipped(t *testing.T) {
 		if err != nil || len(page.Records) != 2 || !strings.Contains(page.Records[0].Problem, problem) {
 			t.Errorf("%s: got %+v, %v", problem, page, err)
 		}
+	}
+}
+
+func TestVarintsAreReadAsKafkaDoes(t *testing.T) {
+	fetch := fetchFromMemory(9, []batch.Batch{oddbatch.New(0)})
+	page, err := Scan(t.Context(), fetch, Query{Ranges: []OffsetRange{{0, 0, 3}}, Limit: 9, KeepBytes: 9, BudgetBytes: 1 << 20})
+	if err != nil || len(page.Records) != 3 || string(page.Records[1].Value.Bytes) != "odd" {
+		t.Errorf("got %+v, %v", page, err)
 	}
 }
 
