@@ -98,6 +98,10 @@ func (r *Report) checkDirs(ctx context.Context, fsys vfs.FS, s *settings.Setting
 		r.Add(Note, KindOldFormat, "partition "+partition, "it begins with records in a format from before Kafka 0.11; they are served as they are, and compaction converts them", "")
 	}
 	if r.To.isKafka() {
+		if d.Survey.Metadata.OutdatedRecords > 0 {
+			r.Add(Stops, KindDirectory, d.Path, "the metadata log has records of Moldau 0.3.0 about mirrors, at which a controller of Apache Kafka crashes",
+				"upgrade all nodes to this release of Moldau, and let this one run until it logs \"metadata snapshot written\"")
+		}
 		for _, path := range d.Survey.Crashed {
 			r.Add(Stops, KindDirectory, path, "the node has not stopped cleanly, so acknowledged records may be only in "+logstore.WALFolder+", which Apache Kafka cannot read",
 				"start Moldau on this node, and stop it cleanly; do not delete that folder")

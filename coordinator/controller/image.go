@@ -26,6 +26,9 @@ type Image struct {
 	Epoch int32
 	// ClusterID is the cluster's id, 22 characters of base64.
 	ClusterID string
+	// OutdatedRecords counts the records of release 0.3.0 that this node has replayed, and at which a controller of Apache Kafka
+	// would crash; see SettingOf. A snapshot of this Image has none of them.
+	OutdatedRecords int
 
 	controller int32
 	delta      *MetadataDelta

@@ -41,6 +41,8 @@ type metadataReplayer struct {
 
 	before        *clusterState // The state before the open transaction; nil if none is open.
 	beforeChanges *deltaBuilder
+
+	outdatedRecords int // See Image.OutdatedRecords.
 }
 
 func newMetadataReplayer(supported map[string]FeatureLevelRange) *metadataReplayer {
@@ -347,6 +349,9 @@ func (mr *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) erro
 
 func (mr *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 	resource, key := SettingOf(r)
+	if resource.hasSuffix() && resource.Name == r.ResourceName {
+		mr.outdatedRecords++
+	}
 	// Copy the map, because a published metadata image may still use it.
 	next := maps.Clone(mr.resourceConfig(resource))
 	switch {

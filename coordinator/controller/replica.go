@@ -23,7 +23,10 @@ func NewImageBuilder(clusterID string, supported map[string]FeatureLevelRange) *
 
 // Reset forgets the replayed records, because the records of a snapshot follow. The next image still
 // lists the topics that were deleted since the last one.
-func (r *ImageBuilder) Reset() { r.journal = newMetadataReplayer(r.journal.supported) }
+func (r *ImageBuilder) Reset() {
+	next := newMetadataReplayer(r.journal.supported)
+	next.outdatedRecords, r.journal = r.journal.outdatedRecords, next
+}
 
 // Replay applies one metadata record. After an error, the metadata lacks that record, so only a repair may go on.
 func (r *ImageBuilder) Replay(at coordinator.RecordMetadata, rec coordinator.Record) error {
@@ -45,7 +48,7 @@ func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, b
 	if j.before != nil {
 		return nil, false
 	}
-	im := &Image{Offset: offset, Epoch: epoch, ClusterID: r.clusterID, controller: controllerID, state: j.readOnlyCopy()}
+	im := &Image{Offset: offset, Epoch: epoch, ClusterID: r.clusterID, OutdatedRecords: j.outdatedRecords, controller: controllerID, state: j.readOnlyCopy()}
 	im.delta = j.changes.build(r.published, &im.state)
 	if im.delta.Full && r.last != nil {
 		for t := range r.last.Topics() {

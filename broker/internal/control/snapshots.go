@@ -70,6 +70,8 @@ type snapshotWriter struct {
 		offset, bytes int64
 		at            time.Time
 	}
+	// outdatedRecords is the value of Image.OutdatedRecords at the last snapshot.
+	outdatedRecords int
 }
 
 // step does what is due. failing says that the last step has failed.
@@ -114,7 +116,8 @@ func (w *snapshotWriter) writeIfDue(ctx context.Context, now time.Time) error {
 	}
 	logBytes := w.log.Size()
 	im := w.images.Newest()
-	old := every.SnapshotAge > 0 && now.Sub(last.at) >= every.SnapshotAge && im.Offset > last.offset
+	isTooOld := every.SnapshotAge > 0 && now.Sub(last.at) >= every.SnapshotAge
+	old := (isTooOld || im.OutdatedRecords > w.outdatedRecords) && im.Offset > last.offset
 	// After corruption, the log is behind the image until it is copied again.
 	if logBytes-last.bytes < every.SnapshotBytes && !old || im.Offset > w.quorum.Status().Committed {
 		return nil
@@ -125,6 +128,7 @@ func (w *snapshotWriter) writeIfDue(ctx context.Context, now time.Time) error {
 	w.logger.Info("metadata snapshot written", slog.Int64("offset", im.Offset), slog.Int64("took_ms", time.Since(now).Milliseconds()))
 	// Read the log size again, because taking a snapshot may delete old log segments.
 	last.at, last.bytes, last.offset = now, w.log.Size(), im.Offset
+	w.outdatedRecords = im.OutdatedRecords
 	return nil
 }
 

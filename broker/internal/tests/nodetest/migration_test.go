@@ -183,6 +183,33 @@ func TestCheckAndStartAgree(t *testing.T) {
 	}
 }
 
+// Release 0.3.0 has stored the restart of a mirror under a broker name at which a controller of Apache Kafka crashes.
+func TestSnapshotReplacesRecordsThatCrashKafka(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := fillNode(t).stopped
+		appendMetadata(t, disk, encodeNewest(&metadata.ConfigRecord{
+			ResourceType: int8(controller.KindBroker), ResourceName: "-4." + strings.Repeat("ab", 16) + ".0", Name: "0", Value: new("{}"),
+		}))
+		isRefused := func() bool {
+			var r migration.Report
+			r.To, _ = migration.ParseTarget("kafka")
+			r.CheckDirs(t.Context(), disk, []string{"/data"})
+			return strings.Contains(describeFindings(&r), "stops directory /data: the metadata log has records of Moldau 0.3.0")
+		}
+		if !isRefused() {
+			t.Error("the check accepts the record")
+		}
+		for _, want := range []int{1, 0} {
+			node := startBroker(t, disk, nil)
+			time.Sleep(time.Minute)
+			node.shutdown()
+			if got := strings.Count(node.log.String(), "metadata snapshot written"); got != want || isRefused() {
+				t.Errorf("after %d snapshots, want %d, the check refuses: %v", got, want, isRefused())
+			}
+		}
+	})
+}
+
 // TestForgottenDirectoryOfKafka hides a partition, as a log.dirs does that lacks one disk. A start would begin that
 // partition again at offset 0.
 func TestForgottenDirectoryOfKafka(t *testing.T) {
