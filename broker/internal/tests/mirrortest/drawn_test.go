@@ -56,6 +56,9 @@ func (d *drawing) begin(isTiered bool) {
 	if isTiered {
 		settings += " " + withBucket
 	}
+	if d.seed%2 == 1 { // The default. The other seeds lose the unsynced records in a power cut.
+		settings += " moldau.log.sync=true"
+	}
 	if d.isCompacted {
 		topic += " cleanup.policy=compact min.cleanable.dirty.ratio=0"
 	}

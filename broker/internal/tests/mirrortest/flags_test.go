@@ -4,6 +4,7 @@ import "flag"
 
 var (
 	logBytes   = flag.Int("mirror.log", 5000, "how many bytes of the brokers' log a failure prints")
+	printsLog  = flag.Bool("mirror.print", false, "print all that the brokers of a seed have logged, to compare two runs")
 	manyTopics = flag.Int("mirror.topics", 300, "the topics of trap 23")
 	firstSeed  = flag.Uint64("mirror.first", 1, "the first seed of the simulation")
 	seeds      = flag.Uint64("mirror.seeds", 4, "how many seeds to play")

@@ -19,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 )
 
-// sim plays one seed. To repeat a seed, build the test with broker/internal/tests/repeatable and run that seed alone.
+// sim plays one seed. `make check WHAT=mirrors/sim SEED=N SEEDS=1` repeats it exactly.
 //
 // The source has a pipeline that reads the topic in, writes to the topics out*, and keeps a table in the compacted topic kv.
 // Operations and faults alternate until the source is lost or the mirror is promoted. Then the sides change.
@@ -53,18 +53,17 @@ const tombstoneTime = 8 * time.Second
 func TestSeeds(t *testing.T) {
 	slow.Test(t)
 	var mu sync.Mutex
+	// The check mirrors/sim adds up the counts of its seeds, and fails if one of these stays 0.
 	counts := map[string]int{}
+	for _, name := range []string{
+		"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
+		"the mirror is restored", "the source is restored", "a trial is deleted", "a trial overlaps with the source", "a leader dies at a restart", "a partition waits for room",
+	} {
+		counts[name] = 0
+	}
 	t.Cleanup(func() {
 		for _, name := range slices.Sorted(maps.Keys(counts)) {
 			t.Logf("| %s | %d |", name, counts[name])
-		}
-		for _, name := range []string{
-			"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
-			"the mirror is restored", "the source is restored", "a trial is deleted", "a trial overlaps with the source", "a leader dies at a restart", "a partition waits for room",
-		} {
-			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
-				t.Errorf("no seed has reached this: %s", name)
-			}
 		}
 	})
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
@@ -89,7 +88,11 @@ func inSeededWorld(t *testing.T, seed uint64, play func(*world)) {
 		for range *order {
 			rand.Uint64() // The repeatable runtime draws the order of selects and timers from the same sequence.
 		}
-		defer func() { w.t.Logf("digest of the run: %x", sha256.Sum256([]byte(w.logged()))) }()
+		defer func() {
+			if w.t.Logf("digest of the run: %x", sha256.Sum256([]byte(w.logged()))); *printsLog {
+				w.t.Log(w.logged())
+			}
+		}()
 		play(w)
 	})
 }

@@ -9,6 +9,9 @@
 // A test repeats if it runs alone in its process, uses only a bubble with disks and a network in memory, and seeds crypto/rand
 // with cryptotest.SetGlobalRandom. Run it with GOGC=off, because the garbage collector interrupts goroutines. A goroutine that
 // spins also blocks -test.timeout, so run the binary under `timeout -s QUIT`, which prints all goroutines.
+//
+// Maps with pointers as keys are ordered by addresses. So only the same binary with the same flags and the same environment
+// repeats a run. The script play, beside this file, does all that for the checks.
 package main
 
 import (
@@ -45,6 +48,10 @@ var edits = []struct {
 	// These keep the order of the goroutines: one processor, and no monitor thread that interrupts it.
 	{"proc.go", "if procresize(procs) != nil {", "if procs = 1; procresize(procs) != nil {", 1},
 	{"proc.go", "\n\tif haveSysmon {\n", "\n\tif false {\n", 1},
+	// While the main goroutine is locked to its thread, the runtime starts one or two more threads, as the real clock decides. They
+	// are allocated on the heap, which would move the addresses by which some maps are ordered.
+	{"proc.go", "\tlockOSThread()\n\n\tif mp != &m0 {", "\tif mp != &m0 {", 1},
+	{"proc.go", "\tneedUnlock = false\n\tunlockOSThread()\n", "\tneedUnlock = false\n", 1},
 	// A sync.Mutex changes the order of its waiters once one has waited for a real millisecond.
 	{"sema.go", "func internal_sync_nanotime() int64 {\n\treturn nanotime()", "func internal_sync_nanotime() int64 {\n\treturn 1", 1},
 	// These fix the hashes and the order of maps, package math/rand, and the order of selects and timers.
