@@ -22,10 +22,8 @@ type Fork struct {
 
 	// isExact means that the log is known to agree with what was read up to End.
 	isExact bool
-	// truncation is the loss that the leader has reported with the fork, or nil.
-	truncation *metadata.Truncation
-	// history has all truncations of the partition, also those from before the read.
-	history metadata.Truncations
+	// truncations has all truncations of the partition, also those from before the read.
+	truncations metadata.Truncations
 }
 
 // FindTruncated returns the fork if the leader reports a truncation that has removed batches below the position from.
@@ -45,7 +43,7 @@ func (r *Response) FindTruncated(from position.End) *Fork {
 		fork = &Fork{Epoch: -1, End: kept.Offset, isExact: isExact}
 	}
 	if fork != nil {
-		fork.truncation, fork.history = t, r.Truncations
+		fork.truncations = r.Truncations
 	}
 	return fork
 }
@@ -71,7 +69,7 @@ func (r Reader) Check(ctx context.Context, from position.End, resp *Response) (*
 	}
 	fork := &Fork{Epoch: -1, End: min(first, revived), IsRevival: revived <= first, isExact: true}
 	if revived < from.Offset { // A transaction that has lost its marker may still be open, and so lack an outcome to compare.
-		fork.truncation = resp.Truncations.Since(from.NewestEpoch())
+		fork.truncations = resp.Truncations
 	}
 	return fork, nil
 }
@@ -172,19 +170,16 @@ func (r Reader) readOutcomes(ctx context.Context, from, end int64) (map[int64]ou
 // and the result of the fetch that showed the loss. Below the returned position, the caller has read exactly the log's committed records.
 func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (position.End, error) {
 	shared, resp, err := r.findShared(ctx, from, fork)
-	// Go back further, to the oldest transaction that has lost its marker. It may end in the other way now.
 	end := shared.Offset
 	switch {
 	case !fork.isExact && resp.Start >= end: // A leader accepts any epoch at or below its log start, so nothing is proven.
 		end = 0
-	case fork.truncation != nil:
-		end = min(end, fork.truncation.FirstOpen)
-	case fork.isExact:
-	default:
+	case !fork.isExact && fork.truncations.Since(from.NewestEpoch()) == nil: // Any open transaction may have lost its marker.
 		end = position.FirstOf(slices.Concat(resp.Aborted, from.Open.All()), min(end, resp.Stable))
 	}
-	// A replica from before an earlier truncation may lead again. It has the markers that were lost then, with the old outcomes.
-	for _, t := range fork.history {
+	// Go back to the oldest transaction that has lost its marker, because it may have the other outcome now. Earlier truncations
+	// count too: a replica from before one of them may lead again, with the markers that were lost then.
+	for _, t := range fork.truncations {
 		if t.FirstOpen < shared.Offset && shared.Offset <= t.End {
 			end = min(end, t.FirstOpen)
 		}
