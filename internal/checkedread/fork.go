@@ -33,6 +33,10 @@ func (r *Response) FindTruncated(from position.End) *Fork {
 	if t == nil {
 		return fork
 	}
+	// In this case only the leader's epoch check shows the loss (see Truncation.Removes), but it checks nothing below its log start.
+	if r.Start >= from.Offset && 0 <= from.Epoch && from.Epoch < t.LastEpoch && t.LastEpoch < from.NewestEpoch() {
+		t = r.Truncations.Since(from.Epoch)
+	}
 	if kept := from.Truncate(*t); kept.Offset < from.Offset {
 		// If both logs have the last epoch up to that offset, one leader wrote both, so they agree below it too. Judge by the
 		// single truncation that has cut there, because t may combine the epoch of one with the end of another.
