@@ -52,6 +52,7 @@ var ErrMismatch = segment.ErrMismatch
 
 // Refill repairs a corrupt range from Log.CorruptRanges or Chunks with the batches of another replica, if they match the recorded sums. Each element of
 // batches has stored batches in ascending order, as a fetch returns them. Refill skips those before the corrupt range, and takes no more than it needs.
+// It may have gaps where the range itself still has the batches.
 //
 // The log is unchanged after ErrMismatch, after an error of batches, and after ErrStale, which says that the corrupt range has changed.
 func (l *Log) Refill(h CorruptRange, batches iter.Seq2[[]byte, error]) error {

@@ -58,7 +58,7 @@ func (r Refiller) Refill(h segment.CorruptRange, batches iter.Seq2[[]byte, error
 	}
 	defer func() { _, _ = collected.Close(), r.log.SegmentDir().Delete(name) }() // The next startup removes what is left.
 	version, w := seg.Version(), bufio.NewWriterSize(io.NewOffsetWriter(collected, 0), segment.ChunkBytes)
-	err = h.Collect(w, batches)
+	err = seg.Collect(h, w, batches)
 	if failed := w.Flush(); failed != nil {
 		return storageError(r.log, "refill", failed)
 	} else if err != nil {

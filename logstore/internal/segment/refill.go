@@ -14,13 +14,23 @@ var ErrMismatch = errors.New("the batches do not match the recorded checksum of 
 
 // Collect writes the batches for a corrupt range to w. It returns ErrMismatch unless they are exactly the lost ones. Each element of
 // batches has stored batches in ascending order, of which the last may be cut off. Batches that end before the corrupt range are skipped.
-func (h CorruptRange) Collect(w io.Writer, batches iter.Seq2[[]byte, error]) error {
-	at, end := h.start(), h.end()
+//
+// Where batches has a gap, Collect takes the range's own batches that have a valid checksum. Alone they were not proven, but the
+// sum of the whole range judges them.
+func (s *Segment) Collect(h CorruptRange, w io.Writer, batches iter.Seq2[[]byte, error]) error {
+	c := collector{s: s, w: w, at: h.start(), end: h.end()}
+	if !h.Unreadable {
+		if f, err := s.data().Pin(false); err == nil { // The file may be gone.
+			defer f.Unpin()
+			c.own = newReadAheadReader(f, h.Position, c.end.Position)
+			defer c.own.close()
+		}
+	}
 	for rest, err := range batches {
 		if err != nil {
 			return err
 		}
-		for len(rest) > 0 {
+		for len(rest) > 0 && !c.isDone() {
 			b, after, err := batch.ParseStoredHeader(rest)
 			if errors.Is(err, io.ErrUnexpectedEOF) {
 				break
@@ -28,19 +38,55 @@ func (h CorruptRange) Collect(w io.Writer, batches iter.Seq2[[]byte, error]) err
 			if err != nil || b.CheckCRC() != nil {
 				return ErrMismatch
 			}
-			stored := rest[:len(rest)-len(after)]
-			if rest = after; b.NextOffset() <= at.Offset {
-				continue
+			if b.NextOffset() > c.at.Offset {
+				c.takeOwnBefore(b)
+				c.take(rest[:len(rest)-len(after)], b.NextOffset())
 			}
-			if at = at.after(stored, len(stored), b.NextOffset()); at.Position >= end.Position && !at.matches(end) {
-				return ErrMismatch
-			}
-			if _, err := w.Write(stored); err != nil || at.matches(end) {
-				return err
-			}
+			rest = after
+		}
+		if c.isDone() {
+			break
 		}
 	}
-	return ErrMismatch
+	if c.takeOwnBefore(nil); c.err == nil && !c.at.matches(c.end) {
+		return ErrMismatch
+	}
+	return c.err
+}
+
+// collector is the state of Collect.
+type collector struct {
+	s       *Segment
+	own     *readAheadReader // Nil if the range cannot be read.
+	w       io.Writer
+	at, end Mark
+	err     error // Of w.
+}
+
+func (c *collector) isDone() bool { return c.err != nil || c.at.Position >= c.end.Position }
+
+func (c *collector) take(stored []byte, nextOffset int64) {
+	if !c.isDone() {
+		c.at = c.at.after(stored, len(stored), nextOffset)
+		_, c.err = c.w.Write(stored)
+	}
+}
+
+// takeOwnBefore takes the file's valid batches from the present place on, as far as they come before next, which may be nil.
+func (c *collector) takeOwnBefore(next batch.Batch) {
+	for c.own != nil && !c.isDone() && (next == nil || c.at.Offset < next.BaseOffset()) {
+		b, why, err := c.s.readValidBatch(c.own, c.at.Position, c.end.Position)
+		// With the same checksum, it is that batch with a wrong offset.
+		if why != nil || err != nil || next != nil && (b.NextOffset() > next.BaseOffset() || b.CRC() == next.CRC()) {
+			return
+		}
+		nextOffset := b.NextOffset()
+		stored, err := c.own.bytesAt(c.at.Position, int64(b.Size()))
+		if err != nil {
+			return
+		}
+		c.take(stored, nextOffset)
+	}
 }
 
 // Refill durably writes the bytes that Collect has accepted to their place, and removes them from the

@@ -151,8 +151,9 @@ func (r *refill) stream(within Range, preferred int, reason *Status) iter.Seq2[[
 					*reason = status
 				}
 				i := slices.IndexFunc(r.sources, func(o *source) bool { return o.fetch(r.ask, offset) == Served })
-				if i < 0 {
-					return
+				if i < 0 { // The log may still have these batches itself.
+					offset = r.resumeAfter(offset, within.To)
+					continue
 				}
 				s = r.sources[i]
 			}
@@ -162,6 +163,16 @@ func (r *refill) stream(within Range, preferred int, reason *Status) iter.Seq2[[
 			offset = s.covers.To
 		}
 	}
+}
+
+// resumeAfter is for an offset that all sources have just refused. It returns the next one that is worth a request, or end.
+func (r *refill) resumeAfter(offset, end int64) int64 {
+	for _, s := range r.sources {
+		if state := s.last.State; state != nil && state.Resume > offset {
+			end = min(end, state.Resume)
+		}
+	}
+	return end
 }
 
 // fetch makes s.last the response for an offset. A silent replica is not asked again.

@@ -359,6 +359,27 @@ func TestSources(t *testing.T) {
 	}
 }
 
+// In a compacted log, nothing proves the neighbors of a destroyed header. The other replica has lost just those.
+func TestRefillKeepsOwnBatchesThatNoOtherReplicaHas(t *testing.T) {
+	all := newReplicas(t, 2, true)
+	for _, r := range all {
+		for i := range 9 {
+			r.add(1, false, fmt.Sprint(i, "=", strings.Repeat("v", 100)))
+		}
+		r.SetHighWatermark(9)
+	}
+	all[0].harm(Range{4, 5})
+	if h := all[0].CorruptRanges(); len(h) != 1 || h[0].From != 3 || h[0].To != 6 {
+		t.Fatalf("the corrupt ranges are %v, want one with both neighbors", h)
+	}
+	for _, offset := range []int64{3, 5} {
+		all[1].harmWith(Range{offset, offset + 1}, func(b batch.Batch) { b[len(b)-1] ^= 1 })
+	}
+	if result := all[0].repairFrom(all[1]); all[0].Corruption() != nil || len(all[0].table()) != 9 {
+		t.Errorf("the corrupt ranges are %v after %+v", all[0].CorruptRanges(), result)
+	}
+}
+
 // One replica has removed a deleted key and its tombstone. The other has missed that, and still has the key.
 func TestStaleReplicaRevivesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
