@@ -86,7 +86,11 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 	end := r.Log().EndOffset()
 	if k := partitionIndexOf(r); res.Diverging != nil && p.w.history.hasLoss {
 		defer p.checkQuarantined(k, p.storedBatches(k, &p.w.history.parts[k], 0, end), func(log *logstore.Log, b batch.Batch) bool {
-			return b.NextOffset() <= log.EndOffset()
+			leader := p.w.nodes[f.Leader-1].running.replica(k)
+			// A follower also drops what the leader has had, if compaction has left a gap there; see state/epochgap.go.
+			isCompacted := p.w.isCleaned(k) && leader != nil && b.NextOffset() <= leader.Log().Horizon().Values &&
+				leader.Log().EpochForOffset(b.LastOffset()) == b.LeaderEpoch()
+			return b.NextOffset() <= log.EndOffset() || isCompacted
 		})
 	}
 	needsBounds := r.OnFetchResponse(time.Now(), res.toEvent(f), res.records, res.Epochs...)
