@@ -53,6 +53,7 @@ var allowedImports = map[string][]string{
 	"internal/listen":      {},
 	"internal/objectstore": {"logstore/vfs", "protocol"},
 	"internal/operator":    {"internal/client", "protocol"},
+	"internal/parallel":    {},
 	"internal/pattern":     {},
 	"internal/retry":       {},
 	"internal/roots":       {},
@@ -92,7 +93,7 @@ var (
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/explain", "internal/fileurl", "internal/leadercheck", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
+	"internal/explain", "internal/fileurl", "internal/leadercheck", "internal/lineage", "internal/listen", "internal/parallel", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
 	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/textfile", "internal/units", "internal/wire", "protocol/kafkaid",
 }
 
