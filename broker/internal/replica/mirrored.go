@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/parallel"
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore"
@@ -240,16 +240,6 @@ func (m MirrorLog) CheckNoForgottenOwnTxn(ctx context.Context) error {
 
 func isOwnTxn(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) }
 
-// OpenTransactions returns the state of each producer with an open transaction.
-func (m MirrorLog) OpenTransactions() []producer.SnapshotEntry {
-	return m.Partition.log.OpenTransactions()
-}
-
-// CompactedEnd returns the offset up to which the log is compacted, or 0.
-func (m MirrorLog) CompactedEnd() int64 {
-	return m.Partition.log.CompactedOffset()
-}
-
 // HasCorruptRange reports whether corruption has taken records that no replica has brought back so far.
 func (m MirrorLog) HasCorruptRange() bool { return m.Partition.CheckNotCorrupt() != nil }
 
@@ -303,19 +293,12 @@ const maxParallel = 16
 
 // inParallel returns one of the errors, with the name of its partition.
 func inParallel(replicas []*Partition, do func(*Partition) error) error {
-	var all sync.WaitGroup
-	errs, slots := make([]error, len(replicas)), make(chan struct{}, maxParallel)
-	for i, p := range replicas {
-		slots <- struct{}{}
-		all.Go(func() {
-			if err := do(p); err != nil {
-				errs[i] = fmt.Errorf("%s-%d: %w", p.topic, p.Index(), err)
-			}
-			<-slots
-		})
-	}
-	all.Wait()
-	return cmp.Or(errs...)
+	return cmp.Or(parallel.Map(replicas, maxParallel, func(p *Partition) error {
+		if err := do(p); err != nil {
+			return fmt.Errorf("%s-%d: %w", p.topic, p.Index(), err)
+		}
+		return nil
+	})...)
 }
 
 // cleanLimit is a limit with the time at which it came.

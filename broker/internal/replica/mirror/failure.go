@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -45,12 +46,9 @@ func classify(err error) failure {
 	return failure{mirrorstate.Unreachable, err.Error()}
 }
 
-func checkCluster(address string, got *string, want string) error {
-	if got == nil {
-		got = new("")
+func checkCluster(address string, id *string, want string) error {
+	if got := *cmp.Or(id, new("")); got != want {
+		return failure{mirrorstate.OtherCluster, fmt.Sprintf("%s belongs to the cluster %.64q, and the mirror to %q", address, got, want)}
 	}
-	if *got == want {
-		return nil
-	}
-	return failure{mirrorstate.OtherCluster, fmt.Sprintf("%s belongs to the cluster %.64q, and the mirror to %q", address, *got, want)}
+	return nil
 }

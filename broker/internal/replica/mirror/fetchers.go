@@ -34,7 +34,6 @@ type Fetchers struct {
 	warn    *ratelog.Logger
 	routers map[string]*router // By source name. The map never changes after New.
 	copied  atomic.Int64
-	metrics metricDescriptions
 
 	mu struct {
 		sync.Mutex
@@ -46,7 +45,6 @@ type Fetchers struct {
 // New returns a Fetchers. It copies nothing until Run is called.
 func New(o Options) *Fetchers {
 	f := &Fetchers{opt: o, limiter: throttle.NewLimiter(time.Second), warn: ratelog.New(o.Logger), routers: map[string]*router{}}
-	f.metrics = describeMetrics()
 	f.mu.partitions = map[*replica.Partition]*partition{}
 	for _, name := range o.Sources {
 		f.routers[name] = newRouter(f, name)

@@ -425,9 +425,6 @@ const earliest, latest = -2, -1
 // confirmEnds sends ListOffsets to learn whether the source's high watermarks are reliable: a new leader rejects that request until
 // they are. See follow.Response.IsEndUnconfirmed. A partition that gets an error asks again after its next fetch.
 func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
-	if len(members) == 0 {
-		return nil
-	}
 	ends, err := l.listOffsets(ctx, members, latest)
 	for m := range ends {
 		m.endToldIn = m.ticket
@@ -448,9 +445,6 @@ func (l *lane) listBlockedEnds(ctx context.Context) error {
 		if to, isBlocked := p.blockedRoute(l); isBlocked {
 			blocked = append(blocked, &member{partition: p, route: to})
 		}
-	}
-	if len(blocked) == 0 {
-		return nil
 	}
 	ends, err := l.listOffsets(ctx, blocked, latest)
 	for _, m := range blocked {
@@ -490,6 +484,9 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 
 // listOffsets returns the earliest or latest offset of each member, and omits those with an error.
 func (l *lane) listOffsets(ctx context.Context, members []*member, which int64) (map[*member]int64, error) {
+	if len(members) == 0 {
+		return nil, nil
+	}
 	req, byKey := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1}, map[mirrorstate.Key]*member{}
 	for _, m := range members {
 		key := mirrorstate.Key{Topic: m.key().Topic, Index: m.key().Index}

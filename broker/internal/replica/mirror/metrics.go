@@ -6,25 +6,22 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
-type metricDescriptions struct{ lagOffsets, lagSeconds, stopped, copied *prometheus.Desc }
+var (
+	lagOffsetsMetric = describeMetric("lag_offsets",
+		"Offsets that the source has beyond the mirror partitions led by this broker, as far as it has told.", "source", "topic")
+	lagSecondsMetric = describeMetric("lag_seconds",
+		"Time since the mirror partitions led by this broker last had all that the source had.", "source", "topic")
+	stoppedMetric = describeMetric("stopped_partitions", "Mirror partitions led by this broker that do not copy.", "reason")
+	copiedMetric  = describeMetric("copied_bytes_total", "Bytes of batches copied from the sources of mirrors.")
+)
 
-func describeMetrics() metricDescriptions {
-	describe := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("moldau_mirror_"+name, help, labels, nil)
-	}
-	return metricDescriptions{
-		lagOffsets: describe("lag_offsets",
-			"Offsets that the source has beyond the mirror partitions led by this broker, as far as it has told.", "source", "topic"),
-		lagSeconds: describe("lag_seconds",
-			"Time since the mirror partitions led by this broker last had all that the source had.", "source", "topic"),
-		stopped: describe("stopped_partitions", "Mirror partitions led by this broker that do not copy.", "reason"),
-		copied:  describe("copied_bytes_total", "Bytes of batches copied from the sources of mirrors."),
-	}
+func describeMetric(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("moldau_mirror_"+name, help, labels, nil)
 }
 
 // Describe implements prometheus.Collector.
 func (f *Fetchers) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{f.metrics.lagOffsets, f.metrics.lagSeconds, f.metrics.stopped, f.metrics.copied} {
+	for _, d := range []*prometheus.Desc{lagOffsetsMetric, lagSecondsMetric, stoppedMetric, copiedMetric} {
 		out <- d
 	}
 }
@@ -44,7 +41,7 @@ func (f *Fetchers) Collect(out chan<- prometheus.Metric) {
 		}
 		stopped[report.Reason]++
 	}
-	for desc, values := range map[*prometheus.Desc]map[topic]float64{f.metrics.lagOffsets: offsets, f.metrics.lagSeconds: seconds} {
+	for desc, values := range map[*prometheus.Desc]map[topic]float64{lagOffsetsMetric: offsets, lagSecondsMetric: seconds} {
 		for t, v := range values {
 			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v, t.source, t.name)
 		}
@@ -53,8 +50,8 @@ func (f *Fetchers) Collect(out chan<- prometheus.Metric) {
 		// Skip NoLeader, because this broker reports only the partitions that it leads. Other metrics count partitions without a
 		// leader.
 		if reason != mirrorstate.NoLeader {
-			out <- prometheus.MustNewConstMetric(f.metrics.stopped, prometheus.GaugeValue, stopped[reason], string(reason))
+			out <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, stopped[reason], string(reason))
 		}
 	}
-	out <- prometheus.MustNewConstMetric(f.metrics.copied, prometheus.CounterValue, float64(f.copied.Load()))
+	out <- prometheus.MustNewConstMetric(copiedMetric, prometheus.CounterValue, float64(f.copied.Load()))
 }

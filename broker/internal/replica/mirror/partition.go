@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -121,10 +122,10 @@ func (p *partition) localLog() follow.Log {
 	}
 }
 
-func (p *partition) openTxns() map[int64]follow.OpenTxn {
-	open := map[int64]follow.OpenTxn{}
-	for _, e := range p.log.OpenTransactions() {
-		open[e.ProducerID] = follow.OpenTxn{Epoch: e.Epoch, LastSequence: e.LastSequence, LastOffset: e.LastOffset}
+func (p *partition) openTxns() map[int64]producer.SnapshotEntry {
+	open := map[int64]producer.SnapshotEntry{}
+	for _, e := range p.log.Partition.Log().OpenTransactions() {
+		open[e.ProducerID] = e
 	}
 	return open
 }
@@ -368,7 +369,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: log.Start, End: log.End,
 		Committed: log.HighWatermark, Stable: min(reads.LastStableOffset(p.log.Partition), log.HighWatermark), HasCorruptRange: p.log.HasCorruptRange(), LostEnd: p.log.LostEnd(),
-		CompactedEnd: p.log.CompactedEnd(),
+		CompactedEnd: p.log.Partition.Log().CompactedOffset(),
 	}
 	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()
 	r.MissedFrom, r.MissedTo = p.log.Missed()

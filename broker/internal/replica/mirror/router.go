@@ -106,9 +106,7 @@ func wakeUp(c chan struct{}) {
 func waitUntil(ctx context.Context, wake <-chan struct{}, t time.Time) {
 	var due <-chan time.Time
 	if !t.IsZero() {
-		timer := time.NewTimer(time.Until(t))
-		defer timer.Stop()
-		due = timer.C
+		due = time.After(time.Until(t))
 	}
 	select {
 	case <-wake:
@@ -144,19 +142,17 @@ func (r *router) run(ctx context.Context) {
 func (r *router) takeDue(now time.Time) (due []*partition, next time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.mu.due, func(p *partition, at time.Time) bool {
+	for p, at := range r.mu.due {
 		switch {
 		case p.isRetired.Load():
+			delete(r.mu.due, p)
 		case !at.After(now):
+			delete(r.mu.due, p)
 			due = append(due, p)
-		default:
-			if next.IsZero() || at.Before(next) {
-				next = at
-			}
-			return false
+		case next.IsZero() || at.Before(next):
+			next = at
 		}
-		return true
-	})
+	}
 	return due, next
 }
 

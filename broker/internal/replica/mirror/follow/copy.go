@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -30,7 +31,10 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		p.end = r.HighWatermark
 		return Effects{Append: appendFillers(nil, log.End, p.end)}
 	}
-	out := output{records: r.Records}
+	// As long as the batches are an unchanged prefix of the response, out refers to those bytes. It has no spare capacity then, so
+	// that the first change copies them.
+	var out []byte
+	isCopy := false
 	for rest := r.Records; len(rest) > 0; {
 		p.noteNext(rest)
 		b, after, err := parseBatch(rest)
@@ -78,15 +82,15 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		}
 		switch p.last = last; {
 		case b.IsFiller():
-			out.addCopy(appendFillers(nil, p.end, b.NextOffset()))
-		case b.BaseOffset() > p.end || isRewritten:
-			out.addCopy(appendFillers(nil, p.end, b.BaseOffset()), b)
+			out, isCopy = appendFillers(out, p.end, b.NextOffset()), true
+		case b.BaseOffset() > p.end || isRewritten || isCopy:
+			out, isCopy = append(appendFillers(slices.Grow(out, len(rest)), p.end, b.BaseOffset()), b...), true
 		default:
-			out.addNext(b)
+			out = slices.Clip(r.Records[:len(out)+len(b)])
 		}
 		rest, p.end, p.stopPause = after, b.NextOffset(), 0
 	}
-	eff.Append = out.bytes()
+	eff.Append = out
 	return eff
 }
 
@@ -190,35 +194,4 @@ func appendFillers(dst []byte, from, to int64) []byte {
 		from += n
 	}
 	return dst
-}
-
-// output collects the batches to append. As long as they are an unchanged prefix of the response, it refers to those bytes without copying them.
-type output struct {
-	records []byte
-	size    int // How many bytes at the start of records are appended unchanged.
-	copied  []byte
-}
-
-func (o *output) addNext(b batch.Batch) {
-	if o.copied == nil {
-		o.size += len(b)
-	} else {
-		o.addCopy(b)
-	}
-}
-
-func (o *output) addCopy(parts ...[]byte) {
-	if o.copied == nil {
-		o.copied = append(make([]byte, 0, len(o.records)+batch.HeaderLen), o.records[:o.size]...)
-	}
-	for _, part := range parts {
-		o.copied = append(o.copied, part...)
-	}
-}
-
-func (o *output) bytes() []byte {
-	if o.copied == nil {
-		return o.records[:o.size]
-	}
-	return o.copied
 }

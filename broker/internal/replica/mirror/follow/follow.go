@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -55,7 +56,7 @@ type Log struct {
 	IsBlocked bool
 	// OpenTxns has the open transactions by producer id. The caller must set it if the source's log starts later than the local one.
 	// OnResponse modifies the map.
-	OpenTxns map[int64]OpenTxn
+	OpenTxns map[int64]producer.SnapshotEntry
 }
 
 func (l Log) isEmpty() bool { return l.Start == l.End }
@@ -195,10 +196,9 @@ func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
 func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	p.beginAnchor()
 	p.stop = stop{reason, detail}
-	if reason == mirrorstate.Deleted && !p.isIdentified { // Without topic ids, a recreated topic would look the same.
-		p.conflict, p.isProven = p.stop, false
-	}
-	if reason == mirrorstate.Diverged { // Remember the divergence, because a later outage overwrites p.stop.
+	// Remember a divergence, because a later outage overwrites p.stop. Without topic ids, a recreated topic would look the same, so
+	// a deletion counts too.
+	if reason == mirrorstate.Diverged || reason == mirrorstate.Deleted && !p.isIdentified {
 		p.conflict, p.isProven = p.stop, false
 	}
 	if reason == mirrorstate.OtherCluster || p.conflict == p.stop {

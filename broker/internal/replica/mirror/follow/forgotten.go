@@ -12,13 +12,6 @@ import (
 // source gets the id 7, which can happen if the source is a promoted mirror. Its first commit marker would also commit the old
 // records in the mirror's log.
 
-// OpenTxn describes the last batch of a transaction that is open in the local log.
-type OpenTxn struct {
-	Epoch        int16
-	LastSequence int32
-	LastOffset   int64
-}
-
 // checkSameProducer checks that the batch b from the source cannot end another producer's transaction. It returns false and a reason
 // to stop copying if all of these hold:
 //
