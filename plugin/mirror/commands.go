@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -70,9 +71,14 @@ func (c *command) note(format string, args ...any) {
 	c.reply.Notes = append(c.reply.Notes, fmt.Sprintf(format, args...))
 }
 
-// noteIfAny adds a note to the command's reply unless names is empty. The %s in format stands for the first few names.
-func (c *command) noteIfAny(names []string, format string) {
-	c.reply.Notes = appendIfAny(c.reply.Notes, names, format)
+// noteIfAny adds a note to the command's reply unless names is empty. The format is as for appendIfAny.
+func (c *command) noteIfAny(names []string, format string, args ...any) {
+	c.reply.Notes = appendIfAny(c.reply.Notes, names, format, args...)
+}
+
+// isAsked reports whether the command names the topic, or applies to all topics.
+func (c *command) isAsked(topic string) bool {
+	return len(c.Topics) == 0 || slices.Contains(c.Topics, topic)
 }
 
 // selectMirrors returns the named topics, or all mirrors of the source if none is named. It fails if a named topic is no such mirror.
@@ -178,8 +184,7 @@ func (c *command) recopy(ctx context.Context) error {
 	for _, name := range topics {
 		offsets, hasOwnTxn := int64(0), false
 		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
-		for i := range t.Partitions {
-			p := reports.Of(name, i, t.Link.SinceMs)
+		for _, p := range w.Reported(reports, name) {
 			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale
 			offsets, hasOwnTxn = offsets+p.End-p.Start, hasOwnTxn || p.HasOwnTxn
 		}
@@ -272,16 +277,12 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 	}
 	local, _, err := c.readLocalGroups(ctx, allGroups())
 	chosen, _ := mirrorstate.NewPattern(c.Choice.Groups) // The start command has validated the pattern, and recopy has an empty one.
-	w, unknown := c.world(), []string{}
-	for group, offsets := range local {
-		for p, o := range offsets {
-			givesWay := !w.IsMirror(p.Topic) && slices.Contains(converted, p.Topic) && chosen.Matches(group)
-			if !o.IsCopy && c.groups.ByName[group][p.Topic] == nil && !givesWay {
-				unknown = append(unknown, group)
-			}
-		}
-	}
-	c.noteIfAny(union(unknown), "WARNING: the groups %s have offsets here that the mirror does not follow; if they have written to the topics that are copied again, they are then ahead of their results; "+
+	w := c.world()
+	unknown := local.Where(func(group string, p client.TopicPartition, o plan.Offset) bool {
+		givesWay := !w.IsMirror(p.Topic) && slices.Contains(converted, p.Topic) && chosen.Matches(group)
+		return !o.IsCopy && c.groups.ByName[group][p.Topic] == nil && !givesWay
+	})
+	c.noteIfAny(unknown, "WARNING: the groups %s have offsets here that the mirror does not follow; if they have written to the topics that are copied again, they are then ahead of their results; "+
 		"no promotion notices that, so reset their offsets")
 	if err != nil {
 		c.note("WARNING: some groups here cannot be read, and may be ahead of their results afterwards: %v", err)
@@ -302,28 +303,21 @@ func (c *command) warnOfPromotedInput(converted []string) {
 // awaitVerdicts waits until the leader of each partition has compared its log with the source's. A recopy deletes the local
 // topics, and must not do so while it is unknown whether they have records that the source lacks.
 func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
-	return await(ctx, catchUpTime, func() error {
-		reports, err := c.serveLeaders(ctx)
-		if err != nil {
-			return finalError{err}
-		}
-		w := c.world()
-		for _, name := range topics {
-			for i := range w.Local[name].Partitions {
-				p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-				if w.Local[name].Link.Paused && p.End > p.Start { // A paused partition does not notice that the source has lost records.
-					return finalError{fmt.Errorf("%s is paused, so it is not known whether the source has its records; run moldau mirror resume %s %[1]s", name, c.name)}
-				}
-				if p.Committed < p.End && w.HasStopped(name, i) {
-					return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
-				}
-				if p.WaitsForBucket {
-					return fmt.Errorf("%s; %s-%d %w", p.Detail, name, i, errWaitsForBucket)
-				}
-				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // The leader has a wrong address for the source.
-				if isMisled || slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable, mirrorstate.Denied}, p.Reason) {
-					return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))
-				}
+	return c.awaitReports(ctx, func(w plan.World, reports plan.Reports) error {
+		for _, p := range w.Reported(reports, topics...) {
+			name, i := p.Topic, p.Index
+			if w.Local[name].Link.Paused && p.End > p.Start { // A paused partition does not notice that the source has lost records.
+				return finalError{fmt.Errorf("%s is paused, so it is not known whether the source has its records; run moldau mirror resume %s %[1]s", name, c.name)}
+			}
+			if p.Committed < p.End && w.HasStopped(name, i) {
+				return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
+			}
+			if p.WaitsForBucket {
+				return fmt.Errorf("%s; %s-%d %w", p.Detail, name, i, errWaitsForBucket)
+			}
+			isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // The leader has a wrong address for the source.
+			if isMisled || slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable, mirrorstate.Denied}, p.Reason) {
+				return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))
 			}
 		}
 		return nil

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
@@ -112,20 +111,13 @@ func (r *runner) askEpochEnds(ctx context.Context, round *plan.Round, epochs []e
 	return ends, cmp.Or(failed, ctx.Err())
 }
 
-// describeBeyondEpoch describes the copied offsets in the sorted topics that lie past the end of their leader epoch, or returns "".
-func (r *runner) describeBeyondEpoch(topics []string, view plan.WarningView) string {
-	var found []string
+// listBeyondEpoch lists the copied offsets in the sorted topics that lie past the end of their leader epoch, for beyondEpochText.
+func (r *runner) listBeyondEpoch(topics []string, view plan.WarningView) (found []string) {
 	for _, d := range r.warnings.Of(plan.BeyondEpoch, view) {
 		at := client.TopicPartition{Topic: d.Topic, Partition: d.Index}
 		if _, isChosen := slices.BinarySearch(topics, d.Topic); isChosen && !r.groups.HasLeftCopy(d.Name, at) {
 			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", d.Name, at, d.From))
 		}
 	}
-	if len(found) == 0 {
-		return ""
-	}
-	return "the source may have lost records that these groups had read, so here they would skip the records that have replaced them: " + units.Abridge(found) +
-		"; set those offsets with moldau groups reset-offsets: to that offset, or to their present values if the source " +
-		"has lost nothing. The change applies once a sync cycle has copied them. If such a group has committed here, " +
-		"also stop it, and delete it here"
+	return found
 }

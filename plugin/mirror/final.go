@@ -62,25 +62,23 @@ func (c *command) askBuckets(ctx context.Context, topics []string, patience time
 	return reports, nil
 }
 
-// serveLeaders collects the partition leaders' reports and answers them. The periodic work normally does that, but it pauses during a command.
-func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
-	w, reports := c.world(), c.askLeaders(ctx, false)
-	err := c.noteReports(w, reports)
-	if err == nil {
-		_ = c.sendHints(ctx, w, reports) // Ignore the error: the caller retries while a leader still waits.
-	}
-	return reports, err
+// awaitReports is await for a check of the partition leaders' reports. It also stores the reports and answers them, because the
+// periodic work, which normally does that, pauses during a command.
+func (c *command) awaitReports(ctx context.Context, check func(plan.World, plan.Reports) error) error {
+	return await(ctx, catchUpTime, func() error {
+		w, reports := c.world(), c.askLeaders(ctx, false)
+		if err := c.noteReports(w, reports); err != nil {
+			return finalError{err}
+		}
+		_ = c.sendHints(ctx, w, reports) // Ignore the error: the check fails while a leader still waits.
+		return check(c.world(), reports)
+	})
 }
 
 // awaitGaps waits until each partition has copied past the offsets that the source is known to have compacted. Before that, `moldau
 // mirror verify` could report differences for keys whose tombstones have merely not arrived yet.
 func (c *command) awaitGaps(ctx context.Context, topics []string) error {
-	return await(ctx, catchUpTime, func() error {
-		reports, err := c.serveLeaders(ctx)
-		if err != nil {
-			return finalError{err}
-		}
-		w := c.world()
+	return c.awaitReports(ctx, func(w plan.World, reports plan.Reports) error {
 		if stopped := plan.Stopped(w, reports, topics); stopped != "" {
 			return finalError{errors.New(stopped)}
 		}
@@ -104,11 +102,7 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	}
 	// Comparing many partitions takes long on a slow network, so keep waiting as long as the number of unconfirmed partitions falls.
 	for asked, left := time.Now(), math.MaxInt; left > 0; {
-		if err := await(ctx, catchUpTime, func() error {
-			reports, err := c.serveLeaders(ctx)
-			if err != nil {
-				return finalError{err}
-			}
+		if err := c.awaitReports(ctx, func(_ plan.World, reports plan.Reports) error {
 			if stopped := plan.Stopped(w, reports, topics); stopped != "" {
 				return finalError{errors.New(stopped)}
 			}
@@ -129,9 +123,8 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 // that the command names. If groups fail over now, it checks all promoted topics, because those groups may have produced to any of them.
 func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round, topics []string) error {
 	w, movesGroups := c.world(), len(round.GroupsOf(topics)) > 0
-	isAsked := func(name string) bool { return len(c.Topics) == 0 || slices.Contains(c.Topics, name) }
-	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || !isAsked(name) && !movesGroups
+	promoted := c.promotedWhere(func(name string, p *plan.Promotion) bool {
+		return p.Reverse == "" && !w.IsMirror(name) && (c.isAsked(name) || movesGroups)
 	})
 	if len(promoted) == 0 {
 		return nil
@@ -150,14 +143,12 @@ func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round,
 			} else if isUnknown && !c.reverseMirrors[name] {
 				hidden = append(hidden, name)
 			}
-		case hasGoneOn || isUnknown || w.HasLostPromoted(name) && isAsked(name):
+		case hasGoneOn || isUnknown || w.HasLostPromoted(name) && c.isAsked(name):
 			lacking = append(lacking, name)
 		}
 	}
-	if text := "WARNING: the mirror's user at the source no longer sees %s, which were promoted earlier; if producers " +
-		"have kept writing there, those records are not here, and their groups are ahead"; len(hidden) > 0 {
-		c.note(text, units.Abridge(hidden))
-	}
+	c.noteIfAny(hidden, "WARNING: the mirror's user at the source no longer sees %s, which were promoted earlier; if producers "+
+		"have kept writing there, those records are not here, and their groups are ahead")
 	if len(givenUp) > 0 {
 		if err := c.refuseUnlessLoose("the source had gone on with "+units.Abridge(givenUp)+" after their promotion, so the groups that write to them would be ahead",
 			"; reset the offsets of those at the source, and add --allow-inconsistent"); err != nil {
@@ -248,9 +239,7 @@ func (c *command) refuseIfUnsafe(ctx context.Context, topics []string) error {
 	refuseIfAny(c.warnings.Names(plan.Strayed, plan.AtSource), strayedText, ", or add --allow-inconsistent")
 	refuseIfAny(slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }),
 		"the source's topics %s are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --allow-inconsistent")
-	if text := c.describeBeyondEpoch(topics, plan.AtSource); text != "" {
-		risks = append(risks, c.refuseUnlessLoose(text, "; do that at the source, or add --allow-inconsistent"))
-	}
+	refuseIfAny(c.listBeyondEpoch(topics, plan.AtSource), beyondEpochText, "; do that at the source, or add --allow-inconsistent")
 	if err := c.checkSizes(ctx, topics); err != nil {
 		risks = append(risks, c.refuseUnlessLoose(err.Error(), "; wait until it is compacted, raise the setting at the source, or add --allow-inconsistent"))
 	}

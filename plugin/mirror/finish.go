@@ -9,13 +9,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/parallel"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 	"github.com/moldau-broker/moldau/internal/units"
@@ -80,18 +80,14 @@ func chunkNames(topics []string) iter.Seq[[]string] {
 
 // tellBrokers sends each broker its requests in order. Each request must have HintsOnly set.
 func (r *runner) tellBrokers(ctx context.Context, asks map[int32][]mirrorstate.Ask) error {
-	_, failures := client.AskBrokers(slices.Collect(maps.Keys(asks)), func(id int32) (none struct{}, _ error) {
+	return cmp.Or(parallel.Map(slices.Sorted(maps.Keys(asks)), len(asks), func(id int32) error {
 		for _, ask := range asks[id] {
 			if _, err := r.local.AskMirrorLeader(ctx, id, ask, 0); err != nil {
-				return none, fmt.Errorf("broker %d does not take the log starts and the histories of its mirrors: %w", id, err)
+				return fmt.Errorf("broker %d does not take the log starts and the histories of its mirrors: %w", id, err)
 			}
 		}
-		return none, nil
-	})
-	if len(failures) == 0 {
 		return nil
-	}
-	return failures[slices.Min(slices.Collect(maps.Keys(failures)))]
+	})...)
 }
 
 func hintBytes(h mirrorstate.Hint) int {
@@ -336,7 +332,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	if err := r.storeTopics(changed); err != nil { // Store the log ends that these offsets need before committing them, so that a later loss of records is noticed.
 		return err
 	}
-	if err := r.commit(ctx, round, due); err != nil {
+	if err := r.commit(ctx, due); err != nil {
 		return err // The commit is tried again later. Until then, the mirror keeps the records that the older offsets need.
 	}
 	if r.rounds.End(round); round.Incomplete != nil {
@@ -366,75 +362,64 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	return nil
 }
 
-// commit sends the offset commits in due. A commit that is rejected because the group has local members, or has committed here itself, is no error.
-func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][]plan.Commit) error {
+// commit sends the offset commits in due, which it may change. A commit that is rejected because the group has local members, or has committed here itself, is no error.
+func (r *runner) commit(ctx context.Context, due map[string][]plan.Commit) error {
 	if err := r.storeGroups(); err != nil {
 		return err
 	}
-	w, failed := r.world(), map[string]error{}
-	var mu sync.Mutex
-	var running sync.WaitGroup
-	slots := make(chan struct{}, parallelCommits)
+	w := r.world()
 	for group, commits := range due {
 		// Skip the local topics that were recreated after these offsets were read from the source.
-		commits = slices.DeleteFunc(slices.Clone(commits), func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != round.Topics[c.Topic].SinceMs })
-		slots <- struct{}{}
-		running.Go(func() {
-			errs := r.commitGroup(ctx, w, group, round.Share[group], commits)
-			<-slots
-			mu.Lock()
-			defer mu.Unlock()
-			for _, c := range commits {
-				switch err := errs(c.TopicPartition); {
-				case err == nil:
-					r.groups.OnCommitted(group, c)
-				case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.OffsetOutOfRange):
-					r.groups.OnRefused(group, c)
-				default:
-					failed[group] = err
-				}
-			}
-		})
+		due[group] = slices.DeleteFunc(commits, func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != c.SinceMs })
+		slices.SortFunc(due[group], func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
 	}
-	running.Wait()
+	groups, failed := slices.Collect(maps.Keys(due)), map[string]error{}
+	results := parallel.Map(groups, parallelCommits, func(group string) []error { return r.commitGroup(ctx, w, group, due[group]) })
+	for i, group := range groups {
+		for k, c := range due[group] {
+			switch err := results[i][k]; {
+			case err == nil:
+				r.groups.OnCommitted(group, c)
+			case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.OffsetOutOfRange):
+				r.groups.OnRefused(group, c)
+			default:
+				failed[group] = err
+			}
+		}
+	}
 	if err := firstOf(failed); err != nil {
 		return fmt.Errorf("offsets cannot be committed in this cluster: %w", err)
 	}
 	return r.storeGroups()
 }
 
-// commitGroup commits the offsets of one group, and returns a function that gives the error for each partition.
-func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, isShare bool, commits []plan.Commit) func(client.TopicPartition) error {
+// commitGroup commits the sorted offsets of one group, and returns the error of each commit. It halves a list that is too large for
+// one request or batch. At the source, several members may each have committed only a part.
+func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, commits []plan.Commit) []error {
 	if len(commits) == 0 {
 		return nil
-	}
-	slices.SortFunc(commits, func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
-	// Split a commit that is too large for one request or batch. At the source, several members may each have committed only a part.
-	inHalves := func() func(client.TopicPartition) error {
-		half := len(commits) / 2
-		middle := commits[half].TopicPartition
-		lower, upper := r.commitGroup(ctx, w, group, isShare, commits[:half]), r.commitGroup(ctx, w, group, isShare, commits[half:])
-		return func(p client.TopicPartition) error {
-			if p.Compare(middle) < 0 {
-				return lower(p)
-			}
-			return upper(p)
-		}
 	}
 	sizeBytes := 0
 	for _, c := range commits {
 		sizeBytes += len(c.Topic) + len(c.Metadata) + 40
 	}
-	if sizeBytes > client.MaxRequestBytes && len(commits) > 1 {
-		return inHalves()
+	if sizeBytes <= client.MaxRequestBytes || len(commits) == 1 {
+		errs := r.sendCommits(ctx, w, group, commits)
+		if len(commits) == 1 || !errors.Is(errors.Join(errs...), kerr.InvalidCommitOffsetSize) {
+			return errs
+		}
 	}
-	if isShare {
+	half := len(commits) / 2
+	return append(r.commitGroup(ctx, w, group, commits[:half]), r.commitGroup(ctx, w, group, commits[half:])...)
+}
+
+func (r *runner) sendCommits(ctx context.Context, w plan.World, group string, commits []plan.Commit) []error {
+	if commits[0].IsShare {
 		starts, was := map[client.TopicPartition]int64{}, map[client.TopicPartition]int64{}
 		for _, c := range commits {
 			starts[c.TopicPartition], was[c.TopicPartition] = c.At, c.If
 		}
-		err := r.local.ReplaceShareOffsets(ctx, group, starts, was)
-		return func(client.TopicPartition) error { return err }
+		return slices.Repeat([]error{r.local.ReplaceShareOffsets(ctx, group, starts, was)}, len(commits))
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group = group
@@ -449,22 +434,19 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		t.Partitions = append(t.Partitions, p)
 	}
 	resp, err := client.SendRequest[*kmsg.OffsetCommitResponse](ctx, r.local, req)
-	outcome := func(p client.TopicPartition) error {
-		if err != nil {
-			return err
-		}
-		for _, t := range resp.Topics {
-			if t.Topic == p.Topic || t.TopicID == w.Local[p.Topic].ID {
-				if i := slices.IndexFunc(t.Partitions, func(o kmsg.OffsetCommitResponseTopicPartition) bool { return o.Partition == p.Partition }); i >= 0 {
-					return kerr.ErrorForCode(t.Partitions[i].ErrorCode)
-				}
+	errs := slices.Repeat([]error{cmp.Or(err, errors.New("the response does not have the partition"))}, len(commits))
+	if err != nil {
+		return errs
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			isAnswered := func(c plan.Commit) bool {
+				return c.Partition == p.Partition && (c.Topic == t.Topic || w.Local[c.Topic].ID == t.TopicID)
+			}
+			if i := slices.IndexFunc(commits, isAnswered); i >= 0 {
+				errs[i] = kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
-		return errors.New("the response does not have the partition")
 	}
-	isTooLarge := func(c plan.Commit) bool { return errors.Is(outcome(c.TopicPartition), kerr.InvalidCommitOffsetSize) }
-	if len(commits) == 1 || !slices.ContainsFunc(commits, isTooLarge) {
-		return outcome
-	}
-	return inHalves()
+	return errs
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
-	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
@@ -120,12 +119,11 @@ func (c *command) repeatWarnings() {
 	}
 }
 
-// repeatEnds adds to the reply the partitions' end offsets that earlier promotions have reported. If topics is empty, it covers all topics.
-func (c *command) repeatEnds(w plan.World, topics []string) {
-	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
-		if !c.topics[name].IsPromoted() || w.IsMirror(name) || w.HasLostPromoted(name) || len(topics) > 0 && !slices.Contains(topics, name) {
-			continue
-		}
+// repeatEnds adds to the reply the partitions' end offsets that earlier promotions have reported.
+func (c *command) repeatEnds(w plan.World) {
+	for _, name := range c.promotedWhere(func(name string, _ *plan.Promotion) bool {
+		return c.isAsked(name) && !w.IsMirror(name) && !w.HasLostPromoted(name)
+	}) {
 		for _, end := range c.topics[name].Promotion.Told {
 			if len(c.reply.Sources) == 0 {
 				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
@@ -146,8 +144,8 @@ func (c *command) repeatEnds(w plan.World, topics []string) {
 
 // warnOfDeleted warns about topics that were deleted here after their promotion, unless the source is known to lack them too.
 func (c *command) warnOfDeleted(w plan.World) {
-	deleted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		return w.IsMirror(name) || !w.HasLostPromoted(name) || c.topics[name].Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0
+	deleted := c.promotedWhere(func(name string, p *plan.Promotion) bool {
+		return !w.IsMirror(name) && w.HasLostPromoted(name) && p.Reverse == "" && (w.Source == nil || w.Source[name].Partitions > 0)
 	})
 	c.noteIfAny(deleted, "WARNING: %s were deleted here after their promotion; only the source has their records, and the groups that wrote to them are ahead")
 }
@@ -155,11 +153,9 @@ func (c *command) warnOfDeleted(w plan.World) {
 // giveUpFollowing ends a failover with --reverse whose old primary was lost before it began to mirror this cluster.
 func (c *command) giveUpFollowing() error {
 	var changed []string
-	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
-		if t := c.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && !t.Promotion.IsFollowed && (len(c.Topics) == 0 || slices.Contains(c.Topics, name)) {
-			if c.change("end", "topic", name, "the former source is no longer asked to follow it; if it returns, run moldau mirror start --existing there"); c.Apply {
-				t.Promotion.IsFollowed, changed = true, append(changed, name)
-			}
+	for _, name := range c.promotedWhere(func(name string, p *plan.Promotion) bool { return p.Reverse != "" && !p.IsFollowed && c.isAsked(name) }) {
+		if c.change("end", "topic", name, "the former source is no longer asked to follow it; if it returns, run moldau mirror start --existing there"); c.Apply {
+			c.topics[name].Promotion.IsFollowed, changed = true, append(changed, name)
 		}
 	}
 	return c.storeTopics(changed)
@@ -201,7 +197,7 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 		if err := c.storeWarnings(); err != nil {
 			return err
 		}
-		if err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
+		if err := c.commit(ctx, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
 			return refusePromotion("%w", err)
 		}
 	}
@@ -213,9 +209,7 @@ type recalledGroups struct {
 	needs      map[client.TopicPartition]plan.Need // By partition, the lowest local offset of the groups that the mirror copies.
 	lowest     map[client.TopicPartition]plan.Need // The lowest offsets of all groups, including purely local ones.
 	hasOffsets bool                                // Some group has, or may have, a local offset.
-	// round and due hold the commits for groups that lack a local offset; see plan.Groups.Unplaced.
-	round *plan.Round
-	due   map[string][]plan.Commit
+	due        map[string][]plan.Commit            // The commits for groups that lack a local offset; see plan.Groups.Unplaced.
 }
 
 func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) (g recalledGroups) {
@@ -237,7 +231,7 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	c.noteIfAny(w.BeyondEnd(local, c.askLeaders(ctx, false), topics),
 		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets")
 	g.needs, g.hasOffsets = c.groups.FinalNeeds(local), unlisted != nil || len(unread) > 0
-	g.round, g.due = c.groups.Unplaced(w, local, reports, topics)
+	g.due = c.groups.Unplaced(w, local, reports, topics)
 	for _, commits := range g.due {
 		for _, placed := range commits {
 			g.needs[placed.TopicPartition] = g.needs[placed.TopicPartition].With(plan.NoOffset)
@@ -254,7 +248,7 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 
 // placeGroups commits the log start for each group that lacks an offset in a partition, and resets the start offsets of share groups.
 func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []string) {
-	if err := c.commit(ctx, g.round, g.due); err != nil {
+	if err := c.commit(ctx, g.due); err != nil {
 		c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 	}
 	if err := c.resetShareStarts(ctx, topics); err != nil {
@@ -287,19 +281,13 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
 	}
 	c.noteIfAny(c.warnings.Names(plan.Strayed, plan.Here), "WARNING: "+strayedText)
-	goneOn := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		return !c.topics[name].IsPromoted() || len(c.topics[name].Promotion.Beyond)+len(c.topics[name].Promotion.Shortened) == 0
-	})
-	if len(goneOn) > 0 && len(c.groups.ByName) > 0 {
-		c.note("WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets", units.Abridge(goneOn))
+	if len(c.groups.ByName) > 0 {
+		c.noteIfAny(c.promotedWhere(func(_ string, p *plan.Promotion) bool { return len(p.Beyond)+len(p.Shortened) > 0 }),
+			"WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets")
+		c.noteIfAny(c.promotedWhere(func(_ string, p *plan.Promotion) bool { return p.IsHidden }),
+			"WARNING: the source has not told whether it has gone on with %s after their promotion; if it has, the groups that write to them are ahead")
 	}
-	hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || !c.topics[name].Promotion.IsHidden })
-	if len(hidden) > 0 && len(c.groups.ByName) > 0 {
-		c.note("WARNING: the source has not told whether it has gone on with %s after their promotion; if it has, the groups that write to them are ahead", units.Abridge(hidden))
-	}
-	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
-		c.note("WARNING: %s", text)
-	}
+	c.noteIfAny(c.listBeyondEpoch(topics, plan.Here), "WARNING: "+beyondEpochText)
 	c.noteIfAny(c.warnings.Names(plan.Rewound, plan.Here),
 		"WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets")
 	c.noteIfAny(c.warnings.Names(plan.Orphan, plan.Here), "WARNING: "+orphansText)

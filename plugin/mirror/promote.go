@@ -64,17 +64,18 @@ func (c *command) promote(ctx context.Context) error {
 	default:
 		err = c.promoteAsPlanned(ctx, named)
 	}
-	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // Also wait in a preview without changes, because the operator will not repeat it with --apply.
+	if err != nil {
+		return err
+	}
+	if c.Apply || len(c.reply.Changes) == 0 { // Also wait in a preview without changes, because the operator will not repeat it with --apply.
 		c.awaitLeaders(ctx)
 	}
-	if err == nil {
-		c.warnOfDeleted(w)
-		c.repeatWarnings()
+	c.warnOfDeleted(w)
+	c.repeatWarnings()
+	if c.SourceIsLost || len(c.reply.Changes) == 0 {
+		c.repeatEnds(w)
 	}
-	if err == nil && (c.SourceIsLost || len(c.reply.Changes) == 0) {
-		c.repeatEnds(w, c.Topics)
-	}
-	if err == nil && c.SourceIsLost {
+	if c.SourceIsLost {
 		err = c.giveUpFollowing()
 	}
 	if err == nil && isWhole && !c.spec.Ended {
@@ -134,8 +135,10 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err := c.refuseIfUnsafe(ctx, topics); err != nil { // Refuse before the handover makes the source's topics read-only.
 		return err
 	}
-	ends, err := c.askSourceToHandOver(ctx, topics)
-	if err == nil && !c.Apply {
+	handover, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.HandOver, Topics: topics, Choice: c.spec.Choice})
+	if err != nil {
+		err = refusePromotion("%w", err)
+	} else if !c.Apply {
 		c.describeOutcome(ctx, round, topics)
 		c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
 		for _, name := range topics {
@@ -147,8 +150,8 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 		round, err = c.pollAgain(ctx, topics, named)
 	}
 	for _, name := range topics {
-		if err == nil && !slices.Equal(round.Topics[name].Marks, ends[name]) {
-			err = refusePromotion("the source has handed %s over with the ends %v, and now has %v", name, ends[name], round.Topics[name].Marks)
+		if err == nil && !slices.Equal(round.Topics[name].Marks, handover.Ends[name]) {
+			err = refusePromotion("the source has handed %s over with the ends %v, and now has %v", name, handover.Ends[name], round.Topics[name].Marks)
 		}
 	}
 	if err == nil {
@@ -201,7 +204,7 @@ func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*pla
 			return nil, nil, refusePromotion("%w", err)
 		}
 		if unverified = w.Unverified(topics); len(unverified) > 0 { // Check again, because a partition that has turned out to be empty needs no `moldau mirror verify`.
-			return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
+			return nil, nil, refusePromotion(unverifiedText, units.Abridge(unverified), c.name)
 		}
 	}
 	// Require current settings: with an outdated cleanup.policy or retention, the promoted topic would delete records that the source keeps.
@@ -235,7 +238,7 @@ func (c *command) pollBeforePromotion(ctx context.Context, named []string) (*pla
 // checkPromotedAreUnread refuses if a group at the source still reads a topic that was promoted earlier. The group may have produced
 // output there without committing, and would produce it again here.
 func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) error {
-	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || w.IsMirror(name) })
+	promoted := c.promotedWhere(func(name string, _ *plan.Promotion) bool { return !w.IsMirror(name) })
 	if len(promoted) == 0 {
 		return nil
 	}
@@ -258,11 +261,8 @@ func (c *command) pollAgain(ctx context.Context, topics, named []string) (*plan.
 func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
 	c.noteWorkingGroups(ctx, round, topics)
 	var reports plan.Reports
-	caughtUp := await(ctx, catchUpTime, func() error {
-		var err error
-		if reports, err = c.serveLeaders(ctx); err != nil {
-			return finalError{err}
-		}
+	caughtUp := c.awaitReports(ctx, func(_ plan.World, newest plan.Reports) error {
+		reports = newest
 		if held := round.HeldBy(reports, topics); held != "" {
 			return errors.New(held)
 		}
@@ -310,7 +310,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 				return err
 			}
 		}
-		if err := c.commit(ctx, later, due); err != nil {
+		if err := c.commit(ctx, due); err != nil {
 			return refusePromotion("%w", err)
 		}
 		if err := c.resetShareStarts(ctx, topics); err != nil {
@@ -348,9 +348,7 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 	c.noteIfAny(c.warnings.Names(plan.Orphan, plan.AtSource), "WARNING: "+orphansText)
 	hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil })
 	c.noteIfAny(hidden, "WARNING: "+unreadSettingsText+". Nor does anything show whether they are mirrors at the source, which may lack records")
-	if len(round.Share) > 0 {
-		c.note("%s", describeShareGroups(round.Share))
-	}
+	c.noteIfAny(slices.Sorted(maps.Keys(round.Share)), shareGroupsText)
 }
 
 // warnOfUnchosenGroups warns about groups that read the topics at the source, but that --groups does not match. It never refuses.
@@ -417,9 +415,8 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 			unread = append(unread, p.String())
 		}
 	}
-	if slices.Sort(unread); len(unread) > 0 {
-		c.note("WARNING: groups need old records of %s, which retention may delete after the promotion; raise it at the source first, or let them read there", units.Abridge(unread))
-	}
+	slices.Sort(unread)
+	c.noteIfAny(unread, "WARNING: groups need old records of %s, which retention may delete after the promotion; raise it at the source first, or let them read there")
 	if err != nil {
 		c.note("WARNING: it is not known whether groups need old records that retention may delete after the promotion: %v", err)
 	}
@@ -435,15 +432,13 @@ func (c *command) resetShareStarts(ctx context.Context, topics []string) error {
 		}
 	}
 	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
-	round, due := c.groups.ShareStarts(c.world(), local, topics)
-	return cmp.Or(c.commit(ctx, round, due), firstOf(unread))
+	return cmp.Or(c.commit(ctx, c.groups.ShareStarts(c.world(), local, topics)), firstOf(unread))
 }
 
 func (c *command) noteMovedGroups(groups []string) {
 	moved := c.groups.Moved()
-	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
-		c.note("these groups already work in this cluster, and keep their own offsets: %s", units.Abridge(moved))
-	}
+	c.noteIfAny(slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }),
+		"these groups already work in this cluster, and keep their own offsets: %s")
 }
 
 // describeProblems returns a warning for each current problem with copying topics, ACLs or records, because those still matter after a promotion.
@@ -462,8 +457,7 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	for _, name := range topics {
 		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic, LocalID: w.Local[name].ID}
 		p.IsPending, p.PromotionsBefore = true, c.node.Metadata().MirrorPromotions()
-		for i := range w.Local[name].Partitions {
-			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
+		for _, report := range w.Reported(reports, name) {
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
 		}
 		if was := w.UndonePromotion(name); was != nil { // A repair has undone an earlier promotion. The records after that one did not come from the source.

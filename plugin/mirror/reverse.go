@@ -50,20 +50,11 @@ func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (all m
 	return all, nil
 }
 
-func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (ends map[string][]int64, _ error) {
-	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.HandOver, Topics: topics, Choice: c.spec.Choice})
-	if err != nil {
-		return nil, refusePromotion("%w", err)
-	}
-	return reply.Ends, nil
-}
-
 // askSourceToFollow asks the old primary to mirror the promoted topics from this cluster, including those promoted by an interrupted earlier run.
 func (c *command) askSourceToFollow(ctx context.Context) error {
 	w := c.world()
-	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		p := c.topics[name].Promotion
-		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
+	topics := c.promotedWhere(func(name string, p *plan.Promotion) bool {
+		return p.Reverse == c.Reverse && !p.IsFollowed && !w.IsMirror(name)
 	})
 	choice := c.spec.Choice
 	// If only some topics fail over, the old primary mirrors just those. But if groups are copied, it keeps the whole --topics
@@ -72,13 +63,12 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		choice.Topics = ""
 	}
 	chosen, _ := choice.TopicPattern() // The start command has validated the pattern.
-	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+	both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
 		t := c.topics[name]
 		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name) && !slices.Contains(c.Topics, name)
-	}); len(both) > 0 {
-		c.note("WARNING: %s were promoted without --reverse, so both clusters have topics of these names, and the former "+
-			"source receives no group offsets; its moldau mirror status says what to do", units.Abridge(both))
-	}
+	})
+	c.noteIfAny(both, "WARNING: %s were promoted without --reverse, so both clusters have topics of these names, and the former "+
+		"source receives no group offsets; its moldau mirror status says what to do")
 	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // After a full failover, the old primary needs the --topics pattern even if no topic was promoted.
 		return nil
 	}
@@ -224,9 +214,8 @@ func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	}
 	ours, _ := mirrorstate.NewPattern(here.Groups) // The start commands have validated both patterns.
 	theirs, _ := mirrorstate.NewPattern(there.Groups)
-	listed, share, unlisted := listGroups(ctx, c.local, joined)
-	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, asCommitted)
-	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+	local, _, err := c.readLocalGroups(ctx, joined)
+	if err != nil {
 		return fmt.Errorf("its groups cannot be read: %w", err)
 	}
 	for group, offsets := range local {
@@ -298,13 +287,8 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
 		}
 	}
-	if len(restored) > 0 {
-		c.note("WARNING: the former source was restored, so %s stay paused there; save the records that this cluster has deleted, and then run there: moldau mirror resume %s",
-			units.Abridge(restored), c.name)
-	}
-	if len(paused) > 0 {
-		c.note("WARNING: %s stay paused at the former source, because they were paused before this failover; run there: moldau mirror resume %s", units.Abridge(paused), c.name)
-	}
+	c.noteIfAny(restored, "WARNING: the former source was restored, so %s stay paused there; save the records that this cluster has deleted, and then run there: moldau mirror resume %s", c.name)
+	c.noteIfAny(paused, "WARNING: %s stay paused at the former source, because they were paused before this failover; run there: moldau mirror resume %s", c.name)
 	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
 	if spec.Choice.Topics == "" { // A partial failover mirrors only the named topics.
 		spec.Choice.Topics = strings.Join(quoted, "|")
@@ -335,7 +319,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	}
 	for _, name := range changed {
 		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, cmp.Or(c.topics[name].OwnSinceMs, links[name].SinceMs)
-		if c.groups.Forget(name); links[name].Restored { // The restored log may be shorter than at the handover.
+		if c.groups.Forget(func(_, topic string, _ int64) bool { return topic == name }); links[name].Restored { // The restored log may be shorter than at the handover.
 			c.topics[name].HandedOverEnds = nil
 		}
 	}

@@ -31,10 +31,11 @@ const (
 
 // service is the plug-in on one broker. It acts as the coordinator while the broker leads __moldau_mirrors, and is safe for concurrent use.
 type service struct {
+	host.Service // Runs the method run.
+
 	node     host.Node
 	sources  []config.MirrorSource
 	interval time.Duration
-	loop     host.Service
 	term     atomic.Pointer[term] // Nil unless this broker is the coordinator, and has read the state.
 }
 
@@ -48,7 +49,7 @@ func newService(node host.Node) (host.Service, error) {
 		return nil, err
 	}
 	s := &service{node: node, sources: sources, interval: node.Settings.DurationFromMillis(config.MirrorInterval)}
-	s.loop = host.Loop(s.run)
+	s.Service = host.Loop(s.run)
 	for _, source := range sources {
 		_, loginErr := s.Source(source.Name)
 		err = errors.Join(err, loginErr)
@@ -58,12 +59,9 @@ func newService(node host.Node) (host.Service, error) {
 
 // Start implements host.Service.
 func (s *service) Start() error {
-	s.node.Metrics.MustRegister(newMetrics(s))
-	return s.loop.Start()
+	s.node.Metrics.MustRegister(s)
+	return s.Service.Start()
 }
-
-// Stop implements host.Service.
-func (s *service) Stop() { s.loop.Stop() }
 
 // coordinator identifies the mirror coordinator, which is the leader of the topic __moldau_mirrors.
 type coordinator struct {

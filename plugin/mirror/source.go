@@ -75,10 +75,7 @@ func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
 }
 
 func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
-	m := &sourceMetadata{topics: map[string]plan.SourceTopic{}, partitions: map[string][]kmsg.MetadataResponseTopicPartition{}}
-	if resp.ClusterID != nil {
-		m.cluster = *resp.ClusterID
-	}
+	m := &sourceMetadata{cluster: *cmp.Or(resp.ClusterID, new("")), topics: map[string]plan.SourceTopic{}, partitions: map[string][]kmsg.MetadataResponseTopicPartition{}}
 	for _, b := range resp.Brokers {
 		m.brokers = append(m.brokers, b.NodeID)
 	}

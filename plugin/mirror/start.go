@@ -44,10 +44,8 @@ func (c *command) start(ctx context.Context) error {
 	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
 		return err
 	}
-	if lost := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !c.reverseMirrors[name] }); len(lost) > 0 {
-		c.note("the source's topics %s are mirrors of topics that this cluster no longer has, and are not copied; "+
-			"if this cluster has lost them, promote them there with --source-is-lost", units.Abridge(lost))
-	}
+	c.noteIfAny(slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !c.reverseMirrors[name] }),
+		"the source's topics %s are mirrors of topics that this cluster no longer has, and are not copied; if this cluster has lost them, promote them there with --source-is-lost")
 	if missing, err = c.leaveOutReverseMirrors(missing); err != nil {
 		c.note("%v", err)
 	}
@@ -71,16 +69,15 @@ func (c *command) start(ctx context.Context) error {
 		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 			return w.Local[name].Link.Cluster == m.cluster && !slices.Contains(handedOver, name) || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
 		})...)
-	} else if taken := slices.DeleteFunc(existing, isOwn); len(taken) > 0 {
-		w.Spec.Taken = strings.Join(taken, " ")
-		c.note("%s", c.describeTaken(taken))
-	}
-	if !c.Existing {
+		c.noteIfAny(slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+			return !chosen.MatchesTopic(name) || w.Local[name].Link.IsSet() || w.Source[name].Partitions > 0
+		}), "the source does not have %s; if they were deleted there, delete them here, too")
+	} else {
+		if taken := slices.DeleteFunc(existing, isOwn); len(taken) > 0 {
+			w.Spec.Taken = strings.Join(taken, " ")
+			c.note("%s", c.describeTaken(taken))
+		}
 		existing = nil
-	} else if own := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
-		return !chosen.MatchesTopic(name) || w.Local[name].Link.IsSet() || w.Source[name].Partitions > 0
-	}); len(own) > 0 {
-		c.note("the source does not have %s; if they were deleted there, delete them here, too", units.Abridge(own))
 	}
 	if len(missing)+len(existing)+len(w.Mirrors()) == 0 {
 		c.note("the source shows no topic to copy; the mirror's user needs Describe and Read permission on its topics")
@@ -126,12 +123,11 @@ func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern
 	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // The start command has validated the pattern.
 	c.noteIfAny(slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !excluded.Matches(name) }),
 		"%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again")
-	if reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
+	reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
 		isOfBrokers := config.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
 		return isOfBrokers || !chosen.Matches(name) || chosen.MatchesTopic(name)
-	}); len(reserved) > 0 {
-		c.note("topics that begin with two underscores are never copied: %s", units.Abridge(reserved))
-	}
+	})
+	c.noteIfAny(reserved, "topics that begin with two underscores are never copied: %s")
 }
 
 // findUnreplaced returns the partitions that cannot keep copying from a source that was restored from a backup. These have skipped
@@ -146,15 +142,13 @@ func (c *command) findUnreplaced(ctx context.Context, links map[string]config.Mi
 		return nil, nil
 	}
 	var names []string
-	reports := c.askLeaders(ctx, false)
-	for _, name := range relinked {
-		for _, p := range w.Unreplaced(reports, name) {
-			at := client.TopicPartition{Topic: name, Partition: p.Index}
-			if p.Reason == mirrorstate.NoLeader {
-				return nil, fmt.Errorf("%v has gaps, and no leader here tells where it ends; run the command again when it has one", at)
-			}
-			found, names = append(found, p), append(names, at.String())
+	found = w.Unreplaced(c.askLeaders(ctx, false), relinked...)
+	for _, p := range found {
+		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
+		if p.Reason == mirrorstate.NoLeader {
+			return nil, fmt.Errorf("%v has gaps, and no leader here tells where it ends; run the command again when it has one", at)
 		}
+		names = append(names, at.String())
 	}
 	c.noteIfAny(names, "WARNING: %s stop as stale until moldau mirror recopy, because the source may have lost records for which compaction had removed older values")
 	return found, nil
@@ -208,11 +202,9 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // Drop the waiting snapshots of the source, because they lack the added groups.
 		w.Spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
-	var outlived []string
-	for name, t := range c.topics {
-		if t.IsPromoted() && t.Promotion.Cluster != w.Spec.Cluster {
-			t.Promotion.HasOutlivedCluster, outlived = true, append(outlived, name)
-		}
+	outlived := c.promotedWhere(func(_ string, p *plan.Promotion) bool { return p.Cluster != w.Spec.Cluster })
+	for _, name := range outlived {
+		c.topics[name].Promotion.HasOutlivedCluster = true
 	}
 	if err := errors.Join(c.storeTopics(outlived), c.storeSpec(w.Spec)); err != nil {
 		return err
@@ -297,23 +289,17 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen m
 		return
 	}
 	local, share, err := c.readLocalGroups(ctx, chosen)
-	var own []string
-	for group, offsets := range local {
-		for p, o := range offsets {
-			link, isAdopted := links[p.Topic]
-			if was := w.Local[p.Topic].Link; isAdopted && !o.IsCopy && (!was.IsSet() || was.Cluster == link.Cluster) {
-				own = append(own, group)
-			} else if t := c.topics[p.Topic]; t != nil && w.IsMirror(p.Topic) && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs) && c.groups.ByName[group] == nil {
-				own = append(own, group) // The topic is already a mirror, but the group was not copied so far.
-			} else if share[group] && w.IsMirror(p.Topic) && c.groups.ByName[group] == nil && c.groups.ShareCopies.WouldReplace(w, group, p, o) {
-				own = append(own, group)
-			}
+	own := local.Where(func(group string, p client.TopicPartition, o plan.Offset) bool {
+		link, isAdopted := links[p.Topic]
+		if was := w.Local[p.Topic].Link; isAdopted && !o.IsCopy && (!was.IsSet() || was.Cluster == link.Cluster) {
+			return true
 		}
-	}
-	if len(own) > 0 {
-		c.note("the groups %s have offsets here that those of the source replace, also with lower ones; leave a group out of --groups if it works here",
-			units.Abridge(union(own)))
-	}
+		// Otherwise the topic must be a mirror already, and the group not copied so far.
+		t := c.topics[p.Topic]
+		isOlder := t != nil && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs)
+		return w.IsMirror(p.Topic) && c.groups.ByName[group] == nil && (isOlder || share[group] && c.groups.ShareCopies.WouldReplace(w, group, p, o))
+	})
+	c.noteIfAny(own, "the groups %s have offsets here that those of the source replace, also with lower ones; leave a group out of --groups if it works here")
 	if err != nil {
 		c.note("the offsets of the source replace those that groups have here, and some of those groups cannot be read: %v", err)
 	}

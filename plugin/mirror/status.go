@@ -76,19 +76,15 @@ func (r *runner) publish() {
 	}
 	unread := slices.DeleteFunc(w.Mirrors(), func(name string) bool { settings, isRead := r.settings[name]; return !isRead || settings != nil })
 	s.Notes = appendIfAny(s.Notes, unread, unreadSettingsText)
-	if unverified := w.Unverified(w.Mirrors()); len(unverified) > 0 {
-		s.Notes = append(s.Notes, describeUnverified(r.name, unverified))
-	}
+	s.Notes = appendIfAny(s.Notes, w.Unverified(w.Mirrors()), unverifiedText, r.name)
 	if newest := r.rounds.Newest; newest != nil && len(newest.Replaced()) > 0 && r.spec.Choice.Groups != "" {
 		s.Notes = append(s.Notes, describeReplaced(newest))
 	}
-	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
-		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
+	if newest := r.rounds.Newest; newest != nil {
+		s.Notes = appendIfAny(s.Notes, slices.Sorted(maps.Keys(newest.Share)), shareGroupsText)
 	}
 	s.Problems = appendIfAny(s.Problems, r.groups.Disputed(r.rounds.Newest), disputedText)
-	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
-		s.Notes = append(s.Notes, text)
-	}
+	s.Notes = appendIfAny(s.Notes, r.listBeyondEpoch(w.Mirrors(), plan.Here), beyondEpochText)
 	if len(w.Mirrors()) > 0 {
 		s.Notes = appendIfAny(s.Notes, r.warnings.Names(plan.Strayed, plan.AtSource), strayedText)
 		s.Notes = appendIfAny(s.Notes, r.warnings.Names(plan.Orphan, plan.AtSource), orphansText)
@@ -102,7 +98,7 @@ func (r *runner) publish() {
 // refusalsForProblem is after how many rejected offset commits in a row the status shows a problem. A group that has just moved here causes a few.
 const refusalsForProblem = 3
 
-// These texts appear in the status and in the replies of commands. The %s stands for the names of some groups or topics.
+// These texts appear in the status and in the replies of commands. The first %s stands for the names of some groups or topics.
 const (
 	behindText  = "these groups have members in this cluster, so they cannot get their newer offsets of the source: %s; stop those members for one sync cycle"
 	strayedText = "these groups have gone on at the source in topics that are no mirrors of it: %s" +
@@ -114,17 +110,24 @@ const (
 		"which does not help if a new copy has replaced records that were written here"
 	behindCompactionText = "these groups lag in records that are compacted here, and may miss the tombstones of values, or other records, that they have read at the source: %s" +
 		"; let them catch up there before they move, or let them build their state again here"
+	beyondEpochText = "the source may have lost records that these groups had read, so here they would skip the records that have replaced them: %s" +
+		"; set those offsets with moldau groups reset-offsets: to that offset, or to their present values if the source has lost nothing. " +
+		"The change applies once a sync cycle has copied them. If such a group has committed here, also stop it, and delete it here"
+	shareGroupsText = "only the start offsets of share groups are copied: %s; they may get records again, and need their settings here, such as share.isolation.level"
+	unverifiedText  = "only a comparison can show that %s lack no tombstone or record, for example after compaction " +
+		"at the source, a failover or a restore; when LAG is near 0, run: moldau mirror verify %s; if that finds " +
+		"differences, save the records that the source lacks, and use moldau mirror recopy"
 	orphansText        = "these groups keep old offsets that the source lacks, or that --groups leaves out: %s; if they must start anew, delete them here, too"
 	unreadSettingsText = "the mirror's user at the source lacks DescribeConfigs on %s" +
 		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
 )
 
-// appendIfAny appends a line to lines unless names is empty. The %s in format stands for the first few names.
-func appendIfAny(lines, names []string, format string) []string {
+// appendIfAny appends a line to lines unless names is empty. The first verb in format stands for the first few names, and args follow.
+func appendIfAny(lines, names []string, format string, args ...any) []string {
 	if len(names) == 0 {
 		return lines
 	}
-	return append(lines, fmt.Sprintf(format, units.Abridge(names)))
+	return append(lines, fmt.Sprintf(format, append([]any{units.Abridge(names)}, args...)...))
 }
 
 func describeReplaced(round *plan.Round) string {
@@ -134,17 +137,6 @@ func describeReplaced(round *plan.Round) string {
 		text += "; these groups read them, and get no newer offsets in any topic until then: " + units.Abridge(held)
 	}
 	return text
-}
-
-func describeUnverified(source string, topics []string) string {
-	return fmt.Sprintf("only a comparison can show that %s lack no tombstone or record, for example after compaction "+
-		"at the source, a failover or a restore; when LAG is near 0, run: moldau mirror verify %s; if that finds "+
-		"differences, save the records that the source lacks, and use moldau mirror recopy", units.Abridge(topics), source)
-}
-
-func describeShareGroups(groups map[string]bool) string {
-	return "only the start offsets of share groups are copied: " + units.Abridge(slices.Sorted(maps.Keys(groups))) +
-		"; they may get records again, and need their settings here, such as share.isolation.level"
 }
 
 func (r *runner) describeTaken(topics []string) string {
@@ -167,15 +159,11 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
 	}
 	var stalled []string
-	reports := r.askLeaders(ctx, timestamps)
-	for _, name := range w.Mirrors() {
-		for i := range w.Local[name].Partitions {
-			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-			r.confirmed.Load().CorrectLag(time.Now(), 3*r.interval, &p)
-			s.Partitions = append(s.Partitions, p)
-			if p.Reason == "" && p.Lag() == 0 && p.Stable < min(p.Committed, r.confirmed.Load().Start(name, i)) {
-				stalled = append(stalled, fmt.Sprintf("%s-%d", name, i))
-			}
+	for _, p := range w.Reported(r.askLeaders(ctx, timestamps), w.Mirrors()...) {
+		r.confirmed.Load().CorrectLag(time.Now(), 3*r.interval, &p)
+		s.Partitions = append(s.Partitions, p)
+		if p.Reason == "" && p.Lag() == 0 && p.Stable < min(p.Committed, r.confirmed.Load().Start(p.Topic, p.Index)) {
+			stalled = append(stalled, fmt.Sprintf("%s-%d", p.Topic, p.Index))
 		}
 	}
 	s.Notes = appendIfAny(slices.Clone(s.Notes), stalled, "read_committed readers of %s wait at an open transaction whose first records the source has deleted; "+

@@ -229,8 +229,7 @@ func (e *topicErrors) err() error {
 // replaced by an empty one. It returns when this broker's metadata has the new topics.
 func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
 	var errs topicErrors
-	var made []string
-	links := map[string]config.MirrorLink{}
+	links, made := map[string]config.MirrorLink{}, map[string]config.MirrorLink{}
 	for len(topics) > 0 && ctx.Err() == nil {
 		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
 		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
@@ -269,7 +268,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		}
 		for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
 			if t.ErrorCode == 0 && !validateOnly {
-				made = append(made, t.Topic)
+				made[t.Topic] = links[t.Topic]
 				r.log.Info("mirror topic created", slog.String("topic", t.Topic))
 			}
 			if t.ErrorCode != kerr.TopicAlreadyExists.Code { // The next poll finds out whether the existing topic is a mirror.
@@ -280,22 +279,15 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 	if len(made) == 0 {
 		return errors.Join(errs.err(), ctx.Err())
 	}
-	err := await(r.life, requestTimeout, func() error {
-		local := r.localTopics()
-		if i := slices.IndexFunc(made, func(name string) bool { return local[name].Link != links[name] }); i >= 0 {
-			return fmt.Errorf("the new topic %s has not reached broker %d", made[i], r.node.ID)
-		}
-		return nil
-	})
-	if err != nil {
+	if err := r.awaitLinks(r.life, made); err != nil {
 		return errors.Join(errs.err(), err)
 	}
 	local := r.localTopics()
-	for _, name := range made {
-		r.topics[name] = plan.NewTopic(links[name])
+	for name, link := range made {
+		r.topics[name] = plan.NewTopic(link)
 		r.topics[name].TrustEmpty(0, local[name].Partitions)
 	}
-	return errors.Join(errs.err(), r.storeTopics(made), ctx.Err())
+	return errors.Join(errs.err(), r.storeTopics(slices.Collect(maps.Keys(made))), ctx.Err())
 }
 
 func (r *runner) growTopics(ctx context.Context, w plan.World) error {
@@ -370,6 +362,11 @@ func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]co
 	if err := r.alterTopics(ctx, w, changes, validateOnly); err != nil || validateOnly {
 		return err
 	}
+	return r.awaitLinks(ctx, links)
+}
+
+// awaitLinks waits until the topics have the links in this broker's metadata.
+func (r *runner) awaitLinks(ctx context.Context, links map[string]config.MirrorLink) error {
 	return await(ctx, requestTimeout, func() error {
 		local := r.localTopics()
 		for name, link := range links {

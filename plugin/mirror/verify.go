@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -36,13 +37,11 @@ type verifyJobs struct {
 type verifyJob struct {
 	done     chan struct{}
 	patience *time.Timer
-	err      error // The job's result. Read it only after done is closed.
+	progress atomic.Pointer[mirrorstate.Progress] // Without the findings.
 
-	mu struct {
-		sync.Mutex
-
-		progress mirrorstate.Progress
-	}
+	// The job's results. Read them only after done is closed.
+	findings []compare.Finding
+	err      error
 }
 
 // close rejects new jobs, and waits for the running ones. The caller must have canceled their context, term.life.
@@ -56,7 +55,7 @@ func (j *verifyJobs) close() {
 	j.running.Wait()
 }
 
-func (j *verifyJobs) find(life context.Context, name string, work func(context.Context, *verifyJob) error) (*verifyJob, error) {
+func (j *verifyJobs) find(life context.Context, name string, work func(context.Context, *verifyJob) ([]compare.Finding, error)) (*verifyJob, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch job := j.mu.byName[name]; {
@@ -72,11 +71,12 @@ func (j *verifyJobs) find(life context.Context, name string, work func(context.C
 	}
 	ctx, cancel := context.WithCancel(life)
 	job := &verifyJob{done: make(chan struct{}), patience: time.AfterFunc(jobPatience, func() { cancel(); j.forget(name) })}
+	job.progress.Store(new(mirrorstate.Progress))
 	j.mu.byName[name] = job
 	j.running.Go(func() {
 		defer close(job.done)
 		defer cancel()
-		job.err = work(ctx, job)
+		job.findings, job.err = work(ctx, job)
 	})
 	return job, nil
 }
@@ -100,39 +100,40 @@ func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirro
 	if err != nil {
 		return err
 	}
-	job, err := r.jobs.find(r.life, c.Job, func(ctx context.Context, job *verifyJob) error { return r.compareTopics(ctx, w, topics, job) })
+	job, err := r.jobs.find(r.life, c.Job, func(ctx context.Context, job *verifyJob) ([]compare.Finding, error) {
+		return r.compareTopics(ctx, w, topics, job)
+	})
 	if err != nil {
 		return err
 	}
-	timer := time.NewTimer(progressTime)
-	defer timer.Stop()
-	isDone := false
 	select {
 	case <-job.done:
 		r.jobs.forget(c.Job)
-		isDone, err = true, job.err
-	case <-timer.C:
+		reply.Progress = new(*job.progress.Load())
+		reply.Progress.Done = true
+		for _, f := range job.findings {
+			reply.Progress.Findings = append(reply.Progress.Findings, mirrorstate.Finding{
+				Topic: f.Topic, Partition: f.Partition, From: f.From, To: f.To, Text: f.Text, Unchecked: f.Unchecked,
+			})
+		}
+		return job.err
+	case <-time.After(progressTime):
 	case <-ctx.Done():
 	}
-	job.mu.Lock()
-	defer job.mu.Unlock()
-	if reply.Progress = new(job.mu.progress); !isDone {
-		reply.Progress.Findings = nil
-	}
-	reply.Progress.Done = isDone
-	return err
+	reply.Progress = job.progress.Load()
+	return nil
 }
 
-func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []string, job *verifyJob) error {
+func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []string, job *verifyJob) ([]compare.Finding, error) {
 	began := time.Now()
 	source, err := r.connectToSource(r.name)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer source.Close()
 	settings, err := readSettings(ctx, source, topics, plan.SettingsToRead)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var partitions []compare.Mirrored
 	for _, name := range topics {
@@ -146,9 +147,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	}
 	reports := r.askLeaders(ctx, false) // Ask the leaders before reading any record, so that the comparison covers all offsets in their reports.
 	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
-		job.mu.Lock()
-		defer job.mu.Unlock()
-		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
+		job.progress.Store(&mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes})
 	})
 	if err == nil {
 		findings = append(findings, r.compareReplicas(ctx, topics, partitions)...)
@@ -157,14 +156,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	if err == nil {
 		err = r.noteCompared(ctx, began, reports, partitions, findings)
 	}
-	job.mu.Lock()
-	defer job.mu.Unlock()
-	for _, f := range findings {
-		job.mu.progress.Findings = append(job.mu.progress.Findings, mirrorstate.Finding{
-			Topic: f.Topic, Partition: f.Partition, From: f.From, To: f.To, Text: f.Text, Unchecked: f.Unchecked,
-		})
-	}
-	return err
+	return findings, err
 }
 
 // compareReplicas compares the local replicas with each other in the topics whose compaction was turned off, because each replica may
@@ -184,9 +176,7 @@ func (r *runner) compareReplicas(ctx context.Context, topics []string, all []com
 		isCompacted[p.Topic] = !p.IsWhole && !p.IsPolicyUnknown
 	}
 	for i, p := range partitions {
-		if !isCompacted[p.Topic] { // Go by the source's cleanup.policy, because a local broker may still report the old one.
-			partitions[i] = p.Whole()
-		}
+		partitions[i].IsCompacted = p.IsCompacted && isCompacted[p.Topic] // Go by the source's cleanup.policy, because a local broker may still report the old one.
 	}
 	if err == nil {
 		findings, err = compare.Replicas(ctx, r.local, partitions, func(compare.Progress) {})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,17 +15,20 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
 // After a promotion, a forgotten producer may still write to the source. This file detects its records.
 
-func (r *runner) watchedTopics() (names []string) {
-	for name, t := range r.topics {
-		if r.spec.Watches(t.Promotion, time.Now()) {
-			names = append(names, name)
-		}
-	}
-	return names
+// promotedWhere lists the promoted topics for which matches returns true, sorted.
+func (r *runner) promotedWhere(matches func(name string, p *plan.Promotion) bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.topics)), func(name string) bool {
+		return !r.topics[name].IsPromoted() || !matches(name, r.topics[name].Promotion)
+	})
+}
+
+func (r *runner) watchedTopics() []string {
+	return r.promotedWhere(func(_ string, p *plan.Promotion) bool { return r.spec.Watches(p, time.Now()) })
 }
 
 // watch records in which promoted topics the source has records that were never copied. unknown lists the topics for which the source

@@ -156,7 +156,6 @@ type record struct {
 	key, content keyHash
 	mayVanish    bool // It is a tombstone or a marker, or has no key.
 	isTombstone  bool
-	isCommit     bool
 }
 
 func (r record) brokerID() int32 { return r.broker }
@@ -171,14 +170,14 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 	if allEqual {
 		versions = versions[:1]
 	}
-	records, isCommit := c.readRecords(versions), false
+	records := c.readRecords(versions)
 	for _, offset := range slices.Sorted(maps.Keys(records)) {
 		copies := records[offset]
 		r := copies[0]
 		if odd := minority(copies, func(a, b record) bool { return a.content == b.content }); len(odd) > 0 {
 			c.report(Finding{Brokers: odd, From: offset, To: offset + 1, Text: textDiffers})
 		}
-		if isCommit = r.isCommit; b.IsControl() || !c.keys.has(r.key) {
+		if b.IsControl() || !c.keys.has(r.key) {
 			continue
 		}
 		if !b.IsTransactional() { // A transactional record replaces earlier ones only at its commit.
@@ -200,6 +199,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		}
 	}
 	if c.narrowKeys(); b.IsControl() {
+		isCommit := slices.ContainsFunc(versions, func(v version) bool { return v.batch.IsCommitMarker() })
 		c.endTransaction(b.ProducerID(), func(lacking, written int64) bool {
 			return isCommit && lacking < written || !isCommit && lacking == written
 		})
@@ -233,14 +233,13 @@ func (c *comparison) readRecords(versions []version) map[int64][]record {
 		it := v.batch.Records(maxRecordBytes)
 		for it.Next() {
 			r := it.Record()
-			kind, _ := batch.ParseControlType(r.Key)
 			parts := [][]byte{binary.BigEndian.AppendUint64(nil, uint64(it.Timestamp())), r.Key, r.Value}
 			for _, h := range r.Headers {
 				parts = append(parts, h.Key, h.Value)
 			}
 			records[it.Offset()] = append(records[it.Offset()], record{
 				broker: v.broker, key: hashOf(r.Key), content: hashOf(parts...),
-				mayVanish: r.Key == nil || r.Value == nil, isTombstone: r.Key != nil && r.Value == nil, isCommit: v.batch.IsControl() && kind == batch.ControlCommit,
+				mayVanish: r.Key == nil || r.Value == nil, isTombstone: r.Key != nil && r.Value == nil,
 			})
 		}
 		if err := it.Err(); err != nil {

@@ -102,7 +102,7 @@ func TestBatchAroundTheLogStartIsCompared(t *testing.T) {
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, 1))
 	b.Append(1, []byte("a"), []byte("1"))
 	b.Append(1, []byte("b"), []byte("1"))
-	source, mirror := &leaderCursor{side: atSource, start: 1, next: 2}, &leaderCursor{side: atMirror, start: 1, next: 2, ready: []batch.Batch{b.Build()}}
+	source, mirror := &leaderCursor{broker: atSource, start: 1, next: 2}, &leaderCursor{broker: atMirror, start: 1, next: 2, ready: []batch.Batch{b.Build()}}
 	c := newComparison(true)
 	if err := compareCursors(t.Context(), c, 2, source, mirror); err != nil || len(c.finish(2)) == 0 {
 		t.Errorf("it finds nothing: %v", err)

@@ -34,7 +34,7 @@ func (c *comparison) checkTombstones(broker int32, read readFunc) error {
 			return
 		}
 		if b.IsControl() {
-			if isCommitMarker(b) {
+			if b.IsCommitMarker() {
 				maps.DeleteFunc(deleting[b.ProducerID()], func(key keyHash, offset int64) bool { return alive[key] > offset })
 				for key := range deleting[b.ProducerID()] {
 					delete(alive, key)
@@ -100,14 +100,4 @@ func (c *comparison) checkMarkers(versions []version, without []int32) {
 			c.report(Finding{Brokers: []int32{broker}, From: marker.BaseOffset(), To: marker.NextOffset(), Text: textMarker})
 		}
 	}
-}
-
-func isCommitMarker(marker batch.Batch) bool {
-	records := marker.Records(maxRecordBytes)
-	defer records.Close()
-	if !records.Next() {
-		return false
-	}
-	kind, _ := batch.ParseControlType(records.Record().Key)
-	return kind == batch.ControlCommit
 }

@@ -6,15 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/parallel"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -41,47 +40,37 @@ type Mirrored struct {
 // Mirrors compares mirror partitions with those of the source, as far as they have been copied.
 // It does not call progress concurrently. The findings have no Brokers. The error is that of ctx.
 func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mirrored, progress func(Progress)) ([]Finding, error) {
-	var mu sync.Mutex
-	var total Progress
-	advance := func(partitions, bytes int) {
-		mu.Lock()
-		defer mu.Unlock()
-		total.DonePartitions, total.DoneBytes = total.DonePartitions+partitions, total.DoneBytes+int64(bytes)
-		progress(total)
-	}
 	var metadata [2]sharedMetadata
-	found := make([][]Finding, len(partitions))
-	forEachInParallel(ctx, partitions, parallel, func(i int, p Mirrored) {
-		onRead := func(bytes int) { advance(0, bytes) }
-		found[i] = inPasses(!p.IsWhole, maxLackingKeys, func(c *comparison) []Finding {
-			return compareMirror(ctx, c, &leaderCursor{cl: source, metadata: &metadata[atSource], side: atSource, Mirrored: p, onRead: onRead},
-				&leaderCursor{cl: mirror, metadata: &metadata[atMirror], side: atMirror, Mirrored: p, onRead: onRead})
+	m := &meter{report: progress}
+	onRead := func(bytes int) { m.add(Progress{DoneBytes: int64(bytes)}) }
+	return compareEach(ctx, partitions, func(p Mirrored) []Finding {
+		defer m.add(Progress{DonePartitions: 1})
+		return inPasses(!p.IsWhole, maxLackingKeys, func(c *comparison) []Finding {
+			return compareMirror(ctx, c, &leaderCursor{cl: source, metadata: &metadata[atSource], broker: atSource, Mirrored: p, onRead: onRead},
+				&leaderCursor{cl: mirror, metadata: &metadata[atMirror], broker: atMirror, Mirrored: p, onRead: onRead})
 		})
-		advance(1, 0)
 	})
-	return slices.Concat(found...), ctx.Err()
 }
 
 // CheckSource returns an error unless it can fetch the first records of each partition from the source. The links must have the
 // source's present topic ids. withGap names the uncompacted partitions that have no batch at their log start.
 func CheckSource(ctx context.Context, source *client.Client, partitions []Mirrored) (withGap []string, _ error) {
-	withGap = make([]string, len(partitions))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var metadata sharedMetadata
 	// Each partition needs only one fetch, so more can run at once.
-	forEachInParallel(ctx, partitions, 4*parallel, func(i int, p Mirrored) {
-		cur := &leaderCursor{cl: source, metadata: &metadata, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
+	withGap = parallel.Map(partitions, 4*maxParallel, func(p Mirrored) string {
+		cur := &leaderCursor{cl: source, metadata: &metadata, broker: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
 		hasFirst, err := false, cur.retry(ctx, cur.readBounds)
 		if err == nil {
 			err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(b batch.Batch) { hasFirst = hasFirst || b.BaseOffset() <= cur.start && !b.IsFiller() })
 		}
-		if p.IsWhole && !p.IsPolicyUnknown && !hasFirst && cur.start < cur.end {
-			withGap[i] = fmt.Sprint(p.TopicPartition)
-		}
 		if err != nil {
 			cancel(fmt.Errorf("%v: %w", p.TopicPartition, err))
+		} else if p.IsWhole && !p.IsPolicyUnknown && !hasFirst && cur.start < cur.end {
+			return p.String()
 		}
+		return ""
 	})
 	return slices.DeleteFunc(withGap, func(name string) bool { return name == "" }), context.Cause(ctx)
 }
@@ -113,7 +102,7 @@ func compareMirror(ctx context.Context, c *comparison, source, mirror *leaderCur
 	}
 	for _, cur := range []*leaderCursor{source, mirror} {
 		if err == nil {
-			err = c.checkTombstones(cur.side, cur.reread(ctx, start))
+			err = c.checkTombstones(cur.broker, cur.reread(ctx, start))
 		}
 	}
 	if err != nil {
@@ -167,28 +156,19 @@ func rewordForMirror(f Finding) string {
 
 func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*leaderCursor) error {
 	for {
-		at, next := int64(math.MaxInt64), int64(0) // The offsets of the lowest unread batch. A log may start within it.
+		var filled []*cursor
 		for _, cur := range cursors {
 			for len(cur.ready) == 0 && cur.next < end {
 				if err := cur.retry(ctx, cur.fetch); err != nil {
 					return err
 				}
 			}
-			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() < at {
-				at, next = cur.ready[0].BaseOffset(), cur.ready[0].NextOffset()
-			}
+			filled = append(filled, &cur.cursor)
 		}
+		c.oldEnd = cursors[0].oldEnd
+		at, versions := c.takeLowest(filled, end)
 		if at >= end {
 			return nil
-		}
-		var versions []version
-		c.oldEnd = cursors[0].oldEnd
-		for _, cur := range cursors {
-			if len(cur.ready) > 0 && (cur.ready[0].BaseOffset() == at || c.compacted && cur.ready[0].BaseOffset() < min(next, c.oldEnd)) {
-				versions, cur.ready = append(versions, version{cur.side, cur.ready[0]}), cur.ready[1:]
-			} else if next > cur.start {
-				versions = append(versions, version{cur.side, nil})
-			}
 		}
 		// Compaction cannot explain a missing record that has no key.
 		if c.compacted && slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
@@ -233,21 +213,20 @@ func reportKeyless(c *comparison, versions []version) {
 // leaderCursor reads a partition from its leader, as a consumer does.
 type leaderCursor struct {
 	Mirrored
+	cursor // Its broker is atSource or atMirror.
 
 	cl       *client.Client
 	metadata *sharedMetadata
-	side     int32
 	onRead   func(bytes int)
 
-	isLocated        bool
-	leader           int32
-	topicID          kafkaid.ID
-	start, end, next int64
-	oldEnd           int64 // See comparison.
-	ready            []batch.Batch
-	emptyFetches     int
-	split            splitTxns
-	halvings         int // How often the fetch size is halved, after failed fetches.
+	isLocated    bool
+	leader       int32
+	topicID      kafkaid.ID
+	end          int64
+	oldEnd       int64 // See comparison.
+	emptyFetches int
+	split        splitTxns
+	halvings     int // How often the fetch size is halved, after failed fetches.
 }
 
 func (cur *leaderCursor) reread(ctx context.Context, from int64) readFunc {
@@ -277,7 +256,7 @@ func (cur *leaderCursor) retry(ctx context.Context, do func(context.Context) err
 		_, isCode := errors.AsType[*kerr.Error](err)
 		isFinal := errors.Is(err, errGarbled) || errors.Is(err, errOtherTopic) || isCode && (!kerr.IsRetriable(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && tries > 2)
 		if cur.isLocated = false; isFinal || tries == retries || retry.Sleep(ctx, retryPause) != nil {
-			return fmt.Errorf("%s cannot be read: %w", sideNames[cur.side], err)
+			return fmt.Errorf("%s cannot be read: %w", sideNames[cur.broker], err)
 		}
 	}
 }
@@ -297,7 +276,7 @@ func (cur *leaderCursor) locate(ctx context.Context, hasFailed bool) error {
 			return kerr.ErrorForCode(t.ErrorCode)
 		}
 		hasOtherID := cur.Link.Topic != "" && t.TopicID != (kafkaid.ID{}) && kafkaid.ID(t.TopicID).String() != cur.Link.Topic
-		if cur.side == atSource && (*cmp.Or(m.ClusterID, new("")) != cur.Link.Cluster || hasOtherID) {
+		if cur.broker == atSource && (*cmp.Or(m.ClusterID, new("")) != cur.Link.Cluster || hasOtherID) {
 			return errOtherTopic
 		}
 		for _, p := range t.Partitions {
@@ -315,7 +294,7 @@ func (cur *leaderCursor) readBounds(ctx context.Context) error {
 		which int64
 		into  *int64
 	}{{client.Earliest, &cur.start}, {client.Latest, &cur.end}} {
-		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cur.cl, cur.leader, newListOffsets(cur.TopicPartition, -1, bound.which))
+		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cur.cl, cur.leader, newListOffsets(cur.Topic, cur.Partition, -1, bound.which))
 		if err != nil {
 			return err
 		}
@@ -375,7 +354,7 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 			return nil
 		}
 		mayBeLoading := cur.IsPolicyUnknown && client.MayBeTiered(ctx, cur.cl.Raw.Broker(int(cur.leader)), cur.Topic, cur.Partition, cur.next)
-		if cur.emptyFetches = 0; cur.IsWhole || mayBeLoading || cur.side == atMirror { // A mirror fills its gaps with empty batches, so it never answers empty.
+		if cur.emptyFetches = 0; cur.IsWhole || mayBeLoading || cur.broker == atMirror { // A mirror fills its gaps with empty batches, so it never answers empty.
 			return fmt.Errorf("it gives no records at offset %d", cur.next)
 		}
 		cur.next = p.HighWatermark

@@ -15,14 +15,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/parallel"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
 
 const (
-	parallel   = 4 // How many partitions are read at a time.
-	fetchBytes = 1 << 20
+	maxParallel = 4 // How many partitions are read at a time.
+	fetchBytes  = 1 << 20
 	// A follower learns of a commit with its next fetch, so it gets some time before it counts as behind.
 	retryPause, retries = 250 * time.Millisecond, 20
 	anyReplica          = -2 // The replica id with which a follower answers ListOffsets.
@@ -35,15 +36,9 @@ var ErrNoTopic = errors.New("no such topic")
 type Partition struct {
 	kadm.PartitionDetail
 
-	topicID   kafkaid.ID
-	compacted bool
-	sizeBytes int64 // The total size of all replicas, or 0 if unknown.
-}
-
-// Whole returns the partition marked as not compacted, so that any missing record is a finding.
-func (p Partition) Whole() Partition {
-	p.compacted = false
-	return p
+	IsCompacted bool // If false, any missing record is a finding.
+	topicID     kafkaid.ID
+	sizeBytes   int64 // The total size of all replicas, or 0 if unknown.
 }
 
 // ListPartitions returns the partitions of the topics, or of all, that have more than one replica.
@@ -77,7 +72,7 @@ func ListPartitions(ctx context.Context, cl *client.Client, topics ...string) (l
 		compacted := strings.Contains(settings[client.TopicResource(t.Topic)]["cleanup.policy"].Value, "compact")
 		for _, p := range t.Partitions.Sorted() {
 			if len(p.Replicas) > 1 {
-				list = append(list, Partition{p, kafkaid.ID(t.ID), compacted, sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}]})
+				list = append(list, Partition{p, compacted, kafkaid.ID(t.ID), sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}]})
 			}
 		}
 	}
@@ -93,43 +88,42 @@ type Progress struct {
 // Replicas compares the replicas of each partition, up to its high watermark. It does not call progress concurrently.
 // The error is that of ctx.
 func Replicas(ctx context.Context, cl *client.Client, partitions []Partition, progress func(Progress)) ([]Finding, error) {
-	var mu sync.Mutex
-	var total Progress
-	advance := func(partitions int, bytes, estimate int64) {
-		mu.Lock()
-		defer mu.Unlock()
-		total = Progress{total.DonePartitions + partitions, total.Bytes + estimate, total.DoneBytes + bytes}
-		progress(total)
-	}
+	m := &meter{report: progress}
 	for _, p := range partitions {
-		total.Bytes += p.sizeBytes
+		m.total.Bytes += p.sizeBytes
 	}
 	var silent sync.Map
-	found := make([][]Finding, len(partitions))
-	forEachInParallel(ctx, partitions, parallel, func(i int, p Partition) {
+	return compareEach(ctx, partitions, func(p Partition) []Finding {
 		var read int64
-		r := reader{cl: cl, Partition: p, silent: &silent, onRead: func(bytes int) { read += int64(bytes); advance(0, int64(bytes), 0) }}
-		found[i] = inPasses(r.compacted, maxLackingKeys, func(c *comparison) []Finding { return r.compare(ctx, c) })
-		advance(1, 0, read-p.sizeBytes)
+		r := reader{cl: cl, Partition: p, silent: &silent, onRead: func(bytes int) { read += int64(bytes); m.add(Progress{DoneBytes: int64(bytes)}) }}
+		defer func() { m.add(Progress{DonePartitions: 1, Bytes: read - p.sizeBytes}) }()
+		return inPasses(r.IsCompacted, maxLackingKeys, func(c *comparison) []Finding { return r.compare(ctx, c) })
 	})
-	return slices.Concat(found...), ctx.Err()
 }
 
-// forEachInParallel calls do for each item, with at most limit calls at a time, and waits for them. It starts no
-// more calls once ctx is done.
-func forEachInParallel[T any](ctx context.Context, items []T, limit int, do func(i int, item T)) {
-	var running sync.WaitGroup
-	slots := make(chan struct{}, limit)
-	for i, item := range items {
-		if slots <- struct{}{}; ctx.Err() != nil {
-			break
+// meter adds up the progress of concurrent comparisons, and reports each new total.
+type meter struct {
+	mu     sync.Mutex
+	total  Progress
+	report func(Progress)
+}
+
+func (m *meter) add(p Progress) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.total = Progress{m.total.DonePartitions + p.DonePartitions, m.total.Bytes + p.Bytes, m.total.DoneBytes + p.DoneBytes}
+	m.report(m.total)
+}
+
+// compareEach compares a few partitions at a time, and returns all findings. It starts no comparison once ctx is done.
+func compareEach[P any](ctx context.Context, partitions []P, compare func(P) []Finding) ([]Finding, error) {
+	found := parallel.Map(partitions, maxParallel, func(p P) []Finding {
+		if ctx.Err() != nil {
+			return nil
 		}
-		running.Go(func() {
-			defer func() { <-slots }()
-			do(i, item)
-		})
-	}
-	running.Wait()
+		return compare(p)
+	})
+	return slices.Concat(found...), ctx.Err()
 }
 
 // reader reads the replicas of one partition.
@@ -194,7 +188,7 @@ func (r *reader) reread(ctx context.Context, broker int32) readFunc {
 }
 
 func (r *reader) highWatermark(ctx context.Context) (int64, error) {
-	resp, err := client.SendRequest[*kmsg.ListOffsetsResponse](ctx, r.cl, r.listOffsets(-1, -1))
+	resp, err := client.SendRequest[*kmsg.ListOffsetsResponse](ctx, r.cl, newListOffsets(r.Topic, r.PartitionDetail.Partition, -1, -1))
 	if err != nil {
 		return 0, err
 	}
@@ -203,30 +197,41 @@ func (r *reader) highWatermark(ctx context.Context) (int64, error) {
 
 func (r *reader) compareUpTo(ctx context.Context, c *comparison, cursors []*cursor, end int64) {
 	for ctx.Err() == nil {
-		at, next := int64(math.MaxInt64), int64(0) // The offsets of the lowest unread batch. A log may start within it.
 		for _, cur := range cursors {
 			if err := r.fill(ctx, cur, end); err != nil {
 				cur.failed = true
 				c.report(Finding{Brokers: []int32{cur.broker}, From: cur.next, To: end, Text: err.Error(), Unchecked: !errors.Is(err, errGarbled)})
 			}
-			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() < at {
-				at, next = cur.ready[0].BaseOffset(), cur.ready[0].NextOffset()
-			}
 		}
+		at, versions := c.takeLowest(cursors, end)
 		if at >= end {
 			return
 		}
-		var versions []version
-		for _, cur := range cursors {
-			switch {
-			case len(cur.ready) > 0 && cur.ready[0].BaseOffset() == at:
-				versions, cur.ready = append(versions, version{cur.broker, cur.ready[0]}), cur.ready[1:]
-			case !cur.failed && next > cur.start:
-				versions = append(versions, version{cur.broker, nil})
-			}
-		}
 		c.compare(versions)
 	}
+}
+
+// takeLowest returns the offset of the lowest unread batch. If that is below end, it also takes each cursor's version of the batch.
+func (c *comparison) takeLowest(cursors []*cursor, end int64) (at int64, versions []version) {
+	at = math.MaxInt64
+	var next int64 // The offset after that batch. A log may start within it.
+	for _, cur := range cursors {
+		if len(cur.ready) > 0 && cur.ready[0].BaseOffset() < at {
+			at, next = cur.ready[0].BaseOffset(), cur.ready[0].NextOffset()
+		}
+	}
+	if at >= end {
+		return at, nil
+	}
+	for _, cur := range cursors {
+		switch {
+		case len(cur.ready) > 0 && (cur.ready[0].BaseOffset() == at || c.compacted && cur.ready[0].BaseOffset() < min(next, c.oldEnd)):
+			versions, cur.ready = append(versions, version{cur.broker, cur.ready[0]}), cur.ready[1:]
+		case !cur.failed && next > cur.start:
+			versions = append(versions, version{cur.broker, nil})
+		}
+	}
+	return at, versions
 }
 
 var (
@@ -304,7 +309,7 @@ func (r *reader) firstOffsetOnDisk(ctx context.Context, broker int32) (start int
 	const earliestLocal, earliest = -4, -2 // Kafka before 3.5 does not support earliestLocal.
 	for _, which := range []int64{earliestLocal, earliest} {
 		var resp kmsg.Response
-		if resp, err = r.ask(ctx, broker, r.listOffsets(anyReplica, which)); err != nil {
+		if resp, err = r.ask(ctx, broker, newListOffsets(r.Topic, r.PartitionDetail.Partition, anyReplica, which)); err != nil {
 			return 0, err
 		}
 		if start, err = listedOffset(resp.(*kmsg.ListOffsetsResponse)); !errors.Is(err, kerr.UnsupportedVersion) {
@@ -350,14 +355,10 @@ func (r *reader) ask(ctx context.Context, broker int32, req kmsg.Request) (kmsg.
 	return resp, err
 }
 
-func (r *reader) listOffsets(replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
-	return newListOffsets(client.TopicPartition{Topic: r.Topic, Partition: r.PartitionDetail.Partition}, replica, timestamp)
-}
-
-func newListOffsets(of client.TopicPartition, replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
+func newListOffsets(topic string, partition, replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
 	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-	p.Partition, p.Timestamp = of.Partition, timestamp
-	req.ReplicaID, req.Topics = replica, []kmsg.ListOffsetsRequestTopic{{Topic: of.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	p.Partition, p.Timestamp = partition, timestamp
+	req.ReplicaID, req.Topics = replica, []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
 	return req
 }
 

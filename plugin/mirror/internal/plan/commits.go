@@ -15,8 +15,11 @@ type Commit struct {
 	Offset
 
 	If, IfCommitMs int64
-	position       *Position
-	began          time.Time
+	SinceMs        int64 // Identifies the mirror for which the offset was read.
+	IsShare        bool
+
+	position *Position
+	began    time.Time
 	// isFirst is true if the mirror tries to set this start offset of a share group for the first time. If the attempt is rejected,
 	// the mirror then knows that it has never set that offset.
 	isFirst bool
@@ -42,7 +45,7 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 				if isFirst {
 					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
 				}
-				due[name] = append(due[name], Commit{p, want, at.Here, at.commitMs, at, round.Began, isFirst})
+				due[name] = append(due[name], Commit{p, want, at.Here, at.commitMs, round.Topics[p.Topic].SinceMs, round.Share[name], at, round.Began, isFirst})
 			}
 		}
 	}
@@ -51,26 +54,27 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 
 // Unplaced returns commits of the log start offset for each partition in which a group has no local offset, although it reads the topic
 // at the source. Without an offset, its consumers would begin at the log end after a failover. topics must be sorted, and local has the
-// local offsets. The returned Round is no real snapshot of the source: it has only the fields that are needed to send the commits.
-func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) (*Round, map[string][]Commit) {
-	round, due := w.linksOf(topics), map[string][]Commit{}
+// local offsets.
+func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) map[string][]Commit {
+	due := map[string][]Commit{}
 	for name, group := range g.ByName {
 		for topic, t := range group {
-			_, isChosen := round.Topics[topic]
+			if _, isChosen := slices.BinarySearch(topics, topic); !isChosen {
+				continue
+			}
 			hasMoved := slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(at *Position) bool { return at.Moved })
-			for i := range w.Local[topic].Partitions {
-				p, at := client.TopicPartition{Topic: topic, Partition: i}, t.Partitions[i]
+			for _, report := range w.Reported(reports, topic) {
+				p, at := client.TopicPartition{Topic: topic, Partition: report.Index}, t.Partitions[report.Index]
 				if at == nil && !hasMoved { // The group may have committed in this partition at the source after the last poll.
 					at = &Position{Here: NoOffset}
 				}
-				if _, has := local[name][p]; isChosen && !has && at != nil && at.Here == NoOffset && !at.Moved {
-					round.Share[name] = group.IsShare()
-					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, 0, at, time.Time{}, false})
+				if _, has := local[name][p]; !has && at != nil && at.Here == NoOffset && !at.Moved {
+					due[name] = append(due[name], Commit{TopicPartition: p, At: max(report.Start, 0), If: NoOffset, SinceMs: report.SinceMs, IsShare: group.IsShare(), position: at})
 				}
 			}
 		}
 	}
-	return round, due
+	return due
 }
 
 // Refused lists the groups for which the group coordinator has rejected a commit in due, which must be a result of Groups.Unplaced.
@@ -85,24 +89,16 @@ func Refused(due map[string][]Commit) (names []string) {
 }
 
 // ShareStarts returns commits that set the start offsets of share groups to their copied values again. That discards what their consumers
-// have acknowledged here during a test. local has the present start offsets. topics and the returned Round are as for Unplaced.
-func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, map[string][]Commit) {
-	round, due := w.linksOf(topics), map[string][]Commit{}
+// have acknowledged here during a test. local has the present start offsets. topics must be sorted.
+func (g *Groups) ShareStarts(w World, local Offsets, topics []string) map[string][]Commit {
+	due := map[string][]Commit{}
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		_, isChosen := round.Topics[p.Topic]
+		_, isChosen := slices.BinarySearch(topics, p.Topic)
 		if here, has := local[name][p]; isChosen && has && here.At == at.Here && !at.Moved && g.ByName[name].IsShare() {
-			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, 0, at, time.Time{}, false})
+			due[name] = append(due[name], Commit{TopicPartition: p, Offset: here, If: at.Here, SinceMs: w.Local[p.Topic].Link.SinceMs, IsShare: true, position: at})
 		}
 	})
-	return round, due
-}
-
-func (w World) linksOf(topics []string) *Round {
-	round := &Round{Topics: map[string]RoundTopic{}, Share: map[string]bool{}}
-	for _, name := range topics {
-		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
-	}
-	return round
+	return due
 }
 
 // OnCommitted records that a commit has succeeded.

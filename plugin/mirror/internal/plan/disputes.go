@@ -37,21 +37,16 @@ func (g *Groups) Behind(times int) []string {
 
 // Undone lists the groups in round whose local offset in the topics has disappeared or changed since the mirror coordinator last read
 // it, as after a power cut. A newer commit by the group itself does not count. topics and the result are sorted.
-func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []string) {
-	for name, offsets := range round.Offsets {
-		for p := range offsets {
-			at := g.position(name, p, round.Topics[p.Topic].SinceMs)
-			if _, isChosen := slices.BinarySearch(topics, p.Topic); !isChosen || at == nil || at.Here == NoOffset {
-				continue
-			}
-			here, has := local[name][p]
-			hasGoneOn := here.CommitMs > at.commitMs || round.Share[name] && at.Moved && here.At > at.Here
-			if !has || here.At != at.Here && !hasGoneOn {
-				names = append(names, name)
-			}
+func (g *Groups) Undone(round *Round, local Offsets, topics []string) []string {
+	return round.Offsets.Where(func(name string, p client.TopicPartition, _ Offset) bool {
+		at := g.position(name, p, round.Topics[p.Topic].SinceMs)
+		if _, isChosen := slices.BinarySearch(topics, p.Topic); !isChosen || at == nil || at.Here == NoOffset {
+			return false
 		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
+		here, has := local[name][p]
+		hasGoneOn := here.CommitMs > at.commitMs || round.Share[name] && at.Moved && here.At > at.Here
+		return !has || here.At != at.Here && !hasGoneOn
+	})
 }
 
 // BeyondEnd names each group and partition whose local offset is past the log end, as after a power cut. topics and the result are sorted.
@@ -69,38 +64,27 @@ func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead
 
 // Orphans lists the groups that have a local offset but none at the source, sorted. A local offset counts only if the mirror committed it,
 // if it was committed before the topic became a mirror, or if it belongs to a share group, whose offsets do not show who has set them.
-func (r *Round) Orphans(local Offsets) (names []string) {
-	for name, offsets := range local {
-		for p, here := range offsets {
-			t, isMirror := r.Topics[p.Topic]
-			if _, has := r.Offsets[name][p]; here.CommitMs <= t.SinceMs && isMirror && !has {
-				names = append(names, name)
-			}
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
+func (r *Round) Orphans(local Offsets) []string {
+	return local.Where(func(name string, p client.TopicPartition, here Offset) bool {
+		t, isMirror := r.Topics[p.Topic]
+		_, has := r.Offsets[name][p]
+		return here.CommitMs <= t.SinceMs && isMirror && !has
+	})
 }
 
 // LacksOffsetsOf reports whether a group offset that the source had in the earlier snapshot is missing from r. earlier may be nil.
 func (r *Round) LacksOffsetsOf(earlier *Round) bool {
-	if earlier == nil {
-		return false
-	}
-	for name, offsets := range earlier.Offsets {
-		for p := range offsets {
-			if _, has := r.offset(name, p); !has {
-				return true
-			}
-		}
-	}
-	return false
+	return earlier != nil && len(earlier.Offsets.Where(func(name string, p client.TopicPartition, _ Offset) bool {
+		_, has := r.Offsets[name][p]
+		return !has
+	})) > 0
 }
 
 // Rewound lists the groups whose offset at the source is now below its local copy, or below its own value at the previous poll of the
 // source. Call it before Observe, which overwrites that previous value.
 func (g *Groups) Rewound(round *Round) []string {
 	return g.where(func(name string, p client.TopicPartition, at *Position) bool {
-		source, has := round.offset(name, p)
+		source, has := round.Offsets[name][p]
 		return has && !at.Moved && source.At < max(at.Here, at.Seen)
 	})
 }

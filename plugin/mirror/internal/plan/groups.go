@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // Offset is a committed offset, or the start offset of a share group.
@@ -34,11 +35,11 @@ func (o Offsets) of(group string, p client.TopicPartition) Offset {
 	return Offset{At: NoOffset}
 }
 
-// GroupsIn lists the groups that have, in one of the topics, an offset for which counts returns true. topics and the result are sorted.
-func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) bool) (groups []string) {
-	for group, partitions := range o {
-		for p, at := range partitions {
-			if _, found := slices.BinarySearch(topics, p.Topic); found && counts(group, at) {
+// Where lists the groups that have an offset for which matches returns true, sorted.
+func (o Offsets) Where(matches func(group string, p client.TopicPartition, at Offset) bool) (groups []string) {
+	for group, offsets := range o {
+		for p, at := range offsets {
+			if matches(group, p, at) {
 				groups = append(groups, group)
 				break
 			}
@@ -46,6 +47,14 @@ func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) 
 	}
 	slices.Sort(groups)
 	return groups
+}
+
+// GroupsIn is like Where, but looks only at the offsets in the sorted topics.
+func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) bool) []string {
+	return o.Where(func(group string, p client.TopicPartition, at Offset) bool {
+		_, found := slices.BinarySearch(topics, p.Topic)
+		return found && counts(group, at)
+	})
 }
 
 // Keep removes the offsets for which keep returns false, and the groups that then have none.
@@ -71,11 +80,42 @@ func (g Group) IsShare() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
 
-// Groups tracks the groups whose offsets are copied from one source. It is not safe for concurrent use.
-type Groups struct {
+// GroupSet has the groups that the mirror coordinator stores under one kind of key.
+type GroupSet struct {
 	ByName map[string]Group
 	// Changed names the groups whose positions have changed. The caller must store them before it commits any offset.
-	Changed     map[string]bool
+	Changed map[string]bool
+}
+
+func newGroupSet() GroupSet { return GroupSet{map[string]Group{}, map[string]bool{}} }
+
+// set stores the position of a group in a partition. It first drops the group's positions in an earlier mirror of the topic.
+func (s GroupSet) set(name string, p client.TopicPartition, sinceMs int64, at *Position) *GroupTopic {
+	if s.ByName[name] == nil {
+		s.ByName[name] = Group{}
+	}
+	t := s.ByName[name][p.Topic]
+	if t == nil || t.SinceMs != sinceMs {
+		t = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
+	}
+	s.ByName[name][p.Topic], t.Partitions[p.Partition], s.Changed[name] = t, at, true
+	return t
+}
+
+// Forget drops the positions of each pair of a group and a topic for which isGone returns true.
+func (s GroupSet) Forget(isGone func(group, topic string, sinceMs int64) bool) {
+	maps.DeleteFunc(s.ByName, func(name string, group Group) bool {
+		before := len(group)
+		if maps.DeleteFunc(group, func(topic string, t *GroupTopic) bool { return isGone(name, topic, t.SinceMs) }); len(group) < before {
+			s.Changed[name] = true
+		}
+		return len(group) == 0
+	})
+}
+
+// Groups tracks the groups whose offsets are copied from one source. It is not safe for concurrent use.
+type Groups struct {
+	GroupSet
 	ShareCopies ShareCopies
 
 	retention time.Duration
@@ -83,8 +123,7 @@ type Groups struct {
 
 // NewGroups returns a Groups that tracks no group yet. retention is this cluster's offsets.retention.minutes.
 func NewGroups(retention time.Duration) *Groups {
-	copies := ShareCopies{ByName: map[string]Group{}, Changed: map[string]bool{}}
-	return &Groups{ByName: map[string]Group{}, Changed: map[string]bool{}, ShareCopies: copies, retention: retention}
+	return &Groups{newGroupSet(), ShareCopies{newGroupSet()}, retention}
 }
 
 func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) *Position {
@@ -110,9 +149,8 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				if at = (&Position{Here: here.At, Seen: NoOffset}); round.Share[name] {
 					at = g.ShareCopies.firstPosition(name, p, t.SinceMs, t.IsAdopted, here.At)
 				}
-				tracked := topicOf(g.ByName, name, p.Topic, t.SinceMs)
-				tracked.Partitions[p.Partition], g.Changed[name] = at, true
-				tracked.IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
+				at.MayLackResults = round.FollowsDiscard
+				g.set(name, p, t.SinceMs, at).IsShare = round.Share[name]
 			}
 			if at.observe(here, source.At, at.isOwn(here, cmp.Or(t.OwnSinceMs, t.SinceMs), round.Share[name]), hasChanged) {
 				g.Changed[name] = true
@@ -121,7 +159,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 	}
 	// The source may no longer have the offsets of a group that has moved. Still notice if an operator deletes that group here.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, has := round.offset(name, p); has || round.Incomplete != nil {
+		if _, has := round.Offsets[name][p]; has || round.Incomplete != nil {
 			return
 		}
 		at.refusals = 0 // The source no longer has the offset, so the mirror has stopped trying to commit it.
@@ -145,17 +183,6 @@ func (g *Groups) hasChangedAtSource(round *Round, name string) bool {
 	return false
 }
 
-// topicOf returns a group's entry for a mirror topic. It adds an empty entry if there is none, or only one for an earlier mirror.
-func topicOf(groups map[string]Group, name, topic string, sinceMs int64) *GroupTopic {
-	if groups[name] == nil {
-		groups[name] = Group{}
-	}
-	if t := groups[name][topic]; t == nil || t.SinceMs != sinceMs {
-		groups[name][topic] = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
-	}
-	return groups[name][topic]
-}
-
 // Recall brings the tracked offsets up to date when the source is lost, so that no poll can do that. local has this cluster's group
 // offsets, and unread names the groups whose offsets could not be read, which Recall skips.
 //
@@ -176,39 +203,31 @@ func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen
 
 // Relink keeps the groups' tracked offsets in a topic after the source was restored from a backup. sinceMs identifies the topic's new mirror setting.
 func (g *Groups) Relink(topic string, sinceMs int64) {
-	for name, group := range g.ByName {
-		if t := group[topic]; t != nil {
-			t.SinceMs, g.Changed[name] = sinceMs, true
-		}
-	}
-	for name, group := range g.ShareCopies.ByName {
-		if t := group[topic]; t != nil {
-			t.SinceMs, g.ShareCopies.Changed[name] = sinceMs, true
+	for _, s := range []GroupSet{g.GroupSet, g.ShareCopies.GroupSet} {
+		for name, group := range s.ByName {
+			if t := group[topic]; t != nil {
+				t.SinceMs, s.Changed[name] = sinceMs, true
+			}
 		}
 	}
 }
 
 // Mark returns the source's high watermark of a partition, or mirrorstate.Unknown.
 func (r *Round) Mark(p client.TopicPartition) int64 {
-	if marks := r.Topics[p.Topic].Marks; int(p.Partition) < len(marks) {
-		return marks[p.Partition]
-	}
-	return -1
+	return valueOr(r.Topics[p.Topic].Marks, p.Partition, mirrorstate.Unknown)
 }
 
 // Epoch returns the source's leader epoch of a partition, or mirrorstate.Unknown.
 func (r *Round) Epoch(p client.TopicPartition) int32 {
-	if epochs := r.Topics[p.Topic].Epochs; int(p.Partition) < len(epochs) {
-		return epochs[p.Partition]
-	}
-	return -1
+	return valueOr(r.Topics[p.Topic].Epochs, p.Partition, mirrorstate.Unknown)
 }
 
-func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has bool) {
-	if r != nil {
-		o, has = r.Offsets[group][p]
+// valueOr returns the value of a partition, or fallback if the list is too short.
+func valueOr[T any](byPartition []T, index int32, fallback T) T {
+	if int(index) < len(byPartition) {
+		return byPartition[index]
 	}
-	return o, has
+	return fallback
 }
 
 // Drop forgets the positions in topics that are no longer mirrors. If listed is not nil, it also forgets the groups not in it.
@@ -216,22 +235,14 @@ func (g *Groups) Drop(w World, listed map[string]bool) {
 	isGone := func(_, topic string, sinceMs int64) bool {
 		return !w.IsMirror(topic) || w.Local[topic].Link.SinceMs != sinceMs
 	}
-	defer g.ShareCopies.Forget(isGone)
-	maps.DeleteFunc(g.ByName, func(name string, group Group) bool {
-		before, isUnlisted := len(group), listed != nil && !listed[name]
-		maps.DeleteFunc(group, func(topic string, t *GroupTopic) bool {
-			if isUnlisted && t.IsShare {
-				for i, at := range t.Partitions {
-					g.ShareCopies.remember(name, client.TopicPartition{Topic: topic, Partition: i}, t.SinceMs, at)
-				}
-			}
-			return isUnlisted || isGone(name, topic, t.SinceMs)
-		})
-		if len(group) < before {
-			g.Changed[name] = true
+	isUnlisted := func(name string) bool { return listed != nil && !listed[name] }
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if t := g.ByName[name][p.Topic]; t.IsShare && isUnlisted(name) {
+			g.ShareCopies.remember(name, p, t.SinceMs, at)
 		}
-		return len(group) == 0
 	})
+	g.ShareCopies.Forget(isGone)
+	g.Forget(func(name, topic string, sinceMs int64) bool { return isUnlisted(name) || isGone(name, topic, sinceMs) })
 }
 
 // KeepTopics makes the mirror remember which topics a group reads, while the group's offsets cannot be read. If such a topic was
@@ -243,17 +254,6 @@ func (g *Groups) KeepTopics(w World, name string) {
 			t.SinceMs, t.Partitions, g.Changed[name] = sinceMs, map[int32]*Position{}, true
 		}
 	}
-}
-
-// Forget drops the positions of all groups in a topic.
-func (g *Groups) Forget(topic string) {
-	maps.DeleteFunc(g.ByName, func(name string, group Group) bool {
-		if group[topic] != nil {
-			delete(group, topic)
-			g.Changed[name] = true
-		}
-		return len(group) == 0
-	})
 }
 
 // Moved lists the groups whose own consumers have committed here, sorted.

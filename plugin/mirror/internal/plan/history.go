@@ -294,9 +294,9 @@ func (t *Topic) Relink(link config.MirrorLink) *Topic {
 // Unreplaced returns the reports of the partitions that may lack both the old and the new value of a key. That happens if the source
 // compacted the old value away before it was copied, and the mirror has not reached the new one yet. A partition that has skipped
 // compacted records always counts while it has no leader.
-func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Partition) {
-	for i := range w.Local[name].Partitions {
-		was, p := w.progress(name, i), reports.Of(name, i, w.Local[name].Link.SinceMs)
+func (w World) Unreplaced(reports Reports, topics ...string) (found []mirrorstate.Partition) {
+	for _, p := range w.Reported(reports, topics...) {
+		was := w.progress(p.Topic, p.Index)
 		needed := was.ComparedEnd
 		if was.GapsBelow > 0 {
 			needed = max(needed, was.GapsBelow, p.ReplacementsEnd)
@@ -404,23 +404,16 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 			break
 		}
 	}
+	endAtLink := valueOr(t.HandedOverEnds, p.Index, 0) // It is not 0 only after a failover with --reverse.
 	switch {
 	case newest.at.After(was.SyncedAt) && newest.end <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(newest.at), 0), newest.end
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
-	case !link.Adopted && t.endAtLink(p.Index) <= p.End: // The log was empty or complete when it became a mirror.
-		h.SyncedAgo, h.SyncedEnd = max(now.Sub(time.UnixMilli(link.SinceMs)), 0), t.endAtLink(p.Index)
+	case !link.Adopted && endAtLink <= p.End: // The log was empty or complete when it became a mirror.
+		h.SyncedAgo, h.SyncedEnd = max(now.Sub(time.UnixMilli(link.SinceMs)), 0), endAtLink
 	}
 	return h
-}
-
-// endAtLink returns the log end offset at which a partition became a mirror in a failover with --reverse, or 0 for any other mirror.
-func (t *Topic) endAtLink(index int32) int64 {
-	if int(index) < len(t.HandedOverEnds) {
-		return t.HandedOverEnds[index]
-	}
-	return 0
 }
 
 // maxSizeHold is how long the records that groups need are protected from retention.bytes and compaction while their offsets cannot be copied.

@@ -98,16 +98,13 @@ func (p *Promotion) Watch(ends []int64) (news bool) {
 
 // Stopped names a partition of the topics that cannot catch up until an operator acts, and gives advice. It returns "" if there is none.
 func Stopped(w World, reports Reports, topics []string) string {
-	for _, name := range topics {
-		t := w.Local[name]
-		for i := range t.Partitions {
-			if p := reports.Of(name, i, t.Link.SinceMs); p.Reason.NeedsOperator() || t.Link.Paused {
-				if t.Link.Paused {
-					p.Reason, p.Detail = mirrorstate.Paused, ""
-				}
-				return fmt.Sprintf("%s-%d: %s; %s, or promote it as it is with --source-is-lost", name, i, Explain(p), remedy(w.Name, name, p.Reason))
-			}
+	for _, p := range w.Reported(reports, topics...) {
+		if w.Local[p.Topic].Link.Paused {
+			p.Reason, p.Detail = mirrorstate.Paused, ""
+		} else if !p.Reason.NeedsOperator() {
+			continue
 		}
+		return fmt.Sprintf("%s-%d: %s; %s, or promote it as it is with --source-is-lost", p.Topic, p.Index, Explain(p), remedy(w.Name, p.Topic, p.Reason))
 	}
 	return ""
 }
@@ -130,11 +127,9 @@ func remedy(source, topic string, reason mirrorstate.Reason) string {
 
 // Unreported names a partition of the topics on which no leader has reported, or returns "".
 func Unreported(w World, reports Reports, topics []string) string {
-	for _, name := range topics {
-		for i := range w.Local[name].Partitions {
-			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason == mirrorstate.NoLeader {
-				return fmt.Sprintf("%s-%d: %s", name, i, Explain(p))
-			}
+	for _, p := range w.Reported(reports, topics...) {
+		if p.Reason == mirrorstate.NoLeader {
+			return fmt.Sprintf("%s-%d: %s", p.Topic, p.Index, Explain(p))
 		}
 	}
 	return ""
@@ -197,7 +192,7 @@ func (r *Round) KnowsStarts(reports Reports) bool {
 	}
 	for name, t := range r.Topics {
 		for i := range t.Partitions {
-			if !t.IsAbsent && (!t.hasStart(i) || reports.Of(name, i, t.SinceMs).Start < 0) {
+			if !t.IsAbsent && (valueOr(t.Starts, i, mirrorstate.Unknown) < 0 || reports.Of(name, i, t.SinceMs).Start < 0) {
 				return false
 			}
 		}
@@ -205,16 +200,12 @@ func (r *Round) KnowsStarts(reports Reports) bool {
 	return true
 }
 
-func (t RoundTopic) hasStart(partition int32) bool {
-	return int(partition) < len(t.Starts) && t.Starts[partition] >= 0
-}
-
 // UnknownStart names a partition of the topics whose log start the source has not reported, or returns "".
 func (r *Round) UnknownStart(topics []string) string {
 	for _, name := range topics {
 		t := r.Topics[name]
 		for i := range t.Partitions {
-			if !t.hasStart(i) {
+			if valueOr(t.Starts, i, mirrorstate.Unknown) < 0 {
 				return fmt.Sprintf("%s-%d", name, i)
 			}
 		}
@@ -273,36 +264,30 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 
 // Strayed lists the groups whose offset is higher at the source than here, in a promoted topic or in a topic that the source mirrors
 // from this cluster, sorted. The mirror never copies such an offset.
-func (w World) Strayed(source, local Offsets) (groups []string) {
-	w.eachFurtherAtSource(source, local, func(group, topic string) {
-		if w.Topics[topic].IsPromoted() || w.ReverseMirrors[topic] {
-			groups = append(groups, group)
-		}
+func (w World) Strayed(source, local Offsets) []string {
+	return source.Where(func(group string, p client.TopicPartition, there Offset) bool {
+		return w.isFurtherAtSource(p, there, local.of(group, p)) && (w.Topics[p.Topic].IsPromoted() || w.ReverseMirrors[p.Topic])
 	})
-	return slices.Compact(slices.Sorted(slices.Values(groups)))
 }
 
 // MayBeReverseMirrors lists the topics that this cluster does not copy, and in which a group's offset is higher at the source. The
 // source may mirror them from this cluster. The caller must read their settings at the source to find out, before it calls Strayed.
 func (w World) MayBeReverseMirrors(source, local Offsets) (topics []string) {
 	chosen, _ := w.Spec.Choice.TopicPattern() // The start command has validated the pattern.
-	w.eachFurtherAtSource(source, local, func(_, topic string) {
-		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {
-			topics = append(topics, topic)
-		}
-	})
-	return slices.Compact(slices.Sorted(slices.Values(topics)))
-}
-
-// eachFurtherAtSource visits the offsets that are higher at the source than here, in local topics that do not mirror this source.
-func (w World) eachFurtherAtSource(source, local Offsets, visit func(group, topic string)) {
 	for group, offsets := range source {
 		for p, there := range offsets {
-			if here, has := local[group][p]; !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
-				visit(group, p.Topic)
+			isUncopied := !w.Topics[p.Topic].IsPromoted() && w.Source[p.Topic].Partitions > 0
+			if isUncopied && w.isFurtherAtSource(p, there, local.of(group, p)) && (w.Spec.Ended || !chosen.MatchesTopic(p.Topic)) {
+				topics = append(topics, p.Topic)
 			}
 		}
 	}
+	return slices.Compact(slices.Sorted(slices.Values(topics)))
+}
+
+// isFurtherAtSource reports whether a group's offset is higher at the source than here, in a local topic that does not mirror this source.
+func (w World) isFurtherAtSource(p client.TopicPartition, there, here Offset) bool {
+	return !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && here.At < there.At
 }
 
 // GroupsOf lists the groups that have an offset at the source in one of the topics. topics and the result are sorted.
@@ -324,11 +309,9 @@ func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPa
 
 // UnheardSince lists the partitions of the topics whose leaders have not fetched successfully from the source after since, each with the reason.
 func UnheardSince(since time.Time, w World, reports Reports, topics []string) (unheard []string) {
-	for _, name := range topics {
-		for i := range w.Local[name].Partitions {
-			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); !isConfirmedAfter(since, reports.AskedAt, p) {
-				unheard = append(unheard, fmt.Sprintf("%s-%d: %s", name, i, cmp.Or(Explain(p), "no response was received")))
-			}
+	for _, p := range w.Reported(reports, topics...) {
+		if !isConfirmedAfter(since, reports.AskedAt, p) {
+			unheard = append(unheard, fmt.Sprintf("%s-%d: %s", p.Topic, p.Index, cmp.Or(Explain(p), "no response was received")))
 		}
 	}
 	return unheard

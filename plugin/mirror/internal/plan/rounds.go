@@ -71,6 +71,16 @@ func (r Reports) Of(topic string, index int32, sinceMs int64) mirrorstate.Partit
 	}
 }
 
+// Reported returns the report on each partition of the mirrors, in the order of the topics and partitions.
+func (w World) Reported(reports Reports, topics ...string) (all []mirrorstate.Partition) {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			all = append(all, reports.Of(name, i, w.Local[name].Link.SinceMs))
+		}
+	}
+	return all
+}
+
 // Add adds a report. If two brokers report the same partition, it keeps the one with the higher leader epoch.
 func (r Reports) Add(p mirrorstate.Partition) {
 	if was, ok := r.Partitions[p.Key]; !ok || was.LeaderEpoch < p.LeaderEpoch {
@@ -250,14 +260,9 @@ func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 	if earlier == nil || !maps.EqualFunc(r.Topics, earlier.Topics, func(a, b RoundTopic) bool { return slices.Equal(a.Epochs, b.Epochs) }) {
 		return true
 	}
-	for group, offsets := range r.Offsets {
-		for p, o := range offsets {
-			if o.Epoch > 0 && o.Epoch < r.Epoch(p) && o != earlier.Offsets[group][p] {
-				return true
-			}
-		}
-	}
-	return false
+	return len(r.Offsets.Where(func(group string, p client.TopicPartition, o Offset) bool {
+		return o.Epoch > 0 && o.Epoch < r.Epoch(p) && o != earlier.Offsets[group][p]
+	})) > 0
 }
 
 // Ready returns the newest round whose records are all copied, so that its group offsets may be committed here. It returns nil if there is none.
@@ -273,18 +278,13 @@ func (r *Rounds) Ready(reports Reports) *Round {
 // wouldSkipRecords reports whether a group offset in r lies below the local log start, because the source deleted those records before
 // they were copied. The caller then waits for a later snapshot of the source, in which the group has a higher offset.
 func (r *Round) wouldSkipRecords(newest *Round, reports Reports) bool {
-	for _, offsets := range r.Offsets {
-		for p, o := range offsets {
-			if r.Topics[p.Topic].IsReplaced { // The offset belongs to the recreated topic, not to this log.
-				continue
-			}
-			start := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Start
-			if o.At < start && r.Start(p.Topic, p.Partition) < start && (r == newest || newest.Start(p.Topic, p.Partition) >= start) {
-				return true
-			}
+	return len(r.Offsets.Where(func(_ string, p client.TopicPartition, o Offset) bool {
+		if r.Topics[p.Topic].IsReplaced { // The offset belongs to the recreated topic, not to this log.
+			return false
 		}
-	}
-	return false
+		start := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Start
+		return o.At < start && r.Start(p.Topic, p.Partition) < start && (r == newest || newest.Start(p.Topic, p.Partition) >= start)
+	})) > 0
 }
 
 // Start returns the source's log start offset of a partition, or 0 if that is unknown. r may be nil.

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -16,14 +15,11 @@ import (
 //  2. The operator selects the group again. If its local offset is still 40, the mirror replaces it.
 //  3. If the local offset is 55 instead, consumers have worked here, so the group has moved.
 type ShareCopies struct {
-	// ByName has positions in which only Here and Sent are set.
-	ByName map[string]Group
-	// Changed names the groups that the caller must store.
-	Changed map[string]bool
+	GroupSet // Its positions have only Here and Sent.
 }
 
 func (s *ShareCopies) remember(name string, p client.TopicPartition, sinceMs int64, at *Position) {
-	topicOf(s.ByName, name, p.Topic, sinceMs).Partitions[p.Partition], s.Changed[name] = &Position{Here: at.Here, Sent: at.Sent}, true
+	s.set(name, p, sinceMs, &Position{Here: at.Here, Sent: at.Sent})
 }
 
 // NoteHandover remembers the start offsets that share groups have in the topics of links when this cluster hands those topics over.
@@ -35,17 +31,6 @@ func (s *ShareCopies) NoteHandover(starts Offsets, links map[string]config.Mirro
 			}
 		}
 	}
-}
-
-// Forget drops what is remembered about each pair of a group and a topic for which isGone returns true.
-func (s *ShareCopies) Forget(isGone func(group, topic string, sinceMs int64) bool) {
-	maps.DeleteFunc(s.ByName, func(name string, group Group) bool {
-		before := len(group)
-		if maps.DeleteFunc(group, func(topic string, t *GroupTopic) bool { return isGone(name, topic, t.SinceMs) }); len(group) < before {
-			s.Changed[name] = true
-		}
-		return len(group) == 0
-	})
 }
 
 // firstPosition returns the position with which the mirror begins to track a share group, whose local start offset is here.

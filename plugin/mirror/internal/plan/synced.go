@@ -29,10 +29,8 @@ type syncState struct {
 // advance returns the state updated from the report p of the partition's leader. round is the newest snapshot of the source, or nil.
 func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partition) syncState {
 	var newest syncPoint
-	if round != nil {
-		if t := round.Topics[p.Topic]; t.SinceMs == p.SinceMs && int(p.Index) < len(t.Marks) && t.Marks[p.Index] >= 0 {
-			newest = syncPoint{round.Began, t.Marks[p.Index]}
-		}
+	if at := (client.TopicPartition{Topic: p.Topic, Partition: p.Index}); round != nil && round.Topics[p.Topic].SinceMs == p.SinceMs && round.Mark(at) >= 0 {
+		newest = syncPoint{round.Began, round.Mark(at)}
 	}
 	for _, next := range []syncPoint{s.pending, newest} {
 		// The leader reports when its own fetch last showed the log to be caught up. If that is earlier than the poll, use it,
@@ -142,9 +140,5 @@ func (c *Confirmed) CorrectLag(now time.Time, maxAge time.Duration, p *mirrorsta
 	if p.Reason == "" { // Any other state already tells the operator that the lag is outdated.
 		p.SourceEnd = mirrorstate.Unknown
 	}
-	var at time.Time
-	if times := c.syncedAt[p.Topic]; int(p.Index) < len(times) {
-		at = times[p.Index]
-	}
-	p.SyncedAgo = lagSince(now, at, *p)
+	p.SyncedAgo = lagSince(now, valueOr(c.syncedAt[p.Topic], p.Index, time.Time{}), *p)
 }

@@ -1,10 +1,11 @@
 package plan
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -98,14 +99,12 @@ func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time,
 // MayBeShort reports whether a partition may have lost records on which copied group offsets rely. A new leader does not remember such
 // a loss, so the suspicion lasts until the mirror has caught up with a later snapshot of the source. t may be nil.
 func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
-	var seen Progress
-	if t != nil {
-		seen = t.progress(p.Index)
-	}
+	t = cmp.Or(t, new(Topic))
 	// Log recovery cannot notice missing newest segments, so check that the log still reaches the end that the copied group offsets need.
-	if t != nil && int(p.Index) < len(t.NeededEnds) && p.Reason != mirrorstate.NoLeader && p.End < t.NeededEnds[p.Index] {
+	if int(p.Index) < len(t.NeededEnds) && p.Reason != mirrorstate.NoLeader && p.End < t.NeededEnds[p.Index] {
 		return true
 	}
+	seen := t.progress(p.Index)
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
 }
 
@@ -177,15 +176,12 @@ func (w World) Unverified(topics []string) []string {
 
 // BeforeGap names a partition of the topics that is stopped, or has not yet copied all that the source is known to have compacted, or returns "".
 func (w World) BeforeGap(reports Reports, topics []string) string {
-	for _, name := range topics {
-		for i := range w.Local[name].Partitions {
-			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < max(w.progress(name, i).GapsBelow, p.ReplacementsEnd) {
-				at := client.TopicPartition{Topic: name, Partition: i}.String()
-				if p.Reason != "" {
-					at += ", which has the state " + Explain(p) + ","
-				}
-				return at
-			}
+	for _, p := range w.Reported(reports, topics...) {
+		if p.Reason != "" {
+			return fmt.Sprintf("%s-%d, which has the state %s,", p.Topic, p.Index, Explain(p))
+		}
+		if p.Committed < max(w.progress(p.Topic, p.Index).GapsBelow, p.ReplacementsEnd) {
+			return fmt.Sprintf("%s-%d", p.Topic, p.Index)
 		}
 	}
 	return ""
