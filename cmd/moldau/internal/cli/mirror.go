@@ -28,26 +28,20 @@ func mirrorCommand(a *app) *cobra.Command {
 	return c
 }
 
-// withMirrors calls do with a function that sends a command to the mirror coordinator. Each command gets its own timeout.
-func (a *app) withMirrors(cmd *cobra.Command, do func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error) error {
-	return a.runWithClient(cmd, func(_ context.Context, cl *client.Client) error {
-		return do(func(c mirrorstate.Command) (mirrorstate.Reply, error) {
-			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+c.MaxTime())
-			defer cancel()
-			reply, err := cl.Mirror(ctx, c)
-			if refusal, ok := errors.AsType[*client.MirrorError](err); ok {
-				if text := forTerminal(refusal.Text); refusal.NotFound {
-					err = &NotFoundError{text}
-				} else {
-					err = errors.New(text)
-				}
-			}
-			if errors.Is(err, client.ErrNoMirrors) {
-				err = fmt.Errorf("%w; -b must point to the target Moldau cluster", err)
-			}
-			return reply, err
-		})
-	})
+// askMirrors sends a command to the mirror coordinator, with a timeout of its own.
+func (a *app) askMirrors(cmd *cobra.Command, cl *client.Client, c mirrorstate.Command) (mirrorstate.Reply, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+c.MaxTime())
+	defer cancel()
+	reply, err := cl.Mirror(ctx, c)
+	switch refusal, isRefusal := errors.AsType[*client.MirrorError](err); {
+	case isRefusal && refusal.NotFound:
+		err = &NotFoundError{forTerminal(refusal.Text)}
+	case isRefusal:
+		err = errors.New(forTerminal(refusal.Text))
+	case errors.Is(err, client.ErrNoMirrors):
+		err = fmt.Errorf("%w; -b must point to the target Moldau cluster", err)
+	}
+	return reply, err
 }
 
 // newMirrorChange returns a subcommand that sends c, as a preview unless --apply is set. The caller may bind flags to c.
@@ -55,24 +49,22 @@ func (a *app) newMirrorChange(c *mirrorstate.Command, short string) *cobra.Comma
 	var ok consent
 	cmd := &cobra.Command{
 		Use: string(c.Action) + " SOURCE [TOPIC...]", Short: short, Args: requireAtLeastOneArg("SOURCE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: a.withClient(func(_ context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
 			c.Source, c.Topics, c.Apply = args[0], args[1:], ok.isGiven()
-			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
-				reply, err := send(*c)
-				if err != nil && (len(reply.Changes) == 0 || c.Action != mirrorstate.Promote || !c.Apply) {
-					for _, note := range reply.Notes {
-						if c.Apply && strings.HasPrefix(note, "WARNING") { // The failed command may have made some of its changes.
-							fmt.Fprintln(cmd.ErrOrStderr(), "note:", forTerminal(note))
-						}
+			reply, err := a.askMirrors(cmd, cl, *c)
+			if err != nil && (len(reply.Changes) == 0 || c.Action != mirrorstate.Promote || !c.Apply) {
+				for _, note := range reply.Notes {
+					if c.Apply && strings.HasPrefix(note, "WARNING") { // The failed command may have made some of its changes.
+						fmt.Fprintln(cmd.ErrOrStderr(), "note:", forTerminal(note))
 					}
-					return err
 				}
-				if err = cmp.Or(a.printMirrorReply(cmd, reply, c.Apply), err); err != nil || c.Apply || len(reply.Changes) == 0 {
-					return err
-				}
-				return ok.endPreview(a.bootstrap)
-			})
-		},
+				return err
+			}
+			if err = cmp.Or(a.printMirrorReply(cmd, reply, c.Apply), err); err != nil || c.Apply || len(reply.Changes) == 0 {
+				return err
+			}
+			return ok.endPreview(a.bootstrap)
+		}),
 	}
 	ok.registerFlags(cmd)
 	return a.addFormatFlag(cmd)
@@ -165,22 +157,20 @@ func mirrorVerifyCommand(a *app) *cobra.Command {
 		Use: "verify SOURCE [TOPIC...]", Short: "Compare the records of mirrors with those of the source", Args: requireAtLeastOneArg("SOURCE"),
 		Long: "A broker reads all copied records from both clusters. The exit code is 4 if the records differ, and 1 if\n" +
 			"some could not be read. In both cases, a planned promotion is rejected until a later comparison passes.",
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: a.withClient(func(_ context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
 			c, bar := mirrorstate.Command{Action: mirrorstate.Verify, Source: args[0], Topics: args[1:], Job: rand.Text()}, newProgressBar(cmd.ErrOrStderr())
-			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
-				for {
-					reply, err := send(c)
-					p := reply.Progress
-					if err != nil || p == nil || p.Done {
-						if bar.close(); err != nil || p == nil {
-							return cmp.Or(err, errors.New("the broker has not responded to the command"))
-						}
-						return a.printMirrorFindings(cmd, p)
+			for {
+				reply, err := a.askMirrors(cmd, cl, c)
+				p := reply.Progress
+				if err != nil || p == nil || p.Done {
+					if bar.close(); err != nil || p == nil {
+						return cmp.Or(err, errors.New("the broker has not responded to the command"))
 					}
-					bar.draw(operator.Progress{Moves: p.Partitions, Done: p.DonePartitions, Copied: p.Bytes, Bytes: p.Bytes * int64(p.Partitions) / int64(max(p.DonePartitions, 1))}, "partitions")
+					return a.printMirrorFindings(cmd, p)
 				}
-			})
-		},
+				bar.draw(operator.Progress{Moves: p.Partitions, Done: p.DonePartitions, Copied: p.Bytes, Bytes: p.Bytes * int64(p.Partitions) / int64(max(p.DonePartitions, 1))}, "partitions")
+			}
+		}),
 	})
 }
 

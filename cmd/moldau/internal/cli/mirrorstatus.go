@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
 )
@@ -22,18 +24,16 @@ func mirrorStatusCommand(a *app) *cobra.Command {
 			"code is 4 if a partition has stopped or cannot reach the source, or if group offsets are held back. A\n" +
 			"change of leaders at the source is reported only after 30 s, and a pause only if a restore has caused\n" +
 			"it.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
-				reply, err := send(mirrorstate.Command{Action: mirrorstate.Status, Source: append(args, "")[0]})
-				if err != nil {
-					return err
-				}
-				if err = a.printMirrorStatus(cmd.OutOrStdout(), reply.Sources, partitions); err == nil && slices.ContainsFunc(reply.Sources, mirrorstate.Source.IsAtRisk) {
-					err = atRiskError{errors.New("a mirror needs attention; see " + DocsURL + "docs/guide/runbook.md#a-mirror-has-stopped")}
-				}
+		RunE: a.withClient(func(_ context.Context, cmd *cobra.Command, cl *client.Client, args []string) error {
+			reply, err := a.askMirrors(cmd, cl, mirrorstate.Command{Action: mirrorstate.Status, Source: append(args, "")[0]})
+			if err != nil {
 				return err
-			})
-		},
+			}
+			if err = a.printMirrorStatus(cmd.OutOrStdout(), reply.Sources, partitions); err == nil && slices.ContainsFunc(reply.Sources, mirrorstate.Source.IsAtRisk) {
+				err = atRiskError{errors.New("a mirror needs attention; see " + DocsURL + "docs/guide/runbook.md#a-mirror-has-stopped")}
+			}
+			return err
+		}),
 	}
 	c.Flags().BoolVar(&partitions, "by-partition", false, "show a row for each partition")
 	return a.addFormatFlag(c)
@@ -86,25 +86,22 @@ func printMirrorSource(out io.Writer, s mirrorstate.Source, byPartition bool) (e
 			fmt.Fprintln(out, describeLastRound(s))
 		}
 	}
-	var lines []string
+	printEach := func(prefix string, texts ...string) {
+		for _, text := range texts {
+			fmt.Fprintln(out, forTerminal(prefix+text))
+		}
+	}
 	if s.HeldBy != "" && s.Choice.Groups != "" {
-		lines = append(lines, "group offsets are waiting for "+s.HeldBy)
+		printEach("group offsets are waiting for ", s.HeldBy)
 	}
 	if len(s.MovedGroups) > 0 {
-		lines = append(lines, "groups that have failed over to this cluster: "+units.Abridge(s.MovedGroups))
+		printEach("groups that have failed over to this cluster: ", units.Abridge(s.MovedGroups))
 	}
 	if len(s.Promoted) > 0 {
-		lines = append(lines, "promoted: "+units.Abridge(s.Promoted))
+		printEach("promoted: ", units.Abridge(s.Promoted))
 	}
-	for _, problem := range s.Problems {
-		lines = append(lines, "PROBLEM: "+problem)
-	}
-	for _, note := range s.Notes {
-		lines = append(lines, "note: "+note)
-	}
-	for _, line := range lines {
-		fmt.Fprintln(out, forTerminal(line))
-	}
+	printEach("PROBLEM: ", s.Problems...)
+	printEach("note: ", s.Notes...)
 	return err
 }
 
