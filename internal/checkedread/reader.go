@@ -129,8 +129,21 @@ func (r Reader) FetchByEpoch(ctx context.Context, from position.End, maxBytes in
 // NewCompactedRange records that compaction has removed records of resp from the offset first on. After an error, the caller
 // must not read past first, because it could not notice later if the log lost the newer records with the same keys.
 func (r Reader) NewCompactedRange(ctx context.Context, first int64, resp *Response) (position.CompactedRange, error) {
-	seen := position.Seen{Epoch: r.Epoch, HighWatermark: resp.HighWatermark}
-	return position.NewCompactedRange(first, seen, func(epoch int32) (int32, int64, error) { return r.Log.EpochEnd(ctx, r.Partition, epoch) })
+	t := position.CompactedRange{First: first, HighWatermark: resp.HighWatermark, Epoch: r.Epoch}
+	// Find the epoch that wrote the last offset below the high watermark. The current epoch will not do if it has no records yet,
+	// because other replicas never learn of such an epoch.
+	for t.Epoch > 0 {
+		epoch, end, err := r.Log.EpochEnd(ctx, r.Partition, t.Epoch-1)
+		if err != nil || epoch < 0 || epoch >= t.Epoch || end < t.HighWatermark {
+			return t, err
+		}
+		if end > t.HighWatermark { // The high watermark may have been higher when the cleaner ran (KIP-207).
+			return t, errors.New("compaction has removed records, and the high watermark of the new leader is too low to tell for which; " +
+				"the partition needs min.insync.replicas")
+		}
+		t.Epoch = epoch
+	}
+	return t, nil
 }
 
 // ScanError means that [Reader.Scan] could not fetch the batch at Offset.

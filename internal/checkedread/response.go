@@ -2,6 +2,7 @@ package checkedread
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 
@@ -76,8 +77,16 @@ func (r *Response) SkipLost(offset int64) int64 {
 }
 
 // FindCompacted returns the first offset in [from, to) whose record compaction may have removed, or to if compaction has removed none.
+// Offsets lost to corruption do not count.
 func (r *Response) FindCompacted(from, to int64) int64 {
-	return position.FindCompacted(from, to, r.Batches, r.SkipLost)
+	for _, b := range r.Batches {
+		from = r.SkipLost(from)
+		if b.BaseOffset() > from || from < b.NextOffset() && int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
+			return min(from, to)
+		}
+		from = b.NextOffset()
+	}
+	return to
 }
 
 // Advance returns the transactions that are open at the end of the offset range [from, to). r must be the response to a fetch at the start
@@ -94,23 +103,38 @@ func (r *Response) EpochBefore(offset int64) int32 {
 	return -1
 }
 
+// RecordLimits limit the memory for reading one Kafka record. A record that exceeds them becomes a row with an error in _kafka.error.
+type RecordLimits struct {
+	Bytes   int64 // Of a record in a compressed batch.
+	Headers int   // Their memory is 50 times their bytes.
+}
+
 // Records returns the committed records of a batch from an offset on. Each record is valid until the next one. If the
 // batch is invalid, the last element is an error.
 //
 // It does not use the decoder of franz-go, which stops at some records that Kafka accepts.
-func Records(b client.FetchedBatch, limits columns.RecordLimits, partition int32, from int64) iter.Seq2[*columns.Record, error] {
+func Records(b client.FetchedBatch, limits RecordLimits, partition int32, from int64) iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
 		if b.IsControl() || b.IsAborted {
 			return
 		}
-		r, it, tooMany := &columns.Record{Partition: partition}, limits.Records(b.Batch), b.CheckRoomForRecords()
+		r, it, tooMany := &columns.Record{Partition: partition}, b.Records(limits.Bytes), b.CheckRoomForRecords()
 		defer it.Close()
+		it.PassOversizedRecords()
+		it.LimitHeaders(limits.Headers + 1)
 		for correct := b.NewOffsetCorrector(); tooMany == nil && it.Next(); {
 			if r.Offset = correct(it.Offset()); r.Offset < from {
 				continue
 			}
 			from = r.Offset + 1
-			if limits.Read(it, r); !yield(r, nil) {
+			in := it.Record()
+			r.Timestamp, r.Key, r.Value, r.Headers, r.Err = it.Timestamp(), in.Key, in.Value, in.Headers, nil
+			if it.IsOversized() {
+				r.Err = fmt.Errorf("the record has more than %d bytes, so its row has none of them", limits.Bytes)
+			} else if len(r.Headers) > limits.Headers {
+				r.Err = fmt.Errorf("the record has more than %d headers, so its row has only the first ones", limits.Headers)
+			}
+			if !yield(r, nil) {
 				return
 			}
 		}

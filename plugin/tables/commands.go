@@ -233,18 +233,11 @@ func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestat
 	if _, err := s.keeper.Store.List(ctx, name+"-", "", 1); err != nil && !errors.Is(err, objectstore.ErrNotFound) {
 		return nil, refusef("the store of %s does not work: %w", config.TablesURL, err)
 	}
-	p, err := s.keeper.Preview(ctx, &source, heads.Named(name))
+	sample, err := s.keeper.Preview(ctx, &source, heads.Named(name))
 	if keeper.CauseOf(err) == keeper.CauseRegistry {
 		return nil, refusal{err}
-	} else if err != nil {
-		return nil, err
 	}
-	sample := &tablestate.Sample{Name: name, Mode: string(mode), Rows: p.Rows, ErrorRows: p.ErrorRows, FirstError: p.FirstError}
-	sample.PartialRows, sample.Warnings = p.Losses.Rows, p.Losses.Describe()
-	for _, f := range p.Schema.Fields {
-		sample.Columns = append(sample.Columns, tablestate.Column{Name: f.Name, Type: f.TypeName()})
-	}
-	return sample, nil
+	return sample, err
 }
 
 // presentMode returns the topic's moldau.table, or the mode of the last append if the table is off, or else "". h is the table, or nil.
@@ -300,7 +293,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 			feed(&e, f)
 		}
 		if c := s.mu.chores[h.ID]; c != nil {
-			note(&e, &c.job)
+			note(&e, c)
 			// A maintenance job that must still publish the table has not yet checked that its files exist.
 			e.mayLackFiles = e.mayLackFiles || c.isUnpublished
 		}

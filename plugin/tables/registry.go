@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
@@ -103,14 +101,9 @@ func (s *schemaSource) readMirror(ctx context.Context, topic string, link config
 	report = mirrorReport{mirrorstate.Partition{Key: key, Reason: mirrorstate.NoLeader, ConfirmedAgo: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown}, time.Now()}
 	ctx, cancel := context.WithTimeout(ctx, mirrorReportLifetime/2)
 	defer cancel()
-	req := kmsg.NewPtrDescribeClusterRequest()
-	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: link.Source})
-	if resp, err := s.node.Request(ctx, leader, req); err == nil {
-		all, _ := mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
-		for _, p := range all {
-			if p.Key == key {
-				report.Partition = p
-			}
+	for _, p := range (keeper.KafkaLog{Kafka: s.node.Request}).MirrorReports(ctx, leader, link.Source) {
+		if p.Key == key {
+			report.Partition = p
 		}
 	}
 	s.mu.Lock()

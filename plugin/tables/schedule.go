@@ -147,9 +147,6 @@ type feed struct {
 	hurry func()
 }
 
-// chore is this broker's state for the maintenance of one table, such as merging and deleting files.
-type chore struct{ job }
-
 // setLag stores a new measurement of the table's lag. If the oldest unread batch is still in tiered storage, the previous
 // lag.Oldest stays. If unread records have no known timestamp, their age counts from the first measurement that found them.
 func (f *feed) setLag(lag keeper.Lag) {
@@ -181,13 +178,11 @@ func (f *feed) isDue(now time.Time) bool {
 }
 
 func (s *service) schedule() {
-	timer := time.NewTicker(tick)
-	defer timer.Stop()
-	for {
+	for ticks := time.Tick(tick); ; {
 		s.watchContact()
 		s.startDueJobs()
 		select {
-		case <-timer.C:
+		case <-ticks:
 		case <-s.wake:
 		case <-s.life.Done():
 			return
@@ -281,7 +276,7 @@ func (s *service) startDueJobs() {
 			continue
 		}
 		if hints := s.foreignHints.Load(); hints > s.mu.republished[id] && h.Generation == s.keeper.Generation && !s.isDrill && s.keepsUp(m, h) {
-			c = cmp.Or(c, new(chore))
+			c = cmp.Or(c, new(job))
 			c.isUnpublished, s.mu.republished[id] = true, hints
 		}
 		publish := c != nil && c.isUnpublished
@@ -289,7 +284,7 @@ func (s *service) startDueJobs() {
 			delete(s.mu.chores, id)
 			continue
 		}
-		c = cmp.Or(c, new(chore))
+		c = cmp.Or(c, new(job))
 		c.isRunning, c.startedAt, s.mu.chores[id] = true, now, c
 		s.running.Go(func() { s.runUpkeep(c, h, publish) })
 	}
@@ -302,7 +297,7 @@ func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 	if f.isRunning || !f.isUnpublished || h == nil {
 		return !f.isRunning
 	}
-	c := cmp.Or(s.mu.chores[h.ID], new(chore))
+	c := cmp.Or(s.mu.chores[h.ID], new(job))
 	if !c.isRunning {
 		c.isUnpublished, s.mu.chores[h.ID] = true, c
 	}
@@ -321,10 +316,10 @@ func (s *service) policyLocked(h *plan.Head) plan.Policy {
 
 func (s *service) confirm(ctx context.Context, name string) (*keeper.Source, error) {
 	m, err := s.node.ConfirmedMetadata(ctx)
-	if t := s.readTopic(m, name); t != nil && err == nil {
-		return &t.Source, nil
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	return s.readTopic(m, name).source(), nil
 }
 
 // keepsUp reports whether this broker does a table's maintenance. That is the task of the leader of the topic's partition
@@ -541,7 +536,7 @@ func (s *service) checkPartitions(ctx context.Context, h *plan.Head) error {
 	})
 }
 
-func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
+func (s *service) runUpkeep(c *job, h *plan.Head, publish bool) {
 	ctx := s.life
 	err := s.upkeeps.run(ctx, func() error {
 		if err := s.checkMayWrite(); err != nil {
@@ -569,7 +564,7 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.finishLocked(&c.job, h.Topic, err, publish, 5*time.Minute)
+	s.finishLocked(c, h.Topic, err, publish, 5*time.Minute)
 }
 
 // finishLocked records the result of a job. wasUnpublished means that version-hint.text was outdated, and may still be.

@@ -1,10 +1,6 @@
 package tables
 
-import (
-	"cmp"
-	"context"
-	"sync"
-)
+import "context"
 
 // A semaphore serves its callers in the order of arrival, but gives every second free slot to an urgent caller.
 type semaphore struct {
@@ -50,15 +46,4 @@ func (s semaphore) without(wait func()) {
 	<-s.slots
 	wait()
 	s.slots <- struct{}{}
-}
-
-// atOnce calls do concurrently for each i from 0 to n-1, and returns the first of their errors.
-func atOnce(n int, do func(int) error) error {
-	var running sync.WaitGroup
-	errs := make([]error, n)
-	for i := range n {
-		running.Go(func() { errs[i] = do(i) })
-	}
-	running.Wait()
-	return cmp.Or(errs...)
 }

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/checkedread"
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
+	"github.com/moldau-broker/moldau/internal/parallel"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
@@ -70,17 +70,10 @@ func (s *service) askForStarts(ctx context.Context, f *feed, t *topic) {
 	if f.starts == nil {
 		f.starts = map[int32]position.End{}
 	}
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for _, leaders := range byBroker {
-		part := t.Source
-		part.Leaders, part.Others = leaders, nil
-		asking.Go(func() {
-			found := s.keeper.FindStarts(ctx, &part)
-			mu.Lock()
-			defer mu.Unlock()
-			maps.Copy(f.starts, found)
-		})
+	ask := func(leaders []checkedread.Leader) map[int32]position.End {
+		return s.keeper.FindStarts(ctx, &t.Source, leaders)
 	}
-	asking.Wait()
+	for _, found := range parallel.Map(slices.Collect(maps.Values(byBroker)), len(byBroker), ask) {
+		maps.Copy(f.starts, found)
+	}
 }

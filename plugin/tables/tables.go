@@ -23,7 +23,9 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/parallel"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/plugin/tables/keeper"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
@@ -80,7 +82,7 @@ type service struct {
 		// feeds has the append state of each topic whose table is turned on, by topic name.
 		feeds map[string]*feed
 		// chores has the state of the maintenance jobs, by table id.
-		chores map[string]*chore
+		chores map[string]*job
 		// republished has, by table id, the value of s.foreignHints when this broker last scheduled a rewrite of the table's
 		// version-hint.text. If s.foreignHints is higher, another cluster may have overwritten that file since, so it is written again.
 		republished map[string]int32
@@ -154,14 +156,15 @@ func (s *service) Start() error {
 		return err
 	}
 	s.life, s.end = context.WithCancel(context.Background())
-	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
+	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*job{}, map[string]int32{}
 	s.journal = newHeadJournal(s.life, node)
 	s.store = &watchedStore{store: store, place: place}
 	s.keeper = &keeper.Keeper{
 		Store: s.store, Place: place, Generation: metadata.Generation(), Backup: node.Backup().ID(), Journal: s.journal, Log: keeper.KafkaLog{Kafka: node.Request},
 		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
-		Rules: s.rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, Idle: s.threads.without, AtOnce: atOnce,
-		NewFile: func() (keeper.File, error) { return node.NewTemporaryFile() },
+		Rules: s.rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, Idle: s.threads.without,
+		AtOnce:  func(keys []string, do func(string) error) error { return cmp.Or(parallel.Map(keys, len(keys), do)...) },
+		NewFile: func() (scratch.Disk, error) { return node.NewTemporaryFile() },
 		Now:     time.Now, ClockLeadMillis: s.clockLeadMillis, Sleep: retry.Sleep, Random: rand.Uint64,
 	}
 	if strings.ContainsAny(place, "#?") {

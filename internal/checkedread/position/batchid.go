@@ -1,14 +1,6 @@
 package position
 
-// Header is a [Batch] that also gives the header fields by which one record batch differs from another at the same offsets.
-type Header interface {
-	Batch
-	LeaderEpoch() int32
-	BaseSequence() int32
-	MaxTimestamp() int64
-	HasDeleteHorizon() bool
-	CRC() uint32
-}
+import "github.com/moldau-broker/moldau/internal/client"
 
 // BatchID identifies a record batch, even after compaction. The zero value is no batch.
 type BatchID struct {
@@ -27,7 +19,7 @@ type BatchID struct {
 }
 
 // BatchBefore returns the identity of the batch that holds offset-1. It returns zero if that batch is missing or has no records.
-func BatchBefore[B Header](offset int64, batches []B) (found BatchID) {
+func BatchBefore(offset int64, batches []client.FetchedBatch) (found BatchID) {
 	for _, b := range batches {
 		switch {
 		case offset <= b.BaseOffset() || offset > b.NextOffset() || b.RecordCount() == 0: // An empty batch may replace several others.

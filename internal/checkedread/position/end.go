@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -69,7 +70,7 @@ type Sum struct {
 
 // Add returns the checksum s extended by the offsets of the batch that lie in [s.Offset, end). The result is the same whether a
 // batch is added at once or in parts.
-func (s Sum) Add(b Header, end int64) Sum {
+func (s Sum) Add(b client.FetchedBatch, end int64) Sum {
 	base, end := b.BaseOffset(), min(b.NextOffset(), end)
 	weight := (uint64(base)<<32 | uint64(b.CRC())) * 0x9e3779b97f4a7c15 // Mix the bits, so that two changes do not cancel out.
 	return Sum{end, s.Value + (weight^weight>>29|1)*uint64(max(end-max(base, s.Offset), 0))}
@@ -77,7 +78,7 @@ func (s Sum) Add(b Header, end int64) Sum {
 
 // WithSums returns the new position e with updated checksums: the Sums of the previous position, from, plus one at e.Offset. batches are the
 // batches between the two positions. To keep the list short, old sums are dropped, until about two remain per eightfold distance from e.Offset.
-func WithSums[B Header](e, from End, batches []B) End {
+func (e End) WithSums(from End, batches []client.FetchedBatch) End {
 	if len(from.Sums) == 0 {
 		from.Sums = []Sum{{Offset: from.Offset}}
 	}

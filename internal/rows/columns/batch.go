@@ -7,6 +7,8 @@ import (
 	"iter"
 	"math"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
 // Column holds the entries of one Parquet column (a [Leaf]). An entry is a value, a null, or an empty list or map, and has
@@ -56,15 +58,15 @@ func (c *Column) addBytes(b []byte) {
 }
 
 // Width returns how many bytes a value of the kind takes in [Column.Data], or 0 if the size varies and each value has a length prefix.
-func Width(kind Kind) int {
+func Width(kind typed.Kind) int {
 	switch kind {
-	case String, Binary:
+	case typed.String, typed.Binary:
 		return 0
-	case Boolean:
+	case typed.Boolean:
 		return 1
-	case Int, Date, Float:
+	case typed.Int, typed.Date, typed.Float:
 		return 4
-	case Decimal:
+	case typed.Decimal:
 		return 16
 	}
 	return 8
@@ -86,7 +88,7 @@ func cutValue(data []byte, width int) (value, rest []byte, ok bool) {
 }
 
 // Values returns the bytes of each value that is not null.
-func (c *Column) Values(kind Kind) iter.Seq[[]byte] {
+func (c *Column) Values(kind typed.Kind) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		width := Width(kind)
 		for value, rest, ok := cutValue(c.Data, width); ok && yield(value); {
@@ -144,29 +146,9 @@ func (b *Batch) Columns() []Column { return b.columns }
 // Len returns the number of rows.
 func (b *Batch) Len() int { return b.rows }
 
-// Partials returns the number of rows whose Kafka record was decoded, but has data that the columns cannot hold. Such a row has _kafka.raw set.
-func (b *Batch) Partials() (n int) {
-	const set = 2 // The definition level of a field of _kafka.
-	hasError := make([]bool, 0, b.rows)
-	for _, run := range b.kafka()[errorLeaf].Levels {
-		for range run.Count {
-			hasError = append(hasError, run.Definition == set)
-		}
-	}
-	for _, run := range b.kafka()[rawLeaf].Levels {
-		for _, isError := range hasError[:run.Count] {
-			if run.Definition == set && !isError {
-				n++
-			}
-		}
-		hasError = hasError[run.Count:]
-	}
-	return n
-}
-
 // Errors returns the number of rows whose record could not be decoded.
 func (b *Batch) Errors() (n int) {
-	for range b.kafka()[errorLeaf].Values(String) {
+	for range b.kafka()[errorLeaf].Values(typed.String) {
 		n++
 	}
 	return n

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schema/typed"
 	"github.com/moldau-broker/moldau/internal/schemaid"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 const (
@@ -31,19 +32,13 @@ var (
 	errTooLarge = errors.New("the value has too many elements for the columns of the table")
 )
 
-// Header is a header of a record. A nil Value is null.
-type Header struct {
-	Key   string
-	Value []byte
-}
-
 // Record is a record of a topic. A nil Key or Value is null.
 type Record struct {
 	Partition  int32
 	Offset     int64
 	Timestamp  int64 // In milliseconds. It becomes null if it is negative, or after the year 9999.
 	Key, Value []byte
-	Headers    []Header
+	Headers    []batch.RecordHeader
 	Err        error // Why the record could not be read whole, or nil. Its row then has that error, and the value as raw bytes.
 }
 
@@ -140,7 +135,7 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 	switch {
 	case r.Value == nil, err != nil:
 		t = nil
-	case t != nil && t.Kind == String && !utf8.Valid(r.Value):
+	case t != nil && t.Kind == typed.String && !utf8.Valid(r.Value):
 		err = errNotText
 	case t == nil:
 		var data schemaid.Data
@@ -204,7 +199,7 @@ func (c *Converter) read(s *knownSchema, data schemaid.Data) (*typed.Type, error
 func findSchemaID(r *Record) (schemaid.Data, error) {
 	var header []byte
 	for _, h := range r.Headers {
-		if h.Key == schemaid.ValueHeader {
+		if string(h.Key) == schemaid.ValueHeader {
 			header = h.Value
 		}
 	}
@@ -302,7 +297,7 @@ func addKafka(b *Batch, r *Record, id []byte, err error, raw []byte) {
 		k[headerValueLeaf].AddLevels(0, set, 1)
 	}
 	for i, h := range r.Headers {
-		repetition, key := uint8(min(i, 1)), []byte(h.Key)
+		repetition, key := uint8(min(i, 1)), h.Key
 		if !utf8.Valid(key) {
 			key = bytes.ToValidUTF8(key, []byte("\uFFFD"))
 		}

@@ -2,6 +2,8 @@ package columns
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
@@ -35,7 +37,7 @@ type jsonField struct {
 	IsJSON   bool      `json:"moldau-json,omitempty"`    // Of the innermost field, because a type without parts has no keys.
 }
 
-// jsonObject is a jsonType without its methods, so that MarshalJSON and UnmarshalJSON do not call themselves forever.
+// jsonObject is a jsonType without its methods, so that they do not call themselves forever.
 type jsonObject jsonType
 
 // MarshalJSON implements json.Marshaler.
@@ -46,17 +48,17 @@ func (t *jsonType) MarshalJSON() ([]byte, error) {
 	return json.Marshal((*jsonObject)(t))
 }
 
-// UnmarshalJSON implements json.Unmarshaler.
-func (t *jsonType) UnmarshalJSON(text []byte) error {
-	if text[0] == '"' {
-		return json.Unmarshal(text, &t.Type)
+// UnmarshalJSONFrom implements json.UnmarshalerFrom. Unlike UnmarshalJSON, it does not scan the text again at each level of nesting.
+func (t *jsonType) UnmarshalJSONFrom(in *jsontext.Decoder) error {
+	if in.PeekKind() == '"' {
+		return jsonv2.UnmarshalDecode(in, &t.Type)
 	}
-	return json.Unmarshal(text, (*jsonObject)(t))
+	return jsonv2.UnmarshalDecode(in, (*jsonObject)(t))
 }
 
 // MarshalJSON returns the schema as an entry of "schemas" in Iceberg's metadata.json.
 func (s *Schema) MarshalJSON() ([]byte, error) {
-	t := toJSON(&Field{Kind: Struct, Fields: s.Fields})
+	t := toJSON(&Field{Kind: typed.Struct, Fields: s.Fields})
 	t.SchemaID = &s.ID
 	return json.Marshal(t)
 }
@@ -64,13 +66,13 @@ func (s *Schema) MarshalJSON() ([]byte, error) {
 func toJSON(f *Field) *jsonType {
 	t := &jsonType{Type: f.Kind.String()}
 	switch f.Kind {
-	case Struct:
+	case typed.Struct:
 		for _, part := range f.Fields {
 			t.Fields = append(t.Fields, jsonField{ID: part.ID, Name: part.Name, Type: toJSON(part), Sources: part.Sources, IsJSON: part.innermost().IsJSON})
 		}
-	case List:
+	case typed.List:
 		t.ElementID, t.Element, t.ElementRequired = f.Fields[0].ID, toJSON(f.Fields[0]), new(false)
-	case Map:
+	case typed.Map:
 		t.KeyID, t.Key = f.Fields[0].ID, toJSON(f.Fields[0])
 		t.ValueID, t.Value, t.ValueRequired = f.Fields[1].ID, toJSON(f.Fields[1]), new(false)
 	default:
@@ -90,9 +92,6 @@ func (s *Schema) UnmarshalJSON(text []byte) error {
 }
 
 func parseSchema(text []byte) (*Schema, error) {
-	if isTooDeep(text) {
-		return nil, errors.New("it is nested too deeply")
-	}
 	var t jsonType
 	if err := json.Unmarshal(text, &t); err != nil {
 		return nil, err
@@ -102,7 +101,7 @@ func parseSchema(text []byte) (*Schema, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case root.Kind != Struct || t.SchemaID == nil || !reflect.DeepEqual(root.Fields[len(root.Fields)-1], newKafkaField()):
+	case root.Kind != typed.Struct || t.SchemaID == nil || !reflect.DeepEqual(root.Fields[len(root.Fields)-1], newKafkaField()):
 		return nil, errors.New("it has no schema-id, or its last column is not _kafka")
 	}
 	s := newSchema(*t.SchemaID, root.Fields)
@@ -110,25 +109,6 @@ func parseSchema(text []byte) (*Schema, error) {
 		return nil, errors.New("it has too many columns")
 	}
 	return s, nil
-}
-
-// isTooDeep reports whether the JSON is nested deeper than any valid schema. Parsing that would be slow, because each level is scanned again.
-func isTooDeep(text []byte) bool {
-	const maxDepth = 4 * (typed.MaxDepth + 2)
-	depth, inString := 0, false
-	for i := 0; i < len(text) && depth <= maxDepth; i++ {
-		switch c := text[i]; {
-		case c == '"':
-			inString = !inString
-		case c == '\\':
-			i++
-		case !inString && (c == '{' || c == '['):
-			depth++
-		case !inString && (c == '}' || c == ']'):
-			depth--
-		}
-	}
-	return depth > maxDepth
 }
 
 // maxFieldID limits the Iceberg field ids of a stored schema. Even the widest and deepest valid schema needs far fewer ids.
@@ -139,20 +119,20 @@ func fromJSON(t *jsonType, id int32, name string, ids map[int32]bool, depth int)
 		return nil, fmt.Errorf("the field %.100q has no type, or no id of its own, or is nested too deeply", name)
 	}
 	ids[id] = true
-	f := &Field{ID: id, Name: name, Kind: Decimal}
+	f := &Field{ID: id, Name: name, Kind: typed.Decimal}
 	if _, err := fmt.Sscanf(t.Type, "decimal(%d, %d)", &f.Precision, &f.Scale); err != nil {
 		f.Precision, f.Scale = 0, 0
-		for f.Kind = Boolean; f.Kind <= Map && f.Kind.String() != t.Type; {
+		for f.Kind = typed.Boolean; f.Kind <= typed.Map && f.Kind.String() != t.Type; {
 			f.Kind++
 		}
 	}
 	var parts []jsonField
 	switch f.Kind {
-	case Struct:
+	case typed.Struct:
 		parts = t.Fields
-	case List:
+	case typed.List:
 		parts = []jsonField{{ID: t.ElementID, Name: "element", Type: t.Element}}
-	case Map:
+	case typed.Map:
 		parts = []jsonField{{ID: t.KeyID, Name: "key", Type: t.Key}, {ID: t.ValueID, Name: "value", Type: t.Value}}
 	}
 	names := map[string]bool{}
@@ -165,11 +145,11 @@ func fromJSON(t *jsonType, id int32, name string, ids map[int32]bool, depth int)
 			return nil, fmt.Errorf("the field with the id %d has no name of its own", p.ID)
 		}
 		inner := part.innermost()
-		inner.IsJSON = p.IsJSON && inner.Kind == String
+		inner.IsJSON = p.IsJSON && inner.Kind == typed.String
 		names[foldCase(p.Name)], part.Sources, f.Fields = true, p.Sources, append(f.Fields, part)
 	}
-	isBadDecimal := f.Kind == Decimal && (f.Precision < 1 || f.Precision > typed.MaxPrecision || f.Scale < 0 || f.Scale > f.Precision)
-	if f.Kind > Map || isBadDecimal || f.Kind == Struct && len(parts) == 0 || f.Kind == Map && f.Fields[0].Kind >= Struct {
+	isBadDecimal := f.Kind == typed.Decimal && (f.Precision < 1 || f.Precision > typed.MaxPrecision || f.Scale < 0 || f.Scale > f.Precision)
+	if f.Kind > typed.Map || isBadDecimal || f.Kind == typed.Struct && len(parts) == 0 || f.Kind == typed.Map && f.Fields[0].Kind >= typed.Struct {
 		return nil, fmt.Errorf("the field %.100q has the invalid type %.40q", name, t.Type)
 	}
 	return f, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/internal/schema/typed"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // A Loss counts the rows in which one column could not hold the data of the Kafka record, for one reason such as a date out of
@@ -21,10 +22,7 @@ func (l Loss) String() string {
 	if l.Column != "" {
 		subject = fmt.Sprintf("the column %q", l.Column)
 	}
-	if l.Rows == 1 {
-		return fmt.Sprintf("in 1 row, %s %s", subject, l.Reason)
-	}
-	return fmt.Sprintf("in %d rows, %s %s", l.Rows, subject, l.Reason)
+	return fmt.Sprintf("in %s, %s %s", units.Count(l.Rows, "row"), subject, l.Reason)
 }
 
 func (l Loss) hasCauseOf(other Loss) bool {
@@ -85,7 +83,7 @@ func (p *plan) pathTo(v *typed.Values, i, item int) string {
 	for k := 0; k < len(p.parts) && i <= item; k, i = k+1, v.Next(i) {
 		switch part := &p.parts[k]; {
 		case item >= v.Next(i):
-		case item > i && part.column.Kind == Struct:
+		case item > i && part.column.Kind == typed.Struct:
 			return part.column.Name + "." + part.pathTo(v, i+1, item)
 		default:
 			return part.column.Name

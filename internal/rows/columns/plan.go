@@ -35,9 +35,9 @@ func planFields(columns []*Field, fields []typed.Field) (p plan, ok bool) {
 
 func planValue(c *Field, t *typed.Type) (p plan, ok bool) {
 	switch c.Kind {
-	case Struct:
+	case typed.Struct:
 		p, ok = planFields(c.Fields, t.Fields)
-	case List, Map:
+	case typed.List, typed.Map:
 		p.parts = make([]plan, len(c.Fields))
 		for i := range p.parts {
 			if p.parts[i], ok = planValue(c.Fields[i], t.Fields[i].Type); !ok {
@@ -57,24 +57,24 @@ func (p *plan) add(b *Batch, v *typed.Values, i int, repetition uint8) {
 	switch {
 	case item.IsNull():
 		b.addEmpty(f, repetition, f.definition-1)
-	case f.Kind < Struct:
+	case f.Kind < typed.Struct:
 		c := &b.columns[f.first]
 		c.AddLevels(repetition, f.definition, 1)
 		switch f.Kind {
-		case String, Binary:
+		case typed.String, typed.Binary:
 			c.addBytes(v.BytesOf(item))
-		case Decimal:
+		case typed.Decimal:
 			c.Data = append(c.room(16), v.BytesOf(item)...)
-		case Boolean:
+		case typed.Boolean:
 			c.Data = append(c.room(1), byte(item.Number))
-		case Int, Date:
+		case typed.Int, typed.Date:
 			c.Data = binary.LittleEndian.AppendUint32(c.room(4), uint32(item.Number))
-		case Float:
+		case typed.Float:
 			c.Data = binary.LittleEndian.AppendUint32(c.room(4), math.Float32bits(float32(math.Float64frombits(uint64(item.Number)))))
 		default:
 			c.Data = binary.LittleEndian.AppendUint64(c.room(8), uint64(item.Number))
 		}
-	case f.Kind == Struct:
+	case f.Kind == typed.Struct:
 		p.addFields(b, v, i+1, repetition)
 	case item.Number == 0:
 		b.addEmpty(f, repetition, f.definition)
@@ -104,9 +104,9 @@ func (p *plan) countEntries(v *typed.Values, i int) (entries, next int) {
 		part, repeats := &p.parts[k], int64(0)
 		switch item := v.Items[i]; {
 		case item.IsNull():
-		case part.column.Kind == Struct:
+		case part.column.Kind == typed.Struct:
 			repeats = 1
-		case part.column.Kind > Struct:
+		case part.column.Kind > typed.Struct:
 			repeats = item.Number
 		}
 		if repeats == 0 {

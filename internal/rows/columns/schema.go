@@ -39,32 +39,11 @@ func ParseMode(text string) (Mode, error) {
 	return "", fmt.Errorf("%.40q is not schema, raw or text", text)
 }
 
-// Kind is an Iceberg type without its parameters, such as decimal without a precision or list without an element type.
-type Kind = typed.Kind
-
-// The kinds.
-const (
-	Boolean     = typed.Boolean
-	Int         = typed.Int
-	Long        = typed.Long
-	Float       = typed.Float
-	Double      = typed.Double
-	Decimal     = typed.Decimal
-	Date        = typed.Date
-	Timestamp   = typed.Timestamp
-	TimestampTZ = typed.TimestampTZ
-	String      = typed.String
-	Binary      = typed.Binary
-	Struct      = typed.Struct
-	List        = typed.List
-	Map         = typed.Map
-)
-
 // Field is a column of a table, or a field nested in a column. All fields are optional, except for the keys of maps.
 type Field struct {
 	ID               int32 // Iceberg's field id.
 	Name             string
-	Kind             Kind
+	Kind             typed.Kind
 	Precision, Scale int      // Of a Decimal.
 	IsJSON           bool     // Of a String. Plain strings get another column, because a query could not tell them from JSON.
 	Fields           []*Field // Those of a Struct; "element" of a List; "key" and "value" of a Map.
@@ -78,7 +57,7 @@ type Field struct {
 
 // TypeName returns the field's type in readable form, such as list<string>. For a primitive type it returns Iceberg's name.
 func (f *Field) TypeName() string {
-	if f.Kind == Decimal {
+	if f.Kind == typed.Decimal {
 		return fmt.Sprintf("decimal(%d, %d)", f.Precision, f.Scale)
 	}
 	if len(f.Fields) == 0 {
@@ -86,7 +65,7 @@ func (f *Field) TypeName() string {
 	}
 	var parts []string
 	for _, part := range f.Fields {
-		if f.Kind == Struct {
+		if f.Kind == typed.Struct {
 			parts = append(parts, part.Name+": "+part.TypeName())
 		} else {
 			parts = append(parts, part.TypeName())
@@ -97,7 +76,7 @@ func (f *Field) TypeName() string {
 
 // innermost follows list elements and map values down to the first field that is neither a list nor a map. That may be f itself.
 func (f *Field) innermost() *Field {
-	for f.Kind == List || f.Kind == Map {
+	for f.Kind == typed.List || f.Kind == typed.Map {
 		f = f.Fields[len(f.Fields)-1]
 	}
 	return f
@@ -144,16 +123,16 @@ const (
 )
 
 func newKafkaField() *Field {
-	header := &Field{ID: 7, Name: "element", Kind: Struct, Fields: []*Field{{ID: 8, Name: "key", Kind: String}, {ID: 9, Name: "value", Kind: Binary}}}
-	return &Field{ID: 1, Name: "_kafka", Kind: Struct, Fields: []*Field{
-		{ID: PartitionID, Name: "partition", Kind: Int},
-		{ID: OffsetID, Name: "offset", Kind: Long},
-		{ID: TimestampID, Name: "timestamp", Kind: TimestampTZ},
-		{ID: 5, Name: "key", Kind: Binary},
-		{ID: 6, Name: "headers", Kind: List, Fields: []*Field{header}},
-		{ID: 10, Name: "schema_id", Kind: String}, // It is a number or a guid.
-		{ID: ErrorID, Name: "error", Kind: String},
-		{ID: RawID, Name: "raw", Kind: Binary},
+	header := &Field{ID: 7, Name: "element", Kind: typed.Struct, Fields: []*Field{{ID: 8, Name: "key", Kind: typed.String}, {ID: 9, Name: "value", Kind: typed.Binary}}}
+	return &Field{ID: 1, Name: "_kafka", Kind: typed.Struct, Fields: []*Field{
+		{ID: PartitionID, Name: "partition", Kind: typed.Int},
+		{ID: OffsetID, Name: "offset", Kind: typed.Long},
+		{ID: TimestampID, Name: "timestamp", Kind: typed.TimestampTZ},
+		{ID: 5, Name: "key", Kind: typed.Binary},
+		{ID: 6, Name: "headers", Kind: typed.List, Fields: []*Field{header}},
+		{ID: 10, Name: "schema_id", Kind: typed.String}, // It is a number or a guid.
+		{ID: ErrorID, Name: "error", Kind: typed.String},
+		{ID: RawID, Name: "raw", Kind: typed.Binary},
 	}}
 }
 
@@ -170,9 +149,9 @@ func NewSchema(mode Mode) *Schema {
 func (m Mode) valueType() *typed.Type {
 	switch m {
 	case ModeRaw:
-		return &typed.Type{Kind: Binary}
+		return &typed.Type{Kind: typed.Binary}
 	case ModeText:
-		return &typed.Type{Kind: String}
+		return &typed.Type{Kind: typed.String}
 	}
 	return nil
 }
@@ -190,13 +169,13 @@ func (s *Schema) place(f *Field, path []string, definition, repetition uint8) {
 	f.first, f.definition, f.repetition = len(s.leaves), definition, repetition
 	s.lastID, path = max(s.lastID, f.ID), append(path, f.Name)
 	switch f.Kind {
-	case Struct:
+	case typed.Struct:
 		for _, part := range f.Fields {
 			s.place(part, path, definition+1, repetition)
 		}
-	case List:
+	case typed.List:
 		s.place(f.Fields[0], append(path, "list"), definition+2, repetition+1)
-	case Map:
+	case typed.Map:
 		s.place(f.Fields[0], append(path, "key_value"), definition+1, repetition+1)
 		s.place(f.Fields[1], append(path, "key_value"), definition+2, repetition+1)
 	default:

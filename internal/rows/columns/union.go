@@ -36,7 +36,7 @@ func topFields(t *typed.Type) []typed.Field {
 	return []typed.Field{{Name: "value", Key: "value", Type: t}}
 }
 
-func isRecord(t *typed.Type) bool { return t.Kind == Struct && !t.IsUnion }
+func isRecord(t *typed.Type) bool { return t.Kind == typed.Struct && !t.IsUnion }
 
 // unite returns the next version of the table's schema s, with columns added or widened so that it holds all values of the type t.
 func unite(s *Schema, t *typed.Type) *Schema {
@@ -100,9 +100,9 @@ func (u *uniter) newField(name string, t *typed.Type) *Field {
 	u.lastID++
 	f := &Field{ID: u.lastID, Name: name, Kind: t.Kind, Precision: t.Precision, Scale: t.Scale, IsJSON: t.IsJSON}
 	switch t.Kind {
-	case List:
+	case typed.List:
 		f.Fields = []*Field{u.newField("element", t.Fields[0].Type)}
-	case Map:
+	case typed.Map:
 		f.Fields = []*Field{u.newField("key", t.Fields[0].Type), u.newField("value", t.Fields[1].Type)}
 	}
 	return f
@@ -111,9 +111,9 @@ func (u *uniter) newField(name string, t *typed.Type) *Field {
 // widen adds struct fields to the column c or promotes its type, so that c holds the values of t. fits(c, t) must be true.
 func (u *uniter) widen(c *Field, t *typed.Type) {
 	switch {
-	case c.Kind == Struct:
+	case c.Kind == typed.Struct:
 		c.Fields = u.uniteFields(c.Fields, t.Fields, nil)
-	case c.Kind > Struct:
+	case c.Kind > typed.Struct:
 		u.widen(c.Fields[len(c.Fields)-1], t.Fields[len(t.Fields)-1].Type)
 	case isNarrower(c, t.Kind, t.Precision):
 		c.Kind, c.Precision = t.Kind, t.Precision
@@ -121,21 +121,21 @@ func (u *uniter) widen(c *Field, t *typed.Type) {
 }
 
 // isNarrower reports whether Iceberg can promote the column to the kind and precision. The caller compares scales.
-func isNarrower(c *Field, kind Kind, precision int) bool {
-	return c.Kind == Int && kind == Long || c.Kind == Float && kind == Double || c.Kind == Decimal && kind == Decimal && c.Precision < precision
+func isNarrower(c *Field, kind typed.Kind, precision int) bool {
+	return c.Kind == typed.Int && kind == typed.Long || c.Kind == typed.Float && kind == typed.Double || c.Kind == typed.Decimal && kind == typed.Decimal && c.Precision < precision
 }
 
 // fits reports whether the column holds the values of the type, or can be widened to hold them.
 func fits(c *Field, t *typed.Type) bool {
 	switch c.Kind {
-	case Int, Long:
-		return t.Kind == Int || t.Kind == Long
-	case Float, Double:
-		return t.Kind == Float || t.Kind == Double
-	case List:
-		return t.Kind == List && fits(c.Fields[0], t.Fields[0].Type)
-	case Map: // Iceberg cannot change the keys of a map.
-		return t.Kind == Map && c.Fields[0].Kind == t.Fields[0].Type.Kind && fits(c.Fields[1], t.Fields[1].Type)
+	case typed.Int, typed.Long:
+		return t.Kind == typed.Int || t.Kind == typed.Long
+	case typed.Float, typed.Double:
+		return t.Kind == typed.Float || t.Kind == typed.Double
+	case typed.List:
+		return t.Kind == typed.List && fits(c.Fields[0], t.Fields[0].Type)
+	case typed.Map: // Iceberg cannot change the keys of a map.
+		return t.Kind == typed.Map && c.Fields[0].Kind == t.Fields[0].Type.Kind && fits(c.Fields[1], t.Fields[1].Type)
 	}
 	return c.Kind == t.Kind && c.Scale == t.Scale && c.IsJSON == t.IsJSON
 }

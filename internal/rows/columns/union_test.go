@@ -8,9 +8,9 @@ import (
 )
 
 func TestNameThatLooksLikeAShortenedOneGetsItsOwnColumn(t *testing.T) {
-	long, record := strings.Repeat("a", maxSourceBytes+1), &typed.Type{Kind: Struct}
+	long, record := strings.Repeat("a", maxSourceBytes+1), &typed.Type{Kind: typed.Struct}
 	for _, name := range []string{long, shortenSource(long)} {
-		record.Fields = append(record.Fields, typed.Field{Name: name, Key: name, Type: &typed.Type{Kind: Long}})
+		record.Fields = append(record.Fields, typed.Field{Name: name, Key: name, Type: &typed.Type{Kind: typed.Long}})
 	}
 	wider := unite(newSchema(0, []*Field{newKafkaField()}), record)
 	if _, ok := planFields(wider.valueFields(), record.Fields); !ok {
@@ -19,9 +19,9 @@ func TestNameThatLooksLikeAShortenedOneGetsItsOwnColumn(t *testing.T) {
 }
 
 func TestPlainStringsAndJSONShareNoColumn(t *testing.T) {
-	s, plain := NewSchema(ModeSchema), &typed.Type{Kind: String}
+	s, plain := NewSchema(ModeSchema), &typed.Type{Kind: typed.String}
 	for _, of := range []*typed.Type{plain, typed.JSON(), plain, typed.JSON()} {
-		text, _ := unite(unite(s, of), typed.ListOf(typed.MapOf(String, of))).MarshalJSON()
+		text, _ := unite(unite(s, of), typed.ListOf(typed.MapOf(typed.String, of))).MarshalJSON()
 		if err := s.UnmarshalJSON(text); err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestPlainStringsAndJSONShareNoColumn(t *testing.T) {
 }
 
 func TestNoValueGetsTheColumnOfAnotherName(t *testing.T) {
-	text := &typed.Type{Kind: String}
+	text := &typed.Type{Kind: typed.String}
 	avro := func(name string, aliases ...string) typed.Field {
 		return typed.Field{Name: name, Key: name, Aliases: aliases, Type: text}
 	}
@@ -45,7 +45,7 @@ func TestNoValueGetsTheColumnOfAnotherName(t *testing.T) {
 	} {
 		s := NewSchema(ModeSchema)
 		for _, fields := range versions {
-			s = unite(s, &typed.Type{Kind: Struct, Fields: fields})
+			s = unite(s, &typed.Type{Kind: typed.Struct, Fields: fields})
 		}
 		m := match(s.valueFields(), versions[len(versions)-1])
 		if got := m[0].column.Name + " " + m[1].column.Name; got != want {

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"math"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
 // These limit the memory for the nulls that Widen puts into new columns: the first for a batch of one row, the second for a
@@ -122,7 +124,7 @@ func (w *widener) widen(from, to *Field) error {
 		return fmt.Errorf("the field with the id %d is %q of the type %s, and was %q of the type %s", to.ID, to.Name, to.Kind, from.Name, from.Kind)
 	}
 	c := w.old[from.first]
-	if to.Kind >= Struct {
+	if to.Kind >= typed.Struct {
 		// A new field of this struct is null wherever the struct occurs. The levels of any old column in the struct, here c, show those places.
 		return w.widenFields(from.Fields, to.Fields, func() (nulls Column) {
 			for _, run := range c.Levels {
@@ -136,7 +138,7 @@ func (w *widener) widen(from, to *Field) error {
 	if from.Kind != to.Kind {
 		wide := make([]byte, 0, 2*len(c.Data))
 		for v := range c.Values(from.Kind) {
-			if n := binary.LittleEndian.Uint32(v); to.Kind == Long {
+			if n := binary.LittleEndian.Uint32(v); to.Kind == typed.Long {
 				wide = binary.LittleEndian.AppendUint64(wide, uint64(int32(n)))
 			} else {
 				wide = binary.LittleEndian.AppendUint64(wide, math.Float64bits(float64(math.Float32frombits(n))))

@@ -10,7 +10,7 @@ import (
 func TestEarlierWideningCountsForARow(t *testing.T) {
 	b := NewBatch(NewSchema(ModeRaw))
 	b.rows, b.columns[0].Data = 1, make([]byte, maxWidenedRowBytes)
-	if err := b.Widen(unite(b.schema, &typed.Type{Kind: Long})); !errors.Is(err, ErrTooLarge) {
+	if err := b.Widen(unite(b.schema, &typed.Type{Kind: typed.Long})); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("it returns %v", err)
 	}
 }
@@ -19,7 +19,7 @@ func TestRowThatIsTooLargeComesInItsOldSchema(t *testing.T) {
 	old := NewSchema(ModeRaw)
 	b, parts := NewBatch(old), 0
 	b.rows, b.columns[0].Data = 1, make([]byte, maxWidenedRowBytes)
-	for part, err := range b.Widened(unite(old, &typed.Type{Kind: Long})) {
+	for part, err := range b.Widened(unite(old, &typed.Type{Kind: typed.Long})) {
 		if parts++; part == nil || part.Schema() != old || !errors.Is(err, ErrTooLarge) {
 			t.Errorf("the row is missing or has changed, and the error is %v", err)
 		}

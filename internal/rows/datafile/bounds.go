@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
 // boundLength limits a column's min and max statistics to this many characters (strings) or bytes (binaries). It is Iceberg's default.
@@ -20,7 +21,7 @@ type bounds struct {
 	nans            int64
 }
 
-func isFloat(kind columns.Kind) bool { return kind == columns.Float || kind == columns.Double }
+func isFloat(kind typed.Kind) bool { return kind == typed.Float || kind == typed.Double }
 
 func floatOf(v []byte) float64 {
 	if len(v) == 4 {
@@ -29,7 +30,7 @@ func floatOf(v []byte) float64 {
 	return math.Float64frombits(binary.LittleEndian.Uint64(v))
 }
 
-func orderOf(kind columns.Kind) func(a, b []byte) int {
+func orderOf(kind typed.Kind) func(a, b []byte) int {
 	switch width := columns.Width(kind); {
 	case isFloat(kind):
 		return func(a, b []byte) int { return cmp.Compare(floatOf(a), floatOf(b)) }
@@ -41,13 +42,13 @@ func orderOf(kind columns.Kind) func(a, b []byte) int {
 		return func(a, b []byte) int {
 			return cmp.Compare(int64(binary.LittleEndian.Uint64(a)), int64(binary.LittleEndian.Uint64(b)))
 		}
-	case kind == columns.Decimal:
+	case kind == typed.Decimal:
 		return func(a, b []byte) int { return cmp.Or(cmp.Compare(int8(a[0]), int8(b[0])), bytes.Compare(a, b)) }
 	}
 	return bytes.Compare
 }
 
-func findBounds(kind columns.Kind, c *columns.Column) (b bounds) {
+func findBounds(kind typed.Kind, c *columns.Column) (b bounds) {
 	compare := orderOf(kind)
 	for v := range c.Values(kind) {
 		switch {
@@ -66,7 +67,7 @@ func findBounds(kind columns.Kind, c *columns.Column) (b bounds) {
 	return b
 }
 
-func (b *bounds) include(kind columns.Kind, other bounds) {
+func (b *bounds) include(kind typed.Kind, other bounds) {
 	if b.nans += other.nans; other.lowest == nil {
 		return
 	}
@@ -79,7 +80,7 @@ func (b *bounds) include(kind columns.Kind, other bounds) {
 }
 
 // limits returns the min and max statistics, encoded like the column's values, with long strings and binaries shortened. Nil means no bound.
-func (b bounds) limits(kind columns.Kind) (lower, upper []byte) {
+func (b bounds) limits(kind typed.Kind) (lower, upper []byte) {
 	switch {
 	case b.lowest == nil, b.nans > 0: // For DuckDB and Spark NaN is the highest number, but a bound must not be NaN.
 		return nil, nil
@@ -92,9 +93,9 @@ func (b bounds) limits(kind columns.Kind) (lower, upper []byte) {
 			upper[len(upper)-1] = 0
 		}
 		return lower, upper
-	case kind == columns.String:
+	case kind == typed.String:
 		return cutString(b.lowest), raiseString(b.highest)
-	case kind == columns.Binary:
+	case kind == typed.Binary:
 		return b.lowest[:min(len(b.lowest), boundLength)], raiseBytes(b.highest)
 	}
 	return b.lowest, b.highest
@@ -145,11 +146,11 @@ func (b bounds) forParquet(f *columns.Field) (lower, upper []byte) {
 	return storeValues(f, lower), storeValues(f, upper)
 }
 
-func (b bounds) forIceberg(kind columns.Kind) (lower, upper []byte) {
+func (b bounds) forIceberg(kind typed.Kind) (lower, upper []byte) {
 	if lower, upper = b.limits(kind); upper == nil {
 		return nil, nil
 	}
-	if kind == columns.Decimal {
+	if kind == typed.Decimal {
 		return trimSign(lower), trimSign(upper)
 	}
 	return lower, upper

@@ -8,6 +8,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/schema/typed"
 )
 
 func (w *Writer) encodeFooter() ([]byte, error) {
@@ -46,11 +47,11 @@ func (w *Writer) encodeFooter() ([]byte, error) {
 // physicalType returns the Parquet type that stores the field, as appendix A of Iceberg's specification prescribes.
 func physicalType(f *columns.Field) format.Type {
 	switch width := storedWidth(f); {
-	case f.Kind == columns.Boolean:
+	case f.Kind == typed.Boolean:
 		return format.Boolean
-	case f.Kind == columns.Float:
+	case f.Kind == typed.Float:
 		return format.Float
-	case f.Kind == columns.Double:
+	case f.Kind == typed.Double:
 		return format.Double
 	case width == 0:
 		return format.ByteArray
@@ -68,7 +69,7 @@ const maxIntDigits, maxLongDigits = 9, 18
 // storedWidth returns how many bytes a value of the field takes in a Parquet file, or 0 if the size varies.
 func storedWidth(f *columns.Field) int {
 	switch {
-	case f.Kind != columns.Decimal:
+	case f.Kind != typed.Decimal:
 		return columns.Width(f.Kind)
 	case f.Precision <= maxIntDigits:
 		return 4
@@ -86,29 +87,29 @@ func appendElements(dst []format.SchemaElement, f *columns.Field, repetition for
 		e.LogicalType.Value, e.ConvertedType = logical, thrift.New(converted)
 	}
 	switch f.Kind {
-	case columns.String:
+	case typed.String:
 		annotate(&format.StringType{}, deprecated.UTF8)
-	case columns.Date:
+	case typed.Date:
 		annotate(&format.DateType{}, deprecated.Date)
-	case columns.Timestamp, columns.TimestampTZ:
+	case typed.Timestamp, typed.TimestampTZ:
 		micros := format.TimeUnit{Value: &format.MicroSeconds{}}
-		annotate(&format.TimestampType{IsAdjustedToUTC: f.Kind == columns.TimestampTZ, Unit: micros}, deprecated.TimestampMicros)
-	case columns.Decimal:
+		annotate(&format.TimestampType{IsAdjustedToUTC: f.Kind == typed.TimestampTZ, Unit: micros}, deprecated.TimestampMicros)
+	case typed.Decimal:
 		annotate(&format.DecimalType{Precision: int32(f.Precision), Scale: int32(f.Scale)}, deprecated.Decimal)
 		e.Precision, e.Scale = thrift.New(int32(f.Precision)), thrift.New(int32(f.Scale))
-	case columns.List:
+	case typed.List:
 		annotate(&format.ListType{}, deprecated.List)
-	case columns.Map:
+	case typed.Map:
 		annotate(&format.MapType{}, deprecated.Map)
 	}
 	switch parts := thrift.New(int32(len(f.Fields))); f.Kind {
-	case columns.Struct:
+	case typed.Struct:
 		e.NumChildren = parts
 		dst = append(dst, e)
-	case columns.List, columns.Map:
+	case typed.List, typed.Map:
 		e.NumChildren = thrift.New[int32](1)
 		entry := format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: parts}
-		if f.Kind == columns.Map {
+		if f.Kind == typed.Map {
 			entry.Name = "key_value"
 			return appendElements(appendElements(append(dst, e, entry), f.Fields[0], format.Required), f.Fields[1], format.Optional)
 		}

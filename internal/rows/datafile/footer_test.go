@@ -36,7 +36,7 @@ func TestLongPathsFillTheFooter(t *testing.T) {
 	if must(w.Close()); file.Len() > 5<<20 {
 		t.Fatalf("the file has %d bytes", file.Len())
 	}
-	_, err := datafile.Merge(io.Discard, w.Schema(), slices.Repeat([]datafile.File{fileOf(file.Bytes())}, 20), 1)
+	_, err := datafile.Merge(io.Discard, tb.batch.Schema(), slices.Repeat([]datafile.File{fileOf(file.Bytes())}, 20), 1)
 	if _, isInput := errors.AsType[*datafile.InputError](err); !isInput || !errors.Is(err, columns.ErrTooLarge) {
 		t.Errorf("the merge returns %v", err)
 	}

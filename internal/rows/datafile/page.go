@@ -9,6 +9,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/schema/typed"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
@@ -93,13 +94,13 @@ func appendLevels(dst []byte, runs []columns.Run, maxLevel uint8, levelOf func(c
 // storeValues converts [columns.Column.Data] to Parquet's PLAIN encoding. It packs Booleans into bits, and narrows decimals to storedWidth.
 func storeValues(f *columns.Field, data []byte) []byte {
 	switch f.Kind {
-	case columns.Boolean:
+	case typed.Boolean:
 		packed := make([]byte, (len(data)+7)/8)
 		for i, b := range data {
 			packed[i/8] |= b << (i % 8)
 		}
 		return packed
-	case columns.Decimal:
+	case typed.Decimal:
 		width := storedWidth(f)
 		stored := make([]byte, 0, len(data)/16*width+8)
 		for ; len(data) > 0; data = data[16:] {
@@ -143,9 +144,9 @@ func parsePage(page []byte, leaf columns.Leaf, entries int, memory *budget) (c c
 	}
 	width := storedWidth(leaf.Field)
 	switch {
-	case !ok, leaf.Kind == columns.Boolean && len(page) != (values+7)/8, leaf.Kind == columns.Decimal && len(page) != values*width:
+	case !ok, leaf.Kind == typed.Boolean && len(page) != (values+7)/8, leaf.Kind == typed.Decimal && len(page) != values*width:
 		return c, errBadPage
-	case leaf.Kind != columns.Boolean && leaf.Kind != columns.Decimal:
+	case leaf.Kind != typed.Boolean && leaf.Kind != typed.Decimal:
 		c.Data = page
 		return c, nil
 	}
@@ -154,7 +155,7 @@ func parsePage(page []byte, leaf columns.Leaf, entries int, memory *budget) (c c
 	}
 	c.Data = make([]byte, values*columns.Width(leaf.Kind))
 	for i := range values {
-		if leaf.Kind == columns.Boolean {
+		if leaf.Kind == typed.Boolean {
 			c.Data[i] = page[i/8] >> (i % 8) & 1
 		} else {
 			loadDecimal(c.Data[16*i:][:16], page[width*i:][:width], leaf.Precision <= maxLongDigits)

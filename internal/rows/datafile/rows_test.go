@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // step is a schema with some of its records.
@@ -218,7 +219,7 @@ func TestModes(t *testing.T) {
 
 func TestSchemaIDInAHeader(t *testing.T) {
 	tb := play(avro(`"int"`))
-	tb.add(columns.Record{Value: []byte{2}, Headers: []columns.Header{{Key: schemaid.ValueHeader, Value: withID(1, "")}}})
+	tb.add(columns.Record{Value: []byte{2}, Headers: []batch.RecordHeader{{Key: []byte(schemaid.ValueHeader), Value: withID(1, "")}}})
 	tb.check(t, "value: int", "value=1")
 }
 

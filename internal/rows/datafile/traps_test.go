@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 func TestTrap5FieldInTheMiddle(t *testing.T) {
@@ -131,7 +132,7 @@ func TestTrap18KindsOfNothing(t *testing.T) {
 		`{"s":null,"l":null}`, `{"s":{"x":null},"l":[]}`, `{"s":{"x":0},"l":[null]}`))
 	tb.check(t, "s: struct<x: int>, l: list<int>", "", "s={} l=[]", "s={x=0} l=[null]")
 
-	tb.add(columns.Record{Partition: 7, Key: []byte{}, Headers: []columns.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}, {Key: "\xff", Value: []byte{}}}})
+	tb.add(columns.Record{Partition: 7, Key: []byte{}, Headers: []batch.RecordHeader{{Key: []byte("h"), Value: []byte("1")}, {Key: []byte("h")}, {Key: []byte("\xff"), Value: []byte{}}}})
 	file, _ := tb.write(t)
 	rows := show(t, file)
 	want := []string{

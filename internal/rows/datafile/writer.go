@@ -37,9 +37,9 @@ var errFullFooter = fmt.Errorf("the footer has no space for its row groups: %w",
 
 // Info describes a written file, with the statistics that its entry in an Iceberg manifest needs.
 type Info struct {
-	Rows, ErrorRows, PartialRows, Bytes int64
-	SplitOffsets                        []int64  // Where the row groups begin.
-	Columns                             []Column // The leaves that lie in no list and no map.
+	Rows, ErrorRows, Bytes int64
+	SplitOffsets           []int64  // Where the row groups begin.
+	Columns                []Column // The leaves that lie in no list and no map.
 }
 
 // Column has the statistics of one Parquet column of a file.
@@ -85,9 +85,6 @@ func NewWriter(out io.Writer, s *columns.Schema) *Writer {
 	return &Writer{out: out, schema: s, totals: make([]total, len(s.Leaves()))}
 }
 
-// Schema returns the schema of the file.
-func (w *Writer) Schema() *columns.Schema { return w.schema }
-
 // Size returns the bytes that were written.
 func (w *Writer) Size() int64 { return w.info.Bytes }
 
@@ -131,7 +128,6 @@ func (w *Writer) Write(b *columns.Batch) error {
 	w.info.SplitOffsets = append(w.info.SplitOffsets, g.chunks[0].offset)
 	w.info.Rows += g.rows
 	w.info.ErrorRows += int64(b.Errors())
-	w.info.PartialRows += int64(b.Partials())
 	return w.err
 }
 

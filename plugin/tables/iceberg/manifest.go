@@ -3,6 +3,8 @@ package iceberg
 import (
 	"maps"
 	"strconv"
+
+	"github.com/moldau-broker/moldau/internal/rows/datafile"
 )
 
 // DataFile describes a Parquet file.
@@ -15,15 +17,7 @@ type DataFile struct {
 }
 
 // Column has the statistics of one column in a Parquet file. Query engines use them to skip files that cannot match a filter.
-type Column struct {
-	ID int32
-	// Bytes is the column's size in the file. Values counts all its values, including the nulls and the NaNs.
-	Bytes, Values, Nulls, NaNs int64
-	// IsFloat means that the column has floating-point numbers. Only then is NaNs valid.
-	IsFloat bool
-	// Lower and Upper bound the column's values, in Iceberg's binary encoding of a single value. They are nil if unknown.
-	Lower, Upper []byte
-}
+type Column = datafile.Column
 
 // Status says whether the snapshot that wrote a manifest has added a data file, deleted it, or kept it.
 type Status int8
@@ -145,10 +139,7 @@ func DecodeManifest(file []byte) (entries []Entry, err error) {
 		d.array(func() { e.File.SplitOffsets = append(e.File.SplitOffsets, d.long()) })
 		entries = append(entries, e)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return entries, nil
+	return entries, err
 }
 
 func (d *decoder) columns() (columns []Column) {
@@ -255,8 +246,5 @@ func DecodeList(file []byte) (manifests []Manifest, header map[string][]byte, er
 		d.array(func() { d.require(false) })
 		manifests = append(manifests, m)
 	})
-	if err != nil {
-		return nil, nil, err
-	}
-	return manifests, header, nil
+	return manifests, header, err
 }

@@ -405,7 +405,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 			c.To = c.To.WithCompacted(compacted)
 		}
 		if a.source.IsMirror && c.To.Offset > from.Offset {
-			c.To = position.WithSums(c.To, from, f.Batches)
+			c.To = c.To.WithSums(from, f.Batches)
 		}
 		for _, g := range f.Lost {
 			if g.End <= c.To.Offset {

@@ -52,21 +52,24 @@ func (log KafkaLog) Baseline(ctx context.Context, s *Source, l checkedread.Leade
 func (log KafkaLog) sourceEnd(ctx context.Context, s *Source, l checkedread.Leader) (end int64, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, sourceEndTimeout)
 	defer cancel()
-	req := kmsg.NewPtrDescribeClusterRequest()
-	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: s.CompactingSource})
-	resp, err := log.Kafka(ctx, l.Broker, req)
-	if err != nil {
-		// Ignore the error, because the next append job asks for the source's end again.
-		return 0, false
-	}
-	reports, _ := mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
-	for _, p := range reports {
+	for _, p := range log.MirrorReports(ctx, l.Broker, s.CompactingSource) {
 		isCurrent := p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo <= maxSourceEndAge
 		if p.Topic == s.Topic && p.Index == l.Partition && isCurrent {
 			return p.SourceEnd, true
 		}
 	}
 	return 0, false
+}
+
+// MirrorReports returns the state of each mirror partition of a source that a broker leads. It returns none after an error, because
+// the callers ask again with their next job.
+func (log KafkaLog) MirrorReports(ctx context.Context, broker int32, source string) (reports []mirrorstate.Partition) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: source})
+	if resp, err := log.Kafka(ctx, broker, req); err == nil {
+		reports, _ = mirrorstate.ReportField.Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+	}
+	return reports
 }
 
 // learnSourceEnd completes c.To.Baseline for a compacted mirror topic. The baseline needs the end offset of the mirror's source, to

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -182,10 +181,7 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 	if err == nil {
 		err = k.publish(ctx, h, nil)
 	}
-	if isRefusal(err) {
-		return nil
-	}
-	return err
+	return ignoreRefusal(err)
 }
 
 // IsPublished reports whether version-hint.text in the object store names h.Version. It returns false if it cannot read the file.
@@ -210,12 +206,10 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 		return err
 	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
-	if isRefusal(err) {
-		return nil
-	} else if errors.Is(err, objectstore.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) {
 		return fmt.Errorf("%w; %s %w, which can be read by that path, and which a drop does not delete", err, h.Location(), ErrNewerVersion)
 	}
-	return err
+	return ignoreRefusal(err)
 }
 
 // newestVersion returns the highest N of the table's vN.metadata.json files in the object store, but at least h.Version.
@@ -226,8 +220,8 @@ func (k *Keeper) newestVersion(ctx context.Context, h *plan.Head) (int64, error)
 		return last, nil
 	}
 	// List the files instead of trying the next version, because the version numbers may have gaps.
-	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error {
-		last = max(last, h.NewestCopy(keys))
+	err := k.listPages(ctx, h.CopyPrefix(), func(page []objectstore.Object) error {
+		last = max(last, h.NewestCopy(keysOf(page)))
 		return nil
 	})
 	return last, err
@@ -360,9 +354,9 @@ const startTimeout = 10 * time.Second
 
 // FindStarts returns where a table that is turned on now begins to read each partition whose leader answers. If retention or
 // compaction removes an unread record after this call, the table reports it as missed (plan.Gap).
-func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]position.End {
+func (k *Keeper) FindStarts(ctx context.Context, s *Source, leaders []checkedread.Leader) map[int32]position.End {
 	ends, isSilent := map[int32]position.End{}, map[int32]bool{}
-	for _, l := range slices.Concat(s.Leaders, s.Others) {
+	for _, l := range leaders {
 		if isSilent[l.Broker] {
 			continue
 		}
@@ -419,24 +413,15 @@ func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
 			})
 		}
 	}
-	if isRefusal(err) {
-		return nil
-	}
-	return err
+	return ignoreRefusal(err)
 }
 
 // Drop marks a table as dropped, and Upkeep deletes its files later. So Drop works even if the object store is down.
 // metadataOffset must be an offset in the cluster's metadata log at which the topic's table is turned off.
 func (k *Keeper) Drop(ctx context.Context, q tablestate.Request, metadataOffset int64) error {
-	for {
-		heads, err := k.Journal.Read(ctx)
-		if h := heads[q.TableID]; err == nil && h != nil && h.Dropped == nil {
-			next := h.Drop(k.now(), metadataOffset)
-			next.Dropped.IsDisowned = q.KeepsFiles
-			err = k.replace(ctx, h, next)
-		}
-		if !errors.Is(err, errConflict) {
-			return Blame(CauseJournal, err)
-		}
-	}
+	return ignoreRefusal(k.changeHead(ctx, q.TableID, func(h *plan.Head) (*plan.Head, error) {
+		next := h.Drop(k.now(), metadataOffset)
+		next.Dropped.IsDisowned = q.KeepsFiles
+		return next, nil
+	}))
 }

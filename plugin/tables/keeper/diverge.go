@@ -29,13 +29,10 @@ func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []che
 	if len(cursors) > 0 {
 		err = k.storeForks(ctx, s, id, cursors)
 	}
-	switch {
-	case errors.Is(err, plan.ErrDiverged):
+	if errors.Is(err, plan.ErrDiverged) {
 		return ExplainDivergence(s.Topic)
-	case isRefusal(err):
-		return nil
 	}
-	return err
+	return ignoreRefusal(err)
 }
 
 // DivergeBeyond stops a table whose topic has lost partitions; see plan.Head.DivergeBeyond. count returns the number of
@@ -49,10 +46,7 @@ func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int
 		}
 		return h.DivergeBeyond(partitions)
 	})
-	if isRefusal(err) {
-		return nil
-	}
-	return err
+	return ignoreRefusal(err)
 }
 
 // ExplainDivergence returns the error for a table that has stopped because its topic has lost records that are already rows.

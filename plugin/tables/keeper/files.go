@@ -24,12 +24,9 @@ const (
 	maxStatistics = 100
 )
 
-// File is a temporary file.
-type File = scratch.Disk
-
 // A spool buffers Parquet files before an upload or after a download. It keeps them one after another, in memory or in one temporary file.
 type spool struct {
-	newFile func() (File, error)
+	newFile func() (scratch.Disk, error)
 	memory  []byte
 	file    *scratch.File
 	size    int64
@@ -53,7 +50,7 @@ func (k *Keeper) newSpool() *spool { return &spool{newFile: k.NewFile, hash: sha
 func (s *spool) Write(p []byte) (n int, err error) {
 	s.hash.Write(p)
 	if s.file == nil && len(s.memory)+len(p) > spoolMemoryBytes {
-		var disk File
+		var disk scratch.Disk
 		if disk, err = s.newFile(); err == nil {
 			s.file = scratch.New(disk)
 			_, err = s.file.Write(s.memory)
@@ -105,7 +102,7 @@ func (k *Keeper) upload(ctx context.Context, h *plan.Head, f spooled, o plan.Ori
 	out := iceberg.DataFile{Path: h.URL(key), Rows: f.info.Rows, Bytes: f.Size, SplitOffsets: f.info.SplitOffsets}
 	for i, c := range f.info.Columns {
 		if i < maxStatistics || c.ID == columns.PartitionID || c.ID == columns.OffsetID || c.ID == columns.TimestampID || c.ID == columns.ErrorID {
-			out.Columns = append(out.Columns, iceberg.Column(c))
+			out.Columns = append(out.Columns, c)
 		}
 	}
 	return out, k.retry(ctx, func() error { return k.Store.Put(ctx, key, f, f.Size) })
@@ -142,53 +139,42 @@ func isCorruption(err error) bool {
 		errors.Is(err, datafile.ErrCorrupt)
 }
 
-// get reads a metadata file from the object store, and checks it against the hash in its name. size may be objectstore.ToEnd.
-func (k *Keeper) get(ctx context.Context, key string, size int64) (data []byte, err error) {
+// read reads a metadata file from the object store, checks it against the hash in its name, and decodes it. size may be objectstore.ToEnd.
+func (k *Keeper) read[T any](ctx context.Context, key string, size int64, decode func([]byte) (T, error)) (decoded T, err error) {
+	var data []byte
 	err = k.retry(ctx, func() (err error) {
 		if data, err = k.Store.Get(ctx, key, 0, size); err == nil && !plan.HasHash(key, sha256.Sum256(data)) {
 			err = errChanged
 		}
 		return err
 	})
-	if err != nil {
-		return nil, fmt.Errorf("reading %s: %w", key, err)
+	if err == nil {
+		decoded, err = decode(data)
 	}
-	return data, nil
+	return decoded, explainReading(key, err)
 }
 
 // MetadataText reads the Iceberg metadata.json that h names from the object store.
 func (k *Keeper) MetadataText(ctx context.Context, h *plan.Head) ([]byte, error) {
-	return k.get(ctx, h.Metadata.Key, h.Metadata.Bytes)
+	return k.read(ctx, h.Metadata.Key, h.Metadata.Bytes, func(text []byte) ([]byte, error) { return text, nil })
 }
 
 func (k *Keeper) readMetadata(ctx context.Context, ref plan.Ref) (*iceberg.Metadata, error) {
-	text, err := k.get(ctx, ref.Key, ref.Bytes)
-	if err != nil {
-		return nil, err
-	}
-	m, err := iceberg.DecodeMetadata(text)
-	return m, explainDecoding(ref.Key, err)
+	return k.read(ctx, ref.Key, ref.Bytes, iceberg.DecodeMetadata)
 }
 
 func (k *Keeper) readList(ctx context.Context, h *plan.Head, s *iceberg.Snapshot) ([]iceberg.Manifest, error) {
-	data, err := k.get(ctx, h.Key(s.ManifestList), objectstore.ToEnd)
-	if err != nil {
-		return nil, err
-	}
-	manifests, _, err := iceberg.DecodeList(data)
-	return manifests, explainDecoding(s.ManifestList, err)
+	return k.read(ctx, h.Key(s.ManifestList), objectstore.ToEnd, func(data []byte) ([]iceberg.Manifest, error) {
+		manifests, _, err := iceberg.DecodeList(data)
+		return manifests, err
+	})
 }
 
 func (k *Keeper) readManifest(ctx context.Context, h *plan.Head, m iceberg.Manifest) ([]iceberg.Entry, error) {
-	data, err := k.get(ctx, h.Key(m.Path), m.Bytes)
-	if err != nil {
-		return nil, err
-	}
-	entries, err := iceberg.DecodeManifest(data)
-	return entries, explainDecoding(m.Path, err)
+	return k.read(ctx, h.Key(m.Path), m.Bytes, iceberg.DecodeManifest)
 }
 
-func explainDecoding(name string, err error) error {
+func explainReading(name string, err error) error {
 	if err != nil {
 		return blamef(CauseStore, "reading %s: %w", name, err)
 	}
@@ -214,5 +200,5 @@ func (k *Keeper) Columns(ctx context.Context, h *plan.Head) (*columns.Schema, er
 
 func columnsOf(m *iceberg.Metadata) (*columns.Schema, error) {
 	s := new(columns.Schema)
-	return s, explainDecoding("the schema of "+m.Location, s.UnmarshalJSON(m.Schema().JSON))
+	return s, explainReading("the schema of "+m.Location, s.UnmarshalJSON(m.Schema().JSON))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/checkedread/position"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/rows/columns"
+	"github.com/moldau-broker/moldau/internal/rows/scratch"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/plugin/tables/plan"
@@ -46,10 +47,10 @@ type Keeper struct {
 	Work func(context.Context, func() error) error
 	// Idle gives up the slot of Work while the function runs. It may be nil.
 	Idle func(wait func())
-	// AtOnce calls do for each i from 0 to n-1, concurrently if it can. If calls fail, it returns one of their errors.
-	AtOnce func(n int, do func(i int) error) error
+	// AtOnce calls do for each key, concurrently if it can. If calls fail, it returns one of their errors.
+	AtOnce func(keys []string, do func(key string) error) error
 	// NewFile returns an empty temporary file, which is deleted when it is closed.
-	NewFile func() (File, error)
+	NewFile func() (scratch.Disk, error)
 
 	// ClockLeadMillis returns the value for plan.Moment.ClockLead. Nil means 0.
 	ClockLeadMillis func() int64
@@ -232,4 +233,12 @@ func blamef(c Cause, format string, args ...any) error {
 // isRefusal reports whether an error only means that another change of the table, such as a commit or a drop, has come first.
 func isRefusal(err error) bool {
 	return errors.Is(err, plan.ErrTaken) || errors.Is(err, plan.ErrTooLate) || errors.Is(err, plan.ErrDropped)
+}
+
+// ignoreRefusal returns nil if isRefusal(err), and otherwise err.
+func ignoreRefusal(err error) error {
+	if isRefusal(err) {
+		return nil
+	}
+	return err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-var recordLimits = columns.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
+var recordLimits = checkedread.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
 
 // eachRecord calls use for each committed record of a batch, from the given offset on, until a call fails. A record is valid only during its call.
 func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*columns.Record) error) error {

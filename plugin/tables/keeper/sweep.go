@@ -116,21 +116,11 @@ func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, s
 	return named, nil
 }
 
-func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []string) error) error {
-	if err := k.eachPageOf(ctx, h.Folder()+"/data/", use); err != nil {
-		return err
+func keysOf(objects []objectstore.Object) (keys []string) {
+	for _, o := range objects {
+		keys = append(keys, o.Key)
 	}
-	return k.eachPageOf(ctx, h.Folder()+"/metadata/", use)
-}
-
-func (k *Keeper) eachPageOf(ctx context.Context, prefix string, use func(keys []string) error) error {
-	return k.listPages(ctx, prefix, func(page []objectstore.Object) error {
-		var keys []string
-		for _, o := range page {
-			keys = append(keys, o.Key)
-		}
-		return use(keys)
-	})
+	return keys
 }
 
 func (k *Keeper) listPages(ctx context.Context, prefix string, use func([]objectstore.Object) error) error {
@@ -159,13 +149,13 @@ func (k *Keeper) listPages(ctx context.Context, prefix string, use func([]object
 }
 
 func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
-	err := k.eachPage(ctx, h, func(keys []string) error {
+	deletePage := func(page []objectstore.Object) error {
 		if err := k.MayDelete(ctx); err != nil {
 			return Blame(CauseRestore, err)
 		}
-		for some := range slices.Chunk(slices.DeleteFunc(keys, func(key string) bool { return !isGarbage(key) }), maxDeletions) {
-			err := k.AtOnce(len(some), func(i int) error {
-				return k.retry(ctx, func() error { return k.Store.Delete(ctx, some[i]) })
+		for some := range slices.Chunk(slices.DeleteFunc(keysOf(page), func(key string) bool { return !isGarbage(key) }), maxDeletions) {
+			err := k.AtOnce(some, func(key string) error {
+				return k.retry(ctx, func() error { return k.Store.Delete(ctx, key) })
 			})
 			if err != nil {
 				return err
@@ -173,9 +163,11 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 			result.DeletedFiles += int64(len(some))
 		}
 		return nil
-	})
-	if err != nil {
-		return err
+	}
+	for _, folder := range []string{"/data/", "/metadata/"} {
+		if err := k.listPages(ctx, h.Folder()+folder, deletePage); err != nil {
+			return err
+		}
 	}
 	return k.deleteUnfinished(ctx, h)
 }
@@ -204,10 +196,8 @@ func LacksFiles(err error) bool {
 // CheckFiles returns an error unless the store has all files of a table's current snapshot. It reads no data file.
 func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
 	h, err := k.head(ctx, id)
-	if isRefusal(err) {
-		return nil
-	} else if err != nil {
-		return err
+	if err != nil {
+		return ignoreRefusal(err)
 	}
 	missing := map[string]int64{}
 	if _, err = k.namedBy(ctx, h, h.Metadata, 1, missing); err == nil {

@@ -124,6 +124,10 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	if err != nil {
 		return err
 	}
+	schema, err := columnsOf(t.Content)
+	if err != nil {
+		return err
+	}
 	var x plan.Excerpt
 	for _, m := range t.OpenManifests() {
 		entries, err := k.readManifest(ctx, h, m)
@@ -136,7 +140,7 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	var unmerged error
 	inputs, origin := plan.ChooseMerge(x.Entries, k.isLeftOut, k.now(), p, k.Rules)
 	if len(inputs) > 0 {
-		file, err := k.mergeFiles(ctx, t, inputs, origin)
+		file, err := k.mergeFiles(ctx, h, schema, inputs, origin)
 		if err == nil {
 			merged, result.MergedBytes = append(merged, file), result.MergedBytes+file.Bytes
 		} else {
@@ -147,10 +151,6 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	if unmerged != nil && h.Unmerged < k.Rules.Appends {
 		return unmerged
 	}
-	schema, err := columnsOf(t.Content)
-	if err != nil {
-		return err
-	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
 		if err := checkDescent(t, schema); err != nil {
 			return nil, err
@@ -160,19 +160,15 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return cmp.Or(unmerged, err)
 }
 
-func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg.DataFile, origin plan.Origin) (merged iceberg.DataFile, err error) {
-	s, err := columnsOf(t.Content)
-	if err != nil {
-		return merged, err
-	}
+func (k *Keeper) mergeFiles(ctx context.Context, h *plan.Head, s *columns.Schema, inputs []iceberg.DataFile, origin plan.Origin) (merged iceberg.DataFile, _ error) {
 	in, out := k.newSpool(), k.newSpool()
 	defer in.close()
 	defer out.close()
 	var files []datafile.File
 	for _, f := range inputs {
-		got, err := k.download(ctx, t.Head, f, in)
+		got, err := k.download(ctx, h, f, in)
 		if isCorruption(err) { // Try once more, because the bytes may have changed only in transit.
-			got, err = k.download(ctx, t.Head, f, in)
+			got, err = k.download(ctx, h, f, in)
 		}
 		if isCorruption(err) {
 			k.leftOut.Store(f.Path, leftOut{k.Now(), true})
@@ -182,15 +178,14 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 		}
 		files = append(files, got.File)
 	}
-	info, err := k.copyInTurns(ctx, t.ID, datafile.NewWriter(interruptible{ctx, out}, s), files)
+	info, err := k.copyInTurns(ctx, h.ID, datafile.NewWriter(interruptible{ctx, out}, s), files)
 	if input, ok := errors.AsType[*datafile.InputError](err); ok && errors.Is(err, columns.ErrTooLarge) {
 		k.leftOut.Store(inputs[input.Index].Path, leftOut{at: k.Now()})
 	}
 	if err != nil {
 		return merged, err
 	}
-	h, err := k.head(ctx, t.ID)
-	if err != nil {
+	if h, err = k.head(ctx, h.ID); err != nil {
 		return merged, err
 	}
 	return k.upload(ctx, h, out.endFile(info), origin)

@@ -294,15 +294,11 @@ func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row column
 
 // checkEnd reports a problem if a partition's log has diverged from the table, and returns the last stable offset. Append jobs check that
 // too, but only while the table is turned on. Comparing rows with records would not show it, because lost records look like compacted ones.
-func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64, _ error) {
-	l, err := v.Source.leaderOf(partition)
-	if err != nil {
-		return 0, err
-	}
+func (v *verifier) checkEnd(ctx context.Context, l checkedread.Leader) (stable int64, _ error) {
 	c := newCursor(v.Head, l)
 	f, err := v.reader(v.Source, l).Fetch(ctx, c.To, checkedread.OneBatch)
 	if err == nil && f.Fork != nil {
-		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them, or a record for which compaction had removed one", partition, c.To.Offset)
+		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them, or a record for which compaction had removed one", l.Partition, c.To.Offset)
 	}
 	return f.Stable, c.explain(err)
 }
@@ -315,17 +311,20 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 	}
 	slices.Sort(partitions)
 	for _, partition := range slices.Compact(partitions) {
+		l, err := v.Source.leaderOf(partition)
+		if err != nil {
+			return err
+		}
 		var stable int64
-		var err error
 		end := v.Head.Ends[partition].Offset
 		if common, hasDiverged := v.Head.Diverged[partition]; hasDiverged {
 			end = common.Offset
 			v.problemf("partition %d: the table has diverged from offset %d on; to keep its rows, see: moldau tables resume %s", partition, end, v.Head.Topic)
-		} else if stable, err = v.checkEnd(ctx, partition); err != nil {
+		} else if stable, err = v.checkEnd(ctx, l); err != nil {
 			return err
 		}
 		v.report.UnreadOffsets += max(stable-end, 0)
-		if err := v.findMissingRowsIn(ctx, partition, end, max(end, stable)); err != nil {
+		if err := v.findMissingRowsIn(ctx, l, end, max(end, stable)); err != nil {
 			return err
 		}
 	}
@@ -341,7 +340,8 @@ const maxLackingKeys = 1 << 20
 //
 // In a compacted topic, the table may have read from a replica that had removed more records than the one that is read now. So a
 // record of such a topic needs no row if it is a tombstone, or if a later record below stable has the same key.
-func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
+func (v *verifier) findMissingRowsIn(ctx context.Context, l checkedread.Leader, end, stable int64) error {
+	partition := l.Partition
 	// lacking has the offsets of records without a row, by the hash of the record's key.
 	lacking := map[[sha256.Size]byte]int64{}
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
@@ -355,7 +355,7 @@ func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, 
 		}
 		return nil
 	}
-	_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *columns.Record) error {
+	err := v.scan(ctx, v.Source, l, 0, end, func(r *columns.Record) error {
 		_ = replace(r)
 		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && (!r.HasTime() || r.Timestamp <= v.Head.Totals.ExpiredUpTo)
 		switch {
@@ -368,7 +368,7 @@ func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, 
 		return nil
 	})
 	if err == nil && len(lacking) > 0 {
-		_, err = v.scan(ctx, v.Source, partition, end, stable, replace)
+		err = v.scan(ctx, v.Source, l, end, stable, replace)
 	}
 	if err == nil {
 		for _, offset := range slices.Sorted(maps.Values(lacking)) {
@@ -386,20 +386,17 @@ func (s *Source) leaderOf(partition int32) (checkedread.Leader, error) {
 	return s.Leaders[i], nil
 }
 
-// scan calls use for the committed records of a partition from an offset up to an end. It returns the log start offset.
-func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*columns.Record) error) (start int64, _ error) {
-	l, err := s.leaderOf(partition)
-	if err != nil {
-		return 0, err
-	}
-	return k.scanBatches(ctx, s, l, from, end, func(b client.FetchedBatch, first int64) error {
-		return eachRecord(b, partition, first, func(r *columns.Record) error {
+// scan calls use for the committed records of a partition from an offset up to an end.
+func (k *Keeper) scan(ctx context.Context, s *Source, l checkedread.Leader, from, end int64, use func(*columns.Record) error) error {
+	_, err := k.scanBatches(ctx, s, l, from, end, func(b client.FetchedBatch, first int64) error {
+		return eachRecord(b, l.Partition, first, func(r *columns.Record) error {
 			if r.Offset >= end {
 				return nil
 			}
 			return use(r)
 		})
 	})
+	return err
 }
 
 // scanBatches calls visit for each batch in the offsets [from, end), including markers and aborted batches. It returns the log start offset.

@@ -254,6 +254,11 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 			news[f.Partition] = common
 		}
 	}
+	return h.withDiverged(news)
+}
+
+// withDiverged adds positions to Head.Diverged. It returns ErrTaken if there are none.
+func (h *Head) withDiverged(news map[int32]position.End) (*Head, error) {
 	if len(news) == 0 {
 		return nil, ErrTaken
 	}
@@ -268,19 +273,13 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 // If such a partition were added again, it would reuse offsets and leader epochs, so no fetch could show that it has other
 // records. The error is ErrTaken if no partition is missing.
 func (h *Head) DivergeBeyond(partitions int) (*Head, error) {
-	forks, isNew := map[int32]position.End{}, false
-	maps.Copy(forks, h.Diverged)
+	news := map[int32]position.End{}
 	for p := range h.Ends {
 		if end, _ := h.Shared(p); int(p) >= partitions && (end.Offset > 0 || end.ReadEpoch > 0) {
-			forks[p], isNew = position.End{Epoch: -1}, true
+			news[p] = position.End{Epoch: -1}
 		}
 	}
-	if !isNew {
-		return nil, ErrTaken
-	}
-	n := h.next()
-	n.Diverged = forks
-	return n, nil
+	return h.withDiverged(news)
 }
 
 // HasUnplacedFork reports whether a log has diverged from the table at an offset not found yet. Resume would read that log from its start.

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -56,13 +55,7 @@ func (s *Starts) With(answers map[int32]position.End) *Starts {
 }
 
 // Encode returns the value of the record in __moldau_tables.
-func (s *Starts) Encode() []byte {
-	text, err := json.Marshal(s)
-	if err != nil {
-		panic(fmt.Sprintf("BUG: the starts of %s cannot be encoded: %v", s.Topic, err))
-	}
-	return text
-}
+func (s *Starts) Encode() []byte { return mustEncode(s) }
 
 // DecodeStarts is the reverse of Starts.Encode.
 func DecodeStarts(text []byte) (*Starts, error) {

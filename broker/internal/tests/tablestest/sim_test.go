@@ -149,9 +149,9 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 	w := world{a, g}
 	return &keeper.Keeper{
 		Store: w, Journal: w, Log: w, FetchSchema: w.fetchSchema, Place: place, Generation: g.number, Rules: simRules(), GroupBytes: 3000,
-		AtOnce: func(n int, do func(int) error) (err error) {
-			for i := range n {
-				err = cmp.Or(err, do(n-1-i)) // Nothing may depend on the order.
+		AtOnce: func(keys []string, do func(string) error) (err error) {
+			for _, key := range slices.Backward(keys) {
+				err = cmp.Or(err, do(key)) // Nothing may depend on the order.
 			}
 			return err
 		},
@@ -195,7 +195,7 @@ func (s *sim) startBroker(g *generation, broker int32) {
 			}
 			if lag.HasWork {
 				if g.heads.Named("t") == nil && a.random.IntN(2) == 0 {
-					found := k.FindStarts(ctx, source)
+					found := k.FindStarts(ctx, source, slices.Concat(source.Leaders, source.Others))
 					source.Starts = (&plan.Starts{Unknown: slices.Sorted(maps.Keys(found))}).With(found).Ends
 				}
 				_, err := k.Append(ctx, source)

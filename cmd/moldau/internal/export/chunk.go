@@ -1,6 +1,7 @@
 package export
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -14,11 +15,9 @@ import (
 // chunk is the part of a fetch response that has the offsets [from, next) of a partition. Its first and last batches may reach beyond them.
 type chunk struct {
 	checkedread.Response
-	partition      int32
+	before         Partition // The state of the partition at the offset from.
 	leaderEpoch    int32
 	from, next     int64
-	open           position.Open            // The transactions that are open at from.
-	compacted      position.CompactedRange  // The range that the partition had at from.
 	newlyCompacted *position.CompactedRange // The range that begins in this chunk, or nil.
 	gap            error                    // ErrGap, ErrLost or ErrUnsent, if the records in [from, gapEnd) are missing.
 	gapEnd         int64
@@ -42,25 +41,23 @@ func (c *chunk) trim(end int64) {
 	}
 }
 
-// stateAt returns the values of [Partition.Epoch], [Partition.Open] and [Partition.Batch] for an export that has read the
-// partition up to offset. offset must lie in (c.from, c.next].
-func (c *chunk) stateAt(offset int64) (epoch int32, _ position.Open, last position.BatchID) {
+// stateAt returns the state of the partition once it is read up to offset, which must lie in (c.from, c.next].
+func (c *chunk) stateAt(offset int64) Partition {
+	p := c.before
+	p.Next, p.ReadEpoch, p.FollowsGap = offset, new(c.leaderEpoch), errors.Is(c.gap, ErrGap)
+	p.Epoch, p.Batch = c.EpochBefore(offset), position.BatchBefore(offset, c.Batches)
 	if len(c.Batches) == 0 {
-		return -1, c.open.Skip(offset), last
+		p.Open = p.Open.Skip(offset)
+	} else {
+		p.Open = c.Advance(p.Open, c.from, offset, c.leaderEpoch)
 	}
-	return c.EpochBefore(offset), c.Advance(c.open, c.from, offset, c.leaderEpoch), position.BatchBefore(offset, c.Batches)
-}
-
-// compactedAt returns the value that [Partition.Compacted] has when Next is an offset in (c.from, c.next].
-func (c *chunk) compactedAt(offset int64) position.CompactedRange {
-	t := c.compacted
 	if c.newlyCompacted != nil && c.newlyCompacted.First < offset {
-		t = t.Join(*c.newlyCompacted)
+		p.Compacted = p.Compacted.Join(*c.newlyCompacted)
 	}
-	if offset >= t.HighWatermark { // The reader has passed the replacing records, so its own epoch shows their loss.
-		return position.CompactedRange{}
+	if offset >= p.Compacted.HighWatermark { // The reader has passed the replacing records, so its own epoch shows their loss.
+		p.Compacted = position.CompactedRange{}
 	}
-	return t
+	return p
 }
 
 // splitsWrongOffsets reports whether an offset lies inside a batch whose records carry wrong offsets, which the client corrects.
@@ -72,15 +69,15 @@ func (c *chunk) splitsWrongOffsets(offset int64) bool {
 }
 
 // recordLimits keep each row group small enough for datafile.Read. After a change of the schema, the export reads its files back to rewrite them.
-var recordLimits = columns.RecordLimits{Bytes: 100 << 20, Headers: 1_000_000}
+var recordLimits = checkedread.RecordLimits{Bytes: 100 << 20, Headers: 1_000_000}
 
 // records yields the chunk's committed records. Each record is valid until the next is yielded. An error ends the sequence.
 func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
 		for _, b := range c.Batches {
-			for r, err := range checkedread.Records(b, recordLimits, c.partition, c.from) {
+			for r, err := range checkedread.Records(b, recordLimits, c.before.Partition, c.from) {
 				if err != nil {
-					yield(nil, fmt.Errorf("partition %d: %w", c.partition, err))
+					yield(nil, fmt.Errorf("partition %d: %w", c.before.Partition, err))
 					return
 				}
 				if r.Offset < c.next && !yield(r, nil) {

@@ -44,7 +44,7 @@ func randomName() string { return strings.ToLower(rand.Text()[:10]) }
 
 // listNotes returns the keys of the objects in which the runs of the export store their state, with the latest run last.
 func (p *place) listNotes(ctx context.Context) (keys []string, _ error) {
-	objects, err := p.list(ctx, notePrefix)
+	objects, err := p.list(ctx, notePrefix, 0)
 	for _, o := range objects {
 		if isNoteName(o.Key) {
 			keys = append(keys, o.Key)

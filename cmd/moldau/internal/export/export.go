@@ -276,10 +276,10 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 		if err != nil {
 			return err, nil
 		}
-		p := &e.state.Partitions[c.partition]
+		p := &e.state.Partitions[c.before.Partition]
 		e.warnOfUnknownHistory(&c)
 		if c.gap != nil {
-			gap := Gap{c.partition, p.Next, min(c.gapEnd, c.next), errors.Is(c.gap, ErrUnsent)}
+			gap := Gap{c.before.Partition, p.Next, min(c.gapEnd, c.next), errors.Is(c.gap, ErrUnsent)}
 			if !e.AllowGaps {
 				return fmt.Errorf("%w: %v", c.gap, gap), nil
 			}
@@ -313,17 +313,15 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 // notePosition updates e.state for the partition being read, with the leader epoch and other facts about the last exported
 // batch. A later run of the export compares them with the log, to notice replaced records.
 func (e *exporter) notePosition() {
-	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
-		p := &e.state.Partitions[c.partition]
-		p.Epoch, p.Open, p.Batch = c.stateAt(p.Next)
-		p.ReadEpoch = new(c.leaderEpoch)
-		p.FollowsGap, p.Compacted = errors.Is(c.gap, ErrGap), c.compactedAt(p.Next)
+	if c := e.reading; c != nil && e.state.Partitions[c.before.Partition].Next > c.from {
+		p := &e.state.Partitions[c.before.Partition]
+		*p = c.stateAt(p.Next)
 	}
 }
 
 // mayStore reports whether a later run could resume from the current offsets. It could not inside a batch whose records carry wrong offsets.
 func (e *exporter) mayStore() bool {
-	return e.reading == nil || !e.reading.splitsWrongOffsets(e.state.Partitions[e.reading.partition].Next)
+	return e.reading == nil || !e.reading.splitsWrongOffsets(e.state.Partitions[e.reading.before.Partition].Next)
 }
 
 func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stopped, _ error) {
@@ -336,6 +334,7 @@ func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stop
 			return err, nil
 		}
 	}
+	e.state.PartialRows += e.converter.Losses().Rows
 	if from, until := e.state.From.Time, e.state.Until.Time; !until.IsZero() && r.Timestamp >= until.UnixMilli() {
 		e.state.RowsPastUntil++
 	} else if !from.IsZero() && r.Timestamp < from.UnixMilli() {
@@ -462,11 +461,11 @@ func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
 		return err
 	}
 	s := e.state
-	f, err := e.place.upload(ctx, s, len(s.Files), e.file, info, e.writer.Schema())
+	f, err := e.place.upload(ctx, s, len(s.Files), e.file, info, e.batch.Schema())
 	if err != nil {
 		return err
 	}
-	s.Rows, s.ErrorRows, s.PartialRows = s.Rows+info.Rows, s.ErrorRows+info.ErrorRows, s.PartialRows+info.PartialRows
+	s.Rows, s.ErrorRows = s.Rows+info.Rows, s.ErrorRows+info.ErrorRows
 	s.Files, s.FirstError = append(s.Files, f), cmp.Or(s.FirstError, e.firstError)
 	return e.store(ctx, f.Name)
 }
@@ -505,11 +504,14 @@ func (e *exporter) rewrite(ctx context.Context, i int) error {
 	}
 	defer func() { _ = file.Close() }()
 	s, old := e.state, e.state.Files[i]
-	checked, err := e.download(ctx, old) // Verify the old file first, because the new checksum would hide its corruption.
+	checked, err := newTempFile()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = checked.Close() }()
+	if err := e.place.download(ctx, old, checked); err != nil { // Verify the old file first, because the new checksum would hide its corruption.
+		return err
+	}
 	info, err := datafile.Merge(file, s.Schema, []datafile.File{{ReaderAt: checked, Size: old.Bytes}}, 0)
 	if err != nil {
 		return err
@@ -529,6 +531,4 @@ func (e *exporter) rewrite(ctx context.Context, i int) error {
 	return e.place.delete(ctx, old.Name)
 }
 
-func pause(failures int) time.Duration {
-	return retry.Doubling(50*time.Millisecond, 2*time.Second)(failures)
-}
+var pause = retry.Doubling(50*time.Millisecond, 2*time.Second)

@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/rows/columns"
 	"github.com/moldau-broker/moldau/internal/rows/datafile"
+	"github.com/moldau-broker/moldau/internal/schema/typed"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -408,7 +409,7 @@ func TestASeriesKeepsItsColumns(t *testing.T) {
 		r.add(0, 1, 1)
 		r.options.After = r.store
 		r.moveTo(objectstore.NewMem())
-		if kind := r.gives("0/1").Schema.Fields[0].Kind; kind != columns.Long {
+		if kind := r.gives("0/1").Schema.Fields[0].Kind; kind != typed.Long {
 			r.t.Errorf("the column has become %v", kind)
 		}
 		r.options.After, r.options.Mode = r.store, columns.ModeRaw
@@ -424,7 +425,10 @@ func TestAMirrorHasTheIDsOfItsSource(t *testing.T) {
 		link := config.MirrorLink{Source: "east", Cluster: "c", SinceMs: 1}
 		r.On(kmsg.DescribeConfigs).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
 			resp := req.Body.ResponseKind().(*kmsg.DescribeConfigsResponse)
-			resp.Resources = []kmsg.DescribeConfigsResponseResource{{Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: config.Mirror, Value: new(link.String())}}}}
+			resp.Resources = []kmsg.DescribeConfigsResponseResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
+				Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: config.Mirror, Value: new(link.String())}},
+			}}
 			return resp, nil
 		})
 		if r.gives(); !strings.Contains(r.warnings, "a mirror of the source east") {

@@ -40,10 +40,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		chunks := make(chan chunk, 1)
 		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
-			f.left = append(f.left, &cursor{
-				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, readEpoch: p.ReadEpoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap,
-				compacted: p.Compacted, tracksCompacted: true, maxBytes: partitionBytes,
-			})
+			f.left = append(f.left, &cursor{at: p, tracksCompacted: true, maxBytes: partitionBytes})
 		}
 		f.use = func(_ *cursor, c chunk) error {
 			select {
@@ -76,11 +73,12 @@ type fetcher struct {
 	cl             *client.Client
 	topic, topicID string
 	isUncommitted  bool // Chunks also have the records of open and aborted transactions.
-	// use receives each fetched chunk before the partition's cursor advances. It may lower cursor.end to stop reading that partition.
+	// use receives each chunk that a cursor has passed. It may lower the cursor's end to stop reading that partition. Its errors are final.
 	use func(*cursor, chunk) error
 
 	id      kafkaid.ID
 	left    []*cursor // The partitions that were served longest ago come first.
+	moves   int       // How often a cursor has moved.
 	movedAt time.Time // When a cursor last moved, or a leader last reported that it has no records.
 }
 
@@ -89,31 +87,24 @@ func newFetcher(cl *client.Client, s *State) *fetcher {
 }
 
 type cursor struct {
-	partition   int32
-	next, end   int64
-	epoch       int32                   // See [Partition.Epoch].
-	readEpoch   *int32                  // See [Partition.ReadEpoch].
-	batch       position.BatchID        // See [Partition.Batch].
-	open        position.Open           // See [Partition.Open].
-	followsGap  bool                    // See [Partition.FollowsGap].
-	compacted   position.CompactedRange // See [Partition.Compacted].
-	reader      *cursor                 // For a cursor that only checks the last batch: the cursor that has read that batch.
-	connects    int64                   // The client's count of connections when batch was last compared.
+	at          Partition // How far the cursor has read, and where it stops.
+	reader      *cursor   // For a cursor that only checks the last batch: the cursor that has read that batch.
+	connects    int64     // The client's count of connections when at.Batch was last compared.
 	maxBytes    int32
 	leader      int32
 	leaderEpoch int32     // From the metadata. Each fetch names it, and so fails if it is outdated.
 	emptySince  time.Time // Since when the leader has sent no records for no known reason, or zero.
-	hasMoved    bool      // In this round.
+	lastMove    int       // The value of fetcher.moves when the cursor last moved.
 
 	tracksCompacted bool // The cursor records the compacted ranges that it passes.
 	skipsCompacted  bool // Assume that compaction has also removed records before the cursor.
 }
 
 func (c *cursor) position() position.End {
-	at := position.End{Offset: c.next, Epoch: c.epoch, Open: c.open, Compacted: []position.CompactedRange{c.compacted}}
-	if c.readEpoch != nil {
-		at.ReadEpoch = *c.readEpoch
-	} else if c.epoch < 0 { // Nothing tells which truncations came after the read, so take none of them.
+	at := position.End{Offset: c.at.Next, Epoch: c.at.Epoch, Open: c.at.Open, Compacted: []position.CompactedRange{c.at.Compacted}}
+	if c.at.ReadEpoch != nil {
+		at.ReadEpoch = *c.at.ReadEpoch
+	} else if c.at.Epoch < 0 { // Nothing tells which truncations came after the read, so take none of them.
 		at.ReadEpoch = c.leaderEpoch
 	}
 	return at
@@ -128,29 +119,23 @@ func (f *fetcher) run(ctx context.Context) error {
 	f.movedAt = time.Now()
 	var trouble error
 	for round, idle := 0, 0; ; round++ {
-		if f.left = slices.DeleteFunc(f.left, func(c *cursor) bool { return c.next >= c.end }); len(f.left) == 0 {
+		if f.left = slices.DeleteFunc(f.left, func(c *cursor) bool { return c.at.Next >= c.at.End }); len(f.left) == 0 {
 			return nil
 		}
 		if idle > 0 && time.Since(f.movedAt) > f.cl.Timeout {
 			c := f.left[0]
-			return fmt.Errorf("partition %d stays at offset %d of %d: %w", c.partition, c.next, c.end, cmp.Or(trouble, errors.New("its leader sends no records")))
+			return fmt.Errorf("partition %d stays at offset %d of %d: %w", c.at.Partition, c.at.Next, c.at.End, cmp.Or(trouble, errors.New("its leader sends no records")))
 		}
 		if idle > 0 {
 			_ = retry.Sleep(ctx, pause(idle)) // The round notices the end of ctx.
 		}
+		movesBefore := f.moves
 		trouble = f.fetchRound(ctx, round == 0 || trouble != nil, idle > 0)
 		if _, isFinal := errors.AsType[finalError](trouble); ctx.Err() != nil || isFinal {
 			return cmp.Or(ctx.Err(), trouble)
 		}
-		var waiting, moved []*cursor
-		for _, c := range f.left {
-			if c.hasMoved {
-				moved, c.hasMoved = append(moved, c), false
-			} else {
-				waiting = append(waiting, c)
-			}
-		}
-		if f.left, idle = slices.Concat(waiting, moved), idle+1; len(moved) > 0 {
+		slices.SortStableFunc(f.left, func(a, b *cursor) int { return cmp.Compare(a.lastMove, b.lastMove) })
+		if idle++; f.moves > movesBefore {
 			idle = 0
 		}
 	}
@@ -191,10 +176,8 @@ func findTopic(ctx context.Context, cl *client.Client, broker int32, name string
 		return "", nil, err
 	case len(resp.Topics) != 1 || resp.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code:
 		return "", nil, ErrNoTopic
-	case resp.ClusterID != nil:
-		cluster = *resp.ClusterID
 	}
-	return cluster, &resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	return *cmp.Or(resp.ClusterID, new("")), &resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
 var errMadeAgain = finalError{errors.New("the topic was deleted and made again")}
@@ -214,7 +197,7 @@ func (f *fetcher) findLeaders(ctx context.Context) error {
 		partitions[p.Partition] = p
 	}
 	for _, c := range f.left {
-		p, ok := partitions[c.partition]
+		p, ok := partitions[c.at.Partition]
 		if c.leader != p.Leader || c.leaderEpoch != p.LeaderEpoch {
 			c.connects = -1 // Compare the last batch again, because no leader can check the epoch of old messages.
 		}
@@ -231,7 +214,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 	}
 	parts := make([]checkedread.Part, len(cursors))
 	for i, c := range cursors {
-		parts[i] = checkedread.Part{Partition: f.partitionOf(c), Offset: c.next, LastEpoch: c.epoch, MaxBytes: c.maxBytes, IsUncommitted: f.isUncommitted}
+		parts[i] = checkedread.Part{Partition: f.partitionOf(c), Offset: c.at.Next, LastEpoch: c.at.Epoch, MaxBytes: c.maxBytes, IsUncommitted: f.isUncommitted}
 	}
 	all, err := checkedread.Through(f.cl).FetchAll(ctx, parts, fetchBytes, fetchWait)
 	if err == nil {
@@ -247,7 +230,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 			err = finalError{err}
 		}
 		if _, isFinal := errors.AsType[finalError](err); isFinal || ctx.Err() != nil {
-			return fmt.Errorf("reading partition %d at offset %d: %w", c.partition, c.next, cmp.Or(err, ctx.Err()))
+			return fmt.Errorf("reading partition %d at offset %d: %w", c.at.Partition, c.at.Next, cmp.Or(err, ctx.Err()))
 		}
 		trouble = cmp.Or(trouble, err)
 	}
@@ -255,7 +238,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 }
 
 func (f *fetcher) partitionOf(c *cursor) checkedread.Partition {
-	return checkedread.Partition{Topic: f.topic, TopicID: f.id, Partition: c.partition, Broker: c.leader, Epoch: c.leaderEpoch}
+	return checkedread.Partition{Topic: f.topic, TopicID: f.id, Partition: c.at.Partition, Broker: c.leader, Epoch: c.leaderEpoch}
 }
 
 // checkResponse fails if the records may come from a recreated topic of the same name, or from a log that has replaced the last batch read.
@@ -283,76 +266,61 @@ func (f *fetcher) checkResponse(ctx context.Context, cursors []*cursor, all chec
 	return f.checkAfterConnect(ctx, served)
 }
 
-func (f *fetcher) nameOf(c *cursor) client.TopicPartition {
-	return client.TopicPartition{Topic: f.topic, Partition: c.partition}
-}
-
-func (f *fetcher) askLogStart(ctx context.Context, c *cursor) (int64, error) {
-	partition := f.nameOf(c)
-	found, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, client.Earliest)
-	return found[partition].At, cmp.Or(err, found[partition].Err)
-}
-
 // take turns one partition's fetch result into a chunk, passes it to f.use, and advances the cursor. isComplete means that
 // neither a quota nor another partition in the request can have made the leader leave records out.
 func (f *fetcher) take(ctx context.Context, c *cursor, p checkedread.Result, isComplete bool) error {
-	out := chunk{Response: p.Response, partition: c.partition, leaderEpoch: c.leaderEpoch, from: c.next, next: c.next, open: c.open, compacted: c.compacted}
+	out := chunk{Response: p.Response, before: c.at, leaderEpoch: c.leaderEpoch, from: c.at.Next, next: c.at.Next}
 	readable := p.Stable
 	if f.isUncommitted {
 		readable = p.HighWatermark
 	}
 	switch err, fork := p.Err, p.FindTruncated(c.position()); {
 	case fork != nil:
-		return explainFork(min(fork.End, c.next))
+		return explainFork(min(fork.End, c.at.Next))
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		start, err := f.askLogStart(ctx, c)
+		start, err := checkedread.Through(f.cl).ListOffset(ctx, f.partitionOf(c), client.Earliest)
 		if err != nil {
 			return err
 		}
-		if c.followsGap && start < c.next {
+		if c.at.FollowsGap && start < c.at.Next {
 			return f.explainLowerStart(ctx, c)
 		}
-		if out.Start, out.next, out.gapEnd, out.gap = start, start, start, ErrGap; out.next <= c.next {
+		if out.Start, out.next, out.gapEnd, out.gap = start, start, start, ErrGap; out.next <= c.at.Next {
 			return cmp.Or(f.checkEnd(ctx, c), errors.New("its leader does not have that offset; the cluster may have lost records"))
 		}
 	case errors.Is(err, checkedread.ErrOmitted):
 	case errors.Is(err, io.ErrUnexpectedEOF): // Only the first partition of a response is sure to get a whole batch.
 	case err != nil:
 		return err
-	case c.followsGap && p.Start < c.next:
+	case c.at.FollowsGap && p.Start < c.at.Next:
 		return f.explainLowerStart(ctx, c)
 	case len(p.Batches) > 0:
-		out.trim(c.end)
+		out.trim(c.at.End)
 		mayHideLoss := p.IsForeign || c.leaderEpoch < c.position().NewestEpoch() // A lower epoch means that the disks were rolled back.
-		out.isUnproven = mayHideLoss && !p.IsUnchecked && c.epoch >= 0 && p.Start == c.next && p.Batches[0].LeaderEpoch() != c.epoch
-	case readable < c.end:
+		out.isUnproven = mayHideLoss && !p.IsUnchecked && c.at.Epoch >= 0 && p.Start == c.at.Next && p.Batches[0].LeaderEpoch() != c.at.Epoch
+	case readable < c.at.End:
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
 		// Compaction may have removed the last records, but no response proves that. So report ErrUnsent if none arrive within the timeout.
 		if c.emptySince = cmp.Or(c.emptySince, time.Now()); time.Since(c.emptySince) <= f.cl.Timeout {
 			f.movedAt = time.Now()
 		} else {
-			out.next, out.gapEnd, out.gap = c.end, c.end, ErrUnsent
+			out.next, out.gapEnd, out.gap = c.at.End, c.at.End, ErrUnsent
 		}
 	}
-	if out.next = min(out.next, c.end); out.next <= c.next {
+	if out.next = min(out.next, c.at.End); out.next <= c.at.Next {
 		return nil
 	}
 	if err := f.check(ctx, c, &out); err != nil {
 		return err
 	}
-	if err := f.use(c, out); err != nil {
-		return err
-	}
-	c.epoch, c.open, c.batch = out.stateAt(out.next)
-	c.readEpoch = new(c.leaderEpoch)
-	c.next, c.compacted, c.maxBytes = out.next, out.compactedAt(out.next), partitionBytes
-	c.followsGap, c.hasMoved, c.emptySince, f.movedAt = errors.Is(out.gap, ErrGap), true, time.Time{}, time.Now()
-	return nil
+	f.moves, f.movedAt = f.moves+1, time.Now()
+	c.at, c.maxBytes, c.lastMove, c.emptySince = out.stateAt(out.next), partitionBytes, f.moves, time.Time{}
+	return f.use(c, out)
 }
 
 func (f *fetcher) mayBeTiered(ctx context.Context, c *cursor) bool {
 	ctx, cancel := context.WithTimeout(ctx, f.cl.Timeout)
 	defer cancel()
-	return client.MayBeTiered(ctx, f.cl.Raw.Broker(int(c.leader)), f.topic, c.partition, c.next)
+	return client.MayBeTiered(ctx, f.cl.Raw.Broker(int(c.leader)), f.topic, c.at.Partition, c.at.Next)
 }

@@ -24,44 +24,45 @@ func (s *State) anchorRanges(ctx context.Context, cl *client.Client, beginsAtTim
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
 		if p.Epoch < 0 && !p.FollowsGap && !p.Batch.IsOld {
-			c := newCursorBefore(p.Partition, p.Start)
+			c := newSearch(p.Partition, p.Start-1, p.Start)
 			c.tracksCompacted, c.skipsCompacted = beginsAtTime, isCompacted
 			f.left = append(f.left, c)
 		}
 	}
 	f.isUncommitted = true
 	f.use = func(_ *cursor, got chunk) error {
-		p := &s.Partitions[got.partition]
+		p := &s.Partitions[got.before.Partition]
 		p.Epoch = got.EpochBefore(p.Start)
 		if p.Batch = position.BatchBefore(p.Start, got.Batches); got.newlyCompacted != nil {
 			got.newlyCompacted.First = 0
-			p.Compacted = got.compactedAt(p.Start)
+			p.Compacted = got.stateAt(p.Start).Compacted
 		}
 		return nil
 	}
 	return f.run(ctx)
 }
 
-func newCursorBefore(partition int32, offset int64) *cursor {
-	return &cursor{partition: partition, next: offset - 1, end: offset, epoch: -1, maxBytes: peekBytes}
+// newSearch returns a cursor for the offsets [from, end) that knows nothing about the earlier ones.
+func newSearch(partition int32, from, end int64) *cursor {
+	return &cursor{at: Partition{Partition: partition, Next: from, End: end, Epoch: -1}, maxBytes: peekBytes}
 }
 
 // checkLastBatches fetches the batch just before each cursor again, and fails if it is not the batch that the export read there.
 func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error {
-	back, asked := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}, map[int32]*cursor{}
+	back := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}
 	for _, c := range cursors {
-		if c.epoch >= 0 || c.batch.IsOld {
-			before := newCursorBefore(c.partition, c.next)
-			before.reader, back.left, asked[c.partition] = c, append(back.left, before), c
+		if c.at.Epoch >= 0 || c.at.Batch.IsOld {
+			before := newSearch(c.at.Partition, c.at.Next-1, c.at.Next)
+			before.reader, back.left = c, append(back.left, before)
 		}
 	}
-	back.use = func(_ *cursor, got chunk) error {
-		c := asked[got.partition]
+	back.use = func(before *cursor, got chunk) error {
+		c := before.reader
 		if fork := got.FindTruncated(c.position()); fork != nil {
 			return explainFork(fork.End)
 		}
-		if got.HasOtherBatch(c.position(), c.batch, c.next < c.end) {
-			return explainFork(c.next - 1)
+		if got.HasOtherBatch(c.position(), c.at.Batch, c.at.Next < c.at.End) {
+			return explainFork(c.at.Next - 1)
 		}
 		return nil
 	}
@@ -88,29 +89,24 @@ func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 	if c.reader == nil {
 		return nil
 	}
-	b, err := confirmedBounds(ctx, f.cl, f.topic, c.partition)
-	if err == nil && b.HighWatermark >= 0 && b.HighWatermark < c.end {
+	bounds, err := f.cl.ConfirmedBounds(ctx, f.topic, c.at.Partition)
+	if b := bounds[c.at.Partition]; err == nil && b.HighWatermark >= 0 && b.HighWatermark < c.at.End {
 		return explainFork(b.HighWatermark)
 	}
 	return err
 }
 
-// confirmedBounds returns the offsets of one partition, from a broker that is proven to be its leader.
-func confirmedBounds(ctx context.Context, cl *client.Client, topic string, partition int32) (*client.Bounds, error) {
-	all, err := cl.ConfirmedBounds(ctx, topic, partition)
-	return all[partition], err
-}
-
 // explainLowerStart returns the error for a log whose start offset has gone down. The offsets that came back may hold other records now.
 func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
-	switch b, err := confirmedBounds(ctx, f.cl, f.topic, c.partition); {
+	bounds, err := f.cl.ConfirmedBounds(ctx, f.topic, c.at.Partition)
+	switch b := bounds[c.at.Partition]; {
 	case err != nil:
 		return err
-	case b.Start >= c.next: // The response came from a replaced leader, which learns of a deletion later.
+	case b.Start >= c.at.Next: // The response came from a replaced leader, which learns of a deletion later.
 		return errors.New("the response came from a follower that still has deleted records")
 	default:
 		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean "+
-			"election or a power failure; the offsets between may have new records, so %w", b.Start, c.next, errForked)}
+			"election or a power failure; the offsets between may have new records, so %w", b.Start, c.at.Next, errForked)}
 	}
 }
 
@@ -136,7 +132,7 @@ func (f *fetcher) check(ctx context.Context, c *cursor, got *chunk) error {
 		case err != nil:
 			return err
 		case fork != nil && fork.IsRevival:
-			return explainRevival(c.compacted)
+			return explainRevival(c.at.Compacted)
 		case fork != nil:
 			return explainFork(fork.End)
 		}

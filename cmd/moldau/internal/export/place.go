@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"slices"
 	"strings"
@@ -40,19 +41,22 @@ type place struct {
 func (p *place) try(ctx context.Context, call func() error) error {
 	var since time.Time
 	return retry.Policy{Pause: pause, IsFinal: func(err error) bool {
-		if since.IsZero() {
-			since = time.Now()
-		}
+		since = cmp.Or(since, time.Now())
 		return objectstore.IsFinal(err) || errors.Is(err, objectstore.ErrNotFound) || time.Since(since) > p.patience
 	}}.Do(ctx, call)
 }
 
-func (p *place) list(ctx context.Context, prefix string) (objects []objectstore.Object, err error) {
-	err = p.try(ctx, func() (err error) {
-		objects, err = p.store.List(ctx, prefix, "", 0)
+// get is try for a call with a result.
+func (p *place) get[T any](ctx context.Context, call func() (T, error)) (result T, err error) {
+	err = p.try(ctx, func() error {
+		result, err = call()
 		return err
 	})
-	return objects, err
+	return result, err
+}
+
+func (p *place) list(ctx context.Context, prefix string, limit int) ([]objectstore.Object, error) {
+	return p.get(ctx, func() ([]objectstore.Object, error) { return p.store.List(ctx, prefix, "", limit) })
 }
 
 func (p *place) delete(ctx context.Context, key string) error {
@@ -61,11 +65,7 @@ func (p *place) delete(ctx context.Context, key string) error {
 
 // read returns the state stored under the key. It returns nil if the object is missing, or is the empty one that a run stores when it starts.
 func (p *place) read(ctx context.Context, key string) (*State, error) {
-	var text []byte
-	err := p.try(ctx, func() (err error) {
-		text, err = objectstore.GetAll(ctx, p.store, key)
-		return err
-	})
+	text, err := p.get(ctx, func() ([]byte, error) { return objectstore.GetAll(ctx, p.store, key) })
 	if errors.Is(err, objectstore.ErrNotFound) || err == nil && len(text) == 0 && key != successKey {
 		return nil, nil
 	} else if err != nil {
@@ -95,11 +95,7 @@ func (p *place) open(ctx context.Context) (*State, error) {
 			return s, err
 		}
 	}
-	var objects []objectstore.Object
-	err = p.try(ctx, func() (err error) {
-		objects, err = p.store.List(ctx, "", "", len(notes)+1)
-		return err
-	})
+	objects, err := p.list(ctx, "", len(notes)+1)
 	if i := slices.IndexFunc(objects, func(o objectstore.Object) bool { return !isNoteName(o.Key) }); i >= 0 {
 		return nil, errForeignFile(objects[i].Key)
 	}
@@ -115,11 +111,7 @@ func (p *place) checkUnlisted(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	var name string
-	err := p.try(ctx, func() (err error) {
-		name, err = store.FindUnlisted(ctx)
-		return err
-	})
+	name, err := p.get(ctx, func() (string, error) { return store.FindUnlisted(ctx) })
 	if name != "" {
 		return errForeignFile(name)
 	}
@@ -132,11 +124,11 @@ func errForeignFile(key string) error {
 
 // upload stores a Parquet file under a new random name. The file becomes part of the export only when a committed state lists it.
 func (p *place) upload(ctx context.Context, s *State, number int, body io.ReaderAt, info datafile.Info, schema *columns.Schema) (File, error) {
-	sum, err := checksumOf(body, info.Bytes)
-	if err != nil {
+	sum := crc32.NewIEEE()
+	if _, err := io.Copy(sum, io.NewSectionReader(body, 0, info.Bytes)); err != nil {
 		return File{}, err
 	}
-	f := File{fmt.Sprintf("part-%05d-%s-%s.parquet", number, s.ID, randomName()), info.Rows, info.Bytes, schema.ID, sum}
+	f := File{fmt.Sprintf("part-%05d-%s-%s.parquet", number, s.ID, randomName()), info.Rows, info.Bytes, schema.ID, sum.Sum32()}
 	if err := p.checkClaim(ctx); err != nil {
 		return f, err
 	}
@@ -152,7 +144,7 @@ func (p *place) upload(ctx context.Context, s *State, number int, body io.Reader
 // findLeftovers returns this export's Parquet files that s does not list, and all state objects (notes) except the latest. It
 // fails if a listed file is missing or has another size, or if the destination holds an object that is not from this export.
 func (p *place) findLeftovers(ctx context.Context, s *State) (left []string, _ error) {
-	objects, err := p.list(ctx, "")
+	objects, err := p.list(ctx, "", 0)
 	if err != nil {
 		return nil, err
 	}
@@ -211,22 +203,6 @@ func (p *place) finish(ctx context.Context, s *State) error {
 	}
 	return p.try(ctx, func() error { return objectstore.PutBytes(ctx, p.store, successKey, text) })
 }
-
-func (p *place) file(ctx context.Context, f File) datafile.File {
-	return datafile.File{Size: f.Bytes, ReaderAt: readerAt(func(b []byte, offset int64) (n int, _ error) {
-		err := p.try(ctx, func() error {
-			data, err := p.store.Get(ctx, f.Name, offset, int64(len(b)))
-			n = copy(b, data)
-			return err
-		})
-		return n, err
-	})}
-}
-
-type readerAt func(b []byte, offset int64) (int, error)
-
-// ReadAt implements io.ReaderAt.
-func (f readerAt) ReadAt(b []byte, offset int64) (int, error) { return f(b, offset) }
 
 func newTempFile() (*scratch.File, error) {
 	disk, err := scratch.CreateTemp("moldau-export-")

@@ -161,24 +161,24 @@ func isCompacted(ctx context.Context, cl *client.Client, topic string) bool {
 func topicSetting(ctx context.Context, cl *client.Client, topic, key string) string {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	found, _ := cl.DescribeTopicConfigs(ctx, topic)
-	for _, resource := range found {
-		for _, c := range resource.Configs {
-			if c.Key == key {
-				return c.MaybeValue()
-			}
-		}
-	}
-	return ""
+	resource := client.TopicResource(topic)
+	found, _ := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, key)
+	return found[resource][key].Value
 }
 
+// listOffsets returns the offset of each partition for a timestamp. It waits for missing leaders, up to the client's timeout.
 func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp int64) (offsets []int64, _ error) {
 	partitions := make([]client.TopicPartition, len(s.Partitions))
 	for i := range partitions {
 		partitions[i] = client.TopicPartition{Topic: s.Topic, Partition: int32(i)}
 	}
 	offsets = make([]int64, len(partitions))
-	return offsets, awaitLeaders(ctx, cl, func(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	isFinal := func(err error) bool {
+		return !errors.Is(err, kerr.LeaderNotAvailable) && !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.OffsetNotAvailable)
+	}
+	return offsets, retry.Policy{Pause: retry.Every(time.Second / 2), IsFinal: isFinal}.Do(ctx, func() error {
 		answers, err := cl.OffsetsForTimestamp(ctx, partitions, timestamp)
 		if err != nil {
 			return err
@@ -192,16 +192,6 @@ func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp in
 		}
 		return nil
 	})
-}
-
-// awaitLeaders calls ask again while it fails because a partition has no ready leader, up to the client's timeout.
-func awaitLeaders(ctx context.Context, cl *client.Client, ask func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
-	isFinal := func(err error) bool {
-		return !errors.Is(err, kerr.LeaderNotAvailable) && !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.OffsetNotAvailable)
-	}
-	return retry.Policy{Pause: retry.Every(time.Second / 2), IsFinal: isFinal}.Do(ctx, func() error { return ask(ctx) })
 }
 
 // boundary is the result of a search by time in one partition: the first offset whose record has that timestamp or a later one.
@@ -238,23 +228,23 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 		if found[i].offset, found[i].searchedFrom = high, next; isStart && next > firsts[i] {
 			next-- // Lost records have no timestamp. If they lie directly before the range, they may belong to it.
 		}
-		f.left = append(f.left, &cursor{partition: int32(i), next: next, end: high, epoch: -1, maxBytes: peekBytes})
+		f.left = append(f.left, newSearch(int32(i), next, high))
 	}
 	f.isUncommitted = true
 	f.use = func(c *cursor, got chunk) error {
-		b := &found[c.partition]
+		b := &found[c.at.Partition]
 		if got.gap != nil && isStart { // The range must include the gap, so that the export reports it.
-			b.offset = min(b.offset, c.next)
+			b.offset = min(b.offset, got.from)
 		}
 		for r, err := range got.records() {
 			if err != nil {
 				return finalError{err}
 			}
 			if r.Timestamp >= timestamp {
-				b.offset, b.time, c.end = min(b.offset, r.Offset), time.UnixMilli(r.Timestamp), c.next
+				b.offset, b.time, c.at.End = min(b.offset, r.Offset), time.UnixMilli(r.Timestamp), got.from
 				break
 			}
-			b.offset = highs[c.partition] // This record belongs to the range before, and so does a gap before it.
+			b.offset = highs[c.at.Partition] // This record belongs to the range before, and so does a gap before it.
 		}
 		return nil
 	}

@@ -26,10 +26,10 @@ func (e *exporter) warnOfUnknownHistory(c *chunk) {
 		warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
 	}
 	if c.isUnproven {
-		warn("partition %d has deleted all below offset %d, and has had a new leader; so the export cannot tell whether it had lost and replaced records there", c.partition, c.from)
+		warn("partition %d has deleted all below offset %d, and has had a new leader; so the export cannot tell whether it had lost and replaced records there", c.before.Partition, c.from)
 	}
 	if c.LacksEpochEnd {
-		warn("the new leader of partition %d does not say where the old one's records end; if it has lost some, values that compaction had removed may count again, and have no rows", c.partition)
+		warn("the new leader of partition %d does not say where the old one's records end; if it has lost some, values that compaction had removed may count again, and have no rows", c.before.Partition)
 	}
 }
 
