@@ -65,7 +65,7 @@ func (l *Log) reindexInUse(r *snapshots.Replay, i int) error {
 	}
 	l.sync.names.recordChange()
 	point := seg.BeginSync()
-	if err := l.failIf("sync of rebuilt indexes", cmp.Or(seg.Sync(true), l.syncDirectories())); err != nil {
+	if err := l.failIf("sync of rebuilt indexes", cmp.Or(seg.Sync(true), l.snapshots.Sync(), l.syncDirectories())); err != nil {
 		return err
 	}
 	point.Done(seg != st.activeSegment())
