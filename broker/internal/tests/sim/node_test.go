@@ -423,8 +423,8 @@ func (p *process) stopAndScheduleRestart(clean bool) {
 	} else {
 		must(p.dirs.CloseWithoutFlush())
 	}
-	if clean && p.confirmed {
-		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
+	if clean && p.confirmed && !p.hasOfflineDisk() {
+		// Discard all unsynced writes, to check that the clean shutdown has synced everything. It cannot sync a disk that is away.
 		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
 	}
 	if change := p.whileDown; change != nil {
