@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
 )
@@ -319,6 +320,10 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	}
 	if log.LostEnd() {
 		p.stepStateMachine(a.now, state.RecordsLost{})
+	}
+	// An older copy of the disk may have records that a salvage has given up since. No fetch would show that.
+	if found.lost && slices.ContainsFunc(p.StoredLosses(), func(l logreport.Loss) bool { return l.From < log.EndOffset() }) {
+		log.Store().MarkUnverified(log)
 	}
 	if log.Store().IsUnverified(log) {
 		p.stepStateMachine(a.now, state.LogUnverified{})

@@ -26,7 +26,8 @@ const (
 	LacksValues
 	// Unrepairable means that the log has a corrupt range that no other replica can refill.
 	Unrepairable
-	// Unverified means that the disk has lost its journal, or a tiered log its producer snapshots.
+	// Unverified means that the disk has lost its journal, or a tiered log its producer snapshots. It also means that the
+	// disk may be from before a salvage.
 	Unverified
 )
 
@@ -36,7 +37,7 @@ func (r RebuildReason) String() string {
 		"the leader has removed tombstones or transaction markers that this replica never got",
 		"compaction has removed values in favor of records that an unclean election may have discarded",
 		"no other replica can refill a corrupt range",
-		"the journal or the producer snapshots are lost, so nothing shows whether this log is whole",
+		"the journal or the producer snapshots are lost, or the disk may be from before a salvage, so nothing shows whether this log is right",
 	}[r]
 }
 

@@ -190,6 +190,39 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 	}
 }
 
+// The copy is from before the corruption. With its records, consumers and tables would get other results from each leader.
+func TestOlderDiskDoesNotUndoASalvage(t *testing.T) {
+	slow.Test(t)
+	dir, older := t.TempDir(), filepath.Join(t.TempDir(), "copy")
+	runWith(t, testcluster.Config{Nodes: 3, Dir: dir, Settings: parse("default.replication.factor=3")}, func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		for _, value := range []string{"first", "second", "third"} {
+			c.produce("t", 0, value)
+		}
+		segments, _ := filepath.Glob(filepath.Join(dir, "*", "t-0", "*.log"))
+		nodeDir := filepath.Dir(filepath.Dir(segments[0]))
+		c.must(c.Stop(1))
+		c.must(os.CopyFS(older, os.DirFS(nodeDir)))
+		c.must(c.Restart(1))
+		pass(time.Minute)
+		for _, segment := range segments {
+			data, err := os.ReadFile(segment)
+			c.must(cmp.Or(err, os.WriteFile(segment, bytes.Replace(data, []byte("second"), []byte("Second"), 1), 0o600)))
+		}
+		c.await(func() error {
+			c.admin.Scrub(c.ctx(), []int32{1, 2, 3}, scrubstate.Request{Start: true, AcceptLosses: []scrubstate.Corruption{{Topic: "t", Last: 9}}})
+			return map[bool]error{false: errors.New("no salvage has run")}[strings.Contains(c.log.String(), "records lost")]
+		})
+		pass(time.Minute)
+		c.must(c.Stop(1))
+		c.must(errors.Join(os.RemoveAll(nodeDir), os.Rename(older, nodeDir), c.Restart(1)))
+		pass(time.Minute)
+		if data, err := os.ReadFile(segments[0]); err != nil || bytes.Contains(data, []byte("second")) || !bytes.Contains(data, []byte("third")) {
+			t.Errorf("node 1 has %q: %v", data, err)
+		}
+	})
+}
+
 // A leader sends the first batch of partition 0 with an epoch that it has never had, and does not notice it.
 func TestAnEndThatTheLeaderDenies(t *testing.T) {
 	for name, batches := range map[string]int{"the batch ends the log": 1, "the batch ends a fetch": 2} {
