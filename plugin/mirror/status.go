@@ -114,7 +114,7 @@ const (
 		"; set those offsets with moldau groups reset-offsets: to that offset, or to their present values if the source has lost nothing. " +
 		"The change applies once a sync cycle has copied them. If such a group has committed here, also stop it, and delete it here"
 	shareGroupsText = "only the start offsets of share groups are copied: %s; they may get records again, and need their settings here, such as share.isolation.level"
-	unverifiedText  = "only a comparison can show that %s lack no tombstone or record, for example after compaction " +
+	unverifiedText  = "%s may lack tombstones or records, for example after compaction " +
 		"at the source, a failover or a restore; when LAG is near 0, run: moldau mirror verify %s; if that finds " +
 		"differences, save the records that the source lacks, and use moldau mirror recopy"
 	orphansText        = "these groups keep old offsets that the source lacks, or that --groups leaves out: %s; if they must start anew, delete them here, too"

@@ -466,7 +466,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	}
 	s.metrics.countAppend(result)
 	for _, g := range result.Gaps {
-		s.log.Warn("a table has a gap, because its topic has deleted or compacted records first", slog.String("topic", t.Topic),
+		s.log.Warn("a table has a gap, because its topic has deleted, compacted or lost records first", slog.String("topic", t.Topic),
 			slog.Int("partition", int(g.Partition)), slog.Int64("from", g.Start), slog.Int64("to", g.End),
 			slog.Int64("offsets", g.Offsets()), runbook.TableStopped.Attr())
 	}
