@@ -168,7 +168,10 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGr
 	}
 	figures, err := part.measure(b, ctx)
 	if err != nil {
-		return fmt.Errorf("%s: %w", part.name, err)
+		err = fmt.Errorf("%s: %w", part.name, err)
 	}
-	return b.writeReportSection(out, part.title, figures)
+	if len(figures) == 0 {
+		return err
+	}
+	return errors.Join(err, b.writeReportSection(out, part.title, figures)) // A late failure must not cost the earlier rows.
 }

@@ -30,7 +30,7 @@ func (b *clusterBench) measureSpeed(ctx context.Context) (rows []kafkaComparison
 	for _, partitions := range b.busy {
 		more, err := b.measureBusyPartitions(ctx, partitions, diskRate)
 		if err != nil {
-			return nil, fmt.Errorf("%d partitions: %w", partitions, err)
+			return rows, fmt.Errorf("%d partitions: %w", partitions, err)
 		}
 		for _, row := range more {
 			row.name = fmt.Sprintf("%d partitions: %s", partitions, row.name)
@@ -49,7 +49,8 @@ func (b *clusterBench) measureBusyPartitions(ctx context.Context, partitions int
 			return nil, err
 		}
 		defer remove()
-		if err := (topicsFixture{[]string{topic}, []int{partitions}}).produceToEachPartition(ctx, t); err != nil {
+		fill := func() error { return topicsFixture{[]string{topic}, []int{partitions}}.produceToEachPartition(ctx, t) }
+		if err := retryUntilSuccess(ctx, time.Second, fill); err != nil { // A node may not know all partitions yet.
 			return nil, err
 		}
 		if err := c.awaitReplicasInSync(ctx, 0); err != nil {
