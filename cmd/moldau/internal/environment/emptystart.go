@@ -39,8 +39,12 @@ func (src ConfigSources) showsOwnContainer(parentPID int) bool {
 // CheckEmptyStart returns an error if a node would format its directories although its data is probably elsewhere.
 // It finds nothing on other systems than Linux.
 func CheckEmptyStart(cfg broker.Config) error {
+	return thisMachine().checkEmptyStart(absolutePaths(dataDirs(cfg)), cfg.Settings)
+}
+
+func dataDirs(cfg broker.Config) []string {
 	dirs := config.SplitList(cmp.Or(cfg.Dir, cfg.Settings["log.dirs"], cfg.Settings["log.dir"]) + "," + cfg.Settings["metadata.log.dir"])
-	return thisMachine().checkEmptyStart(absolutePaths(dirs), cfg.Settings)
+	return slices.DeleteFunc(dirs, func(dir string) bool { return dir == "" })
 }
 
 // CheckFormat is CheckEmptyStart for a command that also formats empty directories beside formatted ones.

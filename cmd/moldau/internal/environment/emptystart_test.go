@@ -3,9 +3,12 @@ package environment
 import (
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/moldau-broker/moldau/broker"
 )
 
 func TestCheckEmptyStart(t *testing.T) {
@@ -54,6 +57,22 @@ func TestCheckEmptyStart(t *testing.T) {
 				t.Errorf("got %v, want %q", err, tc.want)
 			}
 		})
+	}
+}
+
+// An empty name would stand for the working directory, which is on no volume.
+func TestOnlyNamedDirectoriesAreChecked(t *testing.T) {
+	for _, tc := range []struct {
+		cfg  broker.Config
+		want []string
+	}{
+		{broker.Config{Dir: "/a"}, []string{"/a"}},
+		{broker.Config{Settings: map[string]string{"log.dirs": "/a, /b,"}}, []string{"/a", "/b"}},
+		{broker.Config{Settings: map[string]string{"log.dir": "/a", "metadata.log.dir": "/m"}}, []string{"/a", "/m"}},
+	} {
+		if got := dataDirs(tc.cfg); !slices.Equal(got, tc.want) {
+			t.Errorf("got %q, want %q", got, tc.want)
+		}
 	}
 }
 
