@@ -183,8 +183,9 @@ func (r Reader) FindCommon(ctx context.Context, from position.End, fork *Fork) (
 	}
 	// Go back to the oldest transaction that has lost its marker, because it may have the other outcome now. Earlier truncations
 	// count too: a replica from before one of them may lead again, with the markers that were lost then.
+	read := shared.Before(-1, shared.Offset).Offset // A marker may lie among offsets that the caller has skipped.
 	for _, t := range fork.truncations {
-		if t.FirstOpen < shared.Offset && shared.Offset <= t.End {
+		if t.FirstOpen < min(shared.Offset, t.End) && read <= t.End {
 			end = min(end, t.FirstOpen)
 		}
 	}

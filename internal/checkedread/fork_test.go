@@ -96,6 +96,7 @@ func TestForkAndCommonPosition(t *testing.T) {
 
 		"two truncations only look like one cut": {readUpTo(1, 1, 1), moldauLog{epochLog{1, 2, 5}, 0, after(lost(2, 2, 2), 3, 3)}, 1},
 		"a marker that was lost is back":         {readUpTo(1, 1, 3, 3), moldauLog{epochLog{1, 1, 1, 1, 5}, 0, after(lost(1, 4, 4), 2, 1)}, 1},
+		"that marker was skipped":                {readUpTo(1, 1, -1, 3), moldauLog{epochLog{1, 1, 1, 5}, 0, after(lost(1, 3, 3), 2, 1)}, 1},
 
 		"a record that has replaced another is lost": {compacted, moldauLog{epochLog{1, 1, 1, 2, 5, 5}, 3, lost(2, 4, 4)}, 1},
 		"that record is kept":                        {compacted, moldauLog{epochLog{1, 1, 1, 2, 2, 5}, 0, lost(2, 5, 5)}, none},
