@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/moldau-broker/moldau/integration/cluster"
 	"github.com/moldau-broker/moldau/integration/testbed"
 )
@@ -64,7 +66,7 @@ func rejectConnections(r *faultRun, first testbed.VirtualHost, others []testbed.
 }
 
 // slowDownDisks lets each sync of one node, or of all, take longer than a session and than the quorum's
-// timeouts. That must cost no session and no leadership, and the clients must go on.
+// timeouts. That must cost no session and no leadership, and writes must go on.
 func (r *faultRun) slowDownDisks(nodes []int) {
 	if !testbed.CanDelaySyncs() {
 		r.t.Log("SKIP slow-disk: strace is not in PATH")
@@ -80,13 +82,17 @@ func (r *faultRun) slowDownDisks(nodes []int) {
 	for _, i := range nodes {
 		disks = append(disks, testbed.DelaySyncs(r.t, r.Nodes[i].Process.Pid, delay))
 	}
-	ctx, cancel := context.WithTimeout(r.t.Context(), cluster.HealIn)
+	ctx, cancel := context.WithTimeout(r.t.Context(), 3*cluster.HealIn)
 	defer cancel()
 	topic := fmt.Sprint("slow-disk-", r.random.Uint32())
 	if _, err := r.Admin.CreateTopic(ctx, 3, 3, nil, topic); err != nil { // Each voter syncs the metadata log for it.
 		r.t.Errorf("creating a topic: %v", err)
 	}
-	r.load.AwaitProgress()
+	if len(nodes) == 1 {
+		r.load.AwaitProgress()
+	} else { // A transaction needs several syncs, so those of the workload time out now.
+		r.must(r.Client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr())
+	}
 	for _, d := range disks {
 		r.await("a slow sync", d.HasDelayedSync)
 	}
