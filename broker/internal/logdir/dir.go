@@ -28,6 +28,7 @@ type Dir struct {
 	offline atomic.Pointer[OfflineError]
 	failed  chan struct{} // Closed when offline is set.
 	stalls  atomic.Int32  // Operations that their callers have given up, and that still run.
+	returns atomic.Int64  // Counts the detached calls that have returned.
 	problem atomic.Pointer[error]
 	room    atomic.Int64 // Bytes that producers may write until the next measurement.
 	refused atomic.Int64 // The size of the first write for which that room did not suffice, or 0.

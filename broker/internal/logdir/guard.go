@@ -57,6 +57,7 @@ func call[T any](d *Dir, reads bool, do func() (T, error)) (v T, left bool, err 
 		}()
 		select {
 		case <-done:
+			d.returns.Add(1)
 			v, err = r.v, r.err
 		case <-d.failed:
 			return v, true, refusal(d)

@@ -125,6 +125,29 @@ func TestHangFreesItsCallers(t *testing.T) {
 	})
 }
 
+// The replay of a write-ahead log can take longer than the timeout, on a disk that works.
+func TestStartGivesUpOnlyASilentDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		faults, thaw := vfs.NewFaultFS(vfs.NewMemFS()), make(chan struct{})
+		defer close(thaw)
+		s := openSet(t, faults, nil)
+		d := s.Dirs[0]
+		d.GiveUpAfterTimeout(func() {
+			for range 5 {
+				time.Sleep(20 * time.Second)
+				if _, err := s.FS.Stat("/disk"); err != nil {
+					t.Fatalf("a slow disk: %v", err)
+				}
+			}
+			faults.SetBeforeCallHook(func(vfs.FileSystemCall) { <-thaw })
+			began := time.Now()
+			if err := s.FS.MkdirAll("/disk/new", 0o700); err == nil || time.Since(began) > 31*time.Second {
+				t.Errorf("a call that hangs returned %v after %v", err, time.Since(began))
+			}
+		})
+	})
+}
+
 func TestLongRangesAreTransferredWhole(t *testing.T) {
 	s, want := openSet(t, vfs.NewMemFS(), nil), bytes.Repeat([]byte("0123456789"), 70_000)
 	err := vfs.WriteFileAtomic(s.FS, "/disk/file", want)

@@ -110,13 +110,32 @@ func (d *Dir) hangError() error {
 	return fmt.Errorf("%w: it did not respond for %v (%s)", ErrStalled, d.set.opt.HangTimeout, config.DirHangTimeout)
 }
 
-// GiveUpAfterTimeout runs do, and takes the directory offline if that takes as long as a hang. It is for
-// short work at a time when Watch does not run.
+// GiveUpAfterTimeout runs do, and takes the directory offline if meanwhile no call to its disk returns for as long
+// as a hang takes. It is for work at a time when Watch does not run.
 func (d *Dir) GiveUpAfterTimeout(do func()) {
 	if d.detach {
-		defer time.AfterFunc(d.set.opt.HangTimeout, func() { d.Fail(d.hangError()) }).Stop()
+		done := make(chan struct{})
+		defer close(done)
+		go d.failIfSilent(done)
 	}
 	do()
+}
+
+func (d *Dir) failIfSilent(done <-chan struct{}) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for silent, seen := time.Duration(0), d.returns.Load(); silent < d.set.opt.HangTimeout; {
+		select {
+		case <-done:
+			return
+		case <-tick.C:
+		}
+		silent += time.Second
+		if now := d.returns.Load(); now != seen {
+			silent, seen = 0, now
+		}
+	}
+	d.Fail(d.hangError())
 }
 
 // probe writes and syncs one byte.
