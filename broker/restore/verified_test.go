@@ -149,7 +149,9 @@ func TestRestorePointOutlivesANewDisk(t *testing.T) {
 			waitForRestorePoint()
 		}
 		c.stop(broker.ErrAbort)
-		for life, want := range []string{"0", "1 1", "2 2 2"} {
+		// The replica on each new disk has gone on at the end of the bucket.
+		copies := []string{"0", "0 1 1", "0 1 1 2 2 2"}
+		for life, want := range copies {
 			must(t, restore.Verify(t.Context(), store, points[life], io.Discard))
 			expectCopy(t, store, points[life], want)
 		}
@@ -157,10 +159,10 @@ func TestRestorePointOutlivesANewDisk(t *testing.T) {
 			after := newCluster(t, store, 1, settings...)
 			after.restore(restore.Options{Choice: points[1], SingleNode: true, ReadOnly: readOnly})
 			tier(after.start(), "k=new")
-			after.expect("t", "0:k=1 1:k=1 2:k=new")
+			after.expect("t", "0:k=0 1:k=1 2:k=1 3:k=new")
 			after.stop(nil)
 		}
-		expectCopy(t, store, points[2], "2 2 2")
+		expectCopy(t, store, points[2], copies[2])
 	})
 }
 
