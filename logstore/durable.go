@@ -28,7 +28,7 @@ type SyncOptions struct {
 	// write-ahead log. Default 256 KiB.
 	DirectBytes int64
 	// CheckpointBytes and CheckpointInterval limit how much a file of the write-ahead log takes, and for how long, before
-	// a checkpoint syncs its batches in their segments. Defaults 128 MiB and 30 s.
+	// a checkpoint syncs its batches in their segments. Defaults 128 MiB and 30 s. A small disk lowers the size; see syncer.fitToDisk.
 	CheckpointBytes    int64
 	CheckpointInterval time.Duration
 	// Manual is for a simulation, which must choose when a round runs. The store then starts no goroutine for syncs, and leaves

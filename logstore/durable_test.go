@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -319,6 +320,32 @@ func TestFullDiskFailsNoLogWithWAL(t *testing.T) {
 		if closeStore(t, s); !wasFull {
 			return
 		}
+	}
+}
+
+// tinyDisk reports a size of 4 MiB for each path that exists.
+type tinyDisk struct{ vfs.FS }
+
+func (d tinyDisk) Usage(path string) (total, usable int64, err error) {
+	_, err = d.Stat(path)
+	return 4 << 20, 4 << 20, err
+}
+
+func TestWALLeavesASmallDiskToTheRecords(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s := openSynced(t, tinyDisk{disk}, manualWAL)
+	logs := createLogs(t, s, 1)
+	for range 300 { // Each round takes a block of 4 KiB.
+		appendDurably(t, "value", logs...)
+		s.RunRound()
+	}
+	files, err := vfs.StatEntries(disk, filepath.Join(dataDir, WALFolder))
+	mustSucceed(t, err)
+	if size := files[0].Size() + files[1].Size(); size > 4<<20/16 {
+		t.Errorf("the write-ahead log takes %d bytes of a disk of 4 MiB", size)
+	}
+	if end := endAfterPowerCut(t, disk); end != 300 {
+		t.Errorf("a power cut leaves %d of 300 records", end)
 	}
 }
 

@@ -238,6 +238,7 @@ func Open(o Options) (*Store, error) {
 	if err := makeDir(s.fs, s.dir); err != nil {
 		return nil, &DirNotWritableError{s.dir, err}
 	}
+	s.syncer.fitToDisk()
 	_, noLockFile := s.fs.Stat(s.pathInDataDir(lockName))
 	lock, err := s.fs.Lock(filepath.Join(s.dir, lockName))
 	switch {

@@ -69,6 +69,18 @@ func newSyncer(s *Store) *syncer {
 	return c
 }
 
+// fitToDisk limits the write-ahead log on a small disk. Its files are reused and do not shrink, so records never get that space.
+// It must be called before the first round.
+func (c *syncer) fitToDisk() {
+	const share = 64 // The part of the disk for each file.
+	if c.opt.Mode != SyncAlways {
+		return
+	}
+	if total, _, err := c.store.DiskUsage(); err == nil && total > 0 {
+		c.opt.CheckpointBytes = min(c.opt.CheckpointBytes, total/share)
+	}
+}
+
 func (c *syncer) takeTurn()    { c.turn <- struct{}{} }
 func (c *syncer) releaseTurn() { <-c.turn }
 
