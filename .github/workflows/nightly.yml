@@ -18,6 +18,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # The check of a rolling upgrade builds the previous release.
       - uses: ./.github/actions/setup
       - run: make nightly
       - uses: actions/upload-artifact@v7

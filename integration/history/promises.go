@@ -59,7 +59,7 @@ func (p Promises) FindBroken(partition Partition, served []Record) (found []Anom
 		}
 	}
 	for _, r := range p.acknowledged[partition] {
-		if values[r.Offset] != r.Value {
+		if value, ok := values[r.Offset]; !ok || value != r.Value { // A tombstone has no value.
 			found = append(found, Anomaly{"lost-write", fmt.Sprintf("%s was acknowledged at offset %d of %s, and is not there", r.Value, r.Offset, partition)})
 		}
 	}

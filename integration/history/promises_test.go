@@ -36,3 +36,11 @@ func TestBrokenPromises(t *testing.T) {
 		}
 	}
 }
+
+func TestLostTombstone(t *testing.T) {
+	tombstone := []Record{{Partition: "t-0", Offset: 4}}
+	promises := CollectPromises(&History{Ops: []ClientOperation{{Outcome: Committed, Sends: tombstone}}})
+	if served, lost := promises.FindBroken("t-0", tombstone), promises.FindBroken("t-0", nil); len(served) != 0 || len(lost) != 1 {
+		t.Errorf("with the tombstone: %v; without it: %v; want only one anomaly without it", served, lost)
+	}
+}

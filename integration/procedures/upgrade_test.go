@@ -18,13 +18,15 @@ func playUpgrade(p *player) {
 	for _, f := range []settingsFile{p.pageFile(), p.dynamicFile()} {
 		p.configure(f, f, f)
 		for _, n := range p.Nodes {
-			n.Bin, n.Args = release, withDefaultSessions(n.Args)
+			n.Bin, n.Args = release, append(withDefaultSessions(n.Args), "--set", "log.cleaner.backoff.ms=1000")
 		}
 		p.Start(p.t)
 		p.AwaitFullISR(p.t)
 		load := p.NewWorkload(p.t, 1, loadInterval)
+		compacted := p.StartCompactedLoad(p.t, load)
 		load.RunClientsDuring(func() {
 			load.AwaitProgress()
+			compacted.AwaitCompaction(p.t)
 			for _, bin := range []string{tree, release} {
 				for i, n := range p.Nodes {
 					p.restart(i, func() { n.Bin = bin })
@@ -33,12 +35,14 @@ func playUpgrade(p *player) {
 					load.AwaitProgress()
 					if i == 1 {
 						p.crashEachRelease()
-						p.CheckLiveness(p.t, load) // Each release leads, and follows the other one.
+						p.CheckLiveness(p.t, load, &compacted.History) // Each release leads, and follows the other one.
 					}
 				}
+				compacted.AwaitCompaction(p.t)
+				p.CheckLiveness(p.t, load, &compacted.History)
 			}
-			p.CheckLiveness(p.t, load)
 		})
+		compacted.Close(p.t)
 		p.t.Logf("%+v", load.CheckHistory())
 		p.CheckNoFatalLogLines(p.t)
 		p.CheckReplicas(p.t)
