@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,7 +47,7 @@ type ValueWithSource struct {
 // log.retention.ms. It starts at the first value of the named setting itself; values of equivalent
 // settings that come before that value are left out.
 func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
-	all := l.lookupInBrokerLayers(brokerSynonymNames(name))
+	all := l.appendBrokerValues(nil, brokerSynonymNames(name)...)
 	for i, e := range all {
 		if e.Name == name {
 			return all[i:]
@@ -69,8 +70,8 @@ func (l LayeredSettings) TopicSynonyms(d *SettingDefinition) []ValueWithSource {
 	return out
 }
 
-func (l LayeredSettings) lookupInBrokerLayers(names []string) []ValueWithSource {
-	var out []ValueWithSource
+// appendBrokerValues appends the values that the broker settings with these names have, highest precedence first.
+func (l LayeredSettings) appendBrokerValues(out []ValueWithSource, names ...string) []ValueWithSource {
 	add := func(layer map[string]string, source ValueSource) {
 		for _, name := range names {
 			if v, ok := layer[name]; ok && (source == SourceStatic || isUsableDynamicValue(name, v)) {
@@ -87,6 +88,15 @@ func (l LayeredSettings) lookupInBrokerLayers(names []string) []ValueWithSource 
 		}
 	}
 	return out
+}
+
+// firstBrokerValue returns the first result of appendBrokerValues. It rarely allocates, because a start reads hundreds of settings.
+func (l LayeredSettings) firstBrokerValue(names ...string) (_ ValueWithSource, ok bool) {
+	values := l.appendBrokerValues(make([]ValueWithSource, 0, 4), names...)
+	if len(values) == 0 {
+		return ValueWithSource{}, false
+	}
+	return values[0], true
 }
 
 // isUsableDynamicValue reports whether a broker setting of the metadata log counts. Kafka's controller
@@ -107,15 +117,14 @@ func (l LayeredSettings) EffectiveTopicValue(d *SettingDefinition) string {
 	if v, ok := l.Topic[d.Name]; ok {
 		return v
 	}
-	names := make([]string, len(d.Synonyms))
-	for i, syn := range d.Synonyms {
-		names[i] = syn.Name
+	names := make([]string, 0, 4)
+	for _, syn := range d.Synonyms {
+		names = append(names, syn.Name)
 	}
-	entries := l.lookupInBrokerLayers(names)
-	if len(entries) == 0 {
+	first, ok := l.firstBrokerValue(names...)
+	if !ok {
 		return d.Default
 	}
-	first := entries[0]
 	for _, syn := range d.Synonyms {
 		if syn.Name == first.Name && syn.Factor != 1 {
 			if n, err := strconv.ParseInt(first.Value, 10, 64); err == nil {
@@ -134,16 +143,16 @@ func (l LayeredSettings) IsTopicSettingSet(name string) bool {
 	d, _ := LookupTopicSetting(name)
 	_, isSet := l.Topic[name]
 	for _, syn := range d.Synonyms {
-		values := l.lookupInBrokerLayers([]string{syn.Name})
-		isSet = isSet || len(values) > 0 && values[0].Source != SourceDefault
+		first, ok := l.firstBrokerValue(syn.Name)
+		isSet = isSet || ok && first.Source != SourceDefault
 	}
 	return isSet
 }
 
 // EffectiveBrokerValue returns the effective value of a broker setting, or "" if the value is null.
 func (l LayeredSettings) EffectiveBrokerValue(d *SettingDefinition) string {
-	if entries := l.BrokerSynonyms(d.Name); len(entries) > 0 {
-		return entries[0].Value
+	if first, ok := l.firstBrokerValue(d.Name); ok {
+		return first.Value
 	}
 	return d.Default
 }
@@ -196,17 +205,18 @@ func (d *SettingDefinition) CanParse(value string) bool {
 	return err == nil
 }
 
+// sameInOtherUnits lists the broker settings that have a name for each unit, highest precedence first.
+var sameInOtherUnits = [][]string{
+	{"log.roll.ms", "log.roll.hours"},
+	{"log.roll.jitter.ms", "log.roll.jitter.hours"},
+	{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
+}
+
 // brokerSynonymNames lists all names of a broker setting, highest precedence first.
 func brokerSynonymNames(name string) []string {
-	for _, names := range [][]string{
-		{"log.roll.ms", "log.roll.hours"},
-		{"log.roll.jitter.ms", "log.roll.jitter.hours"},
-		{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
-	} {
-		for _, n := range names {
-			if n == name {
-				return names
-			}
+	for _, names := range sameInOtherUnits {
+		if slices.Contains(names, name) {
+			return names
 		}
 	}
 	if name == "log.flush.interval.ms" {
