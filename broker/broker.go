@@ -33,6 +33,9 @@ func New(cfg Config) (*Broker, error) {
 	}
 	metrics := &borrowedRegisterer{registerer: o.Metrics, logger: o.Logger}
 	o.Metrics = metrics
+	if cfg.Metrics == nil { // Nobody else can read the registry.
+		o.Gatherer = metrics.registerAtScrape(o.Gatherer)
+	}
 	return &Broker{node.New(o), metrics}, nil
 }
 
