@@ -301,8 +301,18 @@ func BenchmarkStart(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				brokertest.Start(b, opts...)
+				mb := brokertest.Start(b, opts...)
+				b.StopTimer()
+				mb.Stop()
+				b.StartTimer()
 			}
 		})
+	}
+}
+
+func BenchmarkReset(b *testing.B) {
+	mb := brokertest.Start(b, brokertest.Topic("orders", 3))
+	for b.Loop() {
+		mb.Reset()
 	}
 }

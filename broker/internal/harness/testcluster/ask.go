@@ -61,21 +61,31 @@ func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, l
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
 
-	handler := p.handler
+	handler, readVersions := p.handler, p.versions
 	if limitVersions {
 		handler = dynamicVersionLimiter{handler, c}
+		readVersions = func() ([]kmsg.ApiVersionsResponseApiKey, error) { return c.readVersions(ctx, handler) }
 	}
-	resp, err := c.sendToBrokerHandler(ctx, handler, kmsg.NewPtrApiVersionsRequest())
+	versions, err := readVersions()
 	if err != nil {
 		return nil, err
 	}
-	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
+	for _, k := range versions {
 		if k.ApiKey == req.Key() {
 			req.SetVersion(min(k.MaxVersion, req.MaxVersion()))
 			return c.sendToBrokerHandler(ctx, handler, req)
 		}
 	}
 	return nil, fmt.Errorf("the broker does not serve %s", kmsg.NameForKey(req.Key()))
+}
+
+// readVersions returns the APIs and versions that a handler serves.
+func (c *Cluster) readVersions(ctx context.Context, handler server.Handler) ([]kmsg.ApiVersionsResponseApiKey, error) {
+	resp, err := c.sendToBrokerHandler(ctx, handler, kmsg.NewPtrApiVersionsRequest())
+	if err != nil {
+		return nil, err
+	}
+	return resp.(*kmsg.ApiVersionsResponse).ApiKeys, nil
 }
 
 // sendToBrokerHandler passes a request to the broker's handler.

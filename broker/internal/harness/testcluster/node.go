@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/broker"
 	brokernode "github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
@@ -77,6 +79,8 @@ type runningBroker struct {
 	node    *brokernode.Node
 	handler server.Handler // The broker's handler without hooks. Valid once ready.
 	calls   sync.WaitGroup // Running calls of SendToNode.
+	// versions returns what handler serves. It asks only once, because the result is fixed while a broker runs.
+	versions func() ([]kmsg.ApiVersionsResponseApiKey, error)
 }
 
 // interBrokerListener returns a name for the inter-broker listener. The name differs from those of
@@ -224,6 +228,7 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	}
 	hooks.Wrap = func(next server.Handler) server.Handler {
 		p.handler = next
+		p.versions = sync.OnceValues(func() ([]kmsg.ApiVersionsResponseApiKey, error) { return c.readVersions(context.Background(), next) })
 		return listenerRouter{
 			brokerListener: c.interBrokerListener(),
 			clients:        pausableHandler{&requestInterceptor{next: dynamicVersionLimiter{next, c}, hooks: c.hooks, node: n.id}, &n.pause},
