@@ -1,5 +1,6 @@
 // Package pattern compiles the regular expressions that clients send in requests. It also replaces
-// matches as Java does, for the rules that give users their names (replace.go).
+// matches as Java does, for the rules that give users their names (replace.go), and compiles the program's own
+// expressions when they are first used.
 //
 // Go's package regexp matches in linear time, but compiling can be expensive. It accepts expressions
 // of a few KiB that need seconds and hundreds of MiB to compile. This package rejects such
@@ -10,6 +11,7 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+	"sync"
 )
 
 const (
@@ -26,6 +28,12 @@ const (
 // unicodeClass finds the parts of an expression that can be expensive to parse: named Unicode
 // classes such as \pL, and character ranges that end in \x{...} or in a non-ASCII character.
 var unicodeClass = regexp.MustCompile(`\\[pP]|-\\x\{|-[^[:ascii:]]`)
+
+// CompileOnUse is regexp.MustCompile for a package-level variable. It compiles the expression at the first call of
+// the result, so that a feature that is not used costs no time and no memory at the start of the program.
+func CompileOnUse(expr string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
+}
 
 // CompileFullMatchRegexp compiles an RE2 expression so that it matches only whole strings. Errors have the type
 // *syntax.Error.

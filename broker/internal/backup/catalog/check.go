@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // This file validates restore points, because the store is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
@@ -81,7 +82,7 @@ const maxOffset = 1 << 62
 // one upload. A real pack exceeds Limits.PackBytes by at most one batch, which is under 2 GiB.
 const maxPackBytes = 5 << 30
 
-var packPattern = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
+var packPattern = pattern.CompileOnUse(`^\w[\w.-]{0,99}$`)
 
 // check verifies that each name and number in a decoded restore point is in its valid range.
 func (o *Object) check() error {
@@ -94,7 +95,7 @@ func (o *Object) check() error {
 	case slices.ContainsFunc([]int64{o.Age.RanMs, o.Age.NextDailyMs, o.Age.NextWeeklyMs, o.Retention.Ms, o.Retention.DailyMs, o.Retention.WeeklyMs},
 		func(ms int64) bool { return !isOffset(ms) }):
 		return errors.New("its age or its retention is invalid")
-	case slices.ContainsFunc(o.Pending, func(pack string) bool { return pack != "" && !packPattern.MatchString(pack) }):
+	case slices.ContainsFunc(o.Pending, func(pack string) bool { return pack != "" && !packPattern().MatchString(pack) }):
 		return errors.New("a pending pack has an invalid name")
 	}
 	for id, p := range o.Partitions {
@@ -104,7 +105,7 @@ func (o *Object) check() error {
 		for _, e := range p.Extents {
 			hasBytes := e.Pack != "" || e.Size != 0
 			if !isOffset(e.Base) || !isOffset(e.End) || e.Epoch < -1 || e.Position < 0 || e.Size < 0 || e.Size > maxPackBytes-e.Position ||
-				hasBytes && !packPattern.MatchString(e.Pack) {
+				hasBytes && !packPattern().MatchString(e.Pack) {
 				return fmt.Errorf("the extent of the offsets from %d on has an invalid pack or invalid numbers", e.Base)
 			}
 		}

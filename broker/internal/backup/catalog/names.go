@@ -3,11 +3,12 @@ package catalog
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // The key prefixes of restore points and packs in the store.
@@ -36,10 +37,10 @@ func (s Stamp) String() string {
 	return fmt.Sprintf("%04d-%s", s.Generation, time.UnixMilli(s.Ms).UTC().Format(stampTime))
 }
 
-var stampPattern = regexp.MustCompile(`^(\d{4})-(\d{8}T\d{6}\.\d{3}Z)-(.+)$`)
+var stampPattern = pattern.CompileOnUse(`^(\d{4})-(\d{8}T\d{6}\.\d{3}Z)-(.+)$`)
 
 func parseStamp(name string) (s Stamp, rest string, ok bool) {
-	m := stampPattern.FindStringSubmatch(name)
+	m := stampPattern().FindStringSubmatch(name)
 	if m == nil {
 		return s, "", false
 	}

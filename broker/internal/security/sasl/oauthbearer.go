@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // TokenVerifier validates a bearer token, and returns the token's user and expiry time. A returned error
@@ -15,8 +16,8 @@ type TokenVerifier func(ctx context.Context, now time.Time, token string) (user 
 // These patterns match the first message of an OAUTHBEARER client, and the token in that message
 // (RFC 7628). Extensions (KIP-342) are ignored.
 var (
-	oauthClientFirst = regexp.MustCompile(`^n,(?:a=(` + saslName + `))?,(\x01(?:[A-Za-z]+=[^\x01]*\x01)*)\x01$`)
-	oauthToken       = regexp.MustCompile(`\x01auth=(?i:Bearer) +([^\x01]+)\x01`)
+	oauthClientFirst = pattern.CompileOnUse(`^n,(?:a=(` + saslName + `))?,(\x01(?:[A-Za-z]+=[^\x01]*\x01)*)\x01$`)
+	oauthToken       = pattern.CompileOnUse(`\x01auth=(?i:Bearer) +([^\x01]+)\x01`)
 )
 
 const invalidTokenReply = `{"status":"invalid_token"}`
@@ -30,11 +31,11 @@ func NewOAuthBearerExchange(check TokenVerifier) AuthExchange {
 		if rejection != nil {
 			return "", nil, &AuthenticationError{Message: invalidTokenReply, Cause: rejection}
 		}
-		m := oauthClientFirst.FindStringSubmatch(message)
+		m := oauthClientFirst().FindStringSubmatch(message)
 		if m == nil {
 			return "", nil, errors.New("the OAUTHBEARER message is malformed")
 		}
-		token := oauthToken.FindStringSubmatch(m[2])
+		token := oauthToken().FindStringSubmatch(m[2])
 		if token == nil {
 			return "", nil, errors.New("the OAUTHBEARER message has no bearer token")
 		}

@@ -7,11 +7,11 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -19,8 +19,8 @@ import (
 // support channel binding. The broker has its own parser, because no SCRAM library for Go exposes
 // Kafka's tokenauth extension.
 var (
-	scramClientFirst = regexp.MustCompile(`^(n,(?:a=(` + saslName + `))?,)(n=(` + saslName + `),r=([!-+\--~]+)((?:,[a-zA-Z]+=[^,]*)*))$`)
-	scramClientFinal = regexp.MustCompile(`^(c=([^,]*),r=([^,]*)(?:,[a-zA-Z]+=[^,]*)*),p=([^,]*)$`)
+	scramClientFirst = pattern.CompileOnUse(`^(n,(?:a=(` + saslName + `))?,)(n=(` + saslName + `),r=([!-+\--~]+)((?:,[a-zA-Z]+=[^,]*)*))$`)
+	scramClientFinal = pattern.CompileOnUse(`^(c=([^,]*),r=([^,]*)(?:,[a-zA-Z]+=[^,]*)*),p=([^,]*)$`)
 	saslNameEscapes  = strings.NewReplacer("=2C", ",", "=3D", "=")
 )
 
@@ -51,7 +51,7 @@ func NewSCRAMExchange(m scram.Mechanism, users *UserAuthenticator) AuthExchange 
 }
 
 func (x *scramExchange) handleClientFirstMessage(ctx context.Context, now time.Time, users *UserAuthenticator, message string) (string, error) {
-	m := scramClientFirst.FindStringSubmatch(message)
+	m := scramClientFirst().FindStringSubmatch(message)
 	if m == nil {
 		return "", errMalformedSCRAM
 	}
@@ -72,7 +72,7 @@ func (x *scramExchange) handleClientFirstMessage(ctx context.Context, now time.T
 }
 
 func (x *scramExchange) verifyClientFinalMessage(message string) (string, *Identity, error) {
-	m := scramClientFinal.FindStringSubmatch(message)
+	m := scramClientFinal().FindStringSubmatch(message)
 	if m == nil {
 		return "", nil, errMalformedSCRAM
 	}

@@ -3,11 +3,11 @@ package environment
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/fileurl"
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -33,12 +33,12 @@ var propertySettings = map[string]string{
 type jvmOption struct{ variable, name, value string }
 
 // jvmWord matches one option. White space in quotes does not end it.
-var jvmWord = regexp.MustCompile(`(?:=(?:"[^"]*"|'[^']*')|\S)+`)
+var jvmWord = pattern.CompileOnUse(`(?:=(?:"[^"]*"|'[^']*')|\S)+`)
 
 // parseJVMOptions returns the options in all variables. As in the JVM, a later option wins.
 func parseJVMOptions(env map[string]string) (options []jvmOption) {
 	for _, variable := range jvmVariables {
-		for _, word := range jvmWord.FindAllString(env[variable], -1) {
+		for _, word := range jvmWord().FindAllString(env[variable], -1) {
 			word = strings.NewReplacer(`"`, "", "'", "").Replace(word)
 			name, value, _ := strings.Cut(word, "=")
 			if strings.HasPrefix(name, "@") || name == optionsFile {

@@ -2,10 +2,10 @@ package environment
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -20,7 +20,7 @@ func (src ConfigSources) addDefaultListeners(settings map[string]string) (host s
 	settings["listeners"] = cmp.Or(settings["listeners"], SetListenerHostsToWildcard(settings["advertised.listeners"]), "PLAINTEXT://:"+cmp.Or(settings["port"], "9092"))
 	host = src.defaultHost(settings)
 	if host != "" {
-		settings["listeners"] = hostPart.ReplaceAllString(settings["listeners"], "://"+host+":")
+		settings["listeners"] = hostPart().ReplaceAllString(settings["listeners"], "://"+host+":")
 	}
 	return host, true
 }
@@ -35,11 +35,11 @@ func (src ConfigSources) defaultHost(settings map[string]string) string {
 }
 
 // hostPart matches the host in NAME://HOST:PORT. An IPv6 address keeps its brackets.
-var hostPart = regexp.MustCompile(`://(\[[^\]]*\]|[^:,]*):`)
+var hostPart = pattern.CompileOnUse(`://(\[[^\]]*\]|[^:,]*):`)
 
 // SetListenerHostsToWildcard replaces each host in a list of listeners by 0.0.0.0.
 func SetListenerHostsToWildcard(listeners string) string {
-	return hostPart.ReplaceAllString(listeners, "://0.0.0.0:")
+	return hostPart().ReplaceAllString(listeners, "://0.0.0.0:")
 }
 
 // loopbackListenerWarnings returns warnings about client listeners that are bound to loopback. They are
@@ -54,7 +54,7 @@ func loopbackListenerWarnings(name string, settings map[string]string) []string 
 	mended := slices.Clone(listeners)
 	for i, l := range mended {
 		if slices.Contains(unreached, l) {
-			mended[i] = hostPart.ReplaceAllString(l, "://:")
+			mended[i] = hostPart().ReplaceAllString(l, "://:")
 		}
 	}
 	return []string{strings.Join(unreached, ",") + " listens on loopback only, so clients outside the container cannot reach it " +
@@ -75,7 +75,7 @@ func loopbackClientListeners(listeners []string, settings map[string]string) []s
 			continue
 		}
 		clients++
-		if host := hostPart.FindStringSubmatch(l); host != nil && config.IsLoopbackHost(host[1]) {
+		if host := hostPart().FindStringSubmatch(l); host != nil && config.IsLoopbackHost(host[1]) {
 			unreached = append(unreached, l)
 		}
 	}

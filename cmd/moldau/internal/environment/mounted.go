@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/listen"
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/internal/textfile"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -43,9 +43,9 @@ var volumes = []struct{ mount, dir string }{
 
 var (
 	// containerID matches the host name of a container that was given none.
-	containerID = regexp.MustCompile(`^[0-9a-f]{12}$`)
+	containerID = pattern.CompileOnUse(`^[0-9a-f]{12}$`)
 	// anonymousVolume matches the folder in which an engine keeps a volume that has no name.
-	anonymousVolume = regexp.MustCompile(`/volumes/[0-9a-f]{64}(/_data)?$`)
+	anonymousVolume = pattern.CompileOnUse(`/volumes/[0-9a-f]{64}(/_data)?$`)
 )
 
 // chooseDataDir chooses the data directory for a container whose settings specify none. It prefers a
@@ -58,7 +58,7 @@ func chooseDataDir(mounts []string, hostname string) (dir string, warnings []str
 	}
 	// Scaled services of wurstmeister's image share one volume, so each host name has its own directory.
 	if own := "/kafka/kafka-logs-" + hostname; slices.Contains(mounts, "/kafka") || slices.Contains(mounts, own) {
-		if containerID.MatchString(hostname) {
+		if containerID().MatchString(hostname) {
 			warnings = []string{"the data directory " + own + " is named after this container, so a new container starts without the data; " +
 				"set a host name, or KAFKA_LOG_DIRS=/kafka/kafka-logs"}
 		}
@@ -174,7 +174,7 @@ func ReadPropertiesFile(path string) (settings map[string]string, warnings []str
 func parseMountPoints(text string) []string {
 	var out []string
 	for line := range strings.Lines(text) {
-		if fields := strings.Fields(line); len(fields) > 4 && (fields[4] != imageVolume || !anonymousVolume.MatchString(fields[3])) {
+		if fields := strings.Fields(line); len(fields) > 4 && (fields[4] != imageVolume || !anonymousVolume().MatchString(fields[3])) {
 			out = append(out, unescapeMountPoint(fields[4]))
 		}
 	}

@@ -2,10 +2,10 @@ package environment
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -33,11 +33,11 @@ func bitnamiEnvVarToSettingName(variable string) string {
 }
 
 var (
-	nameSeparators  = regexp.MustCompile(`[._-]+`)
-	mechanismPrefix = regexp.MustCompile(`^(plain|oauthbearer|gssapi|scram\.sha\.\d+)\.`)
+	nameSeparators  = pattern.CompileOnUse(`[._-]+`)
+	mechanismPrefix = pattern.CompileOnUse(`^(plain|oauthbearer|gssapi|scram\.sha\.\d+)\.`)
 	// mechanismSetting matches the listener settings whose full name must include a SASL mechanism, as
 	// in listener.name.LISTENER.MECHANISM.sasl.jaas.config.
-	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)
+	mechanismSetting = pattern.CompileOnUse(`^sasl\.(jaas|login|server\.callback)\.`)
 )
 
 // normalizeListenerSettingNames corrects the names of per-listener settings that came from
@@ -62,11 +62,11 @@ func normalizeListenerSettingNames(named, settings map[string]string) {
 // "scram.sha.256" to "scram-sha-256". It returns other names unchanged. The list of listeners must
 // be sorted.
 func normalizeListenerSettingName(name string, listeners []string) string {
-	dotted := nameSeparators.ReplaceAllString(name, ".")
+	dotted := nameSeparators().ReplaceAllString(name, ".")
 	for _, l := range slices.Backward(listeners) { // Try OUT_SSL before OUT.
-		rest, hasPrefix := strings.CutPrefix(dotted, nameSeparators.ReplaceAllString(listenerSettingPrefix(l), "."))
-		_, known := config.LookupBrokerSetting(mechanismPrefix.ReplaceAllString(rest, ""))
-		if hasPrefix && known && !mechanismSetting.MatchString(rest) {
+		rest, hasPrefix := strings.CutPrefix(dotted, nameSeparators().ReplaceAllString(listenerSettingPrefix(l), "."))
+		_, known := config.LookupBrokerSetting(mechanismPrefix().ReplaceAllString(rest, ""))
+		if hasPrefix && known && !mechanismSetting().MatchString(rest) {
 			return listenerSettingPrefix(l) + strings.Replace(rest, "scram.sha.", "scram-sha-", 1)
 		}
 	}
@@ -102,13 +102,13 @@ func isIgnoredVariable(variable string) bool {
 
 // serviceLink matches the variables that Kubernetes sets in each pod if there is a service
 // called kafka or moldau, or one whose name begins with kafka- or moldau-.
-var serviceLink = regexp.MustCompile(`^(KAFKA|MOLDAU)_([A-Z0-9_]+_)?(SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)|PORT(_[0-9]+_(TCP|UDP)(_(PROTO|PORT|ADDR))?)?)$`)
+var serviceLink = pattern.CompileOnUse(`^(KAFKA|MOLDAU)_([A-Z0-9_]+_)?(SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)|PORT(_[0-9]+_(TCP|UDP)(_(PROTO|PORT|ADDR))?)?)$`)
 
 // isKubernetesServiceVariable reports whether Kubernetes injected an environment variable for a service.
 // KAFKA_PORT and KAFKA_ADVERTISED_PORT can also be legacy Kafka settings, so they count as
 // injected only if their value is a URL.
 func isKubernetesServiceVariable(name, value string) bool {
-	if !serviceLink.MatchString(name) {
+	if !serviceLink().MatchString(name) {
 		return false
 	}
 	return strings.Contains(name, "_SERVICE_") || strings.Contains(name, "_TCP") || strings.Contains(name, "_UDP") ||

@@ -2,10 +2,10 @@ package environment
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -29,7 +29,7 @@ func isOwnVariable(name string) bool {
 }
 
 // commandPlaceholder matches what wurstmeister's image replaces with the output of a command.
-var commandPlaceholder = regexp.MustCompile(`_\{[A-Z_]+_COMMAND\}`)
+var commandPlaceholder = pattern.CompileOnUse(`_\{[A-Z_]+_COMMAND\}`)
 
 const noNodeIDCommand = "no command runs, and node.id is 1 unless it is set"
 
@@ -90,9 +90,9 @@ func reviewVariable(name, value string, fromEnvironment bool, settings map[strin
 		if !isOwnVariable(name) && ownSettings()[strings.TrimPrefix(name, prefix)] == nil {
 			return config.Finding{Name: name, Severity: config.Unsafe, Instead: "there is no such variable; docs/reference/all-settings.md lists them"}
 		}
-	case fromEnvironment && strings.HasPrefix(name, prefix) && commandPlaceholder.MatchString(value):
+	case fromEnvironment && strings.HasPrefix(name, prefix) && commandPlaceholder().MatchString(value):
 		// Clients would be told the placeholder as an address.
-		return config.Finding{Name: name, Severity: config.Unsafe, Instead: commandPlaceholder.FindString(value) +
+		return config.Finding{Name: name, Severity: config.Unsafe, Instead: commandPlaceholder().FindString(value) +
 			" stays in its value; only the start scripts of the image with a shell replace it, if HOSTNAME_COMMAND or PORT_COMMAND is set"}
 	case isScript && value != "" && value != script.same && (fromEnvironment || script.severity != config.Unsafe):
 		return config.Finding{Name: name, Severity: script.severity, Instead: script.instead}

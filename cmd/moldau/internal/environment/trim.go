@@ -2,12 +2,13 @@ package environment
 
 import (
 	"os"
-	"regexp"
 	"strings"
+
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // readVariable matches the names of the variables that the program and its libraries read.
-var readVariable = regexp.MustCompile(`^(MOLDAU|KAFKA|SCHEMA_REGISTRY|RPK|REDPANDA|AWS)_|^(KRB5_CONFIG|KRB5CCNAME|CLUSTER_ID|LOG_DIR)$`)
+var readVariable = pattern.CompileOnUse(`^(MOLDAU|KAFKA|SCHEMA_REGISTRY|RPK|REDPANDA|AWS)_|^(KRB5_CONFIG|KRB5CCNAME|CLUSTER_ID|LOG_DIR)$`)
 
 // TrimVariables removes the carriage returns and spaces that an env file leaves at the end of a value. It changes the
 // environment of the process, so that every reader gets the same value.
@@ -17,7 +18,7 @@ func TrimVariables() {
 		if strings.HasSuffix(name, "_SEPARATOR") {
 			blank = "\r"
 		}
-		if trimmed := strings.TrimRight(value, blank); trimmed != value && readVariable.MatchString(name) {
+		if trimmed := strings.TrimRight(value, blank); trimmed != value && readVariable().MatchString(name) {
 			_ = os.Setenv(name, trimmed) // The name and the value were valid before.
 		}
 	}

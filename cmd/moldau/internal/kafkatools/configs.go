@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 var configOptions = []optionSpec{
@@ -290,7 +290,7 @@ func (t *configTool) hasEntityShorthandOption() bool {
 	return false
 }
 
-var configKey = regexp.MustCompile(`^[$a-zA-Z0-9._-]*$`)
+var configKey = pattern.CompileOnUse(`^[$a-zA-Z0-9._-]*$`)
 
 // parseConfigsToAdd reads --add-config and --add-config-file.
 func (t *configTool) parseConfigsToAdd() (properties, error) {
@@ -309,7 +309,7 @@ func (t *configTool) parseConfigsToAdd() (properties, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if !configKey.MatchString(name) {
+		if !configKey().MatchString(name) {
 			return nil, newIllegalArgumentException("Invalid character found for config key: " + name)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -24,7 +24,7 @@ func isSCRAMMechanism(name string) bool {
 
 // credentialPattern matches the value of a setting such as SCRAM-SHA-256. The iteration count has at
 // most nine digits, so that it fits into an int32.
-var credentialPattern = regexp.MustCompile(`^(?:iterations=(-?[0-9]{1,9}),)?password=(.+)$`)
+var credentialPattern = pattern.CompileOnUse(`^(?:iterations=(-?[0-9]{1,9}),)?password=(.+)$`)
 
 // parseSCRAMPasswords returns the passwords in set. Each key is the name of a mechanism, such as SCRAM-SHA-256.
 func parseSCRAMPasswords(user string, set properties) (upserts []kadm.UpsertSCRAM, _ error) {
@@ -33,7 +33,7 @@ func parseSCRAMPasswords(user string, set properties) (upserts []kadm.UpsertSCRA
 		if !ok {
 			continue
 		}
-		parts := credentialPattern.FindStringSubmatch(value)
+		parts := credentialPattern().FindStringSubmatch(value)
 		if parts == nil {
 			return nil, newIllegalArgumentException(fmt.Sprintf("Invalid credential property %v=%s; use [password=...] or [iterations=N,password=...]", m, client.Hidden))
 		}

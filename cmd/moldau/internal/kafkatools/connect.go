@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/kafkaid"
@@ -214,7 +214,7 @@ func formatJavaSocketAddress(addr string) string {
 }
 
 // serverPattern matches an item of bootstrap.servers, which may begin with a protocol.
-var serverPattern = regexp.MustCompile(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)`)
+var serverPattern = pattern.CompileOnUse(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)`)
 
 // parseBootstrapServers parses bootstrap.servers. It logs a warning for each host that does not resolve, and
 // fails if no host resolves. Call it only once, so that the warnings are not repeated.
@@ -228,7 +228,7 @@ func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]stri
 		if server == "" {
 			continue
 		}
-		m := serverPattern.FindStringSubmatch(server)
+		m := serverPattern().FindStringSubmatch(server)
 		if m == nil {
 			return nil, newConfigException("Invalid url in bootstrap.servers: " + server)
 		}

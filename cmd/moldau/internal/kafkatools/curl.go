@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/roots"
 	"github.com/moldau-broker/moldau/internal/textfile"
@@ -107,7 +107,7 @@ func (c *curlCall) parse(e *Env, args []string) *curlError {
 	case err != nil:
 	case f.NArg() > 1 || (f.NArg() == 1) == (c.url != ""):
 		err = errors.New("name one URL")
-	case strings.Contains(curlStatusVariable.ReplaceAllString(c.writeOut, ""), "%{"):
+	case strings.Contains(curlStatusVariable().ReplaceAllString(c.writeOut, ""), "%{"):
 		err = errors.New("--write-out knows only %{http_code}")
 	}
 	if err != nil {
@@ -122,7 +122,7 @@ func (c *curlCall) parse(e *Env, args []string) *curlError {
 	return nil
 }
 
-var curlStatusVariable = regexp.MustCompile(`%\{(http|response)_code\}`)
+var curlStatusVariable = pattern.CompileOnUse(`%\{(http|response)_code\}`)
 
 func (c *curlCall) readBody(stdin io.Reader, data, binary, raw []string) error {
 	var parts []string
@@ -169,7 +169,7 @@ func (c *curlCall) run(ctx context.Context, e *Env) *curlError {
 	for left := c.retries; left > 0 && c.isRetried(status, failure) && retry.Sleep(ctx, seconds(c.retryDelay)) == nil; left-- {
 		status, failure = c.attempt(ctx, cl, e.Out)
 	}
-	text := curlStatusVariable.ReplaceAllString(c.writeOut, fmt.Sprintf("%03d", status))
+	text := curlStatusVariable().ReplaceAllString(c.writeOut, fmt.Sprintf("%03d", status))
 	fmt.Fprint(e.Out, strings.NewReplacer(`\n`, "\n", `\t`, "\t").Replace(text))
 	return failure
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -130,7 +130,7 @@ func parseTimeOption(given string) (int64, error) {
 
 // rulePattern matches one item of the --topic-partitions list. An item is a topic, optionally
 // followed by a colon and a partition number or range, such as "orders:0-3".
-var rulePattern = regexp.MustCompile(`^([^:,]*)(?::(?:([0-9]*)|(?:([0-9]*)-([0-9]*))))?$`)
+var rulePattern = pattern.CompileOnUse(`^([^:,]*)(?::(?:([0-9]*)|(?:([0-9]*)-([0-9]*))))?$`)
 
 // buildPartitionFilter returns a filter for the partitions that the options select.
 func buildPartitionFilter(o *parsedOptions) (func(topic string, partition int32) bool, error) {
@@ -139,7 +139,7 @@ func buildPartitionFilter(o *parsedOptions) (func(topic string, partition int32)
 	}
 	var rules []func(string, int32) bool
 	for rule := range strings.SplitSeq(strings.TrimRight(o.stringValue("topic-partitions"), ","), ",") {
-		m := rulePattern.FindStringSubmatch(rule)
+		m := rulePattern().FindStringSubmatch(rule)
 		if m == nil {
 			return nil, newIllegalArgumentException("org.apache.kafka.tools.TerseException: Invalid rule specification: " + rule)
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // resolvePartitionArgs converts arguments of the form TOPIC or TOPIC:PARTITION[,...] to a list of
@@ -293,11 +293,11 @@ func parseDateTime(s string) (time.Time, error) {
 	return time.Time{}, &javaException{"java.text.ParseException", fmt.Sprintf("Unparseable date: %q", s)}
 }
 
-var duration = regexp.MustCompile(`^([-+]?)P(?:([-+]?[0-9]+)D)?(?:T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+(?:\.[0-9]{0,9})?)S)?)?$`)
+var duration = pattern.CompileOnUse(`^([-+]?)P(?:([-+]?[0-9]+)D)?(?:T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+(?:\.[0-9]{0,9})?)S)?)?$`)
 
 // parseDuration parses a duration in Java's format, for example P1DT2H3M4.5S.
 func parseDuration(s string) (time.Duration, error) {
-	m := duration.FindStringSubmatch(strings.ToUpper(s))
+	m := duration().FindStringSubmatch(strings.ToUpper(s))
 	if m == nil || m[2]+m[3]+m[4]+m[5] == "" {
 		return 0, &javaException{"java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration"}
 	}

@@ -134,7 +134,7 @@ func (e *Env) validateBootstrapServers(o *parsedOptions) error {
 		return e.exitWithUsage(o.known, "Error while validating the bootstrap address\n")
 	}
 	for server := range strings.SplitSeq(strings.TrimRight(servers, ","), ",") {
-		if !serverPattern.MatchString(server) {
+		if !serverPattern().MatchString(server) {
 			return e.exitWithUsage(o.known, "Please provide valid host:port like host1:9091,host2:9092\n")
 		}
 	}
