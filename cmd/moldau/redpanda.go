@@ -24,6 +24,9 @@ func commandForProgram(argv []string) (*cobra.Command, []string) {
 	case "redpanda":
 		return redpanda.Command(host), append([]string{"redpanda"}, argv[1:]...)
 	}
+	if len(argv) > 1 && argv[1] == "serve" { // A node would hold the memory of the other commands for as long as it runs.
+		return newRoot(serveCommand()), argv[1:]
+	}
 	return rootCommand(), argv[1:]
 }
 

@@ -10,7 +10,15 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/pod"
 )
 
+// rootCommand returns the program with all its commands.
 func rootCommand() *cobra.Command {
+	return newRoot(slices.Concat([]*cobra.Command{
+		serveCommand(), repairMetadataCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand(),
+		backupCommand(), remoteCommand(), restoreCommand(), kafkaHomeCommand(), pod.Command(), cli.MigrateCommand(new(nodeToCheck)),
+	}, cli.Commands())...)
+}
+
+func newRoot(commands ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "moldau",
 		Short:         "A Kafka broker in one binary",
@@ -22,11 +30,7 @@ func rootCommand() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &cli.UsageError{Err: fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	})
-	root.AddCommand(serveCommand(), repairMetadataCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand())
-	root.AddCommand(backupCommand(), remoteCommand(), restoreCommand(), kafkaHomeCommand())
-	root.AddCommand(pod.Command())
-	root.AddCommand(cli.Commands()...)
-	root.AddCommand(cli.MigrateCommand(new(nodeToCheck)))
+	root.AddCommand(commands...)
 	groupCommands(root)
 	cli.ApplyGrammar(root)
 	return root
