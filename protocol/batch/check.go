@@ -61,7 +61,7 @@ func (c *recordValidator) checkUncompressedRecords(p []byte) error {
 	}
 	lo, hi, newest := c.lo, c.hi, c.newest
 	for index := range count {
-		s, n := scanRecordFast(p)
+		s, _, n := scanRecordFast(p)
 		if n == 0 {
 			var err error
 			if s, n, err = scanNextRecord(p); err != nil {

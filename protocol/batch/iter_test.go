@@ -396,7 +396,7 @@ func TestScans(t *testing.T) {
 			p[i] = alphabet[rng.IntN(len(alphabet))]
 		}
 		p[0] = byte(2 * (6 + rng.IntN(8)))
-		s, n := scanRecordFast(p)
+		s, k, n := scanRecordFast(p)
 		if n == 0 {
 			continue
 		}
@@ -408,6 +408,9 @@ func TestScans(t *testing.T) {
 		}
 		if s.timestampDelta != r.TimestampDelta || s.offsetDelta != r.OffsetDelta || (s.keyLen < 0) != (r.Key == nil) {
 			t.Fatalf("%x: scanned %+v, parsed %+v", p, s, r)
+		}
+		if key := p[k.keyEnd-max(s.keyLen, 0) : k.keyEnd]; string(key) != string(r.Key) || k.hasValue != (r.Value != nil) {
+			t.Fatalf("%x: scanned the key %x and %+v, parsed %+v", p, key, k, r)
 		}
 	}
 	if taken < 1000 {

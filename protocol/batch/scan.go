@@ -7,6 +7,12 @@ type recordDeltasAndKeyLength struct {
 	keyLen         int32 // Negative if the key is null.
 }
 
+// keyEndAndValue says where the key of a record ends, and whether its value is not null.
+type keyEndAndValue struct {
+	keyEnd   int32 // Index in the scanned bytes.
+	hasValue bool
+}
+
 // readUvarint32 reads an unsigned 32-bit varint at p[i] and returns it with the index of the next
 // byte. The returned index is negative if the varint is invalid or i is out of range. A negative
 // index makes the next read fail too, so the caller needs to check only the last read of a series.
@@ -60,9 +66,9 @@ const tooLong = 1 << 14
 //
 // n is 0 if the fast path cannot handle the record, if the record is invalid, or if the record is too
 // close to the end of p. The caller must then use scanRecord.
-func scanRecordFast(p []byte) (s recordDeltasAndKeyLength, n int) {
+func scanRecordFast(p []byte) (s recordDeltasAndKeyLength, k keyEndAndValue, n int) {
 	if len(p) < 9 {
-		return s, 0
+		return s, k, 0
 	}
 	size, i := readUvarintUpToTwoBytes(p, 0)
 	end := i + int(size>>1)
@@ -70,22 +76,23 @@ func scanRecordFast(p []byte) (s recordDeltasAndKeyLength, n int) {
 	offset, i := readUvarintUpToTwoBytes(p, i)
 	key, i := readUvarintUpToTwoBytes(p, i)
 	if (size|ts|offset|key) >= tooLong || size&1 != 0 {
-		return s, 0
+		return s, k, 0
 	}
 	i += int(key>>1) * int(1-key&1) // Skip the key; a null key (zigzag sign bit set) has no bytes.
 	if i+1 >= len(p) {
-		return s, 0
+		return s, k, 0
 	}
+	keyEnd := i
 	value, i := readUvarintUpToTwoBytes(p, i)
 	i += int(value>>1) * int(1-value&1)
 	if value >= tooLong || i >= len(p) || p[i] != 0 || i+1 != end {
-		return s, 0
+		return s, k, 0
 	}
 	return recordDeltasAndKeyLength{
 		timestampDelta: int64(ts>>1) ^ -int64(ts&1),
 		offsetDelta:    decodeZigzag32(offset),
 		keyLen:         decodeZigzag32(key),
-	}, end
+	}, keyEndAndValue{int32(keyEnd), value&1 == 0}, end
 }
 
 // scanRecord validates one record. p holds the record's bytes after the length field. scanRecord

@@ -11,7 +11,7 @@ import (
 //
 //	s := b.NewRecordScanner()
 //	defer s.Close()
-//	for s.Next(io.Discard) {
+//	for s.Next(nil) {
 //		use(s.Offset(), s.Timestamp())
 //	}
 //	return s.Err()
@@ -43,8 +43,8 @@ func (b Batch) NewRecordScanner() *RecordScanner {
 	return s
 }
 
-// Next advances to the next record and writes the record's key to the given writer. It returns
-// false at the end and after an error; see Err.
+// Next advances to the next record and writes the record's key to the given writer, if that is not nil. It
+// returns false at the end and after an error; see Err.
 func (s *RecordScanner) Next(key io.Writer) bool {
 	if s.left <= 0 || s.err != nil {
 		return false

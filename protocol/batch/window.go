@@ -158,7 +158,7 @@ func (w *decompressingReader) checkNoTrailingBytes() error {
 // scanRecord consumes one record and checks that it is well-formed. maxBytes limits the record's size,
 // excluding its length field.
 func (w *decompressingReader) scanRecord(maxBytes int64) (recordDeltasAndKeyLength, error) {
-	if s, n := scanRecordFast(w.unreadBytes()); n > 0 && int64(n) <= maxBytes {
+	if s, _, n := scanRecordFast(w.unreadBytes()); n > 0 && int64(n) <= maxBytes {
 		w.consumeBufferedBytes(n)
 		return s, nil
 	}
@@ -182,8 +182,15 @@ func (w *decompressingReader) scanRecord(maxBytes int64) (recordDeltasAndKeyLeng
 }
 
 // scanRecordAndCopyKey consumes and validates one record of any size. It writes the record's key to the
-// given writer and reports whether the record has a value.
+// given writer, if that is not nil, and reports whether the record has a value.
 func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s recordDeltasAndKeyLength, hasValue bool, err error) {
+	p := w.unreadBytes()
+	if s, k, n := scanRecordFast(p); n > 0 {
+		if w.consumeBufferedBytes(n); key != nil && s.keyLen > 0 {
+			_, err = key.Write(p[k.keyEnd-s.keyLen : k.keyEnd])
+		}
+		return s, k.hasValue, err
+	}
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
 		return s, false, w.preferReadError(errRecordIncomplete)
@@ -202,10 +209,10 @@ func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s recordDelta
 	c := recordFieldReader{p: body[1:]}
 	c.readVarint64()
 	c.readVarint32()
-	if _, err := key.Write(c.readBytes(c.readVarint32())); err != nil {
-		return s, false, err
+	if keyBytes := c.readBytes(c.readVarint32()); key != nil {
+		_, err = key.Write(keyBytes)
 	}
-	return s, c.readVarint32() >= 0, nil
+	return s, c.readVarint32() >= 0, err
 }
 
 // scanLargeRecord scans, field by field, a record that is too large for the buffer. It writes the
