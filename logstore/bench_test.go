@@ -63,6 +63,22 @@ func BenchmarkReadRandom(b *testing.B) {
 	}
 }
 
+// BenchmarkOffsetByTime searches for random times in batches of 16 KiB.
+func BenchmarkOffsetByTime(b *testing.B) {
+	const batches, records = 1000, 150
+	_, l := openLogOnDisk(b, Options{}, Config{})
+	for i := range time.Duration(batches) {
+		mustAppend(b, l, plainBatch(records, t0.Add(i*records*time.Millisecond), strings.Repeat("v", 96)))
+	}
+	rng := rand.New(rand.NewPCG(1, 2))
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, ok, err := l.OffsetByTime(t0.UnixMilli() + rng.Int64N((batches-1)*records)); !ok {
+			b.Fatal(err)
+		}
+	}
+}
+
 // newLogWithSegments makes a log of n segments of two batches each.
 func newLogWithSegments(tb testing.TB, n int) *Log {
 	// The log is in memory, because creating so many real files takes minutes.

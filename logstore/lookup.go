@@ -35,7 +35,7 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 		if isOlder {
 			continue
 		}
-		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.maxReadPositionInSegment(i, st.end))
+		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.list().EndOf(i))
 		if err = l.checkSearch(st, i, f, err); err != nil {
 			return TimestampAndOffset{}, false, err
 		}
@@ -69,7 +69,7 @@ func (l *Log) offsetOfMaxTimestamp(st *logState) (TimestampAndOffset, bool, erro
 			best, bestTS, bestOffset = i, ts, offset
 		}
 	}
-	f, ok, err := st.segments[best].FindMaxTimestampRecord(bestTS, bestOffset, st.maxReadPositionInSegment(best, st.end))
+	f, ok, err := st.segments[best].FindMaxTimestampRecord(bestTS, bestOffset, st.list().EndOf(best))
 	return f.TimestampAndOffset, ok, l.checkSearch(st, best, f, err)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // writtenLog is an open log with the batches that this process has written to its only segment.
@@ -133,6 +134,31 @@ func TestSearchByTimeMissesNoCorruptRecord(t *testing.T) {
 		f, _, err := w.OffsetByTime(t0.Add(time.Hour).UnixMilli())
 		if _, isRefused := errors.AsType[*CorruptRangeError](err); !isRefused {
 			t.Errorf("%s: the search finds %v, and the error is %v", name, f, err)
+		}
+	}
+}
+
+// timedBatch returns a batch of three records, the last of which is i seconds after t0.
+func timedBatch(i int, value string) batch.Batch {
+	return plainBatch(3, t0.Add(time.Duration(i)*time.Second), value)
+}
+
+// With an index entry for each batch, the search takes its quick check, and passes one batch on the word of the index.
+func TestSearchByTimeBelievesNoFlippedBit(t *testing.T) {
+	const batches = 5
+	size := len(timedBatch(0, "v"))
+	for position := 2 * size; position < 4*size; position++ {
+		w := writeLog(t, Config{IndexIntervalBytes: 1})
+		for i := range batches {
+			mustAppend(t, w.Log, timedBatch(i, "v"))
+		}
+		w.batches = readValidBatches(t, w.Log)
+		epoch := batch.Batch(w.batches[3].bytes).LeaderEpoch()
+		w.flip(t, position/size, position%size*8+position%3)
+		want := TimestampAndOffset{Offset: 10, TimestampMs: t0.UnixMilli() + 2999, Epoch: epoch}
+		got, _, err := w.OffsetByTime(want.TimestampMs)
+		if _, isRefused := errors.AsType[*CorruptRangeError](err); !isRefused && (got != want || position >= 3*size) {
+			t.Errorf("byte %d of batch %d: the search finds %v, and the error is %v", position%size, position/size, got, err)
 		}
 	}
 }

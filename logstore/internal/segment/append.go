@@ -293,11 +293,14 @@ func (s *Segment) CorrectMaxTimestamp() (wasTooLow bool, err error) {
 // isNewest reports whether the batch with an offset has the timestamp ts, and no later batch has a newer one. The newest batch
 // is usually near the end, so it reads little.
 func (s *Segment) isNewest(ts, offset int64) bool {
-	at, ok, err := s.FindBatchByOffset(offset, s.Size())
-	if err != nil || !ok || ts >= 0 && !s.hasTimestampAt(offset, ts) {
+	w := s.newBatchHeaderReader(s.Size())
+	defer w.close()
+	at, hasTimestamp := s.findBatchWithTimestamp(w, offset, ts)
+	if at.SizeBytes == 0 || ts >= 0 && !hasTimestamp {
 		return false
 	}
-	_, hasNewer, err := s.findFirstMatchingRecord(at.Position, s.Size(), func(h batch.Batch) bool { return h.MaxTimestamp() > ts },
+	_, hasNewer, err := s.findFirstMatchingRecord(w, searchStart{first: BatchPosition{Position: at.Position}}, LogPosition{Position: w.limit},
+		func(h batch.Batch) bool { return h.MaxTimestamp() > ts },
 		func(_, recordTS int64) bool { return recordTS > ts })
 	return err == nil && !hasNewer
 }
@@ -316,18 +319,6 @@ func (s *Segment) HasUndatedEnd() (has bool, _ error) {
 		})
 	}
 	return has, err
-}
-
-// hasTimestampAt reports whether the batch with an offset can be read, and has ts as its largest timestamp.
-func (s *Segment) hasTimestampAt(offset, ts int64) (has bool) {
-	at, ok, err := s.FindBatchByOffset(offset, s.Size())
-	if err == nil && ok {
-		err = s.ForEachBatchHeaderInRange(at.Position, s.Size(), func(h batch.Batch) bool {
-			has = h.MaxTimestamp() == ts
-			return false
-		})
-	}
-	return has && err == nil
 }
 
 // lastTimeIndexEntry returns the last entry of the time index. If the index is empty, it returns

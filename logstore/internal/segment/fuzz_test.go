@@ -134,7 +134,7 @@ func FuzzIndex(f *testing.F) {
 				t.Fatalf("offset %d found at %+v, %v, %v", offset, p, ok, err)
 			}
 		}
-		_, _, _ = s.FindRecordByTimestamp(epoch.UnixMilli()+50, 100, s.Size())
+		_, _, _ = s.FindRecordByTimestamp(epoch.UnixMilli()+50, 100, LogPosition{Position: s.Size()})
 		_, _, _ = s.OffsetUpperBoundForPosition(10)
 		_, _ = s.ForEachAbortedTxn(100, 140, func(producer.AbortedTxn) {})
 		_, _ = s.ScanForEndOffset()

@@ -3,6 +3,7 @@ package segment
 import (
 	"hash/crc32"
 
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -39,19 +40,32 @@ const intactBufferBytes = 256 << 10
 // end is the position and the offset at which the segment ends. False is no proof of corruption, because a gap has that
 // result, too. The caller must then call Verify, which also reports an error of the disk.
 func (s *Segment) IsIntact(first BatchPosition, n int64, end LogPosition) bool {
-	if !first.IsConfirmed || s.NeedsCheck(first.Position, first.Position+n) {
-		return false
-	}
 	f, err := s.data().Pin(false)
 	if err != nil {
 		return false
 	}
 	defer f.Unpin()
-	const offsetBytes = 8
-	pos, stop, offset, epoch := first.Position, first.Position+n, first.Base, int32(batch.NoLeaderEpoch)
-	r := newReadAheadReader(f, pos, min(stop+offsetBytes, end.Position))
+	r := newIntactReader(f, first.Position, first.Position+n, end)
 	defer r.close()
+	return s.isIntact(r, first, first.Position+n, end)
+}
+
+// offsetBytes is the size of the base offset, with which a batch begins.
+const offsetBytes = 8
+
+// newIntactReader returns a reader of the bytes that isIntact needs for the file range [start, stop). The caller closes it.
+func newIntactReader(f vfs.File, start, stop int64, end LogPosition) *readAheadReader {
+	r := newReadAheadReader(f, start, min(stop+offsetBytes, end.Position))
 	r.buf = r.buf[:intactBufferBytes]
+	return r
+}
+
+// isIntact is IsIntact for the batches up to the position stop. It leaves their last bytes in the buffer of r.
+func (s *Segment) isIntact(r *readAheadReader, first BatchPosition, stop int64, end LogPosition) bool {
+	if !first.IsConfirmed || s.NeedsCheck(first.Position, stop) {
+		return false
+	}
+	pos, offset, epoch := first.Position, first.Base, int32(batch.NoLeaderEpoch)
 	for pos < stop {
 		head, err := r.bytesAt(pos, batch.HeaderLen)
 		h := batch.Batch(head)

@@ -52,6 +52,11 @@ func (l List) EndOffsetOf(i int) int64 {
 	return l.End.Offset
 }
 
+// EndOf returns the offset and the byte position at which the i-th segment ends.
+func (l List) EndOf(i int) LogPosition {
+	return LogPosition{l.EndOffsetOf(i), l.Segments[i].BaseOffset(), l.SizeOf(i)}
+}
+
 // SizeOf returns how many bytes of the i-th segment belong to the list.
 func (l List) SizeOf(i int) int64 { return l.SizeUpTo(i, l.End) }
 

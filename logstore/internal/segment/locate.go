@@ -26,12 +26,16 @@ type BatchPosition struct {
 func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
+	return s.findBatchByOffset(w, offset)
+}
+
+func (s *Segment) findBatchByOffset(w *batchHeaderReader, offset int64) (BatchPosition, bool, error) {
 	start, indexed, err := s.findScanStartPosition(w, offset)
 	if err != nil {
 		return BatchPosition{}, false, err
 	}
 	pos, from := start, s.BaseOffset()
-	for pos < limit {
+	for pos < w.limit {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipCorruptBytes(pos, from, err); err != nil {
@@ -50,6 +54,17 @@ func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, e
 		pos += int64(h.Size())
 	}
 	return BatchPosition{}, false, nil
+}
+
+// findBatchWithTimestamp returns the batch with an offset, and reports whether ts is its largest timestamp. If the batch
+// cannot be read, its position is the zero value.
+func (s *Segment) findBatchWithTimestamp(w *batchHeaderReader, offset, ts int64) (BatchPosition, bool) {
+	p, ok, err := s.findBatchByOffset(w, offset)
+	if err != nil || !ok {
+		return BatchPosition{}, false
+	}
+	h, err := w.readHeaderAt(p.Position)
+	return p, err == nil && h.MaxTimestamp() == ts
 }
 
 // maxBadEntries is how many corrupt index entries findScanStartPosition skips before it ignores

@@ -38,10 +38,10 @@ func (r *readAheadReader) bytesAt(pos, n int64) ([]byte, error) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	if pos < r.at || pos+n > r.at+int64(len(r.have)) {
-		if n > int64(len(r.buf)) {
+		if n > int64(cap(r.buf)) {
 			r.buf = make([]byte, n) // n is bounded by limit, the size of the file.
 		}
-		read, err := r.f.ReadAt(r.buf[:min(int64(len(r.buf)), r.limit-pos, max(n, r.ahead-pos))], pos)
+		read, err := r.f.ReadAt(r.buf[:max(n, min(int64(len(r.buf)), r.limit-pos, r.ahead-pos))], pos)
 		r.have, r.at = r.buf[:read], pos
 		if int64(read) < n {
 			if err == nil || err == io.EOF { //nolint:errorlint // ReadAt returns it unwrapped.

@@ -15,23 +15,31 @@ type TimestampAndOffset struct {
 	Epoch       int32 // Leader epoch of its batch; -1 if unknown.
 }
 
-// FoundRecord is the result of a search in one segment. The search believes the headers that it passes, so the caller must
-// verify the batches from ScannedFrom to ScannedTo. That also holds if the search has found nothing, or has failed.
+// FoundRecord is the result of a search in one segment. The search believes the headers that it passes. Unless IsIntact is true,
+// the caller must verify the batches from ScannedFrom to ScannedTo. That also holds if the search has found nothing, or has failed.
 type FoundRecord struct {
 	TimestampAndOffset
 
 	ScannedFrom int64 // An offset of the first batch that the search has read.
 	ScannedTo   int64 // A file position above that of the last batch that the search has read.
+	IsIntact    bool  // The batches that decide the result have passed the check of Segment.IsIntact.
 }
 
-// FindRecordByTimestamp returns the first record with timestamp >= ts and offset >= from. The
-// parameter limit is the file position where the search stops.
-func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (FoundRecord, bool, error) {
-	start, err := s.lookupOffsetByTime(ts, from)
+// searchStart is the place where a search by time begins to look at records.
+type searchStart struct {
+	first       BatchPosition // Only Position, Base and IsConfirmed are set.
+	scannedFrom int64         // See FoundRecord.
+}
+
+// FindRecordByTimestamp returns the first record with timestamp >= ts and offset >= from. The search stops at end.
+func (s *Segment) FindRecordByTimestamp(ts, from int64, end LogPosition) (FoundRecord, bool, error) {
+	w := s.newBatchHeaderReader(s.Size())
+	defer w.close()
+	start, err := s.startByTime(w, ts, from)
 	if err != nil {
 		return FoundRecord{}, false, err
 	}
-	return s.searchFromOffset(start, limit, func(h batch.Batch) bool {
+	return s.findFirstMatchingRecord(w, start, end, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
 	}, func(offset, recordTS int64) bool {
 		return recordTS >= ts && offset >= from
@@ -53,89 +61,114 @@ func (s *Segment) IsOlderThan(ts int64) (bool, error) {
 }
 
 // FindMaxTimestampRecord returns the first record with the segment's newest timestamp. The caller
-// gets ts and offset from MaxTimestampAndOffset. limit is the file position where the search stops.
-func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (FoundRecord, bool, error) {
-	return s.searchFromOffset(offset, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
+// gets ts and offset from MaxTimestampAndOffset. The search stops at end.
+func (s *Segment) FindMaxTimestampRecord(ts, offset int64, end LogPosition) (FoundRecord, bool, error) {
+	w := s.newBatchHeaderReader(s.Size())
+	defer w.close()
+	start, err := s.startByOffset(w, offset)
+	if err != nil {
+		return FoundRecord{}, false, err
+	}
+	return s.findFirstMatchingRecord(w, start, end, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
 }
 
-// lookupOffsetByTime uses the time index to find the offset at which a search by timestamp
-// should start. No record before this offset has both timestamp >= ts and offset >= from.
-func (s *Segment) lookupOffsetByTime(ts, from int64) (int64, error) {
+// startByTime uses the time index to find a place before which no record has both timestamp >= ts and offset >= from.
+func (s *Segment) startByTime(w *batchHeaderReader, ts, from int64) (searchStart, error) {
 	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts >= ts }) // An equal entry with a corrupt offset could fit a later batch.
 	if err != nil {
-		return 0, err
+		return searchStart{}, err
 	}
-	if i > 0 {
-		var b [timeEntryBytes]byte
-		if err := s.times.readEntry(i-1, b[:]); err != nil {
-			return 0, ignoreEOF(err)
-		}
-		// A corrupt entry must not make the search skip records.
-		if e := parseTimeIndexEntry(b[:]); s.hasTimestampAt(s.BaseOffset()+int64(e.rel), e.ts) {
-			from = max(from, s.BaseOffset()+int64(e.rel))
-		}
+	if i == 0 {
+		return s.startByOffset(w, from)
 	}
-	return from, nil
+	var b [timeEntryBytes]byte
+	if err := s.times.readEntry(i-1, b[:]); err != nil {
+		return searchStart{scannedFrom: s.BaseOffset()}, ignoreEOF(err)
+	}
+	e := parseTimeIndexEntry(b[:])
+	offset := s.BaseOffset() + int64(e.rel)
+	if offset < from {
+		return s.startByOffset(w, from)
+	}
+	switch p, ok := s.findBatchWithTimestamp(w, offset, e.ts); {
+	case !ok: // A corrupt entry must not make the search skip records.
+		return s.startByOffset(w, from)
+	case p.IsConfirmed && p.Next == offset+1 && e.ts < ts:
+		// The entry and the header agree that this batch is too old, so the search need not read its records.
+		return searchStart{BatchPosition{Position: p.Position + p.SizeBytes, Base: p.Next, IsConfirmed: true}, offset}, nil
+	}
+	return s.startByOffset(w, offset)
 }
 
-// searchFromOffset is findFirstMatchingRecord from the last entry of the offset index at or below an offset.
-func (s *Segment) searchFromOffset(offset, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (FoundRecord, bool, error) {
-	w := s.newBatchHeaderReader(s.Size())
-	start, indexed, err := s.findScanStartPosition(w, offset)
-	if w.close(); err != nil {
-		return FoundRecord{}, false, err
+// startByOffset returns the place of the last entry of the offset index at or below an offset.
+func (s *Segment) startByOffset(w *batchHeaderReader, offset int64) (searchStart, error) {
+	pos, indexed, err := s.findScanStartPosition(w, offset)
+	first := BatchPosition{Position: pos, Base: s.BaseOffset(), IsConfirmed: pos == 0}
+	if pos > 0 {
+		if h, err := w.readHeaderAt(pos); err == nil {
+			first.Base, first.IsConfirmed = h.BaseOffset(), h.LastOffset() == indexed
+		}
 	}
-	found, ok, err := s.findFirstMatchingRecord(start, limit, may, is)
-	if found.ScannedFrom = max(indexed, s.BaseOffset()); !ok {
-		found.ScannedTo = limit
-	}
-	return found, ok, err
+	return searchStart{first, max(indexed, s.BaseOffset())}, err
 }
 
-// findFirstMatchingRecord returns the first matching record in the byte range [start, limit). The first callback
+// findFirstMatchingRecord returns the first matching record between start and end. The first callback
 // selects the batches to search, by their header. The second callback decides whether a record
 // matches.
-func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (FoundRecord, bool, error) {
-	w := s.newBatchHeaderReader(limit)
-	defer w.close()
-	for pos := start; pos < limit; {
+func (s *Segment) findFirstMatchingRecord(w *batchHeaderReader, start searchStart, end LogPosition,
+	may func(batch.Batch) bool, is func(offset, ts int64) bool,
+) (FoundRecord, bool, error) {
+	w.limit = end.Position
+	none, unchecked := FoundRecord{ScannedFrom: start.scannedFrom, ScannedTo: end.Position}, start.first
+	for pos := unchecked.Position; pos < end.Position; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipCorruptBytes(pos, s.BaseOffset(), err); err != nil {
-				return FoundRecord{}, false, err
+				return none, false, err
 			}
 			continue
 		}
 		size := int64(h.Size())
 		if may(h) {
-			epoch := h.LeaderEpoch()
-			// If the batch has only one record, the header already gives its offset and timestamp.
-			// Avoid reading the record, because it may be large.
-			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
-				return FoundRecord{TimestampAndOffset: TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, ScannedTo: pos + size}, true, nil
+			// The check and the search share one read of the batch.
+			r := newIntactReader(w.f, unchecked.Position, pos+size, end)
+			isIntact := s.isIntact(r, unchecked, pos+size, end)
+			found, ok, err := s.searchBatch(r, h, pos, is)
+			if r.close(); err != nil {
+				return none, false, err
+			} else if ok {
+				return FoundRecord{found, start.scannedFrom, pos + size, isIntact}, true, nil
 			}
-			b, err := s.batchAt(w, pos, size)
-			if err != nil {
-				return FoundRecord{}, false, err
-			}
-			offset, ts, ok, err := firstMatchingRecord(b, is)
-			if err != nil {
-				return FoundRecord{}, false, fmt.Errorf("%s: batch at position %d: %w", s.DataFilePath(), pos, err)
-			}
-			if ok {
-				return FoundRecord{TimestampAndOffset: TimestampAndOffset{offset, ts, epoch}, ScannedTo: pos + size}, true, nil
-			}
+			unchecked = BatchPosition{Position: pos + size, Base: h.NextOffset(), IsConfirmed: isIntact}
 		}
 		pos += size
 	}
-	return FoundRecord{}, false, nil
+	return none, false, nil
+}
+
+// searchBatch returns the first matching record of the batch at pos, whose header is h.
+func (s *Segment) searchBatch(r bytesReader, h batch.Batch, pos int64, is func(offset, ts int64) bool) (TimestampAndOffset, bool, error) {
+	// If the batch has only one record, the header already gives its offset and timestamp.
+	// Avoid decompressing the record, because it may be large.
+	if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
+		return TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), h.LeaderEpoch()}, true, nil
+	}
+	b, err := s.batchAt(r, pos, int64(h.Size()))
+	if err != nil {
+		return TimestampAndOffset{}, false, err
+	}
+	offset, ts, ok, err := firstMatchingRecord(b, is)
+	if err != nil {
+		return TimestampAndOffset{}, false, fmt.Errorf("%s: batch at position %d: %w", s.DataFilePath(), pos, err)
+	}
+	return TimestampAndOffset{offset, ts, h.LeaderEpoch()}, ok, nil
 }
 
 func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
 	s := b.NewRecordScanner()
 	defer s.Close()
-	for correct := b.NewOffsetCorrector(); s.Next(io.Discard); { // A reader that began at a claimed offset could skip other batches.
+	for correct := b.NewOffsetCorrector(); s.Next(nil); { // A reader that began at a claimed offset could skip other batches.
 		if offset := min(correct(s.Offset()), b.LastOffset()); is(offset, s.Timestamp()) {
 			return offset, s.Timestamp(), true, nil
 		}

@@ -67,7 +67,7 @@ func (c Check) Read(from int64, seg *segment.Segment, p segment.BatchPosition, n
 		return err
 	}
 	found := c.list.IndexOf(seg.BaseOffset())
-	end := segment.LogPosition{Offset: c.list.EndOffsetOf(found), Position: c.list.SizeOf(found)}
+	end := c.list.EndOf(found)
 	if p.Base <= from && seg.IsIntact(p, n, end) {
 		return nil
 	}
@@ -214,7 +214,7 @@ func (c Check) BatchAt(i int, offset int64) error {
 // Search checks the batches that a search by time has read in the i-th segment. A corrupt timestamp among them may have hidden
 // the right record. After logerr.ErrStale, the search must begin again.
 func (c Check) Search(i int, f segment.FoundRecord) error {
-	if f.ScannedTo == 0 {
+	if f.ScannedTo == 0 || f.IsIntact {
 		return nil
 	}
 	if err := c.Segment(i, f.ScannedFrom, f.ScannedTo); !errors.Is(err, ErrNewRange) {
