@@ -70,20 +70,26 @@ func (s sealer) finish(b *journal.Batch) *journal.Batch {
 	return s.log.withTopicID(b)
 }
 
-// addSeal reports whether the journal has the final seal of the segment already.
-func (s sealer) addSeal(b *journal.Batch, seg *segment.Segment) (isSettled bool) {
+// addSeal reports whether the journal had another seal of the segment, and whether there will be no newer one.
+func (s sealer) addSeal(b *journal.Batch, seg *segment.Segment) (changed, isFinal bool) {
 	seal, ok := seg.Seal()
-	return !ok || !s.update(b, journal.Seal, seg.BaseOffset(), seal.Encode()) && seal.IsFinal
+	return ok && s.update(b, journal.Seal, seg.BaseOffset(), seal.Encode()), !ok || seal.IsFinal
 }
 
 // addNewest adds the seals of the segments that may have changed. These are the newest, unless the log has had a fault.
 // It also adds the open transactions.
-func (s sealer) addNewest(b *journal.Batch) {
+func (s sealer) addNewest(b *journal.Batch) { s.addSealsBackward(b, false) }
+
+// addSealsBackward is addNewest. For a roll, it stops at the first unchanged segment, because thousands may wait for their sync,
+// after which all are recorded again. But it does not stop early behind a final seal, which later calls would not pass.
+func (s sealer) addSealsBackward(b *journal.Batch, isRoll bool) {
 	l, segs := s.log, s.log.state.Load().segments
 	s.addOpenTxns(b)
 	hadFault := l.verifier.HasSeenFault()
 	for i, seg := range slices.Backward(segs) {
-		if s.addSeal(b, seg) && i+1 < len(segs) && !hadFault {
+		changed, isFinal := s.addSeal(b, seg)
+		isRoll = isRoll && !isFinal
+		if !changed && (isFinal || isRoll && i+2 < len(segs)) && i+1 < len(segs) && !hadFault {
 			break
 		}
 	}
@@ -103,18 +109,18 @@ func (s sealer) storedEpochs() checkpoint.LeaderEpochList {
 }
 
 // record brings the journal up to date, for the newest segments and the given ones. It does not sync.
-func (s sealer) record(older ...*segment.Segment) { s.recordWith(s.begin(), older) }
+func (s sealer) record(older ...*segment.Segment) { s.recordWith(s.begin(), older, false) }
 
-func (s sealer) recordWith(b *journal.Batch, older []*segment.Segment) {
+func (s sealer) recordWith(b *journal.Batch, older []*segment.Segment, isRoll bool) {
 	if s.isOff() {
 		return
 	}
 	l, epochs := s.log, s.storedEpochs()
-	l.isSealDue.Store(false)
+	wasDue := l.isSealDue.Swap(false)
 	for _, seg := range older {
 		s.addSeal(b, seg)
 	}
-	s.addNewest(b)
+	s.addSealsBackward(b, isRoll && !wasDue)
 	s.addEpochs(b, epochs)
 	if latestEpoch(epochs) != l.writer.announcedEpoch {
 		l.writer.announcedEpoch = noEpoch
@@ -143,7 +149,7 @@ func (s sealer) recordLoaded(wasAdopted bool) {
 		s.update(&gaps, journal.GapEnd, 0, encodeOffset(l.EndOffset()))
 		l.Store().journal.Apply(l.withTopicID(&gaps))
 	}
-	s.recordWith(b, segs)
+	s.recordWith(b, segs, false)
 }
 
 // forgetEarlierFiles is for a log that creates its directory. The journal may still describe one that could not be deleted, or the copy of a move.
@@ -284,7 +290,7 @@ func (s sealer) endEdit(e edit) {
 	}
 	b := s.begin()
 	s.deleteSeals(b, slices.DeleteFunc(slices.Clone(e.drop), func(seg *segment.Segment) bool { return segmentAt(e.add, seg.BaseOffset()) != nil }))
-	s.recordWith(b, e.add)
+	s.recordWith(b, e.add, e.kind == rollEdit)
 }
 
 // readSeals returns the entries of a kind that holds seals, by base offset.

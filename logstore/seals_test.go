@@ -508,6 +508,26 @@ func TestSealsOfAnUndeletedDirectoryApplyToNoLaterLog(t *testing.T) {
 	}
 }
 
+// A roll does not visit all segments that wait for their sync, but it records all that a sync has made final.
+func TestRollRecordsTheSealsThatHaveChanged(t *testing.T) {
+	s, l := openLog(t, vfs.NewMemFS(), corruptLogConfig)
+	roll := func() { fillSegments(t, l, l.SegmentCount()+1) }
+	few := testing.AllocsPerRun(10, roll)
+	fillSegments(t, l, 300)
+	if many := testing.AllocsPerRun(10, roll); many > few+100 {
+		t.Errorf("a roll allocates %v times behind 300 segments, and %v times behind a few", many, few)
+	}
+	synced := l.state.Load().segments[:l.SegmentCount()-1]
+	mustSucceed(t, l.flushSealedSegments())
+	roll()
+	seals := readSeals(s.journal, l.key().journalID(), journal.Seal)
+	for _, seg := range synced {
+		if !seals[seg.BaseOffset()].IsFinal {
+			t.Fatalf("the journal has no final seal of segment %d", seg.BaseOffset())
+		}
+	}
+}
+
 // No flush would follow, and a tiered log uploads only flushed segments.
 func TestSegmentsWithFinalSealsCountAsFlushed(t *testing.T) {
 	disk := vfs.NewMemFS()
