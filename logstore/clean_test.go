@@ -175,6 +175,43 @@ func TestCompactSmallMap(t *testing.T) {
 	}
 }
 
+// In its first round, the cleaner reads the keys again that did not fit into the map, and replaces each segment only once.
+func TestFirstCompactionTakesOneRound(t *testing.T) {
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
+	want := map[string]string{}
+	for i := range 60 {
+		k := fmt.Sprint("key", i%20)
+		mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(i), k))
+		want[k] = fmt.Sprint(i)
+	}
+	mustSucceed(t, l.roll(t0, l.EndOffset()))
+	commitAll(l)
+	round, err := s.cleaner.NewPass(t.Context(), CleanerConfig{MapBytes: 6 * 24}).PlanRound(cleanedLog{logAccess{l}}, t0)
+	mustSucceed(t, err)
+	mustSucceed(t, round.Execute())
+	if got, left := readLatestValues(t, l), len(readValidBatches(t, l)); !maps.Equal(got, want) || left != len(want) {
+		t.Errorf("%d batches are left with the values %v, want %v", left, got, want)
+	}
+}
+
+// Apache Kafka stores an uncompressed batch in which two records claim the same offset.
+func TestCompactionTellsRecordsAtOneOffsetApart(t *testing.T) {
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
+	b := keyedBatch(t0, 0, "old", "a", "b")
+	records := b.RawRecords()
+	records[len(records)/2+3] = 0 // The offset delta of the second record.
+	b.UpdateCRC()
+	mustReplicate(t, l, b)
+	mustAppend(t, l, keyedBatch(t0, 0, "new", "a"))
+	mustSucceed(t, l.roll(t0, l.EndOffset()))
+	commitAll(l)
+	compactNow(s)
+	want := map[string]string{"a": "new", "b": "old"}
+	if got := readLatestValues(t, l); !maps.Equal(got, want) || l.cleaning.Compacted() != l.EndOffset() {
+		t.Errorf("compacted up to %d with the values %v, want %v", l.cleaning.Compacted(), got, want)
+	}
+}
+
 // TestTombstone checks that a tombstone stays readable for delete.retention.ms after the first
 // compaction round that kept it, and is then removed. It is case C03 in docs/evidence/cases.md.
 func TestTombstone(t *testing.T) {

@@ -350,9 +350,9 @@ func TestMap(t *testing.T) {
 
 // lookupKeyOffset returns the latest offset that m has for key, or -1.
 func lookupKeyOffset(m *OffsetMap, key string) int64 {
-	s := batchAt(0, 0, keyValue{key, "x"}).NewRecordScanner()
-	m.hashNextRecordKey(s)
-	return m.latestOffsetOfKey(m.lastReadKeyHash())
+	m.hasher.reset()
+	m.hasher.Write([]byte(key))
+	return m.table.get(m.hasher.sum())
 }
 
 // TestMapFull checks that a map that becomes full in the middle of a batch stops at the first record

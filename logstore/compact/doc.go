@@ -4,9 +4,10 @@
 //
 // A compaction round covers the log from its first segment up to some offset, in two passes. The
 // first pass adds the uncompacted batches to an OffsetMap, which stores the last offset of each key.
-// If the map fills up, the round covers the log only up to that point. The second pass gives every
-// batch to a RecordFilter, which returns the part to keep. Plan describes a possible round, and
-// GroupSegmentsBySize decides which segments are merged.
+// If the map fills up, the round covers the log only up to that point; only the first round of a log
+// instead reads the keys again that did not fit. The second pass gives every batch to a RecordFilter,
+// which returns the part to keep. Plan describes a possible round, and GroupSegmentsBySize decides
+// which segments are merged.
 //
 // The package follows Kafka's rules for compaction:
 //
@@ -18,8 +19,8 @@
 // Kafka implements these rules in the classes Cleaner, CleanedTransactionMetadata and
 // LogCleanerManager. See KIP-58, KIP-98, KIP-354, KIP-534, and the implemented parts of KIP-280.
 //
-// There are two differences from Kafka. First, this package identifies a key by 128 bits of a keyed
-// SHA-256 hash instead of MD5, so that nobody can create colliding keys. Second, it keeps a batch
+// There are two differences from Kafka. First, this package identifies a key by its AES-CMAC with a
+// secret key instead of MD5, so that nobody can create colliding keys. Second, it keeps a batch
 // that has lost all its records if the batch ends at the high watermark (KAFKA-20452).
 //
 // Begin with plan.go, then keymap.go, filter.go and txns.go. Package logstore reads and writes the

@@ -159,31 +159,26 @@ func (f *RecordFilter) isLastBatchOfProducer(b batch.Batch) bool {
 // whether any of them is a tombstone.
 func (f *RecordFilter) chooseRecordsToKeep(b batch.Batch) (kept int32, tombstones bool, err error) {
 	f.keep = f.keep[:0]
-	s := b.NewRecordScanner()
-	defer s.Close()
-	for f.keys.hashNextRecordKey(s) {
-		stays := b.IsControl() || f.shouldKeepRecord(b, s)
+	err = f.keys.forEachRecord(b, func(r *scannedRecord, isSuperseded bool) {
+		stays := b.IsControl() || f.shouldKeepRecord(b, r, isSuperseded)
 		f.keep = append(f.keep, stays)
 		if stays {
 			kept++
-			tombstones = tombstones || !s.HasValue()
+			tombstones = tombstones || !r.hasValue
 		}
-	}
-	return kept, tombstones, s.Err()
+	})
+	return kept, tombstones, err
 }
 
-// shouldKeepRecord reports whether compaction keeps the scanner's current record, which belongs to
-// batch b.
-func (f *RecordFilter) shouldKeepRecord(b batch.Batch, s *batch.RecordScanner) bool {
+// shouldKeepRecord reports whether compaction keeps a record of batch b.
+func (f *RecordFilter) shouldKeepRecord(b batch.Batch, r *scannedRecord, isSuperseded bool) bool {
 	switch {
-	case s.Offset() >= f.keys.NextOffsetToScan():
+	case r.offset >= f.keys.NextOffsetToScan():
 		return true // The key map does not cover this offset.
-	case !s.HasKey():
-		return false
-	case s.Offset() < f.keys.latestOffsetOfKey(f.keys.lastReadKeyHash()):
+	case !r.hasKey || isSuperseded:
 		return false
 	}
-	return s.HasValue() || !f.expireDeletions(b)
+	return r.hasValue || !f.expireDeletions(b)
 }
 
 // headerFieldsForEmptyBatch returns the header fields of b that are preserved when compaction removes all its

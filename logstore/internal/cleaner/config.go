@@ -12,7 +12,8 @@ import (
 // default.
 type Config struct {
 	// MapBytes limits the memory of the key-to-offset map of a compaction round. Each key takes 24
-	// bytes, regardless of its length. While the map is being resized, it temporarily needs 50% more.
+	// bytes, regardless of its length. While the map is being resized, it temporarily needs 50% more,
+	// and its bitmaps of offsets take up to an eighth more.
 	// Default 128 MiB. It corresponds to Kafka's log.cleaner.dedupe.buffer.size.
 	MapBytes int64
 	// MapLoad is the maximum load factor of the key-to-offset map, from 0 to 1. Default 0.9. It

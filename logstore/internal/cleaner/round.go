@@ -96,7 +96,10 @@ func (r *Round) run() (compact.Stats, int64, error) {
 	if err := r.verifySources(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	keys, err := r.buildOffsetMap(r.Plan)
+	keys, err := r.buildOffsetMap(r.Plan, true)
+	if errors.Is(err, compact.ErrAmbiguousOffsets) {
+		keys, err = r.buildOffsetMap(r.Plan, false)
+	}
 	if err != nil {
 		return compact.Stats{}, 0, err
 	}
@@ -142,7 +145,7 @@ func (r *Round) verifySources() error {
 
 // buildOffsetMap returns a map from each key to its last offset, for the part of the log that is not
 // compacted yet. The caller closes it.
-func (r *Round) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, error) {
+func (r *Round) buildOffsetMap(p compact.Plan, tracksOffsets bool) (*compact.OffsetMap, error) {
 	var txns compact.TxnTracker
 	aborted, err := r.snapshot.AbortedTxns(p.From, p.UpTo)
 	if err != nil {
@@ -150,20 +153,18 @@ func (r *Round) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, error) {
 	}
 	txns.AddAbortedTxns(aborted)
 	keys := compact.NewOffsetMap(p.From, r.pass.config.MapBytes, r.pass.config.MapLoad, r.pass.cleaner.secret, mmap.AllocateOffHeap)
-	var failed error
-	err = r.list.ForEachBatch(p.From, p.UpTo, false, func(b batch.Batch) bool {
-		err := r.errIfStopped()
-		if err == nil {
-			err = r.pass.pace.throttle(r.pass.ctx, len(b))
+	if tracksOffsets {
+		keys.TrackOffsets(r.list.Segments[0].BaseOffset(), p.UpTo)
+	}
+	err = r.forEachDirtyBatch(p.From, func(b batch.Batch) (bool, error) { return addBatchToOffsetMap(keys, &txns, b) })
+	for err == nil {
+		from, ok, failed := keys.BeginNextPass()
+		if err = failed; !ok {
+			break
 		}
-		room := true
-		if err == nil {
-			room, err = addBatchToOffsetMap(keys, &txns, b)
-		}
-		failed = err
-		return err == nil && room
-	})
-	if err := errors.Join(err, failed); err != nil {
+		err = r.forEachDirtyBatch(from, func(b batch.Batch) (bool, error) { return true, keys.AddDeferredKeys(b) })
+	}
+	if err != nil {
 		keys.Close()
 		return nil, err
 	}
@@ -171,6 +172,21 @@ func (r *Round) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, error) {
 		keys.AdvanceNextOffsetToScan(p.UpTo)
 	}
 	return keys, nil
+}
+
+// forEachDirtyBatch calls visit for the batches from an offset to the end of the plan, at the pace of the cleaner.
+func (r *Round) forEachDirtyBatch(from int64, visit func(batch.Batch) (goOn bool, err error)) error {
+	var failed error
+	err := r.list.ForEachBatch(from, r.Plan.UpTo, false, func(b batch.Batch) (goOn bool) {
+		if failed = r.errIfStopped(); failed == nil {
+			failed = r.pass.pace.throttle(r.pass.ctx, len(b))
+		}
+		if failed == nil {
+			goOn, failed = visit(b)
+		}
+		return goOn && failed == nil
+	})
+	return errors.Join(err, failed)
 }
 
 // addBatchToOffsetMap adds the keys of a batch to the map. It returns false if the map is full.

@@ -81,8 +81,8 @@ func TestCleanerSettings(t *testing.T) {
 		"records are too young":   {map[string]string{"log.cleaner.min.compaction.lag.ms": "1800000"}, 29 * time.Minute, 0, 0},
 		"and then old enough":     {map[string]string{"log.cleaner.min.compaction.lag.ms": "1800000"}, 31 * time.Minute, 1, 2},
 		"records have waited":     {map[string]string{"log.cleaner.min.cleanable.ratio": "1", "log.cleaner.max.compaction.lag.ms": "1800000"}, 31 * time.Minute, 1, 2},
-		"memory for few keys":     {map[string]string{"log.cleaner.dedupe.buffer.size": "240"}, 20 * time.Second, 3, 100},
-		"a part of little memory": {map[string]string{"log.cleaner.dedupe.buffer.size": "480", "log.cleaner.io.buffer.load.factor": "0.4"}, 20 * time.Second, 3, 100},
+		"memory for few keys":     {map[string]string{"log.cleaner.dedupe.buffer.size": "96"}, 20 * time.Second, 5, 15},
+		"a part of little memory": {map[string]string{"log.cleaner.dedupe.buffer.size": "96", "log.cleaner.io.buffer.load.factor": "0.4"}, 20 * time.Second, 20, 100},
 		"slowly":                  {map[string]string{"log.cleaner.io.max.bytes.per.second": "100"}, 30 * time.Second, 0, 0},
 		"slowly, to the end":      {map[string]string{"log.cleaner.io.max.bytes.per.second": "100"}, 10 * time.Minute, 1, 2},
 	} {
