@@ -30,7 +30,7 @@ type consumerGroupUpdate struct {
 	s       *Shard
 	g       *group
 	now     *consumerGroup
-	drafted bool // The field "now" is a private copy that may be modified.
+	drafted bool // The field "now" is a draft or a new group, and may be modified.
 	records []coordinator.Record
 	replies []coordinator.Reply
 	timers  []coordinator.TimerUpdate
@@ -98,11 +98,11 @@ func (ch *consumerGroupUpdate) addRecords(records ...coordinator.Record) {
 	ch.records = append(ch.records, records...)
 }
 
-// mutableGroupState returns a copy of the group's state that this update may modify. The state is copied
-// at most once.
+// mutableGroupState returns a draft of the group's state that this update may modify. It is valid until the shard
+// returns its effects.
 func (ch *consumerGroupUpdate) mutableGroupState() *consumerGroup {
 	if !ch.drafted {
-		ch.now, ch.drafted = ch.now.mutableCopy(), true
+		ch.now, ch.drafted = ch.now.draft(&ch.s.drafts), true
 	}
 	return ch.now
 }
@@ -184,7 +184,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 		return
 	}
 	ch.hashedAt = version
-	hash := combinedTopicMetadataHash(ch.now.allSubscribedTopics(), ch.s.cluster)
+	hash := ch.s.combinedTopicMetadataHash(ch.now.allSubscribedTopics())
 	if !must && hash == ch.now.hash {
 		return
 	}
@@ -224,7 +224,7 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 			p = make(assign.PartitionSet)
 		}
 		if old, ok := d.target[id]; !ok || !old.Equal(p) {
-			d.target[id] = p
+			setEntry(d.undo, d.target, id, p)
 			ch.addRecords(targetAssignmentRecord(ch.g.id, id, p))
 		}
 	}
@@ -299,12 +299,12 @@ func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id strin
 	d := ch.mutableGroupState()
 	target := d.target[old.id]
 	d.removeMember(old.id)
-	delete(d.target, old.id)
+	deleteEntry(d.undo, d.target, old.id)
 	if own := d.members[id]; own != nil {
 		ch.oldPattern = own.regex
 	}
 	d.putMember(&m)
-	d.target[id] = target
+	setEntry(d.undo, d.target, id, target)
 	ch.addRecords(
 		coordinator.Tombstone(keyCurrent, ch.g.id, old.id),
 		coordinator.Tombstone(keyTarget, ch.g.id, old.id),
@@ -352,7 +352,7 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 			coordinator.Tombstone(keyMember, ch.g.id, m.id),
 		)
 		d.removeMember(m.id)
-		delete(d.target, m.id)
+		deleteEntry(d.undo, d.target, m.id)
 		ch.cancelMemberTimers(m.id)
 	}
 	for _, m := range members {
@@ -360,7 +360,7 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	}
 	d.epoch++
 	if v := ch.s.cluster.Version(); v >= 0 { // The version is negative until a request brings cluster metadata.
-		d.hash = combinedTopicMetadataHash(d.allSubscribedTopics(), ch.s.cluster)
+		d.hash = ch.s.combinedTopicMetadataHash(d.allSubscribedTopics())
 	}
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if len(d.members) == 0 { // The next member need not wait for the assignment interval.

@@ -46,5 +46,6 @@ func (emptyClusterMetadata) GroupConfig(string) map[string]string { return nil }
 func (s *Shard) updateClusterMetadata(c ClusterMetadata) {
 	if c != nil && c.Version() > s.cluster.Version() {
 		s.cluster = c
+		clear(s.topicHashes)
 	}
 }

@@ -43,9 +43,13 @@ type consumerGroup struct {
 	// Lookup tables that are derived from the members.
 	statics     map[string]string               // Member ids by instance id.
 	owners      map[kafkaid.ID]map[int32]string // The id of the member that owns or is revoking each partition.
+	subscribers map[string]int                  // The number of members that subscribe to each topic by name.
 	patterns    map[string]int                  // The number of members that subscribe to each regex.
 	votes       map[string]int                  // The number of members that prefer each assignor.
 	memberBytes int                             // The memory of the members.
+
+	// undo is nil unless this is the result of draft.
+	undo *undoLog
 }
 
 // resolvedRegex holds the topics that match a regular expression.
@@ -123,8 +127,9 @@ func newConsumerGroup() *consumerGroup {
 		statics: make(map[string]string),
 		owners:  make(map[kafkaid.ID]map[int32]string),
 
-		patterns: make(map[string]int),
-		votes:    make(map[string]int),
+		subscribers: make(map[string]int),
+		patterns:    make(map[string]int),
+		votes:       make(map[string]int),
 	}
 }
 
@@ -203,19 +208,18 @@ func (c *consumerGroup) staticMember(instance *string) *consumerMember {
 // putMember adds or replaces a member.
 func (c *consumerGroup) putMember(m *consumerMember) {
 	c.removeMember(m.id)
-	c.members[m.id] = m
-	c.adjustRegexAndAssignorCounts(m, 1)
-	c.memberBytes += m.bytesWithAssignment()
+	setEntry(c.undo, c.members, m.id, m)
+	c.adjustCounts(m, 1)
 	if m.instance != nil {
-		c.statics[*m.instance] = m.id
+		setEntry(c.undo, c.statics, *m.instance, m.id)
 	}
 	for _, set := range []assign.PartitionSet{m.assigned, m.revoking} {
 		for topic, list := range set {
 			if c.owners[topic] == nil {
-				c.owners[topic] = make(map[int32]string)
+				setEntry(c.undo, c.owners, topic, make(map[int32]string))
 			}
 			for _, n := range list {
-				c.owners[topic][n] = m.id
+				setEntry(c.undo, c.owners[topic], n, m.id)
 			}
 		}
 	}
@@ -227,33 +231,36 @@ func (c *consumerGroup) removeMember(id string) {
 	if m == nil {
 		return
 	}
-	delete(c.members, id)
-	c.adjustRegexAndAssignorCounts(m, -1)
-	c.memberBytes -= m.bytesWithAssignment()
+	deleteEntry(c.undo, c.members, id)
+	c.adjustCounts(m, -1)
 	if m.instance != nil && c.statics[*m.instance] == id {
-		delete(c.statics, *m.instance)
+		deleteEntry(c.undo, c.statics, *m.instance)
 	}
 	for _, set := range []assign.PartitionSet{m.assigned, m.revoking} {
 		for topic, list := range set {
 			for _, n := range list {
 				if c.owners[topic][n] == id {
-					delete(c.owners[topic], n)
+					deleteEntry(c.undo, c.owners[topic], n)
 				}
 			}
 			if len(c.owners[topic]) == 0 {
-				delete(c.owners, topic)
+				deleteEntry(c.undo, c.owners, topic)
 			}
 		}
 	}
 }
 
-// adjustRegexAndAssignorCounts adds n to the number of members that use m's regex, and to the
-// number of members that prefer m's assignor.
-func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
+// adjustCounts adds m to the sums over all members if n is 1, and subtracts it if n is -1.
+func (c *consumerGroup) adjustCounts(m *consumerMember, n int) {
 	add := func(counts map[string]int, name string) {
-		if counts[name] += n; counts[name] == 0 {
-			delete(counts, name)
+		if sum := counts[name] + n; sum == 0 {
+			deleteEntry(c.undo, counts, name)
+		} else {
+			setEntry(c.undo, counts, name, sum)
 		}
+	}
+	for _, topic := range m.topics {
+		add(c.subscribers, topic)
 	}
 	if m.regex != "" {
 		add(c.patterns, m.regex)
@@ -261,27 +268,25 @@ func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
 	if m.assignor != nil {
 		add(c.votes, *m.assignor)
 	}
+	c.memberBytes += n * m.bytesWithAssignment()
 }
 
 // isAnyMemberSubscribed reports whether any member subscribes to the topic, by name or by regex.
 func (c *consumerGroup) isAnyMemberSubscribed(topic string) bool {
-	for _, m := range c.members {
-		if slices.Contains(m.topics, topic) || slices.Contains(c.regexes[m.regex].topics, topic) {
+	for regex := range c.patterns {
+		if slices.Contains(c.regexes[regex].topics, topic) {
 			return true
 		}
 	}
-	return false
+	return c.subscribers[topic] > 0
 }
 
-// mutableCopy returns a copy of the group that can be modified without affecting the original.
-func (c *consumerGroup) mutableCopy() *consumerGroup {
+// draft returns a copy of the group that an update may modify. A copy of the large maps would make each heartbeat of a
+// rebalance cost as much as the group is large. So the draft shares them with c, and records each change in undo.
+// Until that is rolled back, only the fields of c that are no maps, and its regexes, show the state before the update.
+func (c *consumerGroup) draft(undo *undoLog) *consumerGroup {
 	d := *c
-	d.members, d.target, d.regexes = maps.Clone(c.members), maps.Clone(c.target), maps.Clone(c.regexes)
-	d.statics, d.patterns, d.votes = maps.Clone(c.statics), maps.Clone(c.patterns), maps.Clone(c.votes)
-	d.owners = make(map[kafkaid.ID]map[int32]string, len(c.owners))
-	for topic, parts := range c.owners {
-		d.owners[topic] = maps.Clone(parts)
-	}
+	d.regexes, d.undo = maps.Clone(c.regexes), undo
 	return &d
 }
 
@@ -300,16 +305,12 @@ func (c *consumerGroup) memberSubscribedTopics(m *consumerMember) []string {
 
 // allSubscribedTopics lists the topics to which any member subscribes, sorted.
 func (c *consumerGroup) allSubscribedTopics() []string {
-	set := make(map[string]struct{})
-	for _, m := range c.members {
-		for _, name := range m.topics {
-			set[name] = struct{}{}
-		}
-		for _, name := range c.regexes[m.regex].topics {
-			set[name] = struct{}{}
-		}
+	topics := slices.AppendSeq(make([]string, 0, len(c.subscribers)), maps.Keys(c.subscribers))
+	for regex := range c.patterns {
+		topics = append(topics, c.regexes[regex].topics...)
 	}
-	return sortedKeys(set)
+	slices.Sort(topics)
+	return slices.Compact(topics)
 }
 
 // preferredAssignor returns the assignor that most members prefer, or the given default if no member

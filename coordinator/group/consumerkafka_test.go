@@ -121,6 +121,8 @@ func TestTopicsHash(t *testing.T) {
 		name := fmt.Sprintf("k848h1796056949-%d", topic.count)
 		im.topics[name] = Topic{ID: kafkaid.ID(raw), Name: name, Partitions: topic.count}
 	}
+	s := New(Config{})
+	s.updateClusterMetadata(im)
 	for names, want := range map[string]string{
 		"-1": "9f5a34439c665792", "-30": "3ec91649797970f3", "-60": "c1d78ee291afa8d5", "-400": "a9cff8e91e0f4726",
 		"-1 -30 -400 -60": "c4fa1fce4272a8ce",
@@ -131,7 +133,7 @@ func TestTopicsHash(t *testing.T) {
 		for _, n := range strings.Fields(names) {
 			full = append(full, "k848h1796056949"+n)
 		}
-		if got := fmt.Sprintf("%016x", uint64(combinedTopicMetadataHash(full, im))); got != want {
+		if got := fmt.Sprintf("%016x", uint64(s.combinedTopicMetadataHash(full))); got != want {
 			t.Errorf("hash of %s is %s, Kafka's %s", names, got, want)
 		}
 	}

@@ -310,8 +310,11 @@ func (g *group) checkConsumerGroup() error {
 			}
 		}
 	}
-	patterns, votes := make(map[string]int), make(map[string]int)
+	patterns, votes, subscribers := make(map[string]int), make(map[string]int), make(map[string]int)
 	for _, m := range c.members {
+		for _, topic := range m.topics {
+			subscribers[topic]++
+		}
 		if m.regex != "" {
 			patterns[m.regex]++
 		}
@@ -321,6 +324,9 @@ func (g *group) checkConsumerGroup() error {
 	}
 	if !maps.Equal(patterns, c.patterns) || !maps.Equal(votes, c.votes) {
 		return fmt.Errorf("patterns %v, counted %v; assignors %v, counted %v", patterns, c.patterns, votes, c.votes)
+	}
+	if !maps.Equal(subscribers, c.subscribers) {
+		return fmt.Errorf("subscribers %v, counted %v", subscribers, c.subscribers)
 	}
 	if c.assignmentEpoch > c.epoch {
 		return fmt.Errorf("the target is at epoch %d, the group at %d", c.assignmentEpoch, c.epoch)

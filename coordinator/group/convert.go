@@ -48,7 +48,7 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *APIErro
 		}
 		ch.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.sessionMs))
 	}
-	c.hash = combinedTopicMetadataHash(c.allSubscribedTopics(), s.cluster)
+	c.hash = s.combinedTopicMetadataHash(c.allSubscribedTopics())
 	ch.cancelClassicTimers()
 	ch.addRecords(groupTombstone(g.id))
 	ch.addRecordsForWholeGroup()

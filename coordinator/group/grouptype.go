@@ -115,7 +115,7 @@ func (c PluginContext) ClusterMetadata() ClusterMetadata { return c.s.cluster }
 // TopicMetadataHash returns a hash of the named topics' metadata, computed as in Kafka (KIP-1101).
 // The names must be sorted.
 func (c PluginContext) TopicMetadataHash(names []string) int64 {
-	return combinedTopicMetadataHash(names, c.s.cluster)
+	return c.s.combinedTopicMetadataHash(names)
 }
 
 // QueueRecords queues records for the coordinator's log. After the current request or event is handled,

@@ -12,12 +12,19 @@ import (
 // assignment: ids, names, numbers of partitions and the racks of their replicas. Kafka's
 // coordinator computes the same hash (KIP-1101), so a group that moves between Kafka and
 // Moldau needs no new assignment.
-func combinedTopicMetadataHash(names []string, c ClusterMetadata) int64 {
+func (s *Shard) combinedTopicMetadataHash(names []string) int64 {
 	var all []byte
 	for _, name := range names {
-		if t, ok := c.Topic(name); ok {
-			all = binary.LittleEndian.AppendUint64(all, hashTopicMetadata(t))
+		hash, ok := s.topicHashes[name]
+		if !ok {
+			t, exists := s.cluster.Topic(name)
+			if !exists {
+				continue
+			}
+			hash = hashTopicMetadata(t)
+			s.topicHashes[name] = hash
 		}
+		all = binary.LittleEndian.AppendUint64(all, hash)
 	}
 	if len(all) == 0 {
 		return 0

@@ -35,10 +35,13 @@ type ClientRequest struct {
 	// Visible reports whether the client may see a topic. Nil allows all topics.
 	Visible func(topic string) bool
 	// Body is the Kafka request: ConsumerGroupHeartbeat, ConsumerGroupDescribe, JoinGroup, SyncGroup,
-	// Heartbeat, LeaveGroup, OffsetCommit, TxnOffsetCommit, OffsetFetch (for one group),
+	// Heartbeat, LeaveGroup, OffsetCommit, TxnOffsetCommit, OffsetFetch,
 	// OffsetDelete, DescribeGroups, ListGroups, DeleteGroups, or a request that a ProtocolPlugin
 	// handles. All groups in the request must belong to this shard. The shard takes ownership of
 	// Body, so the caller must not use it afterwards.
+	//
+	// A large answer to OffsetFetch or DescribeGroups has only the first groups of the request, but at
+	// least one. The caller then asks again for the others.
 	Body kmsg.Request
 }
 
@@ -76,6 +79,8 @@ type Shard struct {
 	// loading.
 	replayed int64
 	cluster  ClusterMetadata // The newest cluster metadata received with a request.
+	// topicHashes caches hashTopicMetadata for that metadata, because each member that joins or leaves needs it.
+	topicHashes map[string]uint64
 
 	// memoryBytes is the memory of all groups, except for the latest changes of the groups in changed.
 	memoryBytes int64
@@ -90,6 +95,7 @@ type Shard struct {
 	eff     coordinator.Effects
 	written int // The size of the keys and values in eff.Records, in bytes.
 	undo    func(code int16, err error)
+	drafts  undoLog             // What the drafts of consumer groups have changed; see consumerGroup.draft.
 	kept    coordinator.Effects // The effects of the previous input, kept for OnAppendRejected.
 }
 
@@ -115,6 +121,8 @@ func New(cfg Config) *Shard {
 		groups:  make(map[string]*group),
 		changed: make(map[string]struct{}),
 		pending: make(map[int64]map[offsetKey]committedOffset),
+
+		topicHashes: make(map[string]uint64),
 	}
 }
 
@@ -308,6 +316,7 @@ func (s *Shard) resetPerCallState(call coordinator.CallContext) {
 }
 
 func (s *Shard) collectEffects() coordinator.Effects {
+	s.drafts.rollBack() // Only Replay changes the persistent state.
 	s.kept = s.eff
 	return s.eff
 }
