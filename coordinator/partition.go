@@ -13,8 +13,12 @@ import (
 // than in Kafka.
 func PartitionForKey(key string, n int32) int32 {
 	var h int32
-	for _, u := range utf16.Encode([]rune(key)) {
-		h = 31*h + int32(u)
+	for _, r := range key {
+		if utf16.RuneLen(r) == 2 {
+			high, low := utf16.EncodeRune(r)
+			h, r = 31*h+high, low
+		}
+		h = 31*h + r
 	}
 	switch {
 	case h == math.MinInt32:

@@ -65,7 +65,12 @@ func newCaseInsensitiveFilter(names []string) func(string) bool {
 // protocol and the members' metadata are only shown for a stable group.
 func (s *Shard) describeGroups(t coordinator.RequestID, req *kmsg.DescribeGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
+	resp.Groups = make([]kmsg.DescribeGroupsResponseGroup, 0, len(req.Groups))
+	members := 0
 	for _, id := range req.Groups {
+		if members >= maxAnswerElements {
+			break
+		}
 		og := kmsg.NewDescribeGroupsResponseGroup()
 		og.Group = id
 		g := s.findGroupForReadOnlyRequest(id)
@@ -95,6 +100,7 @@ func (s *Shard) describeGroups(t coordinator.RequestID, req *kmsg.DescribeGroups
 			}
 			og.Members = append(og.Members, om)
 		}
+		members += len(og.Members)
 		resp.Groups = append(resp.Groups, og)
 	}
 	s.queueReply(t, resp)

@@ -58,6 +58,7 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 	for _, rt := range req.Topics {
 		ot := kmsg.NewOffsetCommitResponseTopic()
 		ot.Topic, ot.TopicID = rt.Topic, rt.TopicID
+		ot.Partitions, s.eff.Records = slices.Grow(ot.Partitions, len(rt.Partitions)), slices.Grow(s.eff.Records, len(rt.Partitions))
 		for _, rp := range rt.Partitions {
 			ot.Partitions = append(ot.Partitions, kmsg.OffsetCommitResponseTopicPartition{
 				Partition: rp.Partition, ErrorCode: s.commitPartitionOffset(req, rt, rp),

@@ -1,7 +1,7 @@
 package group
 
 import (
-	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,28 +16,22 @@ import (
 // __consumer_offsets.
 const fetchBatchVersion = 8
 
-// handleOffsetFetch handles OffsetFetch (9), versions 0 to 10, for one group. From version 2 on, a
+// maxAnswerElements is the number of partitions or members after which the answer to OffsetFetch or DescribeGroups takes no
+// further group. A request may name one large group many times, and the broker reserves memory only between two answers.
+const maxAnswerElements = 4096
+
+// handleOffsetFetch handles OffsetFetch (9), versions 0 to 10. From version 2 on, a
 // null topic list selects all topics. A partition without a committed offset gets the offset -1.
 func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= fetchBatchVersion {
-		if len(req.Groups) != 1 {
-			panic(fmt.Sprintf("BUG: OffsetFetch for %d groups reached one shard", len(req.Groups)))
+		resp.Groups = make([]kmsg.OffsetFetchResponseGroup, 0, len(req.Groups))
+		for i, partitions := 0, 0; i < len(req.Groups) && partitions < maxAnswerElements; i++ {
+			resp.Groups = append(resp.Groups, s.fetchGroup(&req.Groups[i], req.RequireStable))
+			for _, ot := range resp.Groups[i].Topics {
+				partitions += len(ot.Partitions)
+			}
 		}
-		rg := req.Groups[0]
-		og := kmsg.NewOffsetFetchResponseGroup()
-		og.Group = rg.Group
-		if code := s.validateOffsetFetch(rg); code != 0 {
-			og.ErrorCode = code
-			resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
-			s.queueReply(t, resp)
-			return
-		}
-		og.Topics = s.fetchGroupOffsets(rg.Group, rg.Topics, req.RequireStable)
-		if asks, _ := offsetcopy.AskOrigins.Get(&rg.UnknownTags); asks {
-			s.addOrigins(&og)
-		}
-		resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
 		s.queueReply(t, resp)
 		return
 	}
@@ -62,6 +56,19 @@ func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetch
 	s.queueReply(t, resp)
 }
 
+// fetchGroup answers one group of an OffsetFetch request of version 8 or later.
+func (s *Shard) fetchGroup(rg *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
+	og := kmsg.NewOffsetFetchResponseGroup()
+	if og.Group, og.ErrorCode = rg.Group, s.validateOffsetFetch(*rg); og.ErrorCode != 0 {
+		return og
+	}
+	og.Topics = s.fetchGroupOffsets(rg.Group, rg.Topics, stable)
+	if asks, _ := offsetcopy.AskOrigins.Get(&rg.UnknownTags); asks {
+		s.addOrigins(&og)
+	}
+	return og
+}
+
 // addOrigins gives each offset that is not a copy the time of its commit.
 func (s *Shard) addOrigins(og *kmsg.OffsetFetchResponseGroup) {
 	g := s.groups[og.Group]
@@ -84,47 +91,59 @@ func (s *Shard) fetchGroupOffsets(id string, topics []kmsg.OffsetFetchRequestGro
 		g = newGroup(id, 0) // Treat an unknown group as a group without offsets.
 	}
 	if topics == nil {
-		for _, t := range g.offsets {
-			now, exists := s.cluster.Topic(t.name)
-			var partitions []int32
-			for _, p := range t.partitions {
-				if !exists || !p.isOfOtherTopic(now.ID) {
-					partitions = append(partitions, p.partition)
-				}
-			}
-			if len(partitions) > 0 {
-				topics = append(topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.name, Partitions: partitions})
-			}
-		}
+		return s.fetchAllOffsets(g, stable)
 	}
-	found := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(topics))
-	for _, rt := range topics {
-		ot := kmsg.NewOffsetFetchResponseGroupTopic()
-		ot.Topic, ot.TopicID = rt.Topic, rt.TopicID
+	found := make([]kmsg.OffsetFetchResponseGroupTopic, len(topics))
+	for i, rt := range topics {
+		ot := &found[i]
+		ot.Topic, ot.TopicID, ot.Partitions = rt.Topic, rt.TopicID, slices.Grow(ot.Partitions, len(rt.Partitions))
 		for _, p := range rt.Partitions {
-			ot.Partitions = append(ot.Partitions, g.fetchPartitionOffset(rt, p, stable))
+			c, ok := g.offsets.get(rt.Topic, p)
+			if !ok || c.isOfOtherTopic(rt.TopicID) { // The topic was deleted and recreated.
+				c = noOffset
+			}
+			g.addFetchedOffset(ot, p, &c, stable)
 		}
-		found = append(found, ot)
 	}
 	return found
 }
 
-// fetchPartitionOffset returns the committed offset of one partition. An offset stored with a different
-// topic id is treated as missing, because the topic was deleted and recreated.
-func (g *group) fetchPartitionOffset(rt kmsg.OffsetFetchRequestGroupTopic, partition int32, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
-	op := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-	op.Partition, op.Offset, op.LeaderEpoch, op.Metadata = partition, -1, -1, new("")
+// fetchAllOffsets returns the offsets of all topics, except for those of an earlier topic with the same name.
+func (s *Shard) fetchAllOffsets(g *group, stable bool) []kmsg.OffsetFetchResponseGroupTopic {
+	found := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(g.offsets))
+	for _, t := range g.offsets {
+		now, exists := s.cluster.Topic(t.name)
+		ot := kmsg.OffsetFetchResponseGroupTopic{Topic: t.name, Partitions: make([]kmsg.OffsetFetchResponseGroupTopicPartition, 0, len(t.partitions))}
+		for i := range t.partitions {
+			if p := &t.partitions[i]; !exists || !p.isOfOtherTopic(now.ID) {
+				g.addFetchedOffset(&ot, p.partition, &p.committedOffset, stable)
+			}
+		}
+		if len(ot.Partitions) > 0 {
+			found = append(found, ot)
+		}
+	}
+	return found
+}
+
+var (
+	// noOffset is the answer for a partition without a committed offset.
+	noOffset = committedOffset{offset: -1, leaderEpoch: -1}
+	// noMetadata is shared by all answers, because most offsets have no metadata.
+	noMetadata = new("")
+)
+
+// addFetchedOffset adds the committed offset of a partition to the answer for its topic.
+func (g *group) addFetchedOffset(ot *kmsg.OffsetFetchResponseGroupTopic, partition int32, c *committedOffset, stable bool) {
+	op := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: partition, Metadata: noMetadata}
 	// The old offset would make the consumer process records twice if the transaction commits (KIP-447).
-	if stable && g.hasPendingTxnOffset(rt.Topic, partition) {
-		op.ErrorCode = kerr.UnstableOffsetCommit.Code
-		return op
+	if stable && g.hasPendingTxnOffset(ot.Topic, partition) {
+		op.ErrorCode, c = kerr.UnstableOffsetCommit.Code, &noOffset
 	}
-	c, ok := g.offsets.get(rt.Topic, partition)
-	if !ok || c.isOfOtherTopic(rt.TopicID) {
-		return op
+	if op.Offset, op.LeaderEpoch = c.offset, c.leaderEpoch; c.metadata != "" {
+		op.Metadata = new(c.metadata)
 	}
-	op.Offset, op.LeaderEpoch, op.Metadata = c.offset, c.leaderEpoch, new(c.metadata)
-	return op
+	ot.Partitions = append(ot.Partitions, op)
 }
 
 // isOfOtherTopic is false if one of the two ids is unknown.

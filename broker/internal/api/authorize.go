@@ -91,6 +91,7 @@ func (e *HandlerEnv) mayAccessGroup(conn *rpc.Conn, op kmsg.ACLOperation, group 
 // splitGroupsByAuthorization splits groups into two lists: the groups on which the client may do op,
 // and the groups on which it may not.
 func (e *HandlerEnv) splitGroupsByAuthorization(conn *rpc.Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
+	may = make([]string, 0, len(groups))
 	for _, g := range groups {
 		if e.mayAccessGroup(conn, op, g) {
 			may = append(may, g)

@@ -3,6 +3,8 @@ package api
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -43,37 +45,75 @@ func serveListGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, re
 func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
-	for i, id := range append(not, may...) {
-		g := newDescribeGroupErrorResult(id, kerr.GroupAuthorizationFailed.Code)
-		if i >= len(not) {
-			var err error
-			if g, err = env.describeGroup(ctx, call, req, id); err != nil {
-				return resp, err
-			}
+	resp.Groups = make([]kmsg.DescribeGroupsResponseGroup, len(req.Groups))
+	set := func(i int, g kmsg.DescribeGroupsResponseGroup) error {
+		if g.AuthorizedOperations = unasked; req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
+			g.AuthorizedOperations = env.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, g.Group)
 		}
-		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-			g.AuthorizedOperations = env.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
-		} else {
-			g.AuthorizedOperations = unasked
-		}
-		if err := reserveResponseMemory(call, &g); err != nil {
+		resp.Groups[i] = g
+		return reserveResponseMemory(call, &resp.Groups[i])
+	}
+	for i, id := range not {
+		if err := set(i, newDescribeGroupErrorResult(id, kerr.GroupAuthorizationFailed.Code)); err != nil {
 			return resp, err
 		}
-		resp.Groups = append(resp.Groups, g)
 	}
-	return resp, nil
+	shards := groupsByShard{}
+	for i, id := range may {
+		shards.add(env.Groups, id, i)
+	}
+	return resp, shards.ask(func(indexes []int) (int, error) {
+		body := &kmsg.DescribeGroupsRequest{Version: req.Version, Groups: make([]string, len(indexes))}
+		for j, i := range indexes {
+			body.Groups[j] = may[i]
+		}
+		out, err := env.Groups.CallShard(ctx, body.Groups[0], group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: body})
+		if ctx.Err() != nil {
+			return 0, ctx.Err()
+		}
+		var answers []kmsg.DescribeGroupsResponseGroup
+		if err != nil {
+			for _, i := range indexes {
+				answers = append(answers, newDescribeGroupErrorResult(may[i], CoordinatorErrorCode(err)))
+			}
+		} else {
+			answers = out.(*kmsg.DescribeGroupsResponse).Groups
+		}
+		for j, g := range answers {
+			if err := set(len(not)+indexes[j], g); err != nil {
+				return 0, err
+			}
+		}
+		return len(answers), nil
+	})
 }
 
-func (e *HandlerEnv) describeGroup(ctx context.Context, call *rpc.Request, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
-	one := &kmsg.DescribeGroupsRequest{Version: req.Version, Groups: []string{id}}
-	out, err := e.Groups.CallShard(ctx, id, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: one})
-	if ctx.Err() != nil {
-		return kmsg.DescribeGroupsResponseGroup{}, ctx.Err()
+// groupsByShard has the indexes of the groups of a request, by their partition of __consumer_offsets.
+type groupsByShard map[int32][]int
+
+// maxGroupsPerCall bounds how long one request keeps a shard from the heartbeats of its groups.
+const maxGroupsPerCall = 256
+
+func (s groupsByShard) add(groups GroupCoordinator, id string, index int) {
+	partition := groups.OffsetsTopicPartition(id)
+	s[partition] = append(s[partition], index)
+}
+
+// ask calls a function with the indexes of groups that share a shard, until all groups are answered. The function returns how many
+// of the first groups it has answered, at least one.
+func (s groupsByShard) ask(call func(indexes []int) (answered int, err error)) error {
+	for _, partition := range slices.Sorted(maps.Keys(s)) {
+		for left := s[partition]; len(left) > 0; {
+			answered, err := call(left[:min(len(left), maxGroupsPerCall)])
+			if err != nil {
+				return err
+			} else if answered == 0 {
+				panic(fmt.Sprintf("BUG: shard %d has answered none of %d groups", partition, len(left)))
+			}
+			left = left[answered:]
+		}
 	}
-	if err != nil {
-		return newDescribeGroupErrorResult(id, CoordinatorErrorCode(err)), nil
-	}
-	return out.(*kmsg.DescribeGroupsResponse).Groups[0], nil
+	return nil
 }
 
 func newDescribeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroupsResponseGroup {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -78,7 +79,7 @@ func serveOffsetCommit(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 // splitExistingAndMissingPartitions splits the partitions of a topic into existing and missing ones.
 func splitExistingAndMissingPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
 	there, gone = t, t
-	there.Partitions, gone.Partitions = nil, nil
+	there.Partitions, gone.Partitions = make([]kmsg.OffsetCommitRequestTopicPartition, 0, len(t.Partitions)), nil
 	for _, p := range t.Partitions {
 		if p.Partition >= 0 && p.Partition < count {
 			there.Partitions = append(there.Partitions, p)
@@ -128,17 +129,9 @@ func newOffsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16
 func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
-		for _, g := range req.Groups {
-			rg, err := env.fetchOffsets(ctx, call, req, g)
-			if err != nil {
-				return resp, err
-			}
-			if err := reserveResponseMemory(call, &rg); err != nil {
-				return resp, err
-			}
-			resp.Groups = append(resp.Groups, rg)
-		}
-		return resp, nil
+		var err error
+		resp.Groups, err = env.fetchOffsets(ctx, call, req, req.Groups)
+		return resp, err
 	}
 	one := kmsg.NewOffsetFetchRequestGroup()
 	one.Group = req.Group
@@ -148,11 +141,11 @@ func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request, r
 	if req.Topics != nil && one.Topics == nil {
 		one.Topics = []kmsg.OffsetFetchRequestGroupTopic{} // An empty list means no topics, null would mean all.
 	}
-	rg, err := env.fetchOffsets(ctx, call, req, one)
+	groups, err := env.fetchOffsets(ctx, call, req, []kmsg.OffsetFetchRequestGroup{one})
 	if err != nil {
 		return resp, err
 	}
-	fillLegacyOffsetFetchResponse(req, rg, resp)
+	fillLegacyOffsetFetchResponse(req, groups[0], resp)
 	return resp, nil
 }
 
@@ -186,68 +179,87 @@ func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetF
 	}
 }
 
-// fetchOffsets returns the committed offsets of one group, in the response format of version 8
-// and later.
-func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
-	rg := kmsg.OffsetFetchResponseGroup{Group: g.Group}
-	if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
-		rg.ErrorCode = kerr.GroupAuthorizationFailed.Code
-		return rg, nil
-	}
-	asked, refused := e.filterOffsetFetchTopics(call, req.Version, g)
-	// Ask the coordinator even if no topics remain, because a group-level error takes
-	// precedence over topic errors.
-	out, err := e.Groups.CallShard(ctx, g.Group, group.ClientRequest{
-		ClientID: call.ClientIDOrEmpty(), Cluster: clusterMetadataAdapter{e.Image(), e}, Body: newSingleGroupOffsetFetchRequest(req, asked),
-	})
-	if ctx.Err() != nil {
-		return rg, ctx.Err()
-	}
-	if err != nil {
-		rg.ErrorCode = CoordinatorErrorCode(err)
-		return rg, nil
-	}
-	answered := out.(*kmsg.OffsetFetchResponse).Groups[0]
-	if answered.ErrorCode != 0 {
-		rg.ErrorCode = answered.ErrorCode
-		return rg, nil
-	}
-	im := e.Image()
-	for _, t := range answered.Topics {
-		if !e.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic) {
-			continue // If all topics are requested, those that the client may not describe are left out.
+// fetchOffsets returns the committed offsets of groups, in the response format of version 8 and later.
+func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *kmsg.OffsetFetchRequest,
+	groups []kmsg.OffsetFetchRequestGroup,
+) ([]kmsg.OffsetFetchResponseGroup, error) {
+	results, asked, shards := make([]kmsg.OffsetFetchResponseGroup, len(groups)), make([][]kmsg.OffsetFetchRequestGroupTopic, len(groups)), groupsByShard{}
+	for i, g := range groups {
+		if results[i].Group = g.Group; !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
+			results[i].ErrorCode = kerr.GroupAuthorizationFailed.Code
+			if err := call.Charge(2 * fetchedOffsetsMemoryBytes(&results[i])); err != nil {
+				return nil, err
+			}
+			continue
 		}
-		if req.Version >= 10 && t.TopicID == (kafkaid.ID{}) {
-			topic, ok := im.Topic(t.Topic)
+		// Ask the coordinator even if no topics remain, because a group-level error takes
+		// precedence over topic errors.
+		asked[i], results[i].Topics = e.filterOffsetFetchTopics(call, req.Version, g.Topics)
+		shards.add(e.Groups, g.Group, i)
+	}
+	return results, shards.ask(func(indexes []int) (int, error) {
+		body := &kmsg.OffsetFetchRequest{
+			Version: max(req.Version, 8), RequireStable: req.RequireStable, Groups: make([]kmsg.OffsetFetchRequestGroup, len(indexes)),
+		}
+		for j, i := range indexes {
+			body.Groups[j] = groups[i]
+			body.Groups[j].Topics = asked[i]
+		}
+		out, err := e.Groups.CallShard(ctx, body.Groups[0].Group, group.ClientRequest{
+			ClientID: call.ClientIDOrEmpty(), Cluster: clusterMetadataAdapter{e.Image(), e}, Body: body,
+		})
+		if ctx.Err() != nil {
+			return 0, ctx.Err()
+		}
+		var answers []kmsg.OffsetFetchResponseGroup
+		if err != nil {
+			answers = slices.Repeat([]kmsg.OffsetFetchResponseGroup{{ErrorCode: CoordinatorErrorCode(err)}}, len(indexes))
+		} else {
+			answers = out.(*kmsg.OffsetFetchResponse).Groups
+		}
+		var sizeBytes int64
+		for j, answer := range answers {
+			rg := &results[indexes[j]]
+			if rg.ErrorCode = answer.ErrorCode; rg.ErrorCode != 0 {
+				rg.Topics = nil
+			} else {
+				rg.Topics = append(e.keepVisibleOffsets(call, req.Version, answer.Topics), rg.Topics...)
+			}
+			sizeBytes += fetchedOffsetsMemoryBytes(rg)
+		}
+		return len(answers), call.Charge(2 * sizeBytes)
+	})
+}
+
+// keepVisibleOffsets leaves out the topics that the client may not describe, which matters if it has requested all topics. From
+// version 10 on, it gives each topic its id, and leaves out those that no longer exist. It overwrites the list.
+func (e *HandlerEnv) keepVisibleOffsets(call *rpc.Request, version int16, topics []kmsg.OffsetFetchResponseGroupTopic) []kmsg.OffsetFetchResponseGroupTopic {
+	kept := topics[:0]
+	for _, t := range topics {
+		if !e.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic) {
+			continue
+		}
+		if version >= 10 && t.TopicID == (kafkaid.ID{}) {
+			topic, ok := e.Image().Topic(t.Topic)
 			if !ok {
 				continue
 			}
 			t.TopicID = topic.ID
 		}
-		rg.Topics = append(rg.Topics, t)
+		kept = append(kept, t)
 	}
-	rg.Topics = append(rg.Topics, refused...)
-	return rg, nil
-}
-
-// newSingleGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
-// coordinator shard. The request has version 8 or later.
-func newSingleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
-	return &kmsg.OffsetFetchRequest{
-		Version: max(req.Version, 8), RequireStable: req.RequireStable, Groups: []kmsg.OffsetFetchRequestGroup{g},
-	}
+	return kept
 }
 
 // filterOffsetFetchTopics splits the requested topics into topics to send to the coordinator and topics
 // that are rejected with an error.
-func (e *HandlerEnv) filterOffsetFetchTopics(call *rpc.Request, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
-	asked = g
-	if g.Topics == nil {
-		return asked, nil
+func (e *HandlerEnv) filterOffsetFetchTopics(call *rpc.Request, version int16, topics []kmsg.OffsetFetchRequestGroupTopic) (asked []kmsg.OffsetFetchRequestGroupTopic, refused []kmsg.OffsetFetchResponseGroupTopic) {
+	if topics == nil {
+		return nil, nil
 	}
-	asked.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
+	asked = make([]kmsg.OffsetFetchRequestGroupTopic, 0, len(topics))
 	im := e.Image()
-	for _, t := range g.Topics {
+	for _, t := range topics {
 		errorCode := int16(0)
 		if version >= 10 {
 			if topic, ok := im.TopicByID(t.TopicID); ok {
@@ -264,7 +276,7 @@ func (e *HandlerEnv) filterOffsetFetchTopics(call *rpc.Request, version int16, g
 			errorCode = kerr.TopicAuthorizationFailed.Code
 		}
 		if errorCode == 0 {
-			asked.Topics = append(asked.Topics, t)
+			asked = append(asked, t)
 			continue
 		}
 		rt := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic, TopicID: t.TopicID}

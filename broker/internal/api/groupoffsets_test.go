@@ -272,3 +272,63 @@ func TestManyTopicsAreMergedInTime(t *testing.T) {
 		t.Errorf("OffsetDelete answers %d topics", got)
 	}
 }
+
+// shardedGroups has one shard for each first digit of a group id. Shard 9 is loading. The others answer two groups at a time, with
+// the group's id in place of the topic or the state.
+type shardedGroups struct {
+	minimalGroups
+
+	calls *[]string
+}
+
+func (shardedGroups) OffsetsTopicPartition(id string) int32 { return int32(id[0] - '0') }
+
+func (g shardedGroups) CallShard(_ context.Context, key string, in any) (any, error) {
+	var ids []string
+	switch req := in.(group.ClientRequest).Body.(type) {
+	case *kmsg.DescribeGroupsRequest:
+		ids = req.Groups
+	case *kmsg.OffsetFetchRequest:
+		for _, rg := range req.Groups {
+			ids = append(ids, rg.Group)
+		}
+	}
+	if *g.calls = append(*g.calls, fmt.Sprint(key[:1], ids)); key[0] == '9' {
+		return nil, coordinator.ErrLoading
+	}
+	fetched, described := new(kmsg.OffsetFetchResponse), new(kmsg.DescribeGroupsResponse)
+	for _, id := range ids[:min(len(ids), 2)] {
+		fetched.Groups = append(fetched.Groups, kmsg.OffsetFetchResponseGroup{Topics: []kmsg.OffsetFetchResponseGroupTopic{{Topic: id}}})
+		described.Groups = append(described.Groups, kmsg.DescribeGroupsResponseGroup{Group: id, State: id})
+	}
+	if in.(group.ClientRequest).Body.Key() == fetched.Key() {
+		return fetched, nil
+	}
+	return described, nil
+}
+
+func TestGroupsOfOneShardShareACall(t *testing.T) {
+	n := newNode(t, 1)
+	var calls, fetched, described []string
+	n.Groups = shardedGroups{calls: &calls}
+	ids := []string{"1a", "9a", "0a", "1b", "9b", "1c"}
+	fetch := &kmsg.OffsetFetchRequest{Version: 9}
+	for _, id := range ids {
+		fetch.Groups = append(fetch.Groups, kmsg.OffsetFetchRequestGroup{Group: id})
+	}
+	for _, g := range ask(t, n.HandlerEnv, fetch).(*kmsg.OffsetFetchResponse).Groups {
+		topic := ""
+		for _, rt := range g.Topics {
+			topic += rt.Topic
+		}
+		fetched = append(fetched, fmt.Sprintf("%s:%s:%d", g.Group, topic, g.ErrorCode))
+	}
+	for _, g := range ask(t, n.HandlerEnv, &kmsg.DescribeGroupsRequest{Version: 5, Groups: ids}).(*kmsg.DescribeGroupsResponse).Groups {
+		described = append(described, fmt.Sprintf("%s:%s:%d", g.Group, g.State, g.ErrorCode))
+	}
+	want := []string{"1a:1a:0", "9a::14", "0a:0a:0", "1b:1b:0", "9b::14", "1c:1c:0"}
+	wantCalls := slices.Repeat([]string{"0[0a]", "1[1a 1b 1c]", "1[1c]", "9[9a 9b]"}, 2)
+	if diff := cmp.Diff([][]string{want, want, wantCalls}, [][]string{fetched, described, calls}); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
@@ -12,6 +14,23 @@ import (
 func totalMemoryBytes(v any) int64 {
 	return int64(reflect.TypeOf(v).Elem().Size()) + referencedMemoryBytes(reflect.ValueOf(v).Elem())
 }
+
+// fetchedOffsetsMemoryBytes is totalMemoryBytes without reflection, and without tagged fields. Monitors fetch the offsets of
+// thousands of groups every few seconds.
+func fetchedOffsetsMemoryBytes(g *kmsg.OffsetFetchResponseGroup) int64 {
+	n := sizeOf[kmsg.OffsetFetchResponseGroup]() + len(g.Group) + cap(g.Topics)*sizeOf[kmsg.OffsetFetchResponseGroupTopic]()
+	for _, t := range g.Topics {
+		n += len(t.Topic) + cap(t.Partitions)*sizeOf[kmsg.OffsetFetchResponseGroupTopicPartition]()
+		for _, p := range t.Partitions {
+			if p.Metadata != nil {
+				n += sizeOf[string]() + len(*p.Metadata)
+			}
+		}
+	}
+	return int64(n)
+}
+
+func sizeOf[T any]() int { return int(reflect.TypeFor[T]().Size()) }
 
 // referencedMemoryBytes returns the size of the memory that v references, for example through pointers,
 // slices and strings. The size of v itself is not included.

@@ -79,6 +79,15 @@ func TestCharge(t *testing.T) {
 	}
 }
 
+func TestFetchedOffsetsAreSizedAsByReflection(t *testing.T) {
+	g := &kmsg.OffsetFetchResponseGroup{Group: "group", Topics: make([]kmsg.OffsetFetchResponseGroupTopic, 2, 3)}
+	g.Topics[1].Topic, g.Topics[1].Partitions = "topic", make([]kmsg.OffsetFetchResponseGroupTopicPartition, 2, 5)
+	g.Topics[1].Partitions[1].Metadata = new("metadata")
+	if got, want := fetchedOffsetsMemoryBytes(g), totalMemoryBytes(g); got != want {
+		t.Errorf("%d bytes, want %d", got, want)
+	}
+}
+
 // hugeResponseGroups is a group coordinator that returns very large responses.
 type hugeResponseGroups struct{ stubGroups }
 
