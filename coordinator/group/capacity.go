@@ -21,6 +21,8 @@ const (
 	consumerGroupBytes             = 500
 	// assignedBytes is for a partition that a member of a consumer group owns.
 	assignedBytes = 90
+	// subscribedBytes is for a topic that members of a consumer group subscribe to by name.
+	subscribedBytes = 50
 )
 
 // freeMetadataBytes is the length to which the metadata of an offset may always grow.
@@ -61,7 +63,7 @@ func (g *group) bytesWithoutOffsets() int {
 		n += g.typed.MemoryBytes()
 	}
 	if c := g.consumers; c != nil {
-		n += consumerGroupBytes + c.memberBytes + min(len(c.members), 1)*memberTablesBytes
+		n += consumerGroupBytes + c.memberBytes + min(len(c.members), 1)*memberTablesBytes + subscribedBytes*len(c.subscribers)
 	}
 	return n
 }
