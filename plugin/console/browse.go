@@ -13,6 +13,7 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/plugin/console/internal/records"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
@@ -226,12 +227,12 @@ func exportRecords(v *userRequest) (fileDownload, error) {
 	}
 	// Fetch once now, because an authorization error cannot be reported after the download has begun.
 	_, err = sel.fetch(v.ctx, sel.Ranges[0].Partition, sel.Ranges[0].End, 1)
-	extension, newWriter := ".jsonl", records.NewJSONLinesWriter
+	extension, format := ".jsonl", recordtext.ExportJSON
 	if v.formValue("format") == "csv" {
-		extension, newWriter = ".csv", records.NewCSVWriter
+		extension, format = ".csv", recordtext.ExportCSV
 	}
 	return fileDownload{t.name + extension, func(w io.Writer) error {
-		err := records.Export(v.ctx, sel.fetch, sel.Query, newWriter(w))
+		err := records.Export(v.ctx, sel.fetch, sel.Query, format, w)
 		if errors.Is(err, serde.ErrRegistry) {
 			return &registryFailure{err}
 		}

@@ -153,7 +153,8 @@ func downloadRecordPart(v *userRequest) (fileDownload, error) {
 	name := fmt.Sprintf("%s-%d-%d", r.topic.name, r.Partition, r.Offset)
 	if v.formValue("part") == "record" {
 		return fileDownload{name + ".json", func(w io.Writer) error {
-			return records.NewJSONLinesWriter(w)(records.NewExportedRecord(r.Record, r.formats))
+			_, err := w.Write(records.AppendJSONLine(nil, r.Record, r.formats))
+			return err
 		}}, err
 	}
 	content, extension := r.Field(part).Bytes, "bin"

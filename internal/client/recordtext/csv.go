@@ -3,7 +3,6 @@ package recordtext
 import (
 	"bufio"
 	"bytes"
-	"encoding/base64"
 	"encoding/csv"
 	"encoding/json"
 	"errors"
@@ -12,7 +11,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -30,68 +31,88 @@ const (
 	nullEncoding  Encoding = "null"
 )
 
-// staysText matches the beginning of cells that a spreadsheet does not take for a formula, a number or a date, unless
-// they match isWordWithValue. Only English is covered, because a word of any language may be a month in some other.
-var (
-	staysText       = regexp.MustCompile(`^[\pL{[]`)
-	isWordWithValue = regexp.MustCompile(`(?i)^((true|false)\s*|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun)\pL{0,6}[\s,./-]*(\pL+[\s,./-]*)?\d.*)$`)
-)
+// dateWords begin the names of months and days. Only English is covered, because a word of any language may be a month in some other.
+const dateWords = "jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun"
 
-// needsApostrophe reports whether a cell gets a leading apostrophe, which keeps it text in a spreadsheet.
-func needsApostrophe(text string) bool {
-	return text != "" && (!staysText.MatchString(text) || isWordWithValue.MatchString(text))
+// wordWithValue matches the cells that begin with a letter, and that a spreadsheet still takes for a Boolean or a date.
+var wordWithValue = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)^((true|false)\s*|(` + dateWords + `)\pL{0,6}[\s,./-]*(\pL+[\s,./-]*)?\d.*)$`)
+})
+
+// needsApostrophe reports whether a cell gets a leading apostrophe, which keeps a spreadsheet from taking it for
+// a formula, a number or a date.
+func needsApostrophe(text []byte) bool {
+	switch first, _ := utf8.DecodeRune(text); {
+	case len(text) == 0 || first == '{' || first == '[':
+		return false
+	case !unicode.IsLetter(first):
+		return true
+	case len(text) < len("jan1"):
+		return false
+	}
+	// The regular expression would take longer than the rest of the row, and three letters of ASCII rule out most cells.
+	const lowerCase = 'a' - 'A'
+	start := []byte{text[0] | lowerCase, text[1] | lowerCase, text[2] | lowerCase}
+	mayMatch := start[0]|start[1]|start[2] >= utf8.RuneSelf || strings.Contains("tru|fal|"+dateWords, string(start))
+	return mayMatch && wordWithValue().Match(text)
 }
 
-// AppendCSV appends the row as the columns of CSVHeader.
-func (r Row) AppendCSV(dst []byte) []byte {
-	timestamp, _ := unquote(r.Timestamp)
-	key, keyEncoding := toCell(r.Key, r.KeyEncoding)
-	if key == "" && !bytes.Equal(r.Key, null) {
-		keyEncoding = emptyEncoding
+func (e *Encoder) appendCSV(dst []byte, r *Row) []byte {
+	dst = append(strconv.AppendInt(dst, int64(r.Partition), 10), ',')
+	dst = append(strconv.AppendInt(dst, r.Offset, 10), ',')
+	dst = appendTime(dst, r.TimestampMs)
+	if dst = e.appendCSVField(dst, r.Key); r.Key.Data != nil && len(r.Key.Data) == 0 {
+		dst = append(dst, emptyEncoding...)
 	}
-	value, valueEncoding := toCell(r.Value, r.ValueEncoding)
-	if bytes.Equal(r.Value, null) {
-		valueEncoding = nullEncoding
+	if dst = e.appendCSVField(dst, r.Value); r.Value.Data == nil {
+		dst = append(dst, nullEncoding...)
 	}
-	dst = fmt.Appendf(dst, "%d,%d", r.Partition, r.Offset)
-	headers := string(bytes.TrimSpace(marshalPlainly(nil, r.Headers)))
-	for _, cell := range []string{timestamp, key, string(keyEncoding), value, string(valueEncoding), headers, r.Transaction, r.Problem} {
-		// Package csv would leave a semicolon, a tab or a space bare. A spreadsheet may begin a cell there, and run it.
-		if strings.ContainsAny(cell, "\",;|\t\n ") {
-			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
-		}
-		dst = append(append(dst, ','), cell...)
-	}
+	e.headers = e.appendJSONHeaders(e.headers[:0], r.Headers, ExportJSON)
+	dst = appendCell(dst, "", e.headers)
+	dst = appendCell(dst, "", []byte(r.Transaction))
+	dst = appendCell(dst, "", []byte(r.Problem))
 	return append(dst, '\n')
 }
 
-func toCell(raw json.RawMessage, encoding Encoding) (string, Encoding) {
-	text, _ := unquote(raw)
-	// Readers of CSV change a carriage return, and spreadsheets drop other control characters.
-	if encoding == "" && strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) && r != '\n' }) {
-		text, encoding = base64.StdEncoding.EncodeToString([]byte(text)), Base64
+// appendCSVField appends the cells for a field and for its encoding. The caller may fill the second cell if the field is empty.
+func (e *Encoder) appendCSVField(dst []byte, f Field) []byte {
+	if len(f.Data) == 0 {
+		return append(dst, ",,"...)
 	}
+	text, encoding := e.toText(f, ExportCSV)
+	prefix := ""
 	if needsApostrophe(text) {
-		text = "'" + text
+		prefix = "'"
 	}
-	return text, encoding
+	return append(append(appendCell(dst, prefix, text), ','), encoding...)
+}
+
+// needsQuotes has more than package csv quotes, because a spreadsheet may begin a cell at any of these, and run it.
+var needsQuotes = [256]bool{'"': true, ',': true, ';': true, '|': true, '\t': true, '\n': true, ' ': true}
+
+// appendCell appends a comma and a cell.
+func appendCell(dst []byte, prefix string, text []byte) []byte {
+	if !slices.ContainsFunc(text, func(c byte) bool { return needsQuotes[c] }) {
+		return append(append(append(dst, ','), prefix...), text...)
+	}
+	return append(appendDoublingQuotes(append(append(dst, `,"`...), prefix...), text), '"')
 }
 
 func fromCell(text, encodingCell string, ifEmpty json.RawMessage) (json.RawMessage, Encoding) {
-	if rest, ok := strings.CutPrefix(text, "'"); ok && needsApostrophe(rest) {
+	if rest, ok := strings.CutPrefix(text, "'"); ok && needsApostrophe([]byte(rest)) {
 		text = rest
 	}
 	switch encoding := Encoding(strings.ToLower(encodingCell)); {
 	case text != "" && (encoding == nullEncoding || encoding == emptyEncoding): // Somebody has filled the cell in.
-		return Quote(text), ""
+		return quote(text), ""
 	case text != "":
-		return Quote(text), encoding
+		return quote(text), encoding
 	case encoding == nullEncoding:
 		return null, ""
 	case encoding == "":
 		return ifEmpty, ""
 	}
-	return Quote(""), ""
+	return quote(""), ""
 }
 
 // maxTitleLines is the number of lines that may stand above the header, such as a title or Excel's sep=;.
@@ -188,7 +209,7 @@ func (p *csvParser) parseHeader(line Line) error {
 	return errNoRecord
 }
 
-func (p *csvParser) parseRow(line Line) (row Row, _ error) {
+func (p *csvParser) parseRow(line Line) (row inputRow, _ error) {
 	if len(bytes.Trim(line.Text, " "+string(p.separator))) == 0 {
 		return row, errNoRecord
 	}
@@ -216,9 +237,9 @@ func (p *csvParser) parseRow(line Line) (row Row, _ error) {
 		p.warn(fmt.Sprintf("line %d looks like the header, and is sent as a record", line.Number))
 	}
 	word := func(name string) string { return strings.TrimSpace(cells[name]) }
-	row = Row{Partition: -1, Timestamp: Quote(word("timestamp")), Transaction: strings.ToLower(word("transaction")), Problem: word("problem")}
+	row = inputRow{Partition: -1, Timestamp: quote(word("timestamp")), Transaction: strings.ToLower(word("transaction")), Problem: word("problem")}
 	row.Key, row.KeyEncoding = fromCell(cells["key"], word("key_encoding"), null)
-	row.Value, row.ValueEncoding = fromCell(cells["value"], word("value_encoding"), Quote(""))
+	row.Value, row.ValueEncoding = fromCell(cells["value"], word("value_encoding"), quote(""))
 	if text := word("partition"); text != "" {
 		n, err := strconv.ParseFloat(text, 64) // A spreadsheet may show decimals.
 		if row.Partition = int32(n); err != nil || n < 0 || float64(row.Partition) != n {

@@ -75,7 +75,7 @@ func TestCellsThatASpreadsheetWouldChangeGetAnApostrophe(t *testing.T) {
 		"TRUE": true, "Mar 1": true, "SEPT2": true, "'a": true, "(1)": true, "$5": true,
 		"": false, "café": false, "order-7": false, `{"a": 1}`: false, "true story": false, "market": false,
 	} {
-		if got := needsApostrophe(text); got != want {
+		if got := needsApostrophe([]byte(text)); got != want {
 			t.Errorf("%q: got %v", text, got)
 		}
 	}

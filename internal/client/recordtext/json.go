@@ -20,22 +20,22 @@ import (
 // LastTimestampMs is the highest timestamp that franz-go sends unchanged, because it converts each to nanoseconds.
 const LastTimestampMs = math.MaxInt64 / 1_000_000
 
-// Row is a record as one line of JSON, or as one row of CSV. docs/reference/commands.md describes it.
-type Row struct {
+// inputRow is a Row as it is read.
+type inputRow struct {
 	Topic     string `json:"topic,omitempty"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	// Timestamp is a number of milliseconds, or a string in the form of RFC 3339.
 	Timestamp json.RawMessage `json:"timestamp"`
-	Pair
-	Headers     []Pair `json:"headers"`
-	Transaction string `json:"transaction,omitempty"` // committed, aborted or pending.
-	Problem     string `json:"problem,omitempty"`     // Why the record is not whole.
+	inputPair
+	Headers     []inputPair `json:"headers"`
+	Transaction string      `json:"transaction,omitempty"` // committed, aborted or pending.
+	Problem     string      `json:"problem,omitempty"`     // Why the record is not whole.
 }
 
-// Pair is the key and the value of a record, or of a header. Each is null or a string, unless its encoding is Schema.
+// inputPair is a Pair as it is read. The key and the value are each null or a string, unless its encoding is Schema.
 // One that was decoded from Protobuf has the full name of its message.
-type Pair struct {
+type inputPair struct {
 	Key           json.RawMessage `json:"key"`
 	KeyEncoding   Encoding        `json:"key_encoding,omitempty"`
 	KeyMessage    string          `json:"key_message,omitempty"`
@@ -44,20 +44,8 @@ type Pair struct {
 	ValueMessage  string          `json:"value_message,omitempty"`
 }
 
-// AppendJSON appends the row as one line.
-func (r Row) AppendJSON(dst []byte) []byte { return marshalPlainly(dst, r) }
-
-// Quote returns a text as a JSON string.
-func Quote(text string) json.RawMessage { return bytes.TrimSpace(marshalPlainly(nil, text)) }
-
-// marshalPlainly leaves <, > and & as they are. Its values cannot fail.
-func marshalPlainly(dst []byte, v any) []byte {
-	out := bytes.NewBuffer(dst)
-	enc := json.NewEncoder(out)
-	enc.SetEscapeHTML(false)
-	_ = enc.Encode(v)
-	return out.Bytes()
-}
+// quote returns a text as a JSON string.
+func quote(text string) json.RawMessage { return appendJSONString(nil, toValidUTF8([]byte(text))) }
 
 func unquote(raw json.RawMessage) (text string, isString bool) {
 	isString = len(raw) > 0 && raw[0] == '"' && json.Unmarshal(raw, &text) == nil
@@ -65,37 +53,6 @@ func unquote(raw json.RawMessage) (text string, isString bool) {
 }
 
 var null = json.RawMessage("null")
-
-func toJSON(data []byte, decoded bool) (json.RawMessage, Encoding) {
-	switch {
-	case decoded && json.Valid(data):
-		return data, Schema
-	case data == nil:
-		return null, ""
-	case utf8.Valid(data):
-		return Quote(string(data)), ""
-	}
-	return bytes.TrimSpace(marshalPlainly(nil, data)), Base64
-}
-
-func newPair(key, value []byte, decoded [2]serde.Decoded) (p Pair) {
-	p.Key, p.KeyEncoding = toJSON(key, decoded[serde.Key].JSON != nil)
-	p.Value, p.ValueEncoding = toJSON(value, decoded[serde.Value].JSON != nil)
-	p.KeyMessage, p.ValueMessage = decoded[serde.Key].Message, decoded[serde.Value].Message
-	return p
-}
-
-// AppendJSONLine appends a record as one line. decoded has, by serde.Part, the parts that a schema has turned into JSON.
-func AppendJSONLine(dst []byte, r *kgo.Record, decoded [2]serde.Decoded) []byte {
-	row := Row{
-		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: strconv.AppendInt(nil, r.Timestamp.UnixMilli(), 10),
-		Pair: newPair(r.Key, r.Value, decoded), Headers: []Pair{},
-	}
-	for _, h := range r.Headers {
-		row.Headers = append(row.Headers, newPair(append([]byte{}, h.Key...), h.Value, [2]serde.Decoded{}))
-	}
-	return row.AppendJSON(dst)
-}
 
 // JSON reads one object from each line that is not blank. It also reads indented objects, as rpk and jq print them.
 func (in Input) JSON() Records {
@@ -111,7 +68,7 @@ func (in Input) JSON() Records {
 		if bytes.HasPrefix(bytes.TrimSpace(line.Text), []byte("[")) {
 			return nil, errors.New("it begins a JSON array; write one object on each line, as jq -c '.[]' does")
 		}
-		row := Row{Partition: -1, Offset: -1}
+		row := inputRow{Partition: -1, Offset: -1}
 		if err := unmarshalStrictly(line.Text, &row); err != nil {
 			return nil, fmt.Errorf(`%w; write one JSON object on each line, like {"key": "7", "value": "tea"}`, err)
 		}
@@ -140,7 +97,7 @@ func unmarshalStrictly(text []byte, v any) error {
 	return err
 }
 
-func (in Input) toRecord(row Row) (*kgo.Record, error) {
+func (in Input) toRecord(row inputRow) (*kgo.Record, error) {
 	switch {
 	case row.Problem != "":
 		return nil, fmt.Errorf("the export could not read this record (%s); copy the topic with moldau consume --format json", strings.TrimSuffix(row.Problem, "."))

@@ -25,7 +25,7 @@ func (f recordFormatFlags) newFormatter(cmd *cobra.Command) (recordFormatter, er
 	layout, err := kgo.NewRecordFormatter(f.layout)
 	switch {
 	case f.layout == "json", f.format == "json" && !cmd.Flags().Changed("output"):
-		return recordtext.AppendJSONLine, nil
+		return (&recordtext.Encoder{Format: recordtext.ConsumeJSON}).AppendRecord, nil
 	case f.format == "json":
 		return nil, usageErrorf("use either --format json or --output")
 	case err != nil:

@@ -89,26 +89,27 @@ func (s *Scanner) copyMatch(r *Record) Record {
 
 // matchingRecords returns the records of a batch that are in the range and match the filter. If the
 // rest of the batch cannot be read, it adds one placeholder record that describes the error. It may end
-// early if ctx is done.
-func (s *Scanner) matchingRecords(ctx context.Context, b Batch, within OffsetRange) iter.Seq[Record] {
-	return func(yield func(Record) bool) {
+// early if ctx is done. A record is valid only until the next one; see copyMatch.
+func (s *Scanner) matchingRecords(ctx context.Context, b Batch, within OffsetRange) iter.Seq[*Record] {
+	return func(yield func(*Record) bool) {
 		if b.IsControl() || b.RecordCount() == 0 || b.BaseOffset() >= within.End {
 			return
 		}
 		in := &s.reader
 		in.open(b, max(s.query.KeepBytes, MaxSearchBytes))
 		defer func() { s.spentBytes += in.close() }()
-		r := Record{Partition: within.Partition, Offset: b.BaseOffset() - 1, Codec: b.Codec(), Outcome: b.Outcome}
+		r := &in.record
+		*r = Record{Partition: within.Partition, Offset: b.BaseOffset() - 1, Headers: r.Headers, Codec: b.Codec(), Outcome: b.Outcome}
 		for left := b.RecordCount(); left > 0 && r.Offset+1 < min(within.End, b.NextOffset()); left-- {
 			firstUnread := max(r.Offset+1, within.Start)
-			if in.readRecord(b, &r); in.err != nil {
-				yield(Record{
+			if in.readRecord(b, r); in.err != nil {
+				yield(&Record{
 					Partition: r.Partition, Offset: firstUnread, TimestampMs: b.MaxTimestamp(),
 					Problem: fmt.Sprintf("The batch up to offset %d cannot be read: %v.", b.LastOffset(), in.err),
 				})
 				return
 			}
-			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.matches(ctx, &r)) && !yield(s.copyMatch(&r)) {
+			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.matches(ctx, r)) && !yield(r) {
 				return
 			}
 			// The size of a batch does not bound the time to decode it.
@@ -125,6 +126,7 @@ func (s *Scanner) matchingRecords(ctx context.Context, b Batch, within OffsetRan
 type batchReader struct {
 	stream    io.ReadCloser
 	buffered  bufio.Reader
+	record    Record // The current one.
 	fields    []byte // The memory of the current record's fields.
 	keepBytes int
 	costBytes int64

@@ -1,15 +1,15 @@
 package records
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"math"
 	"strconv"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/moldau-broker/moldau/internal/client/recordtext"
 )
 
 // DisplayFormat says how the bytes of a field are shown.
@@ -57,14 +57,10 @@ func (f KeyOrValue) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 	}
 	isContainer := len(b) > 0 && (b[0] == '{' || b[0] == '[')
 	switch {
-	case wanted == Hex || !isText(b):
+	case wanted == Hex || !recordtext.IsText(b):
 		return hex.EncodeToString(f.Bytes), Hex
 	case wanted == JSON && f.IsTruncated(), (wanted == JSON || isContainer) && json.Valid(b):
 		return string(b), JSON
 	}
 	return string(b), Text
-}
-
-func isText(b []byte) bool {
-	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }

@@ -2,107 +2,98 @@ package records
 
 import (
 	"context"
-	"encoding/json"
 	"io"
-	"time"
+	"math"
 
 	"github.com/moldau-broker/moldau/internal/client/recordtext"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 )
 
-// Export calls write for each record in the query's ranges that matches its filter. It exports the partitions
-// one after another, each in offset order. To limit memory use, it holds only one step of a scan at a time.
+// An export writes once it has minWriteBytes, and reads no further once it has maxWriteBytes, because a few
+// compressed or encoded bytes can become much text.
+const minWriteBytes, maxWriteBytes = 256 << 10, 8 << 20
+
+// Export writes each record in the query's ranges that matches its filter. It exports the partitions one after
+// another, each in offset order. To limit memory use, it holds only one fetch and its text at a time.
 // It fails if the registry fails, because the filter and the export would then depend on luck.
-func Export(ctx context.Context, fetch FetchFunc, q Query, write func(recordtext.Row) error) error {
-	for _, rest := range q.Ranges {
-		for rest.Len() > 0 {
-			page, err := Scan(ctx, fetch, Query{
-				Ranges: []OffsetRange{rest}, Filter: q.Filter, Decoder: q.Decoder, Limit: 20_000, KeepBytes: MaxBatchBytes, BudgetBytes: 8 << 20,
-			})
+func Export(ctx context.Context, fetch FetchFunc, q Query, format recordtext.Format, w io.Writer) error {
+	s := NewScanner(Query{Ranges: q.Ranges, Filter: q.Filter, Decoder: q.Decoder, KeepBytes: MaxBatchBytes, BudgetBytes: math.MaxInt64})
+	s.fetch = fetch
+	rows := rowEncoder{encoder: recordtext.Encoder{Format: format}, formats: &s.query.Filter}
+	var text []byte
+	if format == recordtext.ExportCSV {
+		text = append(text, recordtext.CSVHeader...)
+	}
+	collect := func(r *Record) bool {
+		for part := serde.Key; part <= serde.Value; part++ {
+			if r.Field(part).Decoded == nil { // The filter may have decoded it.
+				s.decode(ctx, r, part)
+			}
+		}
+		text = rows.append(text, r)
+		return len(text) < maxWriteBytes
+	}
+	for _, c := range s.cursors {
+		for c.fetchBytes = maxFetchBytes; c.unread.Len() > 0; {
+			err := s.visitForward(ctx, c, collect)
+			if err == nil && q.Decoder != nil {
+				err = q.Decoder.RegistryErr()
+			}
+			// Write only between batches. Otherwise a slow client would hold a decompressor, for which others may wait.
+			if err == nil && len(text) >= minWriteBytes {
+				_, err = w.Write(text)
+				text = text[:0]
+			}
 			if err != nil {
 				return err
 			}
-			if q.Decoder != nil && q.Decoder.RegistryErr() != nil {
-				return q.Decoder.RegistryErr()
-			}
-			for _, r := range page.Records {
-				if err := write(NewExportedRecord(r, q.Filter)); err != nil {
-					return err
-				}
-			}
-			rest = page.Rest[0]
 		}
 	}
-	return nil
+	_, err := w.Write(text)
+	return err
 }
 
-// NewExportedRecord converts a record that is not truncated. It uses the formats of the filter.
-func NewExportedRecord(r Record, formats Filter) recordtext.Row {
-	out := recordtext.Row{
-		Partition: r.Partition, Offset: r.Offset, Timestamp: recordtext.Quote(time.UnixMilli(r.TimestampMs).UTC().Format("2006-01-02T15:04:05.000Z")),
-		Pair: newExportedPair(r.Key, r.Value, formats), Headers: []recordtext.Pair{}, Transaction: string(r.Outcome), Problem: r.Problem,
-	}
+// AppendJSONLine appends the line that an export has for a record that is not truncated. It uses the formats of the filter.
+func AppendJSONLine(dst []byte, r Record, formats Filter) []byte {
+	return (&rowEncoder{encoder: recordtext.Encoder{Format: recordtext.ExportJSON}, formats: &formats}).append(dst, &r)
+}
+
+// rowEncoder turns records that are not truncated into rows. One goroutine at a time may use it.
+type rowEncoder struct {
+	encoder recordtext.Encoder
+	formats *Filter
+	row     recordtext.Row // It is kept for the memory of its headers.
+}
+
+func (e *rowEncoder) append(dst []byte, r *Record) []byte {
+	row := &e.row
+	row.Partition, row.Offset, row.TimestampMs, row.Transaction, row.Problem = r.Partition, r.Offset, r.TimestampMs, string(r.Outcome), r.Problem
+	row.Key, row.Value, row.Headers = r.Key.forExport(e.formats.KeyFormat), r.Value.forExport(e.formats.ValueFormat), row.Headers[:0]
 	for _, h := range r.Headers {
-		out.Headers = append(out.Headers, newExportedPair(h.Key, h.Value, Filter{}))
+		row.Headers = append(row.Headers, recordtext.Pair{Key: h.Key.forExport(Auto), Value: h.Value.forExport(Auto)})
 	}
-	return out
+	return e.encoder.Append(dst, row)
 }
 
-func newExportedPair(key, value KeyOrValue, formats Filter) (p recordtext.Pair) {
-	p.Key, p.KeyEncoding = key.encodeForExport(formats.KeyFormat)
-	p.Value, p.ValueEncoding = value.encodeForExport(formats.ValueFormat)
-	if key.IsDecoded() {
-		p.KeyMessage = key.Decoded.Message
-	}
-	if value.IsDecoded() {
-		p.ValueMessage = value.Decoded.Message
-	}
-	return p
-}
-
-// encodeForExport returns the field as a JSON string, or null. It tries the given format, then plain text, then Base64.
-func (f KeyOrValue) encodeForExport(format DisplayFormat) (json.RawMessage, recordtext.Encoding) {
-	if f.Size < 0 {
-		return json.RawMessage("null"), ""
-	}
-	if f.IsDecoded() {
-		return recordtext.Quote(string(f.Decoded.JSON)), recordtext.Decoded
-	}
-	if format == Integer || format == Float || format == Hex || format == Base64 {
+// forExport returns the field in the given format if it fits, and otherwise as its bytes.
+func (f KeyOrValue) forExport(format DisplayFormat) recordtext.Field {
+	switch {
+	case f.Size < 0:
+		return recordtext.Field{}
+	case f.IsDecoded():
+		return recordtext.Field{Data: f.Decoded.JSON, Encoding: recordtext.Decoded, Message: f.Decoded.Message}
+	case format == Integer || format == Float || format == Hex || format == Base64:
 		text, used := f.Decode(format)
 		encoding := recordtext.Encoding(format)
 		if format == Integer || format == Float {
 			encoding = recordtext.NumberEncoding(format == Float, len(f.Bytes))
 		}
 		if used == format && (format != Float || text != "NaN") { // Many bit patterns print as NaN.
-			return recordtext.Quote(text), encoding
+			return recordtext.Field{Data: []byte(text), Encoding: encoding}
 		}
 	}
-	if isText(f.Bytes) {
-		return recordtext.Quote(string(f.Bytes)), ""
+	if f.Bytes == nil { // The placeholder for a batch that cannot be read.
+		return recordtext.Field{Data: []byte{}}
 	}
-	return f.encodeForExport(Base64)
-}
-
-// NewJSONLinesWriter returns a function that writes a record as one line of JSON.
-func NewJSONLinesWriter(w io.Writer) func(recordtext.Row) error {
-	return newRowWriter(w, nil, recordtext.Row.AppendJSON)
-}
-
-// NewCSVWriter returns a function that writes a record as one row of CSV. NewCSVWriter itself writes
-// the header row, so that even an export without records has column names.
-func NewCSVWriter(w io.Writer) func(recordtext.Row) error {
-	_, err := io.WriteString(w, recordtext.CSVHeader)
-	return newRowWriter(w, err, recordtext.Row.AppendCSV)
-}
-
-// newRowWriter returns a function that fails if an earlier write has failed.
-func newRowWriter(w io.Writer, err error, appendRow func(recordtext.Row, []byte) []byte) func(recordtext.Row) error {
-	var text []byte
-	return func(r recordtext.Row) error {
-		if err == nil {
-			text = appendRow(r, text[:0])
-			_, err = w.Write(text)
-		}
-		return err
-	}
+	return recordtext.Field{Data: f.Bytes}
 }

@@ -54,13 +54,17 @@ func (d Unsearched) Plus(later Unsearched) Unsearched {
 // compiledFilter has the texts of a Filter in the form that needs no allocation for each record.
 type compiledFilter struct {
 	texts                  [2][]byte // By serde.Part.
+	mayBeEscaped           [2]bool   // Of texts.
 	headerName, headerText []byte
 	unseen                 map[string]serde.FieldFilter // The fields that no record so far has had.
 }
 
 func (f *Filter) compile() compiledFilter {
 	name, text, _ := strings.Cut(f.Header, "=")
-	return compiledFilter{[2][]byte{[]byte(f.Key), []byte(f.Value)}, []byte(name), []byte(text), f.Fields.Fields()}
+	return compiledFilter{
+		texts: [2][]byte{[]byte(f.Key), []byte(f.Value)}, mayBeEscaped: [2]bool{mayBeEscaped(f.Key), mayBeEscaped(f.Value)},
+		headerName: []byte(name), headerText: []byte(text), unseen: f.Fields.Fields(),
+	}
 }
 
 // matches applies the query's filter. It checks the cheap conditions first, and decodes only what a
@@ -83,7 +87,7 @@ func (s *Scanner) matches(ctx context.Context, r *Record) bool {
 				s.unsearched.FirstErr = field.Decoded.Err
 			}
 		}
-		if len(text) > 0 && !field.Shown().contains(text, f.Format(part)) {
+		if len(text) > 0 && !field.Shown().contains(text, s.filter.mayBeEscaped[part], f.Format(part)) {
 			return false
 		}
 	}
@@ -112,7 +116,7 @@ func (f *compiledFilter) matchesHeader(headers []Header) bool {
 	return false
 }
 
-func (f KeyOrValue) contains(wanted []byte, format DisplayFormat) bool {
+func (f KeyOrValue) contains(wanted []byte, mayBeEscaped bool, format DisplayFormat) bool {
 	switch format {
 	case Integer, Float:
 		text, used := f.Truncate(9).Decode(format) // No number has more than 8 bytes.
@@ -121,12 +125,12 @@ func (f KeyOrValue) contains(wanted []byte, format DisplayFormat) bool {
 		text, _ := f.Decode(format)
 		return strings.Contains(text, string(wanted))
 	}
-	return bytes.Contains(f.Bytes, wanted) || mayBeEscaped(wanted) && bytes.Contains(unescapeJSON(f.Bytes), wanted)
+	return bytes.Contains(f.Bytes, wanted) || mayBeEscaped && bytes.Contains(unescapeJSON(f.Bytes), wanted)
 }
 
 // mayBeEscaped reports whether a text has a character that some writers of JSON escape, as in "Plze\u0148" or "a\/b".
-func mayBeEscaped(text []byte) bool {
-	return bytes.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"\/<>&'+=`, r) })
+func mayBeEscaped(text string) bool {
+	return strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"\/<>&'+=`, r) })
 }
 
 // unescapeJSON replaces the escapes of JSON strings by their characters. It returns nil if there are none.

@@ -201,6 +201,14 @@ func sumSizes(batches []Batch) (sizeBytes int64) {
 // readForward fetches a partition's next unread batches and collects the matching records. Every
 // call advances the cursor.
 func (s *Scanner) readForward(ctx context.Context, c *partitionCursor) error {
+	return s.visitForward(ctx, c, func(r *Record) bool {
+		c.matches = append(c.matches, s.copyMatch(r))
+		return len(c.matches) != s.query.Limit
+	})
+}
+
+// visitForward fetches a partition's next unread batches, and calls visit for each matching record until it returns false.
+func (s *Scanner) visitForward(ctx context.Context, c *partitionCursor, visit func(*Record) bool) error {
 	batches, err := s.fetchBatches(ctx, c, c.unread.Start)
 	if err != nil {
 		return err
@@ -210,7 +218,7 @@ func (s *Scanner) readForward(ctx context.Context, c *partitionCursor) error {
 	}
 	for _, b := range batches {
 		for r := range s.matchingRecords(ctx, b, c.unread) {
-			if c.matches = append(c.matches, r); len(c.matches) == s.query.Limit {
+			if !visit(r) {
 				c.unread.Start = r.Offset + 1
 				return nil
 			}
@@ -239,7 +247,7 @@ func (s *Scanner) readBackward(ctx context.Context, c *partitionCursor) error {
 			if len(newest) == 2*s.query.Limit { // Drop the older half, which cannot be on this page.
 				newest = slices.Delete(newest, 0, s.query.Limit)
 			}
-			newest = append(newest, r)
+			newest = append(newest, s.copyMatch(r))
 		}
 		if err := ctx.Err(); err != nil { // The batch may not have been read to its end.
 			return err

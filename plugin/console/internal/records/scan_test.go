@@ -175,12 +175,38 @@ func TestExportKeepsBytesAndDisarmsFormulas(t *testing.T) {
 		"-1.5":   {`"value":"-1.5"`, ",'-1.5,"},
 		"\xff":   {`"value":"/w==","value_encoding":"base64"`, ",'/w==,base64,"},
 	} {
-		var out bytes.Buffer
-		for wanted, write := range map[string]func(recordtext.Row) error{want.json: NewJSONLinesWriter(&out), want.csv: NewCSVWriter(&out)} {
-			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), Query{Ranges: []OffsetRange{{0, 0, 1}}}, write)
+		for format, wanted := range map[recordtext.Format]string{recordtext.ExportJSON: want.json, recordtext.ExportCSV: want.csv} {
+			var out bytes.Buffer
+			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), Query{Ranges: []OffsetRange{{0, 0, 1}}}, format, &out)
 			if err != nil || !strings.Contains(out.String(), wanted) {
 				t.Errorf("got %q, %v; want %q in it", &out, err, wanted)
 			}
 		}
+	}
+}
+
+type writeSizes []int
+
+func (w *writeSizes) Write(p []byte) (int, error) {
+	*w = append(*w, len(p))
+	return len(p), nil
+}
+
+func TestExportWritesALargeBatchInParts(t *testing.T) {
+	const records, valueBytes = 20, 1 << 20
+	fields := batch.DefaultHeaderFields(0, 0)
+	fields.Codec = codec.Snappy
+	builder := batch.NewBuilder(fields)
+	for range records {
+		builder.Append(0, nil, bytes.Repeat([]byte("a"), valueBytes))
+	}
+	var sizes writeSizes
+	err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{builder.Build()}), Query{Ranges: []OffsetRange{{0, 0, records}}}, recordtext.ExportJSON, &sizes)
+	total := 0
+	for _, size := range sizes {
+		total += size
+	}
+	if err != nil || total/valueBytes != records || slices.Max(sizes) > maxWriteBytes+valueBytes {
+		t.Errorf("got writes of %v bytes, %v", sizes, err)
 	}
 }
