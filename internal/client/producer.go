@@ -180,13 +180,13 @@ func (p *Producer) sendRound(ctx context.Context, round []Outgoing) (failure err
 	}
 	var again []Outgoing
 	var code *kerr.Error
-	againBytes, largest := 0, 0
+	againBytes, largest, now := 0, 0, time.Now()
 	for _, o := range round {
 		if err := failed[o.Record]; err == nil {
 			if p.Stored++; p.OnStored != nil {
 				p.OnStored(o)
 			}
-			p.warnOfAge(ctx, o)
+			p.warnOfAge(ctx, o, now)
 		} else if rejection := asRejection(err); rejection != nil {
 			again, code = append(again, o), rejection
 			againBytes, largest = againBytes+o.maxEncodedSize(), max(largest, o.maxEncodedSize())
@@ -224,8 +224,11 @@ func (p *Producer) exchange(ctx context.Context, round []Outgoing) (map[*kgo.Rec
 		}
 		waiting.Done()
 	}
+	now := time.Now() // franz-go would read the clock for each record.
 	for _, o := range round {
-		o.Topic = p.Topic
+		if o.Topic = p.Topic; o.Timestamp.IsZero() {
+			o.Timestamp = now
+		}
 		p.Client.Raw.Produce(ctx, o.Record, promise)
 	}
 	if err := p.Client.Raw.Flush(ctx); err != nil {

@@ -23,15 +23,15 @@ type ageWatch struct {
 }
 
 // warnOfAge tells the user if a stored record is already beyond the topic's retention, or seems to have a timestamp in seconds.
-func (p *Producer) warnOfAge(ctx context.Context, o Outgoing) {
-	w, age := &p.ages, time.Since(o.Timestamp)
-	if p.OnWarning == nil || age < minAgeToCheck {
+func (p *Producer) warnOfAge(ctx context.Context, o Outgoing, now time.Time) {
+	w, ageMs := &p.ages, now.UnixMilli()-o.Timestamp.UnixMilli()
+	if p.OnWarning == nil || ageMs < minAgeToCheck.Milliseconds() {
 		return
 	}
 	if w.retentionMs == nil {
 		w.retentionMs = new(p.Client.readRetentionByTimestamp(ctx, p.Topic))
 	}
-	expires, isInSeconds := *w.retentionMs >= 0 && age.Milliseconds() > *w.retentionMs, o.Timestamp.UnixMilli() < maxSecondsAsMs
+	expires, isInSeconds := *w.retentionMs >= 0 && ageMs > *w.retentionMs, o.Timestamp.UnixMilli() < maxSecondsAsMs
 	if (!expires || w.warnedOfExpiry) && (!isInSeconds || w.warnedOfSeconds) {
 		return
 	}

@@ -79,8 +79,10 @@ func blameLine(parse func(Line) (*kgo.Record, error)) func(Line) (*kgo.Record, e
 // Text reads each line as a value, or as a key, the separator and a value. It skips blank lines, unless they are values.
 func (in Input) Text(separator string) Records {
 	cutAt := []byte(separator)
+	var memory slab[kgo.Record]
 	return in.ParseLines(blameLine(func(line Line) (*kgo.Record, error) {
-		r, ok := &kgo.Record{Value: line.Text, Partition: -1}, true
+		r, ok := &memory.take(1, 128)[0], true
+		r.Value, r.Partition = line.Text, -1
 		if separator != "" {
 			r.Key, r.Value, ok = bytes.Cut(line.Text, cutAt)
 		}

@@ -1,7 +1,7 @@
 // Package recordtext converts between records and the text that tools read and write: lines, layouts, JSON Lines and CSV.
 //
-// Each format's writer is beside its reader, because every format that a tool writes must be readable by
-// `moldau produce`. Begin at Input in input.go. Package textfile decodes the bytes.
+// The writer is beside the readers, because every format that a tool writes must be readable by `moldau produce`.
+// Begin at Input in input.go, and at Encoder in encoder.go. Package textfile decodes the bytes.
 package recordtext
 
 import (
@@ -40,8 +40,9 @@ func (in Input) lines() iter.Seq2[Line, error] {
 			from = textfile.NewReader(from, in.Name)
 		}
 		buffered := bufio.NewReaderSize(from, 64<<10)
+		var memory slab[byte]
 		for number := int64(1); ; number++ {
-			text, err := readLine(buffered)
+			text, err := readLine(buffered, &memory)
 			switch {
 			case errors.Is(err, errTooLong):
 				yield(Line{}, Line{Number: number}.blame(err))
@@ -71,10 +72,26 @@ func (in Input) lines() iter.Seq2[Line, error] {
 	}
 }
 
+// slab hands out memory from larger blocks, because an allocation for each record costs more than reading it.
+// The zero value is ready for use.
+type slab[T any] []T
+
+// take returns n zero values. If the current block has fewer, it starts one of blockLen.
+func (s *slab[T]) take(n, blockLen int) []T {
+	if len(*s) < n {
+		*s = make([]T, max(n, blockLen))
+	}
+	part := (*s)[:n:n]
+	*s = (*s)[n:]
+	return part
+}
+
 // readLine is bufio.Reader.ReadBytes with a limit.
-func readLine(r *bufio.Reader) (line []byte, err error) {
-	for err = bufio.ErrBufferFull; errors.Is(err, bufio.ErrBufferFull); {
-		var part []byte
+func readLine(r *bufio.Reader, memory *slab[byte]) ([]byte, error) {
+	part, err := r.ReadSlice('\n')
+	line := memory.take(len(part), 32<<10)
+	copy(line, part)
+	for err != nil && errors.Is(err, bufio.ErrBufferFull) {
 		part, err = r.ReadSlice('\n')
 		if line = append(line, part...); len(line) > maxLineBytes {
 			return nil, errTooLong

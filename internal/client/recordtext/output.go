@@ -13,6 +13,9 @@ import (
 // interruptPatience is how long an interrupted tool waits for its output to take a write.
 const interruptPatience = time.Second
 
+// outputBufferBytes is large, because each write starts a goroutine and wakes a thread.
+const outputBufferBytes = 256 << 10
+
 var errOutputStalled = errors.New("the output takes no more records")
 
 // NewGroupOutput returns the buffered output of a group's member, which must live to commit and to leave its group.
@@ -44,7 +47,7 @@ func NewOutput(ctx context.Context, w io.Writer) *bufio.Writer {
 		case <-time.After(interruptPatience):
 			return 0, errOutputStalled // After an error, a bufio.Writer leaves its buffer alone.
 		}
-	}), 64<<10)
+	}), outputBufferBytes)
 }
 
 type writerFunc func([]byte) (int, error)

@@ -250,17 +250,23 @@ func (r *topicReader) firstFetchError(fs kgo.Fetches) error {
 // printRecords prints the records that one poll of the Kafka client returned.
 func (r *topicReader) printRecords(ctx context.Context, fs kgo.Fetches) (err error) {
 	printed := map[int32]*kgo.Record{}
-	for it := fs.RecordIter(); !it.Done() && !r.hasReachedLimit(); {
-		rec := it.Next()
-		if end, ok := r.ends[rec.Partition]; r.ends != nil && (!ok || rec.Offset >= end) {
-			continue // The record is past the end offset captured at startup.
+	fs.EachPartition(func(p kgo.FetchTopicPartition) {
+		end, hasEnd := r.ends[p.Partition]
+		var last *kgo.Record
+		for _, rec := range p.Records {
+			isPastEnd := r.ends != nil && (!hasEnd || rec.Offset >= end) // The end offset was captured at startup.
+			if err != nil || isPastEnd || r.hasReachedLimit() {
+				break
+			}
+			if err = r.printRecord(ctx, rec); err == nil {
+				last = rec
+			}
 		}
-		if err = r.printRecord(ctx, rec); err != nil {
-			break
+		if last != nil {
+			printed[p.Partition] = last
+			r.setNextOffset(p.Partition, last.Offset+1)
 		}
-		printed[rec.Partition] = rec
-		r.setNextOffset(rec.Partition, rec.Offset+1)
-	}
+	})
 	if err := r.out.Flush(); err != nil {
 		return err
 	}
