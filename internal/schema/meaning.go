@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 )
 
@@ -39,6 +40,16 @@ func (s *Schema) Meaning() Meaning {
 	}
 	return m
 }
+
+// Hashes returns the keys under which an index lists a stored schema. See [Query.WantedHashes].
+func (m *Meaning) Hashes() []uint64 {
+	if m.typ == Protobuf {
+		return []uint64{m.whole.hash(), m.withoutCustomOptions.hash()}
+	}
+	return []uint64{m.whole.hash()}
+}
+
+func (d *digest) hash() uint64 { return binary.BigEndian.Uint64(d[:]) }
 
 // SortReferences returns the references as a registry stores them under normalize=true. That can change the
 // [Meaning], because the first reference with a name counts, also among those of the referenced schemas.
@@ -104,6 +115,9 @@ func (s *Schema) Query(normalize bool) *Query {
 	}
 	return q
 }
+
+// WantedHashes returns hashes of which [Meaning.Hashes] has one, unless [Query.Compare] returns Different.
+func (q *Query) WantedHashes() []uint64 { return append(q.Hashes(), q.asConfluent.hash()) }
 
 // Compare compares the request's schema with a stored one. isForeign says that another registry may have printed
 // the stored text. The caller compares metadata and rules.

@@ -151,6 +151,18 @@ func (c *Candidate) ensureParsed(im *Image) (err error) {
 	return err
 }
 
+// ensureQuery sets c.query. It must follow prepare.
+func (c *Candidate) ensureQuery(im *Image) error {
+	if c.query != nil {
+		return nil
+	}
+	err := c.ensureParsed(im)
+	if err == nil {
+		c.query = c.parsed.Query(c.normalized)
+	}
+	return err
+}
+
 // summaries is the Memo of the cache, but computes nothing in a hurry.
 func (c *Candidate) summaries(key ParseKey, compute func() (*Summary, error)) (*Summary, error) {
 	if c.IsHurried {

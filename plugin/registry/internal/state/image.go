@@ -82,7 +82,9 @@ type Image struct {
 	sequence int64
 	// brokenReferences counts the versions that came or went while a stored schema referred to them, which is rare.
 	brokenReferences int64
-	defaultLevel     string
+	// rewrites counts the versions that went, or that came below a newer one of their subject. Each outdates all indexes.
+	rewrites     int64
+	defaultLevel string
 }
 
 // NewImage returns the state of an empty topic. defaultLevel applies unless the topic has a global level.

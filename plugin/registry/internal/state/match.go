@@ -28,11 +28,18 @@ func (v *Version) hasContract(contents ...*record.Content) bool {
 func numberText(number int) record.Text { return record.Text(strconv.Itoa(number)) }
 
 // wanted yields the versions that have the id and the number that the request names, if it names any, newest first.
-func (im *Image) wanted(c *Candidate, f Filter) iter.Seq[*Version] {
+// It may leave out those that the search does not describe.
+func (im *Image) wanted(c *Candidate, s search, f Filter) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
-		for v := range im.NewestFirst(c.Subject, f) {
-			fits := (c.ID == nil || *c.ID <= 0 || *c.ID == v.ID) && (c.Version <= 0 || c.Version == v.Number)
-			if fits && !yield(v) || c.Version == Latest {
+		hasID := func(v *Version) bool { return c.ID == nil || *c.ID <= 0 || *c.ID == v.ID }
+		if c.Version > 0 || c.Version == Latest {
+			if v, err := im.Find(c.Subject, c.Version, f); err == nil && hasID(v) {
+				yield(v)
+			}
+			return
+		}
+		for v := range im.narrow(c, s, f) {
+			if hasID(v) && !yield(v) {
 				return
 			}
 		}
@@ -40,7 +47,7 @@ func (im *Image) wanted(c *Candidate, f Filter) iter.Seq[*Version] {
 }
 
 func (im *Image) findExact(c *Candidate, content *record.Content, f Filter) *Version {
-	for v := range im.wanted(c, f) {
+	for v := range im.wanted(c, searchText(content.Text), f) {
 		if v.Equal(content) {
 			return v
 		}
@@ -61,15 +68,19 @@ func (im *Image) findMatch(c *Candidate, content, inherited *record.Content, f F
 			return Match{Version: v}, nil
 		}
 	}
-	for v := range im.wanted(c, f) {
+	hashes := func() ([]uint64, error) {
+		if err := c.ensureQuery(im); err != nil {
+			return nil, err
+		}
+		return c.query.WantedHashes(), nil
+	}
+	for v := range im.wanted(c, search{byMeaning, hashes}, f) {
 		if v.Type != content.Type || !v.hasContract(contents...) {
 			continue
 		}
 		stored, err := im.summarize(v, c.summaries)
-		if err == nil && c.query == nil {
-			if err = c.ensureParsed(im); err == nil {
-				c.query = c.parsed.Query(c.normalized)
-			}
+		if err == nil {
+			err = c.ensureQuery(im)
 		}
 		if err != nil {
 			return Match{}, err
@@ -89,7 +100,7 @@ func (im *Image) findMatch(c *Candidate, content, inherited *record.Content, f F
 func (im *Image) findByText(c *Candidate, content *record.Content, f Filter) *Version {
 	for _, stored := range []*record.Content{c.asConfluentStores(content), content} {
 		var numbered *Version
-		for v := range im.wanted(c, f) {
+		for v := range im.wanted(c, searchText(stored.Text), f) {
 			switch {
 			case stored != content && !v.isForeign(), v.Text != stored.Text, v.Type != stored.Type, !slices.Equal(v.References, stored.References):
 			case v.HasSameContract(stored):

@@ -53,13 +53,12 @@ type testRegistry struct {
 }
 
 func newTestRegistry(t *testing.T, typ schema.Type) testRegistry {
-	summaries := map[ParseKey]*Summary{}
-	return testRegistry{t, NewImage("NONE"), typ, Cache{noMemo[*schema.Schema], func(key ParseKey, compute func() (*Summary, error)) (_ *Summary, err error) {
-		if summaries[key] == nil {
-			summaries[key], err = compute()
-		}
-		return summaries[key], err
-	}}}
+	return testRegistry{t, NewImage("NONE"), typ, newTestCache(new(int))}
+}
+
+// newTestCache returns a cache that counts the requests for summaries and indexes.
+func newTestCache(calls *int) Cache {
+	return Cache{noMemo[ParseKey, *schema.Schema], remembering[ParseKey, *Summary](calls), remembering[IndexKey, *Index](calls)}
 }
 
 // takeOver adds the next version of the subject s, as another registry has stored it.
@@ -237,6 +236,9 @@ func TestWhatIsOneSchema(t *testing.T) {
 				r.takeOver(tc.stored)
 			} else {
 				r.register("s", tc.stored, false)
+			}
+			for n := range indexFanOut - 1 { // So the first version is found through an index.
+				r.register("s", map[schema.Type]string{schema.Avro: fixedSchema(n+1, false), schema.Protobuf: fmt.Sprintf("message Other%d {}", n)}[r.typ], false)
 			}
 			if found, same := r.lookUp(tc.sent, tc.normalize) == 1, r.register("s", tc.sent, tc.normalize) == 1; found != tc.found || same != tc.same {
 				t.Errorf("it is found: %v; it is registered with the same id: %v", found, same)

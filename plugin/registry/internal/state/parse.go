@@ -13,12 +13,13 @@ type ParseKey struct{ serial, brokenReferences int64 }
 
 // A Memo returns the value for a key, and calls compute if it has none. It may instead return an *Error, which
 // ends the request, for example because its time is up.
-type Memo[T any] func(key ParseKey, compute func() (T, error)) (T, error)
+type Memo[K comparable, T any] func(key K, compute func() (T, error)) (T, error)
 
 // Cache remembers what was found out about stored schemas.
 type Cache struct {
-	Schemas   Memo[*schema.Schema]
-	Summaries Memo[*Summary]
+	Schemas   Memo[ParseKey, *schema.Schema]
+	Summaries Memo[ParseKey, *Summary]
+	Indexes   Memo[IndexKey, *Index]
 }
 
 func (im *Image) parseKey(v *Version) ParseKey {

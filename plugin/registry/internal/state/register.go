@@ -68,7 +68,7 @@ func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
 	if v.ID, err = im.chooseID(c, v, importing); err != nil {
 		return Match{}, nil, err
 	}
-	return Match{Version: v}, im.recordsToAdd(v, importing), nil
+	return Match{Version: v}, im.recordsToAdd(c, v, importing), nil
 }
 
 // referencesFor returns the versions to which a new schema may refer. An import also brings deleted ones.
@@ -183,11 +183,11 @@ func (im *Image) chooseID(c *Candidate, v *Version, importing bool) (int32, erro
 	return im.MaxID(v.Context) + 1, nil
 }
 
-func (im *Image) recordsToAdd(v *Version, importing bool) (out []record.Record) {
+func (im *Image) recordsToAdd(c *Candidate, v *Version, importing bool) (out []record.Record) {
 	if _, known := im.contexts.Get(v.Context); !known && v.Context != DefaultContext {
 		out = append(out, record.New(contextKey(v.Context), record.Context{Tenant: record.Tenant, Context: v.Context}))
 	}
-	for old := range im.Versions(v.Subject, OnlyDeleted) {
+	for old := range im.narrow(c, searchID(v.ID), OnlyDeleted) {
 		// A schema that returns replaces its soft-deleted version, unless another schema needs that to be read.
 		if !importing && old.ID == v.ID && First(im.Referrers(old, LiveAndDeleted)) == nil {
 			out = append(out, im.tombstones(record.SchemaKey(old.Subject, old.Number))...)

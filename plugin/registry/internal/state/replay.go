@@ -115,6 +115,9 @@ func (im *Image) applySchema(key record.Key, r record.Record, timestampMs int64)
 		im.remove(old)
 	default:
 		im.noteIfReferenced(v)
+		if v.Number < im.lastNumber(v.Subject) {
+			im.rewrites++
+		}
 	}
 	im.put(v)
 	im.reserveID(v.Context, v.ID)
@@ -134,6 +137,7 @@ func (im *Image) put(v *Version) {
 
 func (im *Image) remove(v *Version) {
 	im.noteIfReferenced(v)
+	im.rewrites++
 	im.versions.Delete(v)
 	im.byID.Delete(v)
 	im.byGUID.Delete(newGUIDEntry(v))

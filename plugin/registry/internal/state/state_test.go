@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 )
 
-func noMemo[T any](_ ParseKey, compute func() (T, error)) (T, error) { return compute() }
+func noMemo[K comparable, T any](_ K, compute func() (T, error)) (T, error) { return compute() }
 
-var noCache = Cache{noMemo[*schema.Schema], noMemo[*Summary]}
+var noCache = Cache{noMemo[ParseKey, *schema.Schema], noMemo[ParseKey, *Summary], noMemo[IndexKey, *Index]}
 
 // describe lists all that an image has, and checks its invariants.
 func describe(t interface{ Fatalf(string, ...any) }, im *Image) (lines []string) {

@@ -29,7 +29,7 @@ func (s *Summary) hasName(name string) bool {
 }
 
 // summarize returns the summary of a version, which is empty if its schema cannot be parsed. The error comes from the cache.
-func (im *Image) summarize(v *Version, summaries Memo[*Summary]) (*Summary, error) {
+func (im *Image) summarize(v *Version, summaries Memo[ParseKey, *Summary]) (*Summary, error) {
 	return summaries(im.parseKey(v), func() (*Summary, error) {
 		s := &Summary{}
 		if parsed, err := schema.ParseStored(source(v.Context, &v.Content), im.resolve); err == nil {

@@ -23,7 +23,7 @@ const fewVersions = 16
 
 // Allows reports whether a schema is registered under the subject that a use asks for. A soft-deleted version
 // counts, because consumers can still read it. The error comes from summaries.
-func (im *Image) Allows(use schemaid.Use, summaries Memo[*Summary]) (bool, error) {
+func (im *Image) Allows(use schemaid.Use, summaries Memo[ParseKey, *Summary]) (bool, error) {
 	if use.Strategy == schemaid.TopicName {
 		return im.SubjectHas(im.Target(use.Subject("")), use.ID), nil
 	}
