@@ -31,21 +31,33 @@ func NewPool(n int) *Pool {
 	return p
 }
 
-// Run waits for a slot and calls work. It returns false without calling work if ctx ends first.
+// Run waits for a slot and calls work. It returns false without calling work if ctx ends while it waits.
 func (p *Pool) Run(ctx context.Context, client string, work func()) bool {
 	s := p.countRequests(client, 1)
 	defer p.countRequests(client, -1)
 	// Take the client's share first, so that its other requests do not fill the common queue.
 	for _, semaphore := range []chan struct{}{s.taken, p.all} {
-		select {
-		case semaphore <- struct{}{}:
-			defer func() { <-semaphore }()
-		case <-ctx.Done():
+		if !acquire(ctx, semaphore) {
 			return false
 		}
+		defer func() { <-semaphore }()
 	}
 	work()
 	return true
+}
+
+func acquire(ctx context.Context, semaphore chan struct{}) bool {
+	select {
+	case semaphore <- struct{}{}: // A context may allocate for Done, so leave it alone if there is no need to wait.
+		return true
+	default:
+	}
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func (p *Pool) countRequests(client string, change int) *share {

@@ -59,7 +59,7 @@ func (r *registry) serve(l *host.HTTPListener) (stop func()) {
 	}
 }
 
-// The answers that are not written as JSON in one piece.
+// The answers that writeAnswer does not simply marshal.
 type (
 	// list is a JSON array. It is written element by element, so that a long one needs no memory.
 	list iter.Seq[any]
@@ -67,7 +67,12 @@ type (
 	bareText string
 	// noContent has the status 204.
 	noContent struct{}
+	// encodedAnswer is JSON.
+	encodedAnswer []byte
 )
+
+// Size estimates the bytes of memory that a cached answer holds. Its key keeps the version, even after a deletion.
+func (a encodedAnswer) Size() int { return 500 + cap(a) + len(a) }
 
 // ServeHTTP answers a request to the REST API.
 func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) { r.serveRequest(w, req, false) }
@@ -81,8 +86,8 @@ func (r *registry) serveRequest(w http.ResponseWriter, req *http.Request, isOwn 
 		r.respond(w, nil, state.Errorf(http.StatusNotAcceptable, "The registry can only respond with %s.", strings.Join(mediaTypes, ", ")))
 		return
 	}
-	ctx, cancel := context.WithTimeout(req.Context(), requestTimeout)
-	defer cancel()
+	ctx := newLazyTimeout(req.Context(), requestTimeout)
+	defer ctx.release()
 	q := &request{registry: r, ctx: ctx, http: req.WithContext(ctx), query: req.URL.Query(), context: state.DefaultContext, isOwn: isOwn}
 	serve, err := q.admit()
 	if err == nil && isOwn { // Clients must not hold up the tables, whose threads bound these requests.
@@ -107,8 +112,8 @@ func (q *request) serveWithinLimits(w http.ResponseWriter, serve func(*request) 
 			return
 		}
 		// The time of q.ctx may be up, but the client must still learn of a change that was made.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(q.ctx), readTimeout)
-		defer cancel()
+		ctx := newLazyTimeout(context.WithoutCancel(q.ctx), readTimeout)
+		defer ctx.release()
 		if !q.answers.Run(ctx, q.client(), func() { q.respond(w, answer, nil) }) {
 			err = state.Errorf(state.TimedOut, "The client does not read its earlier responses. A change may have been made.")
 		}
@@ -145,6 +150,8 @@ func (r *registry) respond(w http.ResponseWriter, answer any, err error) {
 func writeAnswer(w io.Writer, answer any) {
 	switch a := answer.(type) {
 	case noContent:
+	case encodedAnswer:
+		_, _ = w.Write(a)
 	case bareText:
 		_, _ = io.WriteString(w, string(a))
 	case list:
@@ -212,7 +219,7 @@ var errBusy = state.Errorf(state.TimedOut, "The registry is busy. Nothing was ch
 // findRoute returns the function for the request, and sets q.context and q.args. http.ServeMux would answer
 // in plain text and redirect paths with empty parts, and clients handle neither.
 func (q *request) findRoute() (func(*request) (any, error), error) {
-	var parts []string
+	parts := make([]string, 0, 8)                                       // No route is longer.
 	for part := range strings.SplitSeq(q.http.URL.EscapedPath(), "/") { // Split first, because a subject may have %2F.
 		if part, _ = url.PathUnescape(part); part != "" { // The server has checked the escapes.
 			parts = append(parts, part)
@@ -224,17 +231,17 @@ func (q *request) findRoute() (func(*request) (any, error), error) {
 	if strings.Contains(q.context, ":") { // It would end the context in the subject's name, which no other path could name then.
 		return nil, state.Errorf(state.InvalidSubject, "The name of a context cannot have a colon.")
 	}
-	err := state.Errorf(http.StatusNotFound, "HTTP 404 Not Found")
+	status := http.StatusNotFound
 	for _, route := range routes {
 		if args, ok := matchPath(route.path, parts); ok {
 			if route.method == q.http.Method || route.method == http.MethodGet && q.http.Method == http.MethodHead {
 				q.args = args
 				return route.serve, nil
 			}
-			err = state.Errorf(http.StatusMethodNotAllowed, "HTTP 405 Method Not Allowed")
+			status = http.StatusMethodNotAllowed
 		}
 	}
-	return nil, err
+	return nil, state.Errorf(status, "HTTP %d %s", status, http.StatusText(status))
 }
 
 // contextName accepts c, .c and :.c: for the context .c.

@@ -59,6 +59,8 @@ type registry struct {
 	stopServing                        func()
 	userBytes                          int64
 	uploads, answers, parsers, writers *slots.Pool
+
+	answersByID memo[*state.Version, encodedAnswer] // Consumers ask for the same few schemas.
 }
 
 // Plugin returns the schema registry as a plug-in. The setting moldau.registry.listener turns on its REST API. Without

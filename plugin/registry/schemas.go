@@ -107,13 +107,31 @@ func (q *request) readID(read func(*state.Image, *state.Version) (any, error)) (
 	})
 }
 
+// isSmall reports whether a request may encode a version before it has a slot for its answer, which bounds the memory of large ones.
+func isSmall(v *state.Version) bool {
+	size := len(v.Text)
+	for _, r := range v.References {
+		size += len(r.Name) + len(r.Subject) + len(`{"name":"","subject":"","version":1},`)
+	}
+	return size <= 16<<10 && v.Metadata == nil && v.RuleSet == nil
+}
+
 func getSchemaByID(q *request) (any, error) {
 	return q.readID(func(im *state.Image, v *state.Version) (any, error) {
+		isUsual := q.query.Get("format") == "" && !q.flag("fetchMaxId") // The answer then depends only on the version.
+		if encoded, found := q.answersByID.get(v); found && isUsual {
+			return encoded, nil
+		}
 		a, err := q.show(im, v)
 		if a.ID = nil; q.flag("fetchMaxId") {
 			a.MaxID = new(im.MaxID(v.Context))
 		}
-		return a, err
+		if !isUsual || !isSmall(v) {
+			return a, err
+		}
+		encoded := encodedAnswer(record.Marshal(a))
+		q.answersByID.put(v, encoded)
+		return encoded, nil
 	})
 }
 
