@@ -18,10 +18,6 @@ import (
 // lastACLOperation is TWO_PHASE_COMMIT (KIP-939), for which kmsg has no name.
 const lastACLOperation kmsg.ACLOperation = 15
 
-// errTooManyRecords is the error for a request that would write more than maxRecords metadata
-// records.
-var errTooManyRecords = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
-
 // createACLs handles CreateAcls. Creating an ACL that exists succeeds and changes nothing.
 func (s *Shard) createACLs(st *handlerContext, req *kmsg.CreateACLsRequest) ([]metadata.Record, *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)

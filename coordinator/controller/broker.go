@@ -365,7 +365,8 @@ func (s *Shard) unregisterBroker(st *handlerContext, req *kmsg.UnregisterBrokerR
 	u.remove = b.ID
 	recs, done := s.updateLeadersAndISRs(u, brokerInISROrELRFilter(b.ID))
 	if !done {
-		refusal := newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+		refusal := newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation. Unregistering broker %d would change "+
+			"more than %d partitions. Stop the broker, or move its replicas to other brokers, and try again.", b.ID, maxPartitionChanges)
 		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()
 		return nil, resp
 	}

@@ -337,7 +337,7 @@ func (s *Shard) recordsForConfigChanges(changes []resourceConfigChange) ([]metad
 	if len(recs) > maxRecords {
 		recs = nil
 		for i := range refusals {
-			refusals[i] = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+			refusals[i] = errTooManyRecords
 		}
 	}
 	return recs, refusals

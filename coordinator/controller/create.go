@@ -83,7 +83,8 @@ func (s *Shard) checkPartitionLimit(topics []*kmsg.CreateTopicsRequestTopic) *AP
 		}
 	}
 	if total > maxPartitionsPerRequest {
-		return newAPIError(kerr.PolicyViolation, "Excessively large number of partitions per request.")
+		return newAPIError(kerr.PolicyViolation, "Excessively large number of partitions per request. One request can create at most %d. "+
+			"Create fewer, and add the others with further requests.", maxPartitionsPerRequest)
 	}
 	return nil
 }

@@ -20,6 +20,8 @@ type codeAndMessage struct {
 // TestCreateTopicsErrors checks that the error codes and messages equal those that Apache Kafka 4.2.2
 // returned for the same requests. That cluster had one broker, with ID 1.
 func TestCreateTopicsErrors(t *testing.T) {
+	const tooManyPartitions = "Excessively large number of partitions per request. One request can create at most 10000. " +
+		"Create fewer, and add the others with further requests."
 	ones := map[int32][]int32{0: {1}, 1: {1}, 2: {1}}
 	for name, tc := range map[string]struct {
 		topic kmsg.CreateTopicsRequestTopic
@@ -45,9 +47,9 @@ func TestCreateTopicsErrors(t *testing.T) {
 		"unknown broker":                  {newAssignedTopic("unkbroker", map[int32][]int32{0: {77}}, 0), codeAndMessage{39, "The manual partition assignment includes broker 77, but no such broker is registered."}},
 		"broker twice":                    {newAssignedTopic("twice", map[int32][]int32{0: {1, 1}}, 0), codeAndMessage{39, "The manual partition assignment includes the broker 1 more than once."}},
 		"no broker":                       {newAssignedTopic("empty", nil, 0), codeAndMessage{39, "The manual partition assignment includes an empty replica list."}},
-		"10,001 partitions":               {newTopic("huge", 10001, 1), codeAndMessage{44, "Excessively large number of partitions per request."}},
-		"2,000,000,000 partitions (A19)":  {newTopic("huge", 2_000_000_000, 1), codeAndMessage{44, "Excessively large number of partitions per request."}},
-		"10,000 partitions":               {newTopic("huge", 10000, 1), codeAndMessage{44, "Unable to perform excessively large batch operation."}},
+		"10,001 partitions":               {newTopic("huge", 10001, 1), codeAndMessage{44, tooManyPartitions}},
+		"2,000,000,000 partitions (A19)":  {newTopic("huge", 2_000_000_000, 1), codeAndMessage{44, tooManyPartitions}},
+		"10,000 partitions":               {newTopic("huge", 10000, 1), codeAndMessage{44, *errTooManyRecords.messageOrNil()}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)

@@ -68,9 +68,9 @@ func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequ
 			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", add, len(req.Assignment))
 	}
 	if add > room {
-		// The request would create too many records. Kafka returns the same error. Unlike Kafka, this
-		// controller then creates none of the topic's new partitions.
-		return nil, apiErrorWithoutMessage(kerr.UnknownServerError)
+		// Kafka returns UNKNOWN_SERVER_ERROR without a message, and may create some of the partitions.
+		return nil, newAPIError(kerr.PolicyViolation, "One request can add at most %d partitions, and this one would add %d. Add them in several requests.",
+			maxRecords, int64(maxRecords-room)+int64(add))
 	}
 	factor := len(t.Partitions[0].Replicas)
 	var placed [][]int32

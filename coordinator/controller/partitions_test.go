@@ -37,8 +37,8 @@ func TestCreatePartitionsErrors(t *testing.T) {
 		"broker twice":            {6, [][]int32{{1, 1}}, codeAndMessage{39, "The manual partition assignment includes the broker 1 more than once."}},
 		"unknown broker":          {6, [][]int32{{9}}, codeAndMessage{39, "The manual partition assignment includes broker 9, but no such broker is registered."}},
 		"no broker":               {6, [][]int32{{}}, codeAndMessage{39, "The manual partition assignment includes an empty replica list."}},
-		"20,000 (A19)":            {20_000, nil, codeAndMessage{-1, "<null>"}},
-		"2,000,000,000 (A19)":     {2_000_000_000, nil, codeAndMessage{-1, "<null>"}},
+		"20,000 (A19)":            {20_000, nil, codeAndMessage{44, "One request can add at most 10000 partitions, and this one would add 19995. Add them in several requests."}},
+		"2,000,000,000 (A19)":     {2_000_000_000, nil, codeAndMessage{44, "One request can add at most 10000 partitions, and this one would add 1999999995. Add them in several requests."}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)

@@ -42,8 +42,7 @@ func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterP
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if len(recs) > maxRecords {
-		refusal := newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
-		resp.ErrorCode, resp.ErrorMessage, resp.Topics = refusal.code(), refusal.messageOrNil(), nil
+		resp.ErrorCode, resp.ErrorMessage, resp.Topics = errTooManyRecords.code(), errTooManyRecords.messageOrNil(), nil
 		return nil, resp
 	}
 	return append(recs, forgotten...), resp

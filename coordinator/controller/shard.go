@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -14,6 +15,11 @@ import (
 // maxRecords is the maximum number of metadata records that one client request may create.
 // Kafka has the same limit. It keeps a batch below 8 MiB.
 const maxRecords = 10_000
+
+// errTooManyRecords is the error for a request that would write more than maxRecords metadata records. Its first
+// sentence is that of Kafka.
+var errTooManyRecords = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation. One request can write at most %d "+
+	"metadata records, about one for each topic, partition, setting, ACL or user that it changes. Split the change into smaller requests.", maxRecords)
 
 // Shard is the active controller. It implements coordinator.Shard and coordinator.CommitListener.
 // Only coordinator.Runtime calls it.

@@ -12,9 +12,10 @@ import (
 )
 
 // maxRecords and maxBytes limit the size of one atomic append to the metadata log. Kafka's
-// controller has such limits too.
+// controller has such limits too. The controller takes requests of up to 10,000 records, as Kafka does, and
+// may add a record of its own for each topic, and a few for the cluster.
 const (
-	maxRecords = 10_000
+	maxRecords = 25_000
 	maxBytes   = 8 << 20
 )
 
