@@ -53,7 +53,8 @@ func needsApostrophe(text []byte) bool {
 	// The regular expression would take longer than the rest of the row, and three letters of ASCII rule out most cells.
 	const lowerCase = 'a' - 'A'
 	start := []byte{text[0] | lowerCase, text[1] | lowerCase, text[2] | lowerCase}
-	mayMatch := start[0]|start[1]|start[2] >= utf8.RuneSelf || strings.Contains("tru|fal|"+dateWords, string(start))
+	knownStarts := "tru|fal|" + dateWords
+	mayMatch := start[0]|start[1]|start[2] >= utf8.RuneSelf || strings.Contains(knownStarts, string(start))
 	return mayMatch && wordWithValue().Match(text)
 }
 
