@@ -87,3 +87,12 @@ func TestConsumerAcrossResetSkipsNothingInSilence(t *testing.T) {
 		})
 	}
 }
+
+// The controller adds records of its own to those of the request, and the metadata log must take them all at once.
+func TestTopicWithTheMostPartitions(t *testing.T) {
+	c := brokertest.Start(t)
+	c.CreateTopic("wide", 9999)
+	if got := len(c.WaitForTopic("wide").Partitions); got != 9999 {
+		t.Errorf("the topic has %d partitions", got)
+	}
+}
